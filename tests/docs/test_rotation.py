@@ -96,7 +96,7 @@ def test_certificates_and_their_authority_are_changed_as_typed(
             application.take_up(login("next", both))
             run_typed(drop, tmp_path)
             application.take_up(login("next", "next/ca.crt"))
-        with pytest.raises(RedisError), Redis("127.0.0.1", port, **login("old", both)) as late:
+        with pytest.raises(RedisError), Redis("127.0.0.1", port, retry=None, **login("old", both)) as late:
             late.ping()
         assert "cluster ok" in run_typed("ctl cluster status; ctl cluster stop; ctl cluster start", tmp_path)
     finally:
@@ -152,7 +152,10 @@ def test_certificates_of_sentinels_are_changed_as_typed(
             run_typed(drop, tmp_path)
             application.take_up(login("next", "next/ca.crt"))
             assert staying.client_id() == connection
-        with pytest.raises(RedisError), Redis("127.0.0.1", sentinel, **login("old", both)) as late:
+        with (
+            pytest.raises(RedisError),
+            Redis("127.0.0.1", sentinel, retry=None, **login("old", both)) as late,
+        ):
             late.ping()
         run_typed("ctl sentinel stop; ctl sentinel start", tmp_path)
         assert all_show("next")

@@ -6,9 +6,11 @@ import re
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
+import psutil
 import pytest
 import redis
 
+from connections import shut_down
 from shoal.testing.forks import Fork
 from waiting import wait_until
 
@@ -98,7 +100,9 @@ def test_a_replica_and_a_restart_need_no_module(start: Start) -> None:
     primary.set("k", "a")
     assert primary.execute_command("CAS.SET", "k", "a", "b") == 1
     wait_until(lambda: replica.get("k") == b"b")
-    primary.shutdown(nosave=True)
+    process = psutil.Process(primary.info("server")["process_id"])
+    shut_down(primary, nosave=True)
+    process.wait(DEADLINE_S)
     again = start("--appendonly", "yes", port=port)
     wait_until(lambda: not int(again.info("persistence")["loading"]))
     assert again.get("k") == b"b"

@@ -283,11 +283,13 @@ def test_fenced_lock(redis: RedisCluster) -> None:
 
 
 def test_rate_limiter(redis: RedisCluster) -> None:
-    limiter = recipe("rate_limiter").RateLimiter(redis, period_ms=200, burst=3)
+    limiter = recipe("rate_limiter").RateLimiter(redis, period_ms=600_000, burst=3)
     assert [limiter.take("caller") for _ in range(3)] == [0, 0, 0]
-    assert 0 < limiter.take("caller") <= 200
+    assert 0 < limiter.take("caller") <= 600_000
     assert limiter.take("another") == 0
-    wait_until(lambda: limiter.take("caller") == 0)
+    brief = recipe("rate_limiter").RateLimiter(redis, period_ms=200, burst=3)
+    wait_until(lambda: brief.take("eager") > 0, "the burst is used up")
+    wait_until(lambda: brief.take("eager") == 0, "a period has passed")
 
 
 def test_leaderboard(redis: RedisCluster) -> None:

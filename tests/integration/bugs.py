@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import os
 import pkgutil
+import signal
 import sys
 from typing import Any
 
+from node.cluster.nodes_file import NodesFile
 from node.commands.lolwut_art import draw
 from node.modules.api import BLOCKING, OK, RW, WRITE, Block, Call, EventClass, command, key
 
@@ -49,6 +52,20 @@ def half(call: Call, argv: list[bytes]) -> bytes:
 def add_sink(call: Call, _argv: list[bytes]) -> bytes:
     """Adds a reader of the propagation log that calls a function which a test can break."""
     call.changes.sinks.append(draw)
+    return OK
+
+
+@command(b"BUG.HOLDSAVES", arity=1, **ABOUT)
+def hold_saves(_call: Call, _argv: list[bytes]) -> bytes:
+    """Makes a saving child wait for a signal before it syncs its file."""
+    os.register_at_fork(after_in_child=lambda: setattr(os, "fsync", lambda _: signal.pause()))
+    return OK
+
+
+@command(b"BUG.HOLDNODESCONF", arity=1, **ABOUT)
+def hold_nodes_conf(_call: Call, _argv: list[bytes]) -> bytes:
+    """Keeps the lines that were appended to nodes.conf from being merged into it."""
+    NodesFile._take_in_additions = lambda *_: None  # type: ignore[method-assign]
     return OK
 
 

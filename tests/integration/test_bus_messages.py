@@ -199,8 +199,7 @@ def test_messages_show_that_a_member_is_alive(member):
     member.deliver()
     member.node.call("CONFIG", "SET", "cluster-node-timeout", 2000)
     end_s = time.monotonic() + 3.5
-    while time.monotonic() < end_s:
-        member.deliver()
+    wait_until(lambda: member.deliver() or time.monotonic() > end_s, "the node timeout has passed")
     member.node.call("CONFIG", "SET", "cluster-node-timeout", 600_000)
     assert b"fail" not in member.connect(member.node.port).call(b"CLUSTER", b"NODES")
 

@@ -37,7 +37,9 @@ def test_a_shard_starts_from_its_files(folder, ready_node, free_port, tmp_path):
 
 
 def test_a_backup_is_restored(folder):
-    with Cluster(shards=3, replicas=0, proxy=True, config=UNSHARDED) as cluster:
+    with Cluster(
+        shards=3, replicas=0, proxy=True, config=UNSHARDED | {"cluster-node-timeout": 15_000}
+    ) as cluster:
         target = ["--addr", cluster.nodes[0].address]
         result = CliRunner().invoke(cli, ["cluster", "restore", str(folder / "backup"), *target, "--yes"])
         assert result.exit_code == 0, result.output

@@ -136,10 +136,10 @@ def test_a_full_disk_refuses_writes_serves_reads_and_recovers(ready_node, tmp_pa
 
 
 def test_a_child_that_is_killed_is_a_failed_save(ready_node, tmp_path: Path) -> None:
-    node = ready_node()
+    node = ready_node("--loadmodule", str(Path(__file__).with_name("bugs.py")))
     client = client_of(node.port)
-    for n in range(40):
-        client.set(f"big:{n}", os.urandom(1 << 20))
+    client.set("k", "old")
+    client.execute_command("BUG.HOLDSAVES")
     client.execute_command("SAVE")
     before = os.stat(node.directory / "dump.rdb").st_mtime_ns
     client.execute_command("BGSAVE")

@@ -23,7 +23,7 @@ ENDLESS = "redis.log(redis.LOG_WARNING, 'looping') while true do end"
 RECURSIVE = "local function again() string.gsub('a', 'a', again) end again()"  # 8 KB of C stack a level
 
 MODULE = '''
-import ctypes, os, resource, signal, sys, threading, trio
+import ctypes, os, resource, sys, threading, trio
 from lupa import lua51
 from node.engine.core import records
 from node.modules.api import OK, command
@@ -61,12 +61,6 @@ def abort_on(call, argv):
         if frame.f_code.co_filename.endswith(f"node/{argv[1].decode()}.py"):
             os.abort()
     sys.settrace(trace)
-    return OK
-
-@command(b"HOLDSAVES", arity=1, group="module", since="1.0.0")
-def hold_saves(call, argv):
-    """A saving child waits for a signal before it syncs its file."""
-    os.register_at_fork(after_in_child=lambda: setattr(os, "fsync", lambda _: signal.pause()))
     return OK
 '''
 
@@ -247,10 +241,10 @@ def test_a_crash_in_a_worker_thread_is_reported(node_with):
 
 
 def test_a_crash_in_a_saving_child_is_reported_and_the_node_continues(node_with):
-    node = node_with()
+    node = node_with("--loadmodule", str(Path(__file__).with_name("bugs.py")))
     client = node.connect()
     client.call("SET", "a", 1)
-    client.call("HOLDSAVES")
+    client.call("BUG.HOLDSAVES")
     client.call("BGSAVE")
     child = int(re.search(r"saving started by pid (\d+)", node.wait_for_log("saving started by pid"))[1])
     os.kill(child, signal.SIGSEGV)

@@ -11,6 +11,7 @@ import pytest
 import redis
 from redis.cluster import ClusterNode, RedisCluster
 
+from connections import shut_down
 from gossip.slots import key_slot
 from programs import program
 from shoal.testing import Cluster, Server
@@ -242,7 +243,7 @@ def test_a_file_with_more_databases_than_there_are_is_refused(ready_node: Any, s
     alone = ready_node()
     with client(alone.port, 3) as node:
         node.set("k", "v")
-        node.shutdown(save=True)
+        shut_down(node, save=True)
     assert alone.exit_status() == 0
     clustered = ("--cluster-enabled", "yes", "--cluster-databases")
     few = start_node(*clustered, "3", "--dir", str(alone.directory))

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 import pytest
 
 from gossip.slots import key_slot
-from shoal.testing import Cluster, Server
+from shoal.testing import Cluster, Error, Server
 from waiting import wait_until
 
 pytestmark = pytest.mark.extended
@@ -44,7 +44,13 @@ def sees_owner(node: Server, owner: Server) -> bool:
 def move(source: Server, target: Server) -> None:
     wait_until(lambda: sees_owner(target, source), "the target knows the owner")
     source.call("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", target.node_id)
-    wait_until(lambda: sees_owner(source, target), "the slot has moved")
+
+    def has_moved() -> bool:
+        job = source.call("CLUSTER", "GETSLOTMIGRATIONS")[0]
+        assert b"failed" not in job, str(job)
+        return sees_owner(source, target)
+
+    wait_until(has_moved, "the slot has moved")
     assert target.call("GET", KEY) == b"old"
 
 
@@ -52,10 +58,15 @@ def wait_for_import(replica: Server) -> None:
     wait_until(lambda: any(b"success" in job for job in replica.call("CLUSTER", "GETSLOTMIGRATIONS")))
 
 
+def read_when_up(node: Server) -> object:
+    """The cluster is down for a node that has heard of a failure, and not yet of the takeover."""
+    return wait_until(lambda: [node.call("GET", KEY)], "it serves the key", not_yet=Error)[0]
+
+
 def check_stays_with(owner: Server, promoted: Server) -> None:
     wait_until(lambda: "Not claiming" in promoted.log or "Took over slots" in promoted.log, "it has decided")
     assert not sees_owner(promoted, promoted)
-    assert owner.call("GET", KEY) == b"old"
+    assert read_when_up(owner) == b"old"
 
 
 @pytest.mark.parametrize("way", ["directly", "through a third shard", "key by key"])
@@ -126,4 +137,4 @@ def test_an_interrupted_take_over_is_completed(cluster: Cluster, source_has_hear
         target.kill()
     replica.call("CLUSTER", "FAILOVER", "TAKEOVER")
     wait_until(lambda: sees_owner(source, replica), "the replica has claimed the slot")
-    assert replica.call("GET", KEY) == b"old"
+    assert read_when_up(replica) == b"old"

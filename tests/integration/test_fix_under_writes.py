@@ -17,7 +17,7 @@ KEY, OTHER = "{b}1", "{b}2"
 @pytest.fixture(params=[0, 1], ids=["sharded", "unsharded"])
 def owner(request: pytest.FixtureRequest) -> Iterator[redis.Redis]:
     """A client of the node that has taken the slot of two keys without getting them."""
-    config = {"cluster-databases": 2, "cluster-unsharded-databases": "yes"}
+    config = {"cluster-databases": 2, "cluster-unsharded-databases": "yes", "cluster-node-timeout": 15_000}
     with Cluster(shards=2, replicas=0, config=config) as cluster:
         slot = cluster.slot_of("1" if request.param else KEY)
         holder, taker = cluster.nodes if slot < 8192 else reversed(cluster.nodes)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 import redis
 
+from connections import shut_down
 from waiting import wait_until
 
 INDEXES, KEYS = 40, 3000
@@ -49,7 +50,7 @@ def test_scans_of_many_indexes_evict_nothing(ready_node, event):
             client.config_set("maxmemory", limit)
             for_each_index(client, "FT.ALTER i{0} SCHEMA ADD added TAG")
         elif event == "restart":
-            client.shutdown(save=True)
+            shut_down(client, save=True)
             assert node.exit_status() == 0
             node = ready_node(*CACHE, "--maxmemory", str(limit), "--dir", str(node.directory))
         elif event == "full sync":

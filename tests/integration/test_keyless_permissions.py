@@ -92,7 +92,7 @@ def node():
 
 @pytest.fixture(scope="module")
 def cluster():
-    with Cluster(shards=3, replicas=0, proxy=True) as started:
+    with Cluster(shards=3, replicas=0, proxy=True, config={"cluster-node-timeout": 15_000}) as started:
         yield started
 
 

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
-import signal
 from collections.abc import Callable
 from functools import partial
 from typing import Any, NamedTuple
@@ -93,9 +91,18 @@ def test_a_slot_moves_with_all_that_is_written_meanwhile(pair: Pair) -> None:
             wait_until(lambda: source.keys() == 20_007, "it is served")
 
 
+def fill_and_hold(source: Node) -> None:
+    """Writes 60,000 keys to SLOT, whose migration then lasts a minute or more."""
+    fill(source, 60_000)
+    if "shoal_version" in source.client.info("server"):
+        source.order("DEBUG", "SLOTMIGRATION", "PREVENT-PAUSE", 1)
+    else:
+        source.client.config_set("rdb-key-save-delay", 1000)
+
+
 def test_a_migration_is_cancelled(pair: Pair) -> None:
     source, target = pair
-    fill(source, 60_000)
+    fill_and_hold(source)
     name = fetch(pair)
     assert target.order("CLUSTER MIGRATION", "CANCEL", "ID", name) == 1
     assert target.task()["state"] == "canceled"
@@ -125,9 +132,9 @@ def test_the_source_is_killed(pair: Pair) -> None:
     """The target keeps nothing, says why, and tries again."""
     source, target = pair
     fill(source, 60_000)
-    pid = source.server.pid
+    source.server.pause()  # so that the slot cannot move first
     fetch(pair)
-    os.kill(pid, signal.SIGKILL)  # at once, before the slot has moved
+    source.server.kill()
     wait_until(lambda: target.task()["last_error"], "the target tells of it")
     wait_until(lambda: target.keys() == 0, "the target has deleted what had come")
     assert target.order("CLUSTER MIGRATION", "CANCEL", "ALL") == 1
@@ -137,11 +144,10 @@ def test_the_source_is_killed(pair: Pair) -> None:
 def test_the_target_is_killed(pair: Pair) -> None:
     """The source keeps the slot."""
     source, target = pair
-    fill(source, 60_000)
-    pid = target.server.pid
+    fill_and_hold(source)
     fetch(pair)
     wait_until(lambda: source.task().get("state"), "the source has been asked")
-    os.kill(pid, signal.SIGKILL)  # at once, before the slot has moved
+    target.server.kill()
     wait_until(lambda: source.task()["state"] == "failed", "the source tells of it")
     assert source.keys() == 60_000
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -12,7 +13,7 @@ from connections import redis_client
 from gossip.slots import key_slot
 from programs import program
 from shoal.testing import Cluster
-from waiting import wait_until
+from waiting import standing_still, wait_until
 
 pytestmark = pytest.mark.extended
 
@@ -36,7 +37,8 @@ def pair(new_cluster: Callable[..., Cluster]) -> Pair:
     Valkey has a command that is not known here, as a newer version would.
     """
     servers, newer = [program("valkey-9/valkey-server"), None], {"rename-command": "MSET MSETNEWER"}
-    cluster = new_cluster(2, {"cluster-node-timeout": 5000}, server=servers, node_config=[newer, {}])
+    bugs = {"loadmodule": Path(__file__).with_name("bugs.py")}
+    cluster = new_cluster(2, {"cluster-node-timeout": 5000}, server=servers, node_config=[newer, bugs])
     valkey, shoal = (redis_client(node, protocol=2) for node in cluster.nodes)
     return valkey, shoal
 
@@ -69,8 +71,9 @@ def test_a_slot_goes_there_and_back(pair: Pair) -> None:
 
 
 def test_a_command_that_is_not_understood_here_leaves_the_slot_where_it_is(pair: Pair) -> None:
-    """It comes while the slot is on its way, which takes some time with so many keys."""
+    """It comes while the slot is on its way."""
     valkey, shoal = pair
+    valkey.execute_command("DEBUG", "SLOTMIGRATION", "PREVENT-PAUSE", 1)
     with valkey.pipeline(transaction=False) as pipe:
         for number in range(40_000):
             pipe.set(f"{{b}}{number}", "v" * 100)
@@ -100,14 +103,19 @@ def test_info_reports_what_migrations_take(pair: Pair) -> None:
     assert 30e6 < shoal.info()["total_net_cluster_slot_import_bytes"] < 31e6
     assert shoal.info("cluster_info")["cluster_known_nodes"] == 2
     wait_until(lambda: order(valkey, "COUNTKEYSINSLOT", SLOT) == 0, "the source has deleted its keys")
+    shoal.execute_command("BUG.HOLDSAVES")
+    shoal.bgsave()  # the snapshot begins after it, when the target no longer reads
     order(shoal, "MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", node_id(valkey))
+    wait_until(lambda: state(shoal) == "waiting-to-snapshot", "the target has agreed")
 
     def has_child_and_changes() -> bool:
         shoal.incr("{b}n")
         reported = shoal.info()
         return bool(reported["slot_migration_fork_in_progress"] and reported["mem_cluster_slot_export"])
 
-    wait_until(has_child_and_changes, "changes wait behind the snapshot")
+    with standing_still(valkey.info("server")["process_id"]):
+        shoal.execute_command("BGSAVE", "CANCEL")
+        wait_until(has_child_and_changes, "changes wait behind the snapshot")
     wait_until(lambda: state(shoal) == "success", "the slot has moved")
     reported = shoal.info()
     assert 30e6 < reported["total_net_cluster_slot_export_bytes"] < 31e6

@@ -35,7 +35,7 @@ def test_a_database_moves_while_another_source_has_a_slot_open(
         await is_open.wait()
         return await mover_class(*args)
 
-    with Cluster(replicas=0, proxy=True) as cluster:
+    with Cluster(replicas=0, proxy=True, config={"cluster-node-timeout": 15_000}) as cluster:
         first, second, target = cluster.primaries
         first.call("MSET", *(f"{{b}}{number // 2}" for number in range(2 * KEYS)))
         common = ("--dir", str(cluster.directory), "--yes")

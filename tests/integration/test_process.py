@@ -9,6 +9,7 @@ import signal
 import subprocess
 import sys
 
+import psutil
 import pytest
 
 from node.base.platform import IS_LINUX
@@ -21,11 +22,9 @@ _DEADLINE_S = 60.0
 
 def _alive(pid: int) -> bool:
     try:
-        os.kill(pid, 0)
-    except ProcessLookupError:
+        return psutil.Process(pid).status() != psutil.STATUS_ZOMBIE
+    except psutil.NoSuchProcess:
         return False
-    with open(f"/proc/{pid}/stat") as stat:
-        return stat.read().rsplit(")", 1)[1].split()[0] != "Z"
 
 
 class TestCommand:
@@ -223,19 +222,9 @@ class TestEnd:
 
     def test_a_second_sigint_forces_it_even_out_of_a_busy_loop(self, ready_node):
         node = ready_node("--enable-debug-command", "yes")
-        node.connect().send(b"DEBUG SLEEP 1000\r\n")
-        other = node.connect()
-        other.socket.settimeout(0.1)
-
-        def is_busy() -> bool:
-            other.send(b"PING\r\n")
-            try:
-                other.reply()
-            except TimeoutError:
-                return True
-            return False
-
-        wait_until(is_busy, "it sleeps")
+        announce = b"EVAL \"redis.log(redis.LOG_WARNING, 'sleeping')\" 0"
+        node.connect().send(b"MULTI\r\n%b\r\nDEBUG SLEEP 1000\r\nEXEC\r\n" % announce)
+        node.wait_for_log("sleeping")
         node.process.send_signal(signal.SIGINT)
         node.wait_for_log("Received SIGINT")
         node.process.send_signal(signal.SIGINT)

@@ -143,10 +143,10 @@ def test_a_soft_limit_counts_in_time(ready_node):
     other = node.connect()
     other.call("SET", "k", "x" * 100_000)
     deaf = node.connect()
+    number, before_s = deaf.call("CLIENT", "ID"), time.monotonic()
     deaf.send(b"GET k\r\n" * 200)
-    wait_until(lambda: b"cmd=get" in other.call("CLIENT", "LIST"))
-    assert other.call("CLIENT", "LIST").count(b"\n") == 2
-    wait_until(lambda: other.call("CLIENT", "LIST").count(b"\n") == 1)
+    wait_until(lambda: not other.call("CLIENT", "LIST", "ID", number))
+    assert time.monotonic() - before_s > 0.9
 
 
 def test_a_request_longer_than_the_query_buffer_limit(ready_node):
@@ -189,8 +189,8 @@ def test_a_pause_keeps_pipelines_in_order(shared_node):
 
 def test_a_pause_ends_by_itself(shared_node):
     client = shared_node.connect()
-    client.call("CLIENT", "PAUSE", 200)
     before_s = time.monotonic()
+    client.call("CLIENT", "PAUSE", 200)
     assert client.call("PING") == b"PONG"
     assert time.monotonic() - before_s > 0.15
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Iterator, Sequence
+from functools import partial
 from typing import Any
 
 import pytest
@@ -15,6 +16,7 @@ from connections import cluster_client, redis_client
 from gossip.slots import key_slot
 from programs import program
 from shoal.testing import Cluster, Server
+from waiting import wait_until
 
 DEADLINE_S = 20.0
 
@@ -127,7 +129,7 @@ def test_redis_pys_cluster_client(cluster: Cluster) -> None:
         client.publish("plain", "one")
         assert next_message(listener)["data"] == b"one"
         for channel in ("{a}shard", "{b}shard"):
-            client.spublish(channel, f"to {channel}")
+            wait_until(partial(client.spublish, channel, f"to {channel}"), "the subscription has arrived")
             end_s = time.monotonic() + DEADLINE_S
             message = None
             while message is None and time.monotonic() < end_s:

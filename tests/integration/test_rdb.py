@@ -327,7 +327,7 @@ def test_each_value_has_the_digest_of_redis_server(shoal, start_redis, data: Pat
 
 @pytest.mark.parametrize("policy", ["allkeys-lru", "allkeys-lfu"])
 def test_uses_of_keys_survive_in_both_directions(shoal, start_redis, data: Path, policy: str) -> None:
-    arguments = ("--maxmemory-policy", policy)
+    arguments = ("--maxmemory-policy", policy, "--lfu-decay-time", "0")  # or FREQ drops at a full minute
     idle = ("IDLETIME", 500) if policy.endswith("lru") else ("FREQ", 77)
     question = "IDLETIME" if policy.endswith("lru") else "FREQ"
     ours = shoal(data, *arguments)
@@ -381,7 +381,7 @@ def test_a_replica_that_restarts_continues_from_its_file(
         primary = shoal(tmp_path / "primary", "--save", "")
         port = primary.node.port
     else:
-        port = start_redis(*DEBUG).port
+        port = start_redis(*DEBUG, "--repl-diskless-sync-delay", "0").port
         primary = client_of(port)
     fill(primary)
     follow = ("--replicaof", f"127.0.0.1 {port}")

@@ -344,7 +344,7 @@ def test_expiry_is_the_primarys(pair: Pair) -> None:
     primary.client.set("k", "v", px=150)
     primary.client.set("stays", "v", ex=1000)
     assert primary.client.wait(1, 5000) == 1
-    assert replica.client.pttl("stays") == pytest.approx(primary.client.pttl("stays"), abs=100)
+    assert replica.client.pexpiretime("stays") == primary.client.pexpiretime("stays") > 0
     wait_until(lambda: replica.client.get("k") is None, "it is gone")
     wait_until(lambda: replica.client.dbsize() == 1, "it is dropped")
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import resource
+import socket
 from collections.abc import Iterator
 
 import hiredis
@@ -112,7 +113,7 @@ def test_unread_replies_are_bounded_and_leave_room_for_small_queries(filled: Nod
     readers = [raw_client(filled) for _ in range(12)]
     for reader in readers:
         reader.send(hiredis.pack_command(EVERYTHING))
-        full.call("PING")
+        assert reader.socket.recv(1, socket.MSG_PEEK)
         wait_until(lambda: not figure(full, "blocked_clients"), "the query is answered")
     assert figure(full, "mem_not_counted_for_evict") < 160 << 20
     assert full.call("FT.SEARCH", "i", "*")[0] == COUNT

@@ -99,6 +99,7 @@ def test_no_way_of_storing_a_value_copies_it_nor_does_its_replay(ready_node: Sta
     client, empty_bytes = primary.connect(), peak_bytes(replica)
     client.send(packed(*WRITES[name], ("SELECT", 0), ("WAIT", 1, 0)))
     assert [client.reply() for _ in range(len(WRITES[name]) + 2)][-1] == 1
+    assert client.call("WAITAOF", 1, 0, 0)[0] == 1  # a slow fsync postpones writes
     copy = shutil.copytree(primary.directory / "appendonlydir", primary.directory / "copy" / "appendonlydir")
     restarted = ready_node(*options, "--dir", str(copy.parent))
     nodes = primary, replica, restarted

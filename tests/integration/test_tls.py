@@ -319,7 +319,9 @@ class TestReplication:
     def test_with_redis_server(self, tls_node, tls_arguments, start_redis, free_port, client):
         """Ours follows it, and it follows ours."""
         redis_port, second_port = free_port(), free_port()
-        original = start_redis(*tls_arguments, "--tls-port", str(redis_port))
+        original = start_redis(
+            *tls_arguments, "--tls-port", str(redis_port), "--repl-diskless-sync-delay", "0"
+        )
         ours = tls_node("--tls-replication", "yes", "--replicaof", f"127.0.0.1 {redis_port}")
         follower = ("--tls-replication", "yes", "--replicaof", f"127.0.0.1 {ours.tls_port}")
         last = start_redis(*tls_arguments, "--tls-port", str(second_port), *follower)

@@ -33,7 +33,7 @@ def start(ready_node: Callable[..., Any], start_peer: Callable[..., Any], tmp_pa
     def begin(name: str, *arguments: str, files: Path | None = None) -> redis.Redis:
         directory = tmp_path / f"home-{len(list(tmp_path.iterdir()))}"
         shutil.copytree(files, directory) if files else directory.mkdir()
-        args = ["--dir", str(directory), *arguments]
+        args = ["--dir", str(directory), "--repl-diskless-sync-delay", "0", *arguments]
         server = ready_node(*args, "--save", "") if name == SHOAL else start_peer(name, *args)
         client = redis.Redis(port=server.port, socket_timeout=60, retry=Retry(NoBackoff(), 0))
         wait_until(lambda: client.dbsize() >= 0, "its files are loaded", not_yet=redis.BusyLoadingError)
@@ -170,7 +170,7 @@ def test_older_replicas_have_what_streams_gained_later(start: Start, older: str)
 )
 def test_replicas_have_every_value(start: Start, primary: str, replica: str, diskless: str) -> None:
     """Those of the snapshot, and what follows it."""
-    source = start(primary, "--repl-diskless-sync", diskless, "--repl-diskless-sync-delay", "0")
+    source = start(primary, "--repl-diskless-sync", diskless)
     fill(source, newest=primary != VALKEY)
     port = source.server.port  # type: ignore[attr-defined]
     target = start(replica, "--replicaof", f"127.0.0.1 {port}")

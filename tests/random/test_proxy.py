@@ -80,8 +80,9 @@ def test_transactions_across_shards_equal_those_of_one_server(
     workers: str, report_count: Callable[[int], None]
 ) -> None:
     """Their commands are those that the proxy port queues. Scripts and SORT may use undeclared keys."""
+    config = {"worker-threads": workers, "cluster-node-timeout": 15_000}
     with (
-        testing.Cluster(replicas=0, proxy=True, config={"worker-threads": workers}) as cluster,
+        testing.Cluster(replicas=0, proxy=True, config=config) as cluster,
         testing.Node() as node,
         closing((ours := Wire(cluster.proxy_port, cluster.nodes[0].directory / "node.log")).socket),
         closing((single := Wire(node.port, node.directory / "node.log")).socket),

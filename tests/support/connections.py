@@ -92,6 +92,12 @@ def cluster_client(cluster: Cluster, **options: Any) -> RedisCluster:
     return RedisCluster(startup_nodes=nodes, **{"decode_responses": True} | options)
 
 
+def shut_down(client: redis.Redis, **options: bool) -> None:
+    """Sends SHUTDOWN once. By default redis-py repeats it for seconds, since the connection closes."""
+    client.set_retry(Retry(NoBackoff(), 0))
+    client.shutdown(**options)
+
+
 def owned_slots(server: Server) -> list[int]:
     """The slots that the server itself claims."""
     ranges = (each for each in server.call("CLUSTER", "SLOTS") if each[2][1] == server.port)

@@ -13,16 +13,15 @@ from redis import Redis
 
 @contextmanager
 def load(port: int) -> Iterator[None]:
-    """Somebody reads one key all the time, and another one now and then."""
+    """Reads two keys. One costs so much more that a preempted read of the other cannot outweigh it."""
     ended = threading.Event()
 
     def run() -> None:
         with Redis(port=port) as client:
-            client.set("{bar}hot", "x" * 1000)
+            client.mset({"{bar}hot": "x" * 1000, "{bar}cool": "x" * 50})
             while not ended.is_set():
-                for _ in range(9):
-                    client.get("{bar}hot")
-                client.get("{bar}cool")
+                for key in ("{bar}hot", "{bar}cool"):
+                    client.lcs(key, key)
 
     thread = threading.Thread(target=run)
     thread.start()

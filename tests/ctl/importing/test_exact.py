@@ -24,7 +24,9 @@ LIBRARY = "#!lua name=gone\nredis.register_function('f', function() end)"
 
 @pytest.fixture(scope="module")
 def sides() -> Iterator[tuple[Side, Side]]:
-    cluster = testing.Cluster(shards=2, replicas=0, config={"cluster-databases": 4})
+    cluster = testing.Cluster(
+        shards=2, replicas=0, config={"cluster-databases": 4, "cluster-node-timeout": 15_000}
+    )
     with started(testing.Node(config=SYNC_AT_ONCE)) as source, started(cluster) as target:
         yield source, target
 

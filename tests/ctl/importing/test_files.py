@@ -12,6 +12,7 @@ import pytest
 from redis import Redis
 from redis.cluster import RedisCluster
 
+from connections import shut_down
 from waiting import wait_until
 
 pytestmark = pytest.mark.extended
@@ -125,7 +126,7 @@ def test_a_truncated_aof_is_imported_up_to_its_last_complete_command(
 ) -> None:
     source = written()
     before = values(source)
-    source.shutdown(nosave=True)
+    shut_down(source, nosave=True)
     folder = source.directory / "appendonlydir"
     [increment] = folder.glob("*.incr.*")
     increment.write_bytes(increment.read_bytes() + tail)

@@ -137,7 +137,7 @@ def test_a_dry_run_says_what_it_cannot_check_for_redis(start: Any, older: Any) -
 
 def test_rejected_values_are_reported_and_the_rest_is_imported(start: Any, older: Any) -> None:
     """From an append-only file, with the commands that follow for them; from a server; and in a cut-over."""
-    source = start("valkey-9/valkey-server", "--appendonly", "yes")
+    source = start("valkey-9/valkey-server", "--appendonly", "yes", "--appendfsync", "no")
     source.mset({"a": 1, "b": 1})
     source.hset("hash", "f", 1)
     source.hexpire("hash", 1000, "f")

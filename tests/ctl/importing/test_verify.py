@@ -66,7 +66,8 @@ Verify = Callable[..., Any]
 
 @pytest.fixture(scope="module")
 def shared() -> Iterator[tuple[Node, Cluster]]:
-    with Node() as node, Cluster(shards=2, proxy=True, config={"enable-debug-command": "yes"}) as cluster:
+    config = {"enable-debug-command": "yes", "cluster-node-timeout": 15_000}
+    with Node() as node, Cluster(shards=2, proxy=True, config=config) as cluster:
         yield node, cluster
 
 
@@ -116,7 +117,7 @@ def planted(column: int) -> str:
 def test_a_difference_in_each_type_is_found(
     ctl: Any, verify: Verify, start: Any, cluster: Cluster, tmp_path: Path, kind: str
 ) -> None:
-    server = start("shoal", "--appendonly", "yes", *" ".join(LARGE_ENCODINGS).split())
+    server = start("shoal", "--appendonly", "yes", "--appendfsync", "no", *" ".join(LARGE_ENCODINGS).split())
     definitions = f'FUNCTION LOAD "{LIBRARY % 1}"; FT.CREATE idx PREFIX 1 doc: SCHEMA a TEXT'
     for port in (server.port, cluster.proxy_port):
         send(port, f"{planted(0)}; {definitions}; SELECT 3; SET other 1")
@@ -296,7 +297,7 @@ async def test_a_key_that_keeps_changing_is_decided_once_writes_stop(
 @pytest.mark.extended
 @pytest.mark.parametrize("change", ["reshard", "failover"])
 async def test_no_key_escapes_while_a_source_cluster_changes(cluster: Cluster, change: str) -> None:
-    with Cluster(shards=2) as source:
+    with Cluster(shards=2, config={"cluster-node-timeout": 15_000}) as source:
         keys = [f"{{{tag}}}{number}" for tag in "ab" for number in range(60)]
         for key in keys:
             source.primary_of(key).call("SET", key, 1)

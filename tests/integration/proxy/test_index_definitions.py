@@ -17,6 +17,7 @@ pytestmark = pytest.mark.extended
 CREATE = ("FT.CREATE", "i", "PREFIX", 1, "{", "SCHEMA", "t", "TEXT")
 KEYS = [b"{a}", b"{b}", b"{c}"]
 MODULE_MESSAGES = 9
+SOON_BACK = ("--cluster-node-timeout", "5000")  # a primary stays marked as failed for twice as long
 
 
 def fill(client) -> None:
@@ -134,7 +135,7 @@ def test_a_node_that_is_behind_catches_up_for_a_query(start_cluster):
 
 
 def test_a_node_that_was_down_learns_of_a_creation_and_of_a_drop(start_cluster):
-    cluster = start_cluster("--appendonly", "yes")
+    cluster = start_cluster("--appendonly", "yes", *SOON_BACK)
     first = cluster.admins[0]
     fill(cluster.connect(0))
     assert first.ask("FT.CREATE", "old", "SCHEMA", "t", "TEXT") == b"OK"
@@ -238,7 +239,7 @@ def test_definitions_stay_until_every_shard_is_flushed(cluster, flush):
 
 
 def test_the_flush_of_a_primary_that_has_yet_to_learn_the_definitions_counts(start_cluster):
-    cluster = start_cluster()
+    cluster = start_cluster(*SOON_BACK)
     client = cluster.connect(0)
     assert client.ask(*CREATE) == b"OK"
     cluster.nodes[2].kill()

@@ -116,7 +116,7 @@ def test_no_message_is_lost_in_a_planned_failover_or_an_atomic_move(start_cluste
 
 
 def test_subscriptions_follow_a_failover_to_another_server_and_back(free_port):
-    port, config = free_port(), {"notify-keyspace-events": "El"}
+    port, config = free_port(), {"notify-keyspace-events": "El", "cluster-node-timeout": 15_000}
     with (
         testing.Cluster(
             shards=3, replicas=0, config=config, node_config=[{"cluster-proxy-port": port}, {}, {}]

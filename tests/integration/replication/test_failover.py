@@ -59,11 +59,11 @@ def test_a_failover_that_cannot_be_is_abandoned(lab: Any) -> None:
     proxy.stall()
     primary.call("SET", "k", "x" * 1000)
     assert primary.call("FAILOVER", "TIMEOUT", 200) == b"OK"
-    assert reported(primary) == ("master", "waiting-for-sync")
     assert primary.call("SET", "k", "written after the pause")
     assert reported(primary) == ("master", "no-failover")
     assert "Replica never caught up before timeout" in primary.logged()
     assert primary.call("FAILOVER") == b"OK"
+    assert reported(primary) == ("master", "waiting-for-sync")
     assert primary.call("FAILOVER", "ABORT") == b"OK"
     assert primary.call("SET", "k", "again")
     proxy.go_on()

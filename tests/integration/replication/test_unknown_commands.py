@@ -128,9 +128,8 @@ def test_everyday_commands_end_no_stream(lab: Any, start_primary: Any, name: str
         )
 
     wait_until(is_equal, "the same data")
-    assert primary.execute_command("HTTL", "deadlines", "FIELDS", 2, "a", "b") == [
-        pytest.approx(left_s, abs=1) for left_s in replica.call("HTTL", "deadlines", "FIELDS", 2, "a", "b")
-    ]
+    expiry_times = ("HPEXPIRETIME", "deadlines", "FIELDS", 2, "a", "b")
+    assert primary.execute_command(*expiry_times) == replica.call(*expiry_times)
     assert replica.info("stats")["unexpected_error_replies"] == 0
     assert primary.info("stats")["sync_full"] == 1
 

@@ -33,7 +33,7 @@ class Program:
 
     def ask(self, *args: str) -> Any:
         """The reply as it came; an error as its text."""
-        client = redis.Redis(port=self.port, decode_responses=True, protocol=2)
+        client = redis.Redis(port=self.port, decode_responses=True, protocol=2, retry=None)
         client.response_callbacks.clear()
         try:
             return client.execute_command(*args)
@@ -110,6 +110,7 @@ class Site:
         path = self.directory / f"data-{port}"
         path.mkdir(exist_ok=True)
         options = ["--port", str(port), "--bind", "127.0.0.1", "--save", "", "--dir", str(path)]
+        options += ["--repl-diskless-sync-delay", "0"]
         if self.servers and port != self.servers[0].port:
             options += ["--replicaof", f"127.0.0.1 {self.servers[0].port}"]
         if file is not None:
@@ -152,12 +153,14 @@ class Site:
         replicas, others = len(self.servers) - 1, len(self.sentinels) - 1
 
         def is_known(sentinel: Program) -> bool:
-            state = sentinel.client.sentinel_master(NAME)
+            linked = [
+                each for each in sentinel.client.sentinel_sentinels(NAME) if not each["is_disconnected"]
+            ]
             up = [
                 each for each in sentinel.client.sentinel_slaves(NAME)
                 if each["master-link-status"] == "ok" and not each["is_disconnected"]
             ]  # fmt: skip
-            return len(up) == replicas and state["num-other-sentinels"] == others
+            return len(up) == replicas and len(linked) == others
 
         for sentinel in self.sentinels:
             until(lambda sentinel=sentinel: is_known(sentinel), f"{sentinel.port} knows everybody")

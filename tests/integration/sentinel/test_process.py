@@ -8,6 +8,7 @@ import sys
 
 import pytest
 
+from connections import shut_down
 from waiting import wait_until
 
 NAME = "mymaster"
@@ -35,7 +36,7 @@ class TestEnd:
     @pytest.mark.parametrize("by_command", [True, False])
     def test_it_ends_in_good_order_and_saves_no_data(self, site, watching, by_command):
         if by_command:
-            watching.client.shutdown()
+            shut_down(watching.client)
         else:
             watching.end(signal.SIGTERM)
         assert watching.process.wait(30) == 0

@@ -100,7 +100,7 @@ def test_it_follows_what_ctl_does() -> None:
         assert added.port == cluster.proxy_port + 1
         ahead_s = int(first.call("TIME")[0])
         wait_until(lambda: int(added.call("TIME")[0]) >= ahead_s, "the new node has the clock")
-        ctl(cluster, "rotate-password", SHOAL_NEW_PASSWORD="new")
+        ctl(cluster, "rotate-password", "--quiet-for", "1", SHOAL_NEW_PASSWORD="new")
         assert added.url == f"redis://:new@{added.address}"
         cluster.partition(first)
         assert first.node_id in str(added.call("DEBUG", "FAULT", "STATUS"))

@@ -244,13 +244,14 @@ def test_files_go_to_a_store_and_come_back(source: Any, tmp_path: Path) -> None:
 def test_a_store_that_fails_or_hangs_loses_nothing(source: Any, tmp_path: Path) -> None:
     folder, store = tmp_path / "backups", tmp_path / "store"
     old = take(source, folder)
-    options = (str(folder), "--keep-last", "1", "--store-timeout", "1s")
+    options = (str(folder), "--keep-last", "1")
     fails = "echo no such bucket >&2; exit 4"
     said = source("backup", *options, "--store-with", fails, status=1)
     assert "failed with status 4: no such bucket" in said
     assert "the next run stores it" in said
     hangs = f"sleep 600 & echo $! >{tmp_path}/pid; wait"
-    assert "did not finish within 1 s" in source("backup", *options, "--store-with", hangs, status=1)
+    said = source("backup", *options, "--store-with", hangs, "--store-timeout", "1s", status=1)
+    assert "did not finish within 1 s" in said
     pid = int((tmp_path / "pid").read_text())
     wait_until(lambda: not Path(f"/proc/{pid}").exists(), "what the command had started has ended")
     assert len(backups(folder)) == 3

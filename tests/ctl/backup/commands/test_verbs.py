@@ -18,6 +18,7 @@ from redis import Redis
 from redis.cluster import RedisCluster
 from redis.exceptions import ResponseError
 
+from connections import shut_down
 from ctl.backup.execute.restore import load as restore_load
 from ctl.errors import UnreachableError
 from ctl.execute.replication_link import ReplicationLink
@@ -491,7 +492,7 @@ def test_writes_are_followed_until_the_cut_over(
 def test_a_source_that_dies_midway_is_reported(server: Redis, target: Any) -> None:
     def die_when_followed() -> None:
         await_follower(server)
-        server.shutdown(nosave=True, now=True)
+        shut_down(server, nosave=True, now=True)
 
     killer = threading.Thread(target=die_when_followed)
     killer.start()

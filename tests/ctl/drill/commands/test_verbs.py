@@ -104,7 +104,7 @@ def no_trace(drills: Drills) -> None:
     """No key, no fault, no level of the log is left behind."""
     for port in drills.ports:
         with Redis(port=port, decode_responses=True) as node:
-            assert node.dbsize() == 0
+            wait_until(lambda node=node: node.dbsize() == 0, "replicas have deleted the keys too")
             assert node.config_get("loglevel") == {"loglevel": "notice"}
 
 
@@ -112,7 +112,7 @@ def test_kill_reports_the_failover(shoal: Drills, tmp_path: Path) -> None:
     page, charts = tmp_path / "kill.html", tmp_path / "charts"
     history, charts_again = str(tmp_path / "history"), tmp_path / "charts-again"
     pages = ("--report", str(page), "--html", str(charts), "--history", history)
-    report = shoal.report("kill", "--duration", "1", "--max-unavailable-ms", "20000", *pages)
+    report = shoal.report("kill", "--duration", "3", "--max-unavailable-ms", "20000", *pages)
     assert report["verdict"] == "passed"
     reached = milestones(report)
     assert [name for name in ("FAIL", "election", "promotion") if name not in reached] == []
