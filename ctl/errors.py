@@ -23,7 +23,10 @@ Exit status:
 
 
 class CtlError(Exception):
-    """`text` is one line without a full stop, `hint` a sentence or empty."""
+    """An error that ctl reports to the user.
+
+    `text` is one line without a full stop, `hint` a sentence or empty.
+    """
 
     def __init__(self, text: str, hint: str = "", *, status: int = EXIT_FAILED) -> None:
         super().__init__(text)

@@ -44,7 +44,7 @@ def without_urls(message: str) -> str:
 
 
 def count(number: int, noun: str, verb: str = "") -> str:
-    """`1 slot`, `2,000 slots`, `2 primaries`; with a verb `1 slot has`, `2 slots have`."""
+    """Formats a count: `1 slot`, `2,000 slots`, `2 primaries`; with a verb `1 slot has`, `2 slots have`."""
     if number == 1:
         return f"1 {noun} {verb}".rstrip()
     many = f"{noun[:-1]}ies" if noun.endswith("ry") else f"{noun}s"
@@ -52,7 +52,7 @@ def count(number: int, noun: str, verb: str = "") -> str:
 
 
 def listed(names: Iterable[str], verb: str = "", limit: int = 6) -> str:
-    """`a`, `a, b and 3 more`; with a verb `a has`, `a, b have`."""
+    """Formats a list: `a`, `a, b and 3 more`; with a verb `a has`, `a, b have`."""
     known = list(names)
     more = len(known) - limit
     text = ", ".join(known[:limit]) + (f" and {more} more" if more > 0 else "")
@@ -67,7 +67,7 @@ def shortened(slots: SlotSet, limit: int = 6) -> str:
 
 
 def slots_named(slots: SlotSet, verb: str = "") -> str:
-    """`slot 5`, `slots 0-99 200`; with a verb `slot 5 has`, `slots 0-99 200 have`."""
+    """Formats slots: `slot 5`, `slots 0-99 200`; with a verb `slot 5 has`, `slots 0-99 200 have`."""
     if len(slots) == 1:
         return f"slot {slots} {verb}".rstrip()
     return f"slots {shortened(slots)} {_of_many(verb)}".rstrip()
@@ -78,7 +78,7 @@ def _of_many(verb: str) -> str:
 
 
 def span(seconds: float) -> str:
-    """`40 s`, `5 min`, `30 h`, `3 days`: in the largest unit that fits twice."""
+    """Formats a duration in the largest unit that fits twice: `40 s`, `5 min`, `30 h`, `3 days`."""
     for size, unit in ((86_400, "days"), (3600, "h"), (60, "min")):
         if seconds >= 2 * size:
             return f"{int(seconds / size):,} {unit}"

@@ -25,7 +25,7 @@ def resembles_url(text: str) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Url:
-    """`user`, `password` and `db` are None if the URL does not give them."""
+    """A parsed `redis://` URL. `user`, `password` and `db` are None if the URL does not give them."""
 
     address: Address
     user: str | None = None
@@ -35,7 +35,7 @@ class Url:
 
     @classmethod
     def parse(cls, text: str) -> Url:
-        """Raises ValueError."""
+        """Parses a URL. Raises ValueError."""
         scheme, _, rest = text.partition("://")
         if scheme.lower() not in USES_TLS:
             raise ValueError("a URL needs one of the schemes redis, rediss, valkey and valkeys, then ://")

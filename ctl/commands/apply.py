@@ -28,7 +28,7 @@ def command(plan: Path, **options: Any) -> None:
 
 
 def read_plan(path: Path) -> Change:
-    """Raises UsageError if the file cannot be read, PlanError if it is not a plan."""
+    """Reads a plan file. Raises UsageError if the file cannot be read, PlanError if it is not a plan."""
     try:
         text = path.read_text()
     except OSError as error:

@@ -327,7 +327,10 @@ def is_typed(parameter: str) -> bool:
 
 
 def local_cluster(directory: Path) -> LocalCluster:
-    """Raises UsageError if `directory` holds no cluster, CtlError if it holds a copy of one."""
+    """Loads the local cluster.
+
+    Raises UsageError if `directory` holds no cluster, CtlError if it holds a copy of one.
+    """
     cluster = any_local_cluster(directory)
     require_original(cluster)
     return cluster

@@ -234,7 +234,9 @@ def check_host(host: str, directives: Sequence[Directive]) -> None:
 
 
 def with_durable(given: Sequence[Directive], replicas: int, server: str | None) -> list[Directive]:
-    """`given` plus the other directives that durable mode needs. Raises UsageError if it is not possible."""
+    """Returns `given` plus the other directives that durable mode needs. Raises UsageError if it is not
+    possible.
+    """
     if not replicas:
         raise UsageError("--durable needs replicas, which confirm writes", "Give --replicas 1.")
     _require_shoal("--durable", server)

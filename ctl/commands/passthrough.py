@@ -14,7 +14,9 @@ from ctl.commands.option_names import meant_options
 
 
 class PassthroughVerb(Verb):
-    """An argument is an option only if it is exactly one of the verb's, and stands before `--`. One that
+    """A verb that passes its arguments to the nodes.
+
+    An argument is an option only if it is exactly one of the verb's, and stands before `--`. One that
     resembles an option is refused, since the command might otherwise run on the wrong cluster.
     """
 

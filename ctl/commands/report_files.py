@@ -29,7 +29,7 @@ def require_writable(paths: Iterable[Path]) -> None:
 
 
 def write_pages(pages: Mapping[Path, str], *, quiet: bool) -> None:
-    """Raises CtlError."""
+    """Writes report files. Raises CtlError."""
     for path, text in pages.items():
         try:
             path.write_text(text)

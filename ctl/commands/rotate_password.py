@@ -141,7 +141,7 @@ async def _found(
 
 
 def counted(snapshot: ClusterSnapshot, among: Collection[str]) -> str:
-    """`3 servers and 3 sentinels`."""
+    """Counts members by kind: `3 servers and 3 sentinels`."""
     if not snapshot.has_sentinels:
         return plural(len(snapshot.members), "node")
     nouns = {NODES: "server", SENTINELS: "sentinel"}

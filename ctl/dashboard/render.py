@@ -1,7 +1,7 @@
 """The documents sent to the page as server-sent events. The page shows names as text, never as markup.
 
 `start` has the history that a newly opened page has missed. `look` is sent for each sample, `closer` after
-each inspection, and `failovers` when a new fail-over is known. Wall-clock times are in seconds.
+each inspection, and `failovers` when a new failover is known. Wall-clock times are in seconds.
 """
 
 from __future__ import annotations
@@ -44,7 +44,10 @@ def start(
     happened: Iterable[tuple[float, ClusterEvent]],
     history: Sequence[tuple[float, Mapping[str, NodeMetrics]]],
 ) -> dict[str, Json]:
-    """`history` is sent by node and figure, in columns of the same length as `at_s`."""
+    """Builds the first document for a new viewer.
+
+    `history` is sent by node and figure, in columns of the same length as `at_s`.
+    """
     nodes = dict.fromkeys(node_id for _, figures in history for node_id in figures)
     columns: dict[str, Json] = {
         node_id: {

@@ -75,7 +75,7 @@ async def _vitals(fleet: Fleet, view: NodeView, facts: NodeFacts) -> NodeVitals:
 
 
 def written_bytes_per_s(before: Reply, after: Reply, elapsed_s: float) -> float | None:
-    """From two replies of INFO replication."""
+    """Computes the rate of the replication stream from two replies of INFO replication."""
     offsets = [
         parse_info(reply.decode(errors="replace")).get("master_repl_offset", "")
         for reply in (before, after)

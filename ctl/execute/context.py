@@ -27,7 +27,9 @@ from ctl.snapshot import Address, ClusterSnapshot, Member
 
 @dataclass
 class ChangeContext:
-    """`check_lock` raises if ctl may no longer make changes. `say` shows the operator what ctl is waiting
+    """What the steps of a change work with.
+
+    `check_lock` raises if ctl may no longer make changes. `say` shows the operator what ctl is waiting
     for, `report` does so for waits that may be long, and `note` shows text that stays on the screen;
     `shown_notes` has the notes already shown. `local` is updated as processes start and stop. `regain` takes
     the lock again after the node that holds it was restarted. `interruption` is what writers saw during
@@ -96,7 +98,9 @@ class ChangeContext:
                 self.local = local_growth.with_password(self.local, password, kind)
 
     def primary(self, snapshot: ClusterSnapshot, node: str) -> Member:
-        """`node` if it is a healthy primary, or else its successor. Raises UnreachableError if neither is."""
+        """Returns `node` if it is a healthy primary, or else its successor. Raises UnreachableError if
+        neither is.
+        """
         member = snapshot.member(node)
         if member is not None and member.is_primary and member.healthy:
             return member

@@ -35,7 +35,7 @@ Made = TypeVar("Made")
 
 CLEAN_UP_TIMEOUT_S = 3.0
 STALL_S = 30.0
-"""Without a time-out, a creation is given up after this long without progress."""
+"""Without a timeout, a creation is given up after this long without progress."""
 START_S = 0.5
 """Added to that for each node that starts: they share the cores, so all become ready at about one time."""
 EXISTS = "The cluster already exists and is healthy."
@@ -111,7 +111,7 @@ async def or_give_up(cluster: LocalCluster, making: Awaitable[Made]) -> Made:
 
 
 async def ip_of(host: str) -> str:
-    """Raises UsageError for an unknown host."""
+    """Resolves a host name. Raises UsageError for an unknown host."""
     try:
         return (await resolve([Address(host, 0)]))[0].host
     except UnreachableError:

@@ -45,7 +45,7 @@ class Deployment:
         return self.fleet
 
     async def look(self, seeds: Iterable[Address], *, patience_s: float | None = None) -> ClusterSnapshot:
-        """As `gather`. Raises UnreachableError."""
+        """Takes a snapshot, as `gather` does. Raises UnreachableError."""
         return await gather(self.fleet, seeds, patience_s=patience_s)
 
     def config_command(self, _node: Address) -> tuple[str, ...]:

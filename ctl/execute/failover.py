@@ -1,7 +1,7 @@
-"""Runs a fail-over and measures what clients see: how long writes to the shard were not acknowledged.
+"""Runs a failover and measures what clients see: how long writes to the shard were not acknowledged.
 
 During the promotion, a probe keeps writing a key of the shard and follows MOVED like any client. The longest
-gap between two acknowledged writes is how long a client would have waited. Without a fail-over, the gap is
+gap between two acknowledged writes is how long a client would have waited. Without a failover, the gap is
 one round trip plus the probe's pause.
 """
 
@@ -46,7 +46,9 @@ WHY_UNDONE = "redis-server counted the votes of its last election"
 
 @dataclass(frozen=True, slots=True)
 class FailoverReport:
-    """Times in milliseconds from the command. `writes_refused_ms` is None for a shard without slots.
+    """The measurements of a failover.
+
+    Times in milliseconds from the command. `writes_refused_ms` is None for a shard without slots.
     `write_errors` are the errors that a writer got; without any, its writes only waited.
     """
 
@@ -103,7 +105,7 @@ class WriteProbe:
                 await self._clean_up(self._key)
 
     def begin(self) -> float:
-        """Marks the start of the fail-over and returns its time. Earlier gaps (connecting) do not count."""
+        """Marks the start of the failover and returns its time. Earlier gaps (connecting) do not count."""
         now = trio.current_time()
         self.longest_gap_s = 0.0
         if not self.successes:
@@ -260,9 +262,9 @@ async def _introduce(
 ) -> None:
     """Waits up to `INTRODUCE_S` until all nodes know whose replica this node is.
 
-    Soon after another fail-over they may not. Voters then refuse it as "a master node", the primary ignores
-    its request, and the replica can only retry after twice the node time-out. A MEET updates them at once. A
-    node that lags does not block the fail-over: a majority may be reached without it.
+    Soon after another failover they may not. Voters then refuse it as "a master node", the primary ignores
+    its request, and the replica can only retry after twice the node timeout. A MEET updates them at once. A
+    node that lags does not block the failover: a majority may be reached without it.
     """
     notified: set[Address] = set()
     with trio.move_on_after(INTRODUCE_S):

@@ -24,8 +24,8 @@ from node.resp.client import Client, LinkError, Reply, ReplyError
 DEFAULT_TIMEOUT_S = 5.0
 OPEN_FILES = 8192
 NODES_PER_SECOND = 50
-"""Time-outs grow by a second for this many nodes, since a reply may wait while ctl reads all the others."""
-# Transient errors: a node is loading, a fail-over or key migration is in progress, or a link broke.
+"""Timeouts grow by a second for this many nodes, since a reply may wait while ctl reads all the others."""
+# Transient errors: a node is loading, a failover or key migration is in progress, or a link broke.
 PASSING_ERRORS = ("IOERR", "TRYAGAIN", "LOADING", "MASTERDOWN", "CLUSTERDOWN", "BUSY")
 
 
@@ -83,7 +83,10 @@ class Fleet:
         return self._base_timeout_s + len(self._addresses) // NODES_PER_SECOND
 
     async def client(self, address: Address, lane: int = 0, db: int = 0) -> Client:
-        """Also raises ReplyError if the node has no such database."""
+        """Returns the connection to a node, opened on first use.
+
+        Also raises ReplyError if the node has no such database.
+        """
         where = (address, lane, db)
         self._addresses.add(address)
         async with self._locks.setdefault(where, trio.Lock()):

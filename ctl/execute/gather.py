@@ -109,7 +109,7 @@ async def gather_only(
 
     Once a node has answered, here or earlier (`known`), the others are given up when no answer has come for
     `patience_s`; those that some node cannot reach either, after a fraction of that. With None, the fleet's
-    own time-out applies.
+    own timeout applies.
     """
     views: list[NodeView] = []
     unreachable: dict[Address, str] = {}

@@ -59,7 +59,7 @@ def journals_of(local: LocalCluster | None) -> list[Path]:
 
 
 def _usual_directory() -> Path | None:
-    """None for a user ID without a name and without HOME."""
+    """The user's directory for journals. None for a user ID without a name and without HOME."""
     if chosen := os.environ.get("XDG_STATE_HOME"):
         return Path(chosen) / "shoal"
     try:
@@ -214,7 +214,10 @@ def _paths(directory: Path) -> list[Path]:
 
 
 def read(path: Path) -> UnfinishedChange | None:
-    """None for a journal that was cut off before its plan was on disk. Raises CtlError for a damaged one."""
+    """Reads a journal.
+
+    None for a journal that was cut off before its plan was on disk. Raises CtlError for a damaged one.
+    """
     from ctl.plan.change_file import change_of  # as above
 
     try:

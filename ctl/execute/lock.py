@@ -16,7 +16,7 @@ those of others, so at least one of two sees the other. The key is written as so
 
 Guaranteed: if two ctl processes reach the same primary of that slot, only one works. `check` is called before
 every command that changes something. It raises as soon as the lease may have expired by ctl's own clock, or
-the key has been seen with another owner. Not guaranteed: a fail-over of that primary may lose the key before
+the key has been seen with another owner. Not guaranteed: a failover of that primary may lose the key before
 it is replicated, a claim follows the slot only at its next renewal, and a ctl suspended between `check` and
 its command sends that command late. None of these loses data: nodes refuse SETSLOT from the wrong owner, and
 keys move by MIGRATE, which is safe to run concurrently.
@@ -94,7 +94,7 @@ class LockOwner:
 
     @classmethod
     def parse(cls, value: bytes) -> LockOwner:
-        """Raises CtlError for a value that ctl did not write."""
+        """Parses the lock's value. Raises CtlError for a value that ctl did not write."""
         try:
             fields = json.loads(value)
             if fields["lock"] != MARK:
@@ -165,7 +165,7 @@ class Lock:
         self.check()
 
     async def retake(self, on_wait: Callable[[str], None]) -> None:
-        """Takes the lock again, waiting as long as needed for a fail-over or for another ctl to finish."""
+        """Takes the lock again, waiting as long as needed for a failover or for another ctl to finish."""
         while True:
             try:
                 return await self.regain()
@@ -179,7 +179,7 @@ class Lock:
         await self._key.fleet.disconnect()
 
     async def log_in(self, password: str, former: str | None) -> None:
-        """As `Fleet.log_in`."""
+        """Switches the lock's connections to another password, as `Fleet.log_in` does."""
         await self._key.fleet.log_in(password, former)
         if self._is_claim:  # it ended with its connection
             await self._prolong()

@@ -1,7 +1,7 @@
 """Rotates a user's password step by step, or rolls that back, while clients keep working.
 
 Every round checks the wanted state on every node. So a node that was down gets the new password when it is
-back, a node that has joined gets it too, and a fail-over makes no difference: each node has its own users and
+back, a node that has joined gets it too, and a failover makes no difference: each node has its own users and
 settings. Nodes log in with the new password only once every member accepts it.
 """
 

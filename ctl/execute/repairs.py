@@ -69,7 +69,10 @@ class ReachableMember:
 
 
 async def run_repair(context: ChangeContext, step: AssignSlots | BumpEpoch | Meet) -> None:
-    """Raises CtlError, UnreachableError. Running it again finishes an interrupted repair."""
+    """Carries out one repair.
+
+    Raises CtlError, UnreachableError. Running it again finishes an interrupted repair.
+    """
     mender = Repairer(context)
     try:
         match step:
@@ -278,7 +281,7 @@ class Repairer:
         return left
 
     async def _migrate(self, route: MoveRoute, db: int, keys: Sequence[bytes], *options: str) -> bool:
-        """False if the target has refused a key because it exists there."""
+        """Moves keys with MIGRATE. False if the target has refused a key because it exists there."""
         self._context.check_lock()
         where = (route.reach.host, route.reach.port, "", db, MIGRATE_TIMEOUT_MS)
         args: Command = ("MIGRATE", *where, *options, *auth_args(self._context.credentials), "KEYS", *keys)

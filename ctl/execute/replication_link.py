@@ -60,7 +60,10 @@ class ReplicationPosition:
 
 
 class ReplicationLink:
-    """Made by `open_link`. Read `position`, then all of `snapshot()`, then (unless rdb-only) `stream`."""
+    """A connection on which ctl acts as a replica.
+
+    Made by `open_link`. Read `position`, then all of `snapshot()`, then (unless rdb-only) `stream`.
+    """
 
     def __init__(
         self, fleet: Fleet, client: Client, node: Address, position: ReplicationPosition, timeout_s: float

@@ -21,7 +21,7 @@ READY_TIMEOUT_S = 60.0
 
 
 class Restarter(Protocol):
-    """Every method may raise CtlError."""
+    """Stops and starts nodes. Every method may raise CtlError."""
 
     def check(self, member: Member) -> None: ...
     async def stop(self, member: Member) -> None: ...
@@ -100,7 +100,7 @@ class RestartCommand:
 
 
 def local_node(cluster: LocalCluster, member: Member) -> LocalNode:
-    """Raises CtlError for a member that ctl did not start."""
+    """Finds a member's local node. Raises CtlError for a member that ctl did not start."""
     fresh = local.load(cluster.directory) or cluster
     found = next((node for node in fresh.nodes if fresh.address(node) == member.address), None)
     if found is None or not found.running:

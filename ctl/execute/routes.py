@@ -39,7 +39,9 @@ class RoutedReply(NamedTuple):
 
 
 class SlotRouter:
-    """`check_lock` is called before anything is sent, and raises if ctl may no longer make changes. Unless
+    """Sends batches of commands to the owners of their slots.
+
+    `check_lock` is called before anything is sent, and raises if ctl may no longer make changes. Unless
     `may_evict`, nothing is sent to a node that would evict keys to make room for it.
     """
 

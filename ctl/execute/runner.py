@@ -79,7 +79,9 @@ def _by_node(steps: Iterable[Step]) -> list[list[Step]]:
 
 
 class _RunningStage:
-    """`scope` is cancelled at the deadline, or after `stall_s` without progress. `missing` is what a step
+    """The state of a running stage.
+
+    `scope` is cancelled at the deadline, or after `stall_s` without progress. `missing` is what a step
     last waited for.
     """
 

@@ -40,7 +40,7 @@ async def settings_of(
 
 
 async def node_timeout(fleet: Fleet, nodes: Sequence[Address]) -> int:
-    """The node time-out in milliseconds, from the first node that reports it; otherwise Redis's default."""
+    """The node timeout in milliseconds, from the first node that reports it; otherwise Redis's default."""
     for node in nodes:
         try:
             reply = await fleet.call(node, "CONFIG", "GET", "cluster-node-timeout")

@@ -18,7 +18,9 @@ END_S = 2.0
 async def run_shell(
     command: str, variables: Mapping[str, str], what: str, *, timeout_s: float, asks: bool = False
 ) -> None:
-    """Raises CtlError unless the command succeeds in time. The error starts with `what` and ends with the
+    """Runs a shell command.
+
+    Raises CtlError unless the command succeeds in time. The error starts with `what` and ends with the
     command's last line of output.
 
     If the command is stopped, so are its children. With `asks` they are not: it then shares ctl's terminal,

@@ -46,7 +46,7 @@ from node.resp.client import LinkError, ReplyError
 
 
 async def do(context: ChangeContext, step: Step) -> None:
-    """Raises CtlError."""
+    """Runs one step. Raises CtlError."""
     if isinstance(step, TrialStart | Restart):
         await context.regain()
     context.check_lock()

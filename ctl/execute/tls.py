@@ -22,7 +22,10 @@ HANDSHAKE_TURNS = 3
 
 @dataclass(frozen=True, slots=True)
 class TlsOptions:
-    """Paths are absolute. `name`, if set, is the name that certificates must match instead of the host."""
+    """The settings of ctl's TLS connections.
+
+    Paths are absolute. `name`, if set, is the name that certificates must match instead of the host.
+    """
 
     ca_file: str | None = None
     ca_directory: str | None = None
@@ -45,7 +48,7 @@ class TlsOptions:
 
 
 def tls_client(options: TlsOptions) -> TlsClient:
-    """Raises UsageError for unusable files."""
+    """Builds the TLS client. Raises UsageError for unusable files."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     if options.insecure:
         context.check_hostname = False

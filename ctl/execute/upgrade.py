@@ -55,7 +55,10 @@ def next_server(cluster: LocalCluster, wanted: str | None) -> tuple[str, ...]:
 
 
 async def restart(context: ChangeContext, step: Restart) -> None:
-    """Raises RevertedError if the node was rolled back to its old program, otherwise CtlError."""
+    """Restarts one node with the new program.
+
+    Raises RevertedError if the node was rolled back to its old program, otherwise CtlError.
+    """
     await trio.lowlevel.checkpoint()  # Ctrl-C takes effect between two nodes
     with trio.CancelScope(shield=True):
         await _NodeUpgrade(context, step).take()
@@ -313,7 +316,7 @@ class _NodeUpgrade:
     async def _until(
         self, missing: Callable[[ClusterSnapshot], str | None], steady_s: float
     ) -> ClusterSnapshot:
-        """Returns once nothing has been missing for `steady_s`. The time-out is suspended during a full sync,
+        """Returns once nothing has been missing for `steady_s`. The timeout is suspended during a full sync,
         unless the node keeps starting new ones. Raises CtlError.
         """
         deadline_s = trio.current_time() + self._context.timeout_s

@@ -57,7 +57,10 @@ class TrialCase:
 
 
 async def run_trial(context: ChangeContext, step: TrialStart) -> None:
-    """Raises RevertedError with the reason why the program cannot run here."""
+    """Tries the new program beside the cluster.
+
+    Raises RevertedError with the reason why the program cannot run here.
+    """
     if context.local is None:
         raise CtlError("this plan starts processes of a local cluster", "Name it with --dir.")
     cluster = local.load(context.local.directory) or context.local
@@ -111,7 +114,7 @@ def _settings(cluster: LocalCluster, node: LocalNode) -> Iterator[Directive]:
 async def _start(
     context: ChangeContext, cluster: LocalCluster, step: TrialStart, part: TrialCase, port: int
 ) -> None:
-    """Raises CtlError if the program exits or does not answer in time."""
+    """Starts one trial node. Raises CtlError if the program exits or does not answer in time."""
     node = LocalNode(port)
     directory = cluster.directory / local.TRIAL
     trial = LocalCluster(directory, cluster.host, step.server, (node,), "creating", True, cluster.credentials)

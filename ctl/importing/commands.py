@@ -149,7 +149,10 @@ def _notice(text: str) -> None:
 
 
 def _reopen(source: str, *, dry_run: bool, options: dict[str, Any]) -> None:
-    """Raises CtlError, or UsageError if an option for copying is given."""
+    """Makes the source accept writes again.
+
+    Raises CtlError, or UsageError if an option for copying is given.
+    """
     if given := [name for name in COPYING if is_typed(name)]:
         raise UsageError(f"--reopen copies nothing, so --{given[0].replace('_', '-')} makes no sense with it")
     as_json = options["as_json"]
@@ -166,7 +169,7 @@ def _reopen(source: str, *, dry_run: bool, options: dict[str, Any]) -> None:
 
 
 def _order(options: dict[str, Any]) -> ImportOptions:
-    """Raises UsageError for options that do not go together."""
+    """Reads the import's options. Raises UsageError for options that do not go together."""
     existing = existing_of(replace=options["replace"], skip=options["skip_existing"])
     live = options["live"] or options["cutover"]
     if options["scan"] and live:

@@ -77,7 +77,10 @@ async def sample_keys(fleet: Fleet, snapshot: ClusterSnapshot, scan: MemoryScan,
 
 
 def _begin(scan: MemoryScan, snapshot: ClusterSnapshot) -> list[NodeScan]:
-    """A primary without slots may still hold keys, but is not missed if it is down."""
+    """Chooses the nodes to scan.
+
+    A primary without slots may still hold keys, but is not missed if it is down.
+    """
     return [scan.begin(member) for member in snapshot.primaries if member.view or member.line.slots]
 
 

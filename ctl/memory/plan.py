@@ -25,7 +25,9 @@ LONGEST_NAME = 60
 
 
 class ScannedKey(NamedTuple):
-    """None stands for what the node was not asked, or did not answer. `frequency` is the LFU counter, 0 to
+    """A key and its measurements.
+
+    None stands for what the node was not asked, or did not answer. `frequency` is the LFU counter, 0 to
     255. `ttl_ms` is -1 for a key without a TTL.
     """
 
@@ -74,7 +76,7 @@ class Usage:
 
 @dataclass(slots=True)
 class PrefixUsage(Usage):
-    """`error_bytes`: how much more the prefix may have than was counted."""
+    """The totals of one prefix. `error_bytes`: how much more the prefix may have than was counted."""
 
     error_bytes: int = 0
 
@@ -136,7 +138,7 @@ class NodeScan:
 
     @property
     def total_keys(self) -> int:
-        """As the node reported before the scan."""
+        """The key count that the node reported before the scan."""
         return self.member.view.key_count if self.member.view else 0
 
     def info_bytes(self, *fields: str) -> int:
@@ -201,12 +203,12 @@ class MemoryScan:
         return sum(node.total_keys for node in self.nodes.values())
 
     def biggest(self) -> list[tuple[Member, ScannedKey]]:
-        """Of all nodes, largest first."""
+        """The biggest keys of all nodes, largest first."""
         found = [(node.member, key) for node in self.nodes.values() for key in node.biggest]
         return heapq.nlargest(self.most, found, key=lambda each: _size(each[1]))
 
     def hottest(self) -> list[tuple[Member, ScannedKey]]:
-        """Of all nodes, most used first; empty unless the nodes use an LFU policy."""
+        """The most used keys of all nodes, in order; empty unless the nodes use an LFU policy."""
         found = [(node.member, key) for node in self.nodes.values() for key in node.hottest]
         return heapq.nlargest(self.most, found, key=lambda each: _frequency(each[1]))
 

@@ -54,7 +54,7 @@ def _progress_line(scan: MemoryScan, elapsed_s: float) -> str:
 
 
 def coverage(scan: MemoryScan) -> str:
-    """`30,001 keys`, or `1,000 of 30,001 keys` after a partial scan."""
+    """Says how much was scanned: `30,001 keys`, or `1,000 of 30,001 keys` after a partial scan."""
     if scan.complete or scan.total.keys >= scan.total_keys:
         return plural(scan.total.keys, "key")
     return f"{scan.total.keys:,} of {plural(scan.total_keys, 'key')}"

@@ -69,7 +69,10 @@ def plan_add(
     primary: Member | None,
     equipment: UsersToCopy,
 ) -> tuple[Step, ...]:
-    """`view` is the new node's; None if it is yet to be started. `primary` is the node it will replicate."""
+    """Plans adding a node.
+
+    `view` is the new node's; None if it is yet to be started. `primary` is the node it will replicate.
+    """
     node = view.myself.node_id if view else ""
     if any(member.node_id == node or member.address == address for member in snapshot.members):
         raise PlanError(f"{address} is already a member of the cluster")

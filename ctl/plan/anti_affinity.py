@@ -20,7 +20,7 @@ Node = TypeVar("Node")
 
 
 def deal(nodes: Sequence[Node], hosts: Sequence[str]) -> list[Node]:
-    """`nodes` ordered round-robin by host, starting with the host that has the most."""
+    """Returns `nodes` ordered round-robin by host, starting with the host that has the most."""
     by_host: dict[str, list[Node]] = {}
     for node, host in zip(nodes, hosts, strict=True):
         by_host.setdefault(host, []).append(node)

@@ -38,7 +38,9 @@ def plan_certificates(
     both: str,
     program: str,
 ) -> tuple[Step, ...]:
-    """`pair` is a certificate and its key. `both` is a file with the old and the new authority. `program` is
+    """Plans a rotation of certificates.
+
+    `pair` is a certificate and its key. `both` is a file with the old and the new authority. `program` is
     the command prefix for hints. Raises PlanError.
     """
     _require_reconfigurable(snapshot, current)

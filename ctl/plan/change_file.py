@@ -127,7 +127,7 @@ def _address(text: str | None) -> Address | None:
 
 
 def parse_step(document: Mapping[str, object]) -> Step:
-    """Raises KeyError, TypeError or ValueError if `document` is not a valid step."""
+    """Parses one step. Raises KeyError, TypeError or ValueError if `document` is not a valid step."""
     fields = {name: tuple(value) if isinstance(value, list) else value for name, value in document.items()}
     kind = fields.pop("kind")
     others: tuple[type[Step], ...] = (AssignSlots, BumpEpoch, Meet, AddPassword, AwaitLogins, DropPasswords)

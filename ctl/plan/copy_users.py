@@ -25,7 +25,9 @@ WHERE = "`ctl cluster check` says where"
 
 @dataclass(frozen=True, slots=True)
 class UsersToCopy:
-    """`users` are to be copied to the node; `added` are those that it lacks entirely. `unsure` are the users
+    """The ACL users for a joining node.
+
+    `users` are to be copied to the node; `added` are those that it lacks entirely. `unsure` are the users
     that differ between members. `risks` are sentences.
     """
 
@@ -36,7 +38,10 @@ class UsersToCopy:
 
 
 def plan_user_copy(inspection: Inspection, newcomer: str | None) -> UsersToCopy:
-    """`newcomer` is the id of the joining node within `inspection`; None if the node is yet to be started."""
+    """Chooses the users to copy to a joining node.
+
+    `newcomer` is the id of the joining node within `inspection`; None if the node is yet to be started.
+    """
     members = [member for member in inspection.snapshot.members if member.node_id != newcomer]
     same, unsure = _compared(inspection, members, lambda facts: facts.users)
     facts = inspection.facts.get(newcomer or "")

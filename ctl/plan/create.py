@@ -107,7 +107,7 @@ def primary_count(node_count: int, replicas_per_primary: int) -> int:
         raise PlanError(
             f"{node_count} node{'s are' if node_count != 1 else ' is'} too few for a primary"
             f" with {replicas_per_primary} replica{'s' if replicas_per_primary != 1 else ''}",
-            f"At least {needed} are needed, {3 * needed} for fail-over.",
+            f"At least {needed} are needed, {3 * needed} for failover.",
         )
     return node_count // needed
 
@@ -300,6 +300,6 @@ def _strangers(nodes: Sequence[NodeView], view: NodeView) -> UnmetCondition | No
 
 
 def unsynchronised(replica: NodeView) -> UnmetCondition | None:
-    """None once the replica's link to its primary is up."""
+    """What a replica still waits for. None once the replica's link to its primary is up."""
     is_up = replica.info.get("master_link_status") == "up"
     return None if is_up else UnmetCondition(f"{replica.address} is still synchronising")

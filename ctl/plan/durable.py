@@ -63,7 +63,7 @@ def awaits_first_ack(view: NodeView, linked: int) -> str | None:
 
 
 def unacknowledged(snapshot: ClusterSnapshot, view: NodeView) -> str | None:
-    """`awaits_first_ack` for the replicas that are linked in `snapshot`."""
+    """Evaluates `awaits_first_ack` for the replicas that are linked in `snapshot`."""
     if "confirmation_state" not in view.info:
         return None
     return awaits_first_ack(view, len(_linked(snapshot, view.myself.node_id)))

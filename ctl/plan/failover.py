@@ -21,7 +21,7 @@ Mode = Literal["graceful", "force", "takeover"]
 
 @dataclass(frozen=True, slots=True)
 class Failover:
-    """A planned fail-over in which `replica` replaces `primary`."""
+    """A planned failover in which `replica` replaces `primary`."""
 
     replica: Member
     primary: Member
@@ -48,7 +48,9 @@ def already_promoted(snapshot: ClusterSnapshot, name: str) -> Member | None:
 
 
 def plan_failover(snapshot: ClusterSnapshot, name: str, mode: Mode) -> Failover:
-    """`name` is the replica to promote, or a primary whose most advanced replica is promoted.
+    """Plans a failover.
+
+    `name` is the replica to promote, or a primary whose most advanced replica is promoted.
 
     Raises PlanError if there is no such node, or the requested mode cannot work.
     """
@@ -63,7 +65,7 @@ def plan_failover(snapshot: ClusterSnapshot, name: str, mode: Mode) -> Failover:
         require_majority(snapshot)
     if mode == "graceful" and not primary.healthy:
         raise NoAnswerError(
-            f"its primary {primary.name} does not answer, so a graceful fail-over is not possible",
+            f"its primary {primary.name} does not answer, so a graceful failover is not possible",
             "Use --force. Writes that the replica has not received are lost.",
         )
     if mode == "graceful" and replica.link_state != "up":

@@ -22,7 +22,7 @@ _LOGFMT = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class LogLine:
-    """`at_s` is Unix time."""
+    """One parsed line of a log. `at_s` is Unix time."""
 
     pid: int
     at_s: float
@@ -31,7 +31,10 @@ class LogLine:
 
 
 def parse_line(line: str) -> LogLine | None:
-    """None for anything else that a log may hold: a banner, a traceback, an incomplete line."""
+    """Parses a log line.
+
+    None for anything else that a log may hold: a banner, a traceback, an incomplete line.
+    """
     try:
         match = _LEGACY.match(line) or _LOGFMT.match(line)
         if match is None and not line.startswith("{"):
@@ -44,7 +47,7 @@ def parse_line(line: str) -> LogLine | None:
 
 
 def _unix_s(timestamp: str) -> float:
-    """The legacy format is local time. Raises ValueError."""
+    """Converts a timestamp to Unix time. The legacy format is local time. Raises ValueError."""
     if timestamp.isdecimal():
         return int(timestamp) / 1000
     if " " in timestamp:

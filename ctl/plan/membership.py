@@ -23,7 +23,10 @@ from ctl.snapshot import Address, ClusterSnapshot, NodeView
 
 
 def plan_join(members: Sequence[NodeView], newcomer: NodeView) -> Plan:
-    """`members` are the views of the reachable nodes; `newcomer` may know some of them already."""
+    """Plans joining a node to the cluster.
+
+    `members` are the views of the reachable nodes; `newcomer` may know some of them already.
+    """
     known_to_all = Await(
         "every node knows every other",
         tuple(view.address for view in (*members, newcomer)),

@@ -264,7 +264,10 @@ def plan_rotation(
     since_s: float,
     among: Sequence[str] = (NODES,),
 ) -> tuple[PasswordStep, ...]:
-    """`password` is a hash. No steps if it is already the only one everywhere. Raises as `check_user`."""
+    """Plans a password rotation.
+
+    `password` is a hash. No steps if it is already the only one everywhere. Raises as `check_user`.
+    """
     check_user(snapshot, user, holdings)
     before = {node: holding.passwords or () for node, holding in holdings.items()}
     all_of_them = sum(is_among(member, among) for member in snapshot.members)

@@ -11,7 +11,7 @@ from ctl.plan.steps import Event
 
 @dataclass(frozen=True, slots=True)
 class MoveProgress:
-    """Totals are estimates, None where they are not known."""
+    """The progress of slot moves. Totals are estimates, None where they are not known."""
 
     slots_done: int
     slots_total: int

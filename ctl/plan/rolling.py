@@ -65,7 +65,7 @@ class ServerProgram:
 
 @dataclass(frozen=True, slots=True)
 class Upgrade:
-    """`members` are restarted in this order."""
+    """The plan of an upgrade. `members` are restarted in this order."""
 
     members: tuple[Member, ...]
     risks: tuple[str, ...]
@@ -78,7 +78,7 @@ def plan_upgrade(
     *,
     allow_outage: bool,
 ) -> Upgrade:
-    """`settings` are `save` and `appendonly` by node id. Raises PlanError."""
+    """Plans an upgrade. `settings` are `save` and `appendonly` by node id. Raises PlanError."""
     require_health(snapshot, "An upgrade needs a healthy cluster")
     named = [find_one(snapshot, name) for name in nodes]
     if twice := next((member for member in named if named.count(member) > 1), None):

@@ -14,7 +14,7 @@ DEFAULT_USER = {"", "default"}
 
 
 def pairs_of(args: Sequence[str]) -> dict[str, str]:
-    """`NAME VALUE …` as a dictionary. Raises PlanError for a name without value, or given twice."""
+    """Returns `NAME VALUE …` as a dictionary. Raises PlanError for a name without value, or given twice."""
     if len(args) % 2:
         raise ArgumentError(f"{args[-1]} has no value", "Give NAME VALUE, or several such pairs.")
     values: dict[str, str] = {}
@@ -26,7 +26,8 @@ def pairs_of(args: Sequence[str]) -> dict[str, str]:
 
 
 def with_masterauth(values: Mapping[str, str], users: Mapping[str, Mapping[str, str]]) -> dict[str, str]:
-    """`values`, plus a masterauth that equals their requirepass if replicas log in as the default user.
+    """Returns `values`, plus a masterauth that equals their requirepass if replicas log in as the default
+    user.
 
     requirepass replaces all passwords of that user, so any other masterauth would be refused at the next
     connection. `users` is CONFIG GET masteruser by node id. Raises PlanError if only some log in that way.
@@ -65,7 +66,9 @@ def plan_set_config(
     *,
     rewrite: bool,
 ) -> tuple[Configure, ...]:
-    """`current` is CONFIG GET by node id. No step when all nodes have the values. Raises PlanError.
+    """Plans setting directives.
+
+    `current` is CONFIG GET by node id. No step when all nodes have the values. Raises PlanError.
 
     It is all nodes or none: the plan is refused if a node does not know a directive, does not answer, or
     (with `rewrite`) was started without a configuration file.

@@ -9,7 +9,7 @@ UNITS = (("bytes", 1), ("KiB", KIB), ("MiB", MIB))
 
 
 def size(byte_count: float) -> str:
-    """`912 KiB`, `1.5 GiB`."""
+    """Formats a byte count: `912 KiB`, `1.5 GiB`."""
     unit = next((name for name, limit in UNITS if byte_count < limit * KIB), "GiB")
     amount = byte_count / dict(UNITS).get(unit, GIB)
     return f"{amount:.0f} {unit}" if amount >= 100 or unit == "bytes" else f"{amount:.1f} {unit}"

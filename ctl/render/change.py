@@ -40,7 +40,7 @@ def print_plan(console: Console, change: Change, *, brief: bool = False) -> None
 
 
 def cost(keys: int | None, size_bytes: int | None) -> str:
-    """`24,412 keys, about 3.2M`."""
+    """Formats the cost of a move: `24,412 keys, about 3.2M`."""
     if keys is None:
         return "keys not counted"
     text = plural(keys, "key")

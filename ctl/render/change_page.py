@@ -19,7 +19,10 @@ STEPS = 200
 def change_page(
     change: Change, direction: str, after: ClusterSnapshot, took_ms: int, reports: Sequence[MoveProgress]
 ) -> str:
-    """`direction` is `done` or `rolled back`; `reports` are the progress reports of the run."""
+    """Renders a finished change.
+
+    `direction` is `done` or `rolled back`; `reports` are the progress reports of the run.
+    """
     names = {seat.node: seat.address for seat in change.roster.seats}
     names |= {member.node_id: member.name for member in after.members}
     before = {seat.node: seat.slots for seat in change.roster.seats if seat.slots}

@@ -35,7 +35,8 @@ Headline: TypeAlias = Text
 def summary(
     snapshot: ClusterSnapshot, known: Sequence[Finding] = (), label: Condition | None = None
 ) -> Headline:
-    """`cluster error · 3 primaries, 2 replicas, 1 failed · 16384 of 16384 slots · epoch 6`.
+    """Builds the headline: `cluster error · 3 primaries, 2 replicas, 1 failed · 16384 of 16384 slots · epoch
+    6`.
 
     Unless given, `label` is derived from the most serious finding, including the `known` ones.
     """
@@ -94,7 +95,9 @@ def print_status(
 
 
 def _print_one_address(console: Console, snapshot: ClusterSnapshot) -> None:
-    """`one address: redis://127.0.0.1:7379 · /0 is sharded, /1 to /15 are unsharded`, as far as it is so."""
+    """Prints `one address: redis://127.0.0.1:7379 · /0 is sharded, /1 to /15 are unsharded`, as far as it is
+    so.
+    """
     parts = []
     if urls := proxy_urls(snapshot):
         parts.append(f"one address: {listed(urls, limit=3)}")
@@ -106,7 +109,7 @@ def _print_one_address(console: Console, snapshot: ClusterSnapshot) -> None:
 
 
 def _totals(snapshot: ClusterSnapshot) -> str:
-    """`120 nodes on 4 hosts · 273 to 274 slots per primary · 1,000 keys · 1.5G memory`."""
+    """Formats totals: `120 nodes on 4 hosts · 273 to 274 slots per primary · 1,000 keys · 1.5G memory`."""
     members = snapshot.members
     hosts = {member.host for member in members if member.host}
     sizes = sorted({len(member.line.slots) for member in snapshot.primaries if member.line.slots} or {0})

@@ -46,7 +46,9 @@ def show_local(
     named: bool,
     as_json: bool,
 ) -> None:
-    """`named`: --dir was given, so `destroy` needs it too. `options` are the options that redis-cli needs for
+    """Shows a new local cluster and how to use it.
+
+    `named`: --dir was given, so `destroy` needs it too. `options` are the options that redis-cli needs for
     this cluster.
     """
     if as_json:

@@ -9,7 +9,7 @@ plural = count
 
 
 def health(member: Member) -> str:
-    """`ok`, `fail` (the node refuses commands), `suspected`, `unreachable` or `failed`."""
+    """Returns `ok`, `fail` (the node refuses commands), `suspected`, `unreachable` or `failed`."""
     if member.failed_by:
         return "failed"
     if member.view is None:
@@ -44,7 +44,7 @@ def primary_of(snapshot: ClusterSnapshot, member: Member) -> str:
 
 
 def memory(byte_count: int | None) -> str:
-    """`912K`, `1.5M`: like INFO's human-readable fields."""
+    """Formats a byte count like INFO's human-readable fields: `912K`, `1.5M`."""
     if byte_count is None:
         return ""
     size = float(byte_count)

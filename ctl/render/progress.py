@@ -87,13 +87,13 @@ def progress_with_notes(*, quiet: bool) -> Iterator[tuple[OnChangeEvent, list[st
 
 
 def bar(share: float) -> str:
-    """`━━━━━━━━────────────────` for a third."""
+    """Draws a progress bar: `━━━━━━━━────────────────` for a third."""
     filled = min(BAR_WIDTH, round(share * BAR_WIDTH))
     return "━" * filled + "─" * (BAR_WIDTH - filled)
 
 
 def progress_line(moved: MoveProgress) -> str:
-    """`━━━━━━━━────────────────  640 of 2,000 slots · 7,812 keys · 5.2 MB/s · 3 s left`."""
+    """Formats progress: `━━━━━━━━────────────────  640 of 2,000 slots · 7,812 keys · 5.2 MB/s · 3 s left`."""
     share = moved.slots_done / moved.slots_total if moved.slots_total else 1.0
     parts = [
         f"{bar(share)}  {moved.slots_done:,} of {plural(moved.slots_total, 'slot')}",

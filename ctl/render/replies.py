@@ -19,7 +19,7 @@ Shown: TypeAlias = "bytes | int | ErrorText | Sequence[Shown] | None"
 
 
 def lines(reply: Shown) -> list[str]:
-    """`(integer) 3`, `(nil)`, `(error) ERR …`, numbered elements; text as it is."""
+    """Formats a reply: `(integer) 3`, `(nil)`, `(error) ERR …`, numbered elements; text as it is."""
     if reply is None:
         return ["(nil)"]
     if isinstance(reply, int):

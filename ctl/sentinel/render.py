@@ -38,7 +38,7 @@ def condition(snapshot: SentinelSnapshot) -> Condition:
 
 
 def summary(snapshot: SentinelSnapshot) -> Text:
-    """`mymaster ok · 1 primary, 2 replicas · 3 sentinels, quorum 2 · epoch 0`."""
+    """Builds the headline: `mymaster ok · 1 primary, 2 replicas · 3 sentinels, quorum 2 · epoch 0`."""
     label = condition(snapshot)
     line = Text(f"{snapshot.name} ").append(label, style=f"bold {CONDITION_STYLES[label]}")
     sentinels = f"{plural(snapshot.sentinel_count, 'sentinel')}, quorum {snapshot.quorum}"
@@ -158,7 +158,10 @@ def show_created(
     named: bool,
     as_json: bool,
 ) -> None:
-    """`options` are those that redis-cli needs; `named`: --dir was given, and later verbs need it too."""
+    """Shows new servers and sentinels, and how to use them.
+
+    `options` are those that redis-cli needs; `named`: --dir was given, and later verbs need it too.
+    """
     show(snapshot, as_json=as_json, directory=str(directory), notes=notes)
     if as_json:
         return

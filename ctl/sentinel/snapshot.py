@@ -63,7 +63,10 @@ class SentinelView:
 
 @dataclass(frozen=True)
 class SentinelSnapshot:
-    """`name` is the sentinels' name for the primary; `silent` maps unreachable sentinels to the reason."""
+    """The state of a monitored primary.
+
+    `name` is the sentinels' name for the primary; `silent` maps unreachable sentinels to the reason.
+    """
 
     name: str
     sentinels: tuple[SentinelView, ...]
@@ -181,7 +184,10 @@ def servers_of(
     primary: Address,
     suspicion: DownServers,
 ) -> ClusterSnapshot:
-    """`infos` has the INFO of each server that answered. Every view lists all servers, as sentinels do."""
+    """Describes the servers as a cluster of one shard.
+
+    `infos` has the INFO of each server that answered. Every view lists all servers, as sentinels do.
+    """
     lines = {at: _line(at, infos.get(at), primary, suspicion) for at in (*infos, *unreachable)}
     views = tuple(
         NodeView(

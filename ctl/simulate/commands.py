@@ -112,7 +112,7 @@ def command(html: Path | None, as_json: bool, **options: Any) -> None:
 
 
 def _question(options: dict[str, Any]) -> SimulationOptions:
-    """Raises UsageError, PlanError."""
+    """Reads the simulation's options. Raises UsageError, PlanError."""
     if math.isnan(options["duration"] or 0):
         raise UsageError("--duration is not a number")
     directives = parse_directives(options["node_option"])

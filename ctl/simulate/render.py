@@ -104,14 +104,14 @@ def _heading(report: SimulationReport) -> str:
 
 
 def _setting(report: SimulationReport) -> str:
-    """`hits 40 of 120 nodes, 20 of 60 primaries · node time-out 15000 ms · seed 1`."""
+    """Describes the run: `hits 40 of 120 nodes, 20 of 60 primaries · node timeout 15000 ms · seed 1`."""
     scenario = report.scenario
     hit = [member for fault in scenario.faults for member in fault.members]
     primaries = sum(bool(member.line.slots) for member in hit)
     return (
         f"hits {len(hit):,} of {plural(len(scenario.members), 'node')}, "
         f"{primaries:,} of {plural(len(report.shards), 'primary')} · "
-        f"node time-out {scenario.node_timeout_ms} ms · seed {scenario.question.seed}"
+        f"node timeout {scenario.node_timeout_ms} ms · seed {scenario.question.seed}"
     )
 
 
@@ -130,7 +130,7 @@ def _notes(report: SimulationReport) -> list[str]:
     if losing := [shard for shard in report.shards if shard.lost_writes_ms]:
         longest = duration(max(shard.lost_writes_ms for shard in losing))
         who = listed((shard.shard for shard in losing), "accepts", limit=3)
-        notes.append(f"{who} writes behind the cut for up to {longest}. The fail-over discards those writes.")
+        notes.append(f"{who} writes behind the cut for up to {longest}. The failover discards those writes.")
     return notes
 
 
@@ -206,7 +206,7 @@ def _length(gap: WriteGap) -> str:
 
 
 def _bar(shards: Sequence[ShardReport], scale_ms: int) -> str:
-    """`····████····`: a cell is filled if one of the shards is unavailable in it."""
+    """Draws `····████····`: a cell is filled if one of the shards is unavailable in it."""
     gaps = {(gap.begin_ms, gap.end_ms or scale_ms) for shard in shards for gap in shard.gaps}
     cells = ((scale_ms * at / BAR_WIDTH, scale_ms * (at + 1) / BAR_WIDTH) for at in range(BAR_WIDTH))
     return "".join("█" if any(b < right and e > left for b, e in gaps) else "·" for left, right in cells)

@@ -43,7 +43,7 @@ def source_options(function: F) -> F:
 
 
 def selection_of(options: dict[str, Any]) -> KeySelection:
-    """Raises UsageError."""
+    """Reads which keys and databases the options select. Raises UsageError."""
     patterns, excluded = (tuple(map(os.fsencode, options[name])) for name in ("match", "exclude"))
     return KeySelection(patterns, excluded, parse_databases(options["db"]))
 
@@ -75,7 +75,7 @@ def is_path(source: str) -> bool:
 
 
 def source_address(source: str) -> Address:
-    """Raises UsageError."""
+    """Parses the source's address. Raises UsageError."""
     try:
         return address(source)
     except click.BadParameter as error:

@@ -43,7 +43,10 @@ NOT_IN_SOURCE = Mismatch("extra", "not in the source")
 
 
 class Difference(NamedTuple):
-    """`db` is the source's database. `node` is set if the difference concerns one node of the cluster."""
+    """One difference between the two sides.
+
+    `db` is the source's database. `node` is set if the difference concerns one node of the cluster.
+    """
 
     subject: Subject
     name: bytes
@@ -59,7 +62,9 @@ class Difference(NamedTuple):
 
 @dataclass
 class VerifyReport:
-    """`counts` counts all differences by kind, and `differences` holds the first ones.
+    """The results of a verification.
+
+    `counts` counts all differences by kind, and `differences` holds the first ones.
 
     `undecided` are the keys that changed during every attempt to compare them. `tolerated` counts the values
     that differ only in an inexact part, by the name of that part. `unread` says which parts of a file

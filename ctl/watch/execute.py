@@ -37,7 +37,9 @@ class Sampler:
         self._asks_times = times
 
     async def sample(self) -> Sample:
-        """Raises UnreachableError if no node answers the first time; later that gives a `silent` sample.
+        """Polls the cluster once.
+
+        Raises UnreachableError if no node answers the first time; later that gives a `silent` sample.
 
         Waits until the last sample's `period_s` has passed.
         """

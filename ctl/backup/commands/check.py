@@ -38,7 +38,7 @@ def check(where: Path, *, as_json: bool) -> Manifest:
 
 
 def check_one(where: Path, test: RestoreTest | None, *, as_json: bool) -> Manifest:
-    """Raises BackupError."""
+    """Verifies one backup. Raises BackupError."""
     manifest, compared = check(where, as_json=as_json), None
     if test is not None:
         compared = _test(where, test, as_json=as_json)
@@ -56,7 +56,10 @@ def show_one(
     *,
     as_json: bool,
 ) -> None:
-    """`compared` is the number of keys that matched in a test restore; None if there was no test."""
+    """Prints the result of verifying one backup.
+
+    `compared` is the number of keys that matched in a test restore; None if there was no test.
+    """
     if as_json:
         tested = {} if compared is None else {"tested_keys": compared}
         say(json_output.text({**details, **show.manifest_document(manifest, where), **tested}))

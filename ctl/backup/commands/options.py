@@ -71,7 +71,10 @@ def _command(verb: str, text: str) -> Callable[[Decorated], Decorated]:
 
 
 def store_of(options: Mapping[str, Any]) -> ObjectStore:
-    """Raises UsageError if --test-restore is used with a store but without --fetch-with."""
+    """Builds the object store from the options.
+
+    Raises UsageError if --test-restore is used with a store but without --fetch-with.
+    """
     store, fetch, remove = (options.get(f"{verb}_with") or "" for verb in ("store", "fetch", "remove"))
     if store and not fetch and options.get("test_restore"):
         raise UsageError(

@@ -102,7 +102,7 @@ def wanted(plan: RestorePlan, *, dry_run: bool, yes: bool, as_json: bool) -> boo
 
 
 def existing_of(*, replace: bool, skip: bool) -> Existing:
-    """Raises UsageError if both are set."""
+    """Returns the policy for existing keys that the two options select. Raises UsageError if both are set."""
     if replace and skip:
         raise UsageError("--replace and --skip-existing are mutually exclusive", "Give only one of them.")
     return "replace" if replace else "skip" if skip else "refuse"

@@ -33,7 +33,10 @@ class BackupLoop:
     as_json: bool
 
     def run(self) -> None:
-        """Raises CtlError, or KeyboardInterrupt. An interrupt between backups just returns."""
+        """Takes the backups.
+
+        Raises CtlError, or KeyboardInterrupt. An interrupt between backups just returns.
+        """
         if self.every_s is None:
             self._once()
             return

@@ -161,7 +161,7 @@ def sync_directory(directory: Path) -> None:
 
 
 def read_manifest(directory: Path) -> Manifest:
-    """Raises BackupError, or UsageError if the directory does not exist."""
+    """Reads a backup's manifest. Raises BackupError, or UsageError if the directory does not exist."""
     if not directory.is_dir():
         raise _no_directory(directory)
     try:

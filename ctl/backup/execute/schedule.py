@@ -74,7 +74,9 @@ class RestoreTest:
         return replace(taken, record=record), compared
 
     async def _get(self, folder: Path, taken: SavedBackup, directory: Path) -> None:
-        """Raises BackupError if the store returns files that differ from the originals. If the originals are
+        """Fetches a backup from the store.
+
+        Raises BackupError if the store returns files that differ from the originals. If the originals are
         still here, marks them to be stored again and raises a plain CtlError instead.
         """
         try:
@@ -91,7 +93,10 @@ class RestoreTest:
 
 @dataclass(frozen=True, slots=True)
 class Schedule:
-    """After `max_age_s` without a new backup, nodes report that the last one is too old."""
+    """The settings of a series of backups.
+
+    After `max_age_s` without a new backup, nodes report that the last one is too old.
+    """
 
     folder: Path
     keep: Retention
@@ -101,7 +106,7 @@ class Schedule:
 
 
 async def add_backup(ask: BackupRequest, schedule: Schedule, on_progress: OnProgress) -> ScheduleResult:
-    """`ask.directory` is not used. Raises CtlError."""
+    """Adds one backup to a series. `ask.directory` is not used. Raises CtlError."""
     folder = schedule.folder
     with locked(folder):
         left = remove_abandoned(folder)
@@ -170,7 +175,7 @@ async def _store(
 
 
 async def _remove_old(series: Sequence[SavedBackup], schedule: Schedule, added: ScheduleResult) -> None:
-    """Raises CtlError.
+    """Removes the backups that are no longer retained. Raises CtlError.
 
     Interrupted removals come last. A failure there probably means that the file is gone, but that is believed
     only if the command has worked for some other file in this run.

@@ -122,7 +122,7 @@ def drop_files(folder: Path, taken: SavedBackup) -> None:
 
 
 def remove(directory: Path) -> None:
-    """Raises CtlError; any files left after that no longer count as a backup."""
+    """Removes a backup. Raises CtlError; any files left after that no longer count as a backup."""
     going = directory.with_name(f".{directory.name}.partial-{secrets.token_hex(4)}")
     try:
         directory.rename(going)

@@ -36,12 +36,12 @@ class ObjectStore:
     timeout_s: float = FILE_TIMEOUT_S
 
     async def put(self, directory: Path, manifest: Manifest) -> None:
-        """Raises CtlError."""
+        """Copies a backup to the store. Raises CtlError."""
         for file in _files(manifest):
             await self._run(self.store, "store", directory.name, file, directory / file)
 
     async def take_away(self, name: str, manifest: Manifest) -> None:
-        """Raises CtlError."""
+        """Removes a backup from the store. Raises CtlError."""
         for file in reversed(_files(manifest)):
             await self._run(self.remove, "remove", name, file, None)
 

@@ -4,7 +4,7 @@
     → read the map again: slot owners must be unchanged → manifest, fsync, rename
 
 Each file is parsed while it is written, so a finished backup is known to be complete: its records, checksum
-and keys have been read once. Keys in slots that a node does not own (left by a fail-over or a move) are
+and keys have been read once. Keys in slots that a node does not own (left by a failover or a move) are
 counted; `restore` skips them.
 """
 
@@ -205,7 +205,7 @@ class ShardWriter:
         self._sha256 = ""
 
     async def take(self, directory: Path, meter: TransferMeter) -> None:
-        """Raises CtlError."""
+        """Writes the shard's file. Raises CtlError."""
         address = self.source.address
         file = ChecksummedFile(directory / self._file)
         try:

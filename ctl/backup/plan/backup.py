@@ -82,7 +82,9 @@ class ShardFile:
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
-    """`cluster` identifies the cluster: a digest of its primaries' ids. Times are Unix milliseconds.
+    """The description of a backup.
+
+    `cluster` identifies the cluster: a digest of its primaries' ids. Times are Unix milliseconds.
     `users` has a digest of each ACL user's rules, by name: a backup contains no users, but lists them.
     `nodes` are the ids of all members. `number` is the backup's sequence number in a series, and 0 outside
     of one.
@@ -114,7 +116,10 @@ class Manifest:
 
 @dataclass(frozen=True, slots=True)
 class ShardSource:
-    """`giver` is the node that provides the snapshot of `primary`'s shard."""
+    """Where a shard is backed up from.
+
+    `giver` is the node that provides the snapshot of `primary`'s shard.
+    """
 
     primary: Member
     giver: Member
@@ -247,7 +252,7 @@ def slots_text(slots: SlotSet) -> str:
 
 
 def to_json(manifest: Manifest) -> dict[str, Any]:
-    """`checksum` covers all other fields."""
+    """Serialises a manifest. `checksum` covers all other fields."""
     document: dict[str, Any] = {
         "format": manifest.format,
         "kind": "shoal-backup",
@@ -261,7 +266,10 @@ def to_json(manifest: Manifest) -> dict[str, Any]:
 
 
 def from_json(text: str) -> Manifest:
-    """Raises BackupError if the text is not a manifest, was modified, or has a newer format."""
+    """Parses a manifest.
+
+    Raises BackupError if the text is not a manifest, was modified, or has a newer format.
+    """
     try:
         document = json.loads(text)
         if document["kind"] != "shoal-backup":

@@ -123,7 +123,10 @@ class RestoreResult:
 def plan_restore(
     manifest: Manifest, snapshot: ClusterSnapshot, existing: Existing, own_keys: int, databases: DatabaseMap
 ) -> RestorePlan:
-    """Raises PlanError if the cluster cannot take the backup. `own_keys` counts ctl's own keys there."""
+    """Plans a restore.
+
+    Raises PlanError if the cluster cannot take the backup. `own_keys` counts ctl's own keys there.
+    """
     check_databases({int(db) for shard in manifest.shards for db in shard.databases}, databases)
     keys = check_target(snapshot, existing, own_keys)
     targets = [member for member in snapshot.primaries if member.line.slots]

@@ -29,7 +29,9 @@ DAY_S = 86_400.0
 
 @dataclass(frozen=True, slots=True)
 class BackupStatus:
-    """`stored`: a command has copied the files to a store, so the local files are eventually removed.
+    """What has happened to a backup since it was taken.
+
+    `stored`: a command has copied the files to a store, so the local files are eventually removed.
     `tested_at`: the time of the test restore. `failure` says what went wrong; empty if nothing did.
     """
 
@@ -79,7 +81,9 @@ class ScheduleResult:
 
 
 def name_at(started_ms: int, there: Iterable[str]) -> str:
-    """`2026-07-01T030000Z`, with the suffix `-2`, `-3` and so on if that name is taken."""
+    """Names a backup by its time: `2026-07-01T030000Z`, with the suffix `-2`, `-3` and so on if that name is
+    taken.
+    """
     name = datetime.fromtimestamp(started_ms / 1000, UTC).strftime("%Y-%m-%dT%H%M%SZ")
     taken, number = set(there), 1
     while (numbered := name if number == 1 else f"{name}-{number}") in taken:

@@ -38,7 +38,7 @@ def transfer_progress(*, quiet: bool) -> Iterator[Callable[[TransferProgress], N
 
 
 def transfer_line(event: TransferProgress) -> str:
-    """`━━━━━━────  3 shards · 88.0M of 210M · 41.0 MB/s · 402,112 keys · 3 s left`."""
+    """Formats progress: `━━━━━━────  3 shards · 88.0M of 210M · 41.0 MB/s · 402,112 keys · 3 s left`."""
     parts = [event.title]
     done = event.size_bytes
     line = ""
@@ -153,7 +153,7 @@ def print_series(
 
 
 def state_of_backup(taken: SavedBackup) -> str:
-    """`complete`, `tested`, or the failure; and whether the backup's files are in a store."""
+    """Returns `complete`, `tested`, or the failure; and whether the backup's files are in a store."""
     record = taken.record
     status = f"damaged: {record.failure}" if record.failure else "tested" if record.tested_at else "complete"
     return f"{status}, in the store" if record.stored else status

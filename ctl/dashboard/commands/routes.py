@@ -59,7 +59,7 @@ class DashboardRoutes:
         return self._files.get(name or FIRST) or text(404, "There is no such page.")
 
     async def _events(self) -> AsyncGenerator[bytes, None]:
-        """Streams the current state, then each new sample, plus new inspections and fail-overs."""
+        """Streams the current state, then each new sample, plus new inspections and failovers."""
         observer = self._observer
         look, closer, takeovers = observer.look, None, None
         allowed = self._changer is not None

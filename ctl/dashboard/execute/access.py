@@ -35,7 +35,9 @@ def text(status: int, body: str, **headers: str) -> Reply:
 
 @dataclass
 class AccessControl:
-    """`password` is None if only this machine can connect; `secure` means TLS. `once` is a single-use token
+    """Decides which requests the dashboard admits.
+
+    `password` is None if only this machine can connect; `secure` means TLS. `once` is a single-use token
     for launching a browser, since all users of a machine can read a process's arguments.
     """
 

@@ -1,4 +1,4 @@
-"""Finds fail-over events in a local cluster's logs: reads their tails first, then only new lines."""
+"""Finds failover events in a local cluster's logs: reads their tails first, then only new lines."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class LogEventReader:
         self._marks: list[TimelineEvent] = []
 
     def read(self, names: Mapping[str, str]) -> list[TimelineEvent]:
-        """`names` gives addresses by node id."""
+        """Reads the events in new log lines. `names` gives addresses by node id."""
         for node in self._cluster.nodes:
             self._marks += marks_of(self._lines(node), str(self._cluster.address(node)), names, 0.0)
         self._marks = sorted(self._marks, key=lambda mark: mark.at_ms)[-MARKS_KEPT:]

@@ -33,7 +33,7 @@ CLOSER_EVERY_S = 30.0
 CLOSER_AFTER_S = 5.0
 TAKEOVERS_KEPT = 5
 FAILOVER_EVENTS = ("role", "state", "failed", "recovered")
-"""Event kinds that may mean a new fail-over to report."""
+"""Event kinds that may mean a new failover to report."""
 
 TakeSample: TypeAlias = Callable[[], Awaitable[Sample]]
 LookCloser: TypeAlias = Callable[[ClusterSnapshot], Awaitable[ClusterDetails | None]]
@@ -53,7 +53,9 @@ class PollResult:
 
 
 class ClusterObserver:
-    """Call `first` before `run` or anything else. On an update, `closer` and `takeovers` are replaced, never
+    """Polls the cluster for all viewers.
+
+    Call `first` before `run` or anything else. On an update, `closer` and `takeovers` are replaced, never
     modified in place.
     """
 
@@ -76,7 +78,7 @@ class ClusterObserver:
         self.takeovers: list[FailoverTimeline] = []
 
     async def first(self) -> None:
-        """Raises UnreachableError when no node answers."""
+        """Takes the first sample. Raises UnreachableError when no node answers."""
         self.look = self._see(0, None, await self._sample())
         self._read_takeovers()
 
@@ -149,7 +151,7 @@ class ClusterObserver:
         ], ""
 
     def _read_takeovers(self) -> None:
-        """Finds fail-overs in the logs of a local cluster, or else in the observed events."""
+        """Finds failovers in the logs of a local cluster, or else in the observed events."""
         names = {member.node_id: member.name for member in self.look.now.snapshot.members}
         if self._logs is not None:
             marks = self._logs.read(names)

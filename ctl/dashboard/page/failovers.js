@@ -1,4 +1,4 @@
-// Recent fail-overs, each as a timeline with its phases.
+// Recent failovers, each as a timeline with its phases.
 
 import { make } from "./dom.js";
 import { clock, millis } from "./words.js";

@@ -33,7 +33,10 @@ class ProgressTracker:
     def of(
         self, name: str, change: Change, snapshot: ClusterSnapshot, at_s: float, *, working: bool, back: bool
     ) -> ChangeProgress:
-        """`name` identifies this run of `change`; `back` is set during a rollback."""
+        """Computes the progress of a change.
+
+        `name` identifies this run of `change`; `back` is set during a rollback.
+        """
         total, moved = change.slot_count, slots_at_target(change, snapshot)
         since_s, had = self._first.setdefault(f"{name} {back}", (at_s, moved))
         if back:

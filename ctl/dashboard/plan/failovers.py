@@ -1,4 +1,4 @@
-"""Fail-over timelines: for each promoted replica, what led to the promotion and when.
+"""Failover timelines: for each promoted replica, what led to the promotion and when.
 
 They are built from the marks in the nodes' logs. If the logs cannot be read, marks come from polling the
 cluster, and times are only as precise as the polling interval.
@@ -18,7 +18,10 @@ _FAILED: tuple[Kind, ...] = ("fail", "fail-heard")
 
 @dataclass(frozen=True, slots=True)
 class FailoverPhase:
-    """`at_ms` is relative to the first phase; `text` is what was observed or logged."""
+    """One phase of a failover.
+
+    `at_ms` is relative to the first phase; `text` is what was observed or logged.
+    """
 
     name: str
     at_ms: float
@@ -28,7 +31,10 @@ class FailoverPhase:
 
 @dataclass(frozen=True, slots=True)
 class FailoverTimeline:
-    """`node` was promoted; `began_at_s` is the wall-clock time of the first phase."""
+    """The phases of one failover.
+
+    `node` was promoted; `began_at_s` is the wall-clock time of the first phase.
+    """
 
     node: str
     began_at_s: float
@@ -36,12 +42,12 @@ class FailoverTimeline:
 
     @property
     def took_ms(self) -> float:
-        """From the first sign to the promotion."""
+        """The time from the first sign to the promotion."""
         return next(phase.at_ms for phase in self.phases if phase.name == "promoted")
 
 
 def takeovers(marks: Sequence[TimelineEvent], zero_s: float) -> list[FailoverTimeline]:
-    """All fail-overs, latest first. Times of marks are milliseconds after the wall-clock time `zero_s`."""
+    """All failovers, latest first. Times of marks are milliseconds after the wall-clock time `zero_s`."""
     ordered = sorted(marks, key=lambda mark: mark.at_ms)
     found = []
     for end in [mark for mark in ordered if mark.kind == "promoted"]:

@@ -16,7 +16,10 @@ SlotLoads = Mapping[int, Mapping[str, int]]
 
 @dataclass(frozen=True, slots=True)
 class BusySlot:
-    """`cpu_percent` is the share of a core used by the slot's commands; None if the node does not count."""
+    """A slot and its load.
+
+    `cpu_percent` is the share of a core used by the slot's commands; None if the node does not count.
+    """
 
     slot: int
     node_id: str

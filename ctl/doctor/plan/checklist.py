@@ -216,7 +216,10 @@ def _takes_strangers(examination: Examination, member: Member) -> bool:
 
 
 def _loopback_only(bind: str | None) -> bool:
-    """Also True if `bind` is unknown, so that nothing is reported. An empty `bind` means all addresses."""
+    """Whether a node listens on loopback only.
+
+    Also True if `bind` is unknown, so that nothing is reported. An empty `bind` means all addresses.
+    """
     return bind is None or (
         bool(bind.split()) and all(each.lstrip("-").startswith(LOOPBACK) for each in bind.split())
     )

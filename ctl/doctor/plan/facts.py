@@ -37,7 +37,9 @@ class LargeCommand:
 
 @dataclass(frozen=True, slots=True)
 class NodeVitals:
-    """`open_default_user`: whether a client that gives no password may run commands.
+    """What doctor reads from a node beyond an inspection.
+
+    `open_default_user`: whether a client that gives no password may run commands.
     `written_bytes_per_s`: how fast the replication stream grew while the node was examined.
     `threads`: the fields of INFO threads.
     """
@@ -95,12 +97,12 @@ def ids(members: list[Member]) -> tuple[str, ...]:
 
 
 def per_node(values: Mapping[Member, str]) -> str:
-    """`10.0.0.1:7000 (91 %), 10.0.0.2:7001 (85 %) and 2 more`."""
+    """Lists nodes with their values: `10.0.0.1:7000 (91 %), 10.0.0.2:7001 (85 %) and 2 more`."""
     return listed([f"{member.name} ({value})" for member, value in values.items()], limit=4)
 
 
 def everywhere(examination: Examination, members: list[Member]) -> str:
-    """`all nodes`, or their names."""
+    """Returns `all nodes`, or their names."""
     if len(members) > 1 and len(members) == len(list(examination.answering())):
         return "all nodes"
     return names(members, limit=4)

@@ -55,7 +55,7 @@ def drill_options(function: Decorated) -> Decorated:
 
 
 def duration_option(function: Decorated) -> Decorated:
-    text = "Seconds that the fault lasts; 2.5 node time-outs (at least 3 s) unless given."
+    text = "Seconds that the fault lasts; 2.5 node timeouts (at least 3 s) unless given."
     return click.option("--duration", type=click.FloatRange(0.1, 3600), help=text)(function)
 
 

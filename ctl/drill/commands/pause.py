@@ -21,7 +21,7 @@ def command(node: str | None, duration: float | None, **options: Any) -> None:
     """Pause a primary under load, resume it, and report.
 
     Sends SIGSTOP and later SIGCONT to NODE, by default the first primary with a replica, for longer than the
-    node time-out, as when a machine swaps or a virtual one is migrated. The node still believes it is a
-    primary when it wakes up. Writes that it acknowledges before it learns of the fail-over are lost.
+    node timeout, as when a machine swaps or a virtual one is migrated. The node still believes it is a
+    primary when it wakes up. Writes that it acknowledges before it learns of the failover are lost.
     """
     drill("pause", options, nodes=[node] if node else [], duration_s=duration)

@@ -96,7 +96,7 @@ class ClientGroup:
         return bool(owners)
 
     async def connect(self, node: Address) -> Client:
-        """Raises RequestError, or ReplyError if the node refuses us."""
+        """Connects to a node. Raises RequestError, or ReplyError if the node refuses us."""
         if node in self.cut:
             await trio.sleep(self._timeout_s)
             raise RequestError("no answer", f"{node}: no answer (partition)", sent=False)

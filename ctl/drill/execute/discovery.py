@@ -18,7 +18,9 @@ Owners: TypeAlias = Sequence[tuple[int, int, Address]]
 
 @dataclass(frozen=True, slots=True)
 class Discovery:
-    """`ask` queries one of `seeds`; its result is empty if no owner is known. It raises LinkError,
+    """How clients fetch the slot map.
+
+    `ask` queries one of `seeds`; its result is empty if no owner is known. It raises LinkError,
     ReplyError.
     """
 

@@ -31,7 +31,7 @@ _DEBUG_HINT = (
 
 
 class Fault(Protocol):
-    """Every method may raise CtlError."""
+    """A fault that a drill injects and heals. Every method may raise CtlError."""
 
     async def check(self) -> None: ...
     async def inject(self) -> None: ...

@@ -61,7 +61,7 @@ class HistoryFile:
     """
 
     def __init__(self, path: Path, setup: DrillSetup) -> None:
-        """Raises CtlError."""
+        """Creates the file. Raises CtlError."""
         self.failure: CtlError | None = None
         self._path = path
         self._packer = msgpack.Packer(unicode_errors="backslashreplace")

@@ -105,7 +105,10 @@ class DrillRunner:
         await self._fault.check()
 
     async def run(self) -> None:
-        """Raises CtlError, and KeyboardInterrupt when the user interrupts it before the fault or twice."""
+        """Runs the drill.
+
+        Raises CtlError, and KeyboardInterrupt when the user interrupts it before the fault or twice.
+        """
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._heed_signals, nursery.cancel_scope)

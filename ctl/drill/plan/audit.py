@@ -19,7 +19,7 @@ from ctl.errors import CtlError
 
 
 def audit(records: DrillRecords, limits: DrillLimits) -> DrillReport:
-    """Raises CtlError if the records end before the fault."""
+    """Builds a drill's report from its records. Raises CtlError if the records end before the fault."""
     setup, reached = records.setup, records.reached_ms
     if "fault" not in reached:
         raise CtlError("the history ends before the fault was injected", "There is nothing to report.")

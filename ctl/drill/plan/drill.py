@@ -19,7 +19,7 @@ from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import count
 
 Kind = Literal["kill", "pause", "partition", "restart-rolling", "slow-disk"]
-TIMEOUTS = 2.5  # default duration of a fault, in node time-outs: enough for detection, plus a margin
+TIMEOUTS = 2.5  # default duration of a fault, in node timeouts: enough for detection, plus a margin
 SHORTEST_S = 3.0
 SLOW_DISK_S = 10.0
 
@@ -39,7 +39,9 @@ class DrillSummary:
 
 @dataclass(frozen=True)
 class Drill:
-    """`victims` get the fault, in this order. `sides` are the sides of a partition; other drills have one
+    """The plan of a drill.
+
+    `victims` get the fault, in this order. `sides` are the sides of a partition; other drills have one
     side with all nodes. `sync_delay_ms` is for slow-disk. With `by_sentinels`, sentinels rather than the
     nodes detect the failure and elect. `title` is a one-line summary.
     """
@@ -56,8 +58,8 @@ class Drill:
 
     @property
     def patience(self) -> str:
-        """The name of the time-out after which a silent node is suspected."""
-        return "down-after-milliseconds" if self.by_sentinels else "node time-out"
+        """The name of the timeout after which a silent node is suspected."""
+        return "down-after-milliseconds" if self.by_sentinels else "node timeout"
 
     @property
     def majority(self) -> int | None:
@@ -95,7 +97,10 @@ def plan_drill(
     sync_delay_ms: int = 0,
     by_sentinels: bool = False,
 ) -> Drill:
-    """`nodes` names the victims; without it they are chosen automatically. Raises PlanError, UsageError."""
+    """Plans a drill.
+
+    `nodes` names the victims; without it they are chosen automatically. Raises PlanError, UsageError.
+    """
     opts = duration_s, node_timeout_ms, sync_delay_ms
     drill = _plan(snapshot, kind, nodes, sides, *opts, by_sentinels=by_sentinels)
     return replace(drill, lost_max=0) if is_durable(snapshot) and not by_sentinels else drill
@@ -169,7 +174,10 @@ def _fears(snapshot: ClusterSnapshot, victim: Member, *, by_sentinels: bool) -> 
 
 
 def _partition(snapshot: ClusterSnapshot, texts: Sequence[str], lasts_s: float) -> Drill:
-    """A side is written `A,B`; `|` separates sides within one text. Unnamed nodes form one more side."""
+    """Plans a partition.
+
+    A side is written `A,B`; `|` separates sides within one text. Unnamed nodes form one more side.
+    """
     specs = [part for text in texts for part in text.split("|")]
     sides = [_side(snapshot, spec) for spec in specs]
     if not sides:
@@ -192,7 +200,7 @@ def _partition(snapshot: ClusterSnapshot, texts: Sequence[str], lasts_s: float) 
         if owners and at != drill.majority and not is_durable(snapshot):
             risks.append(
                 f"{names(owners, 'keeps')} acknowledging writes from clients on the same side until the node "
-                "time-out; these writes are lost if a replica on the other side is promoted."
+                "timeout; these writes are lost if a replica on the other side is promoted."
             )
     if drill.majority is None:
         risks.append("No side has a majority of the primaries: all stop serving.")
@@ -213,5 +221,5 @@ def _rolling(snapshot: ClusterSnapshot, named: list[Member]) -> Drill:
     victims = restart_order(snapshot, named)
     risks = outages(without_replica(snapshot, victims))
     nodes = count(len(victims), "node")
-    title = f"restart {nodes} one by one, replicas first, primaries after a graceful fail-over"
+    title = f"restart {nodes} one by one, replicas first, primaries after a graceful failover"
     return Drill("restart-rolling", title, tuple(victims), (snapshot.members,), 0.0, risks)

@@ -38,7 +38,9 @@ FOREIGN = -1  # a value that this run of the drill did not write
 
 @dataclass(frozen=True, slots=True)
 class Write:
-    """Times are milliseconds on the drill's clock. `replaced`, set only for an OK write, is the number in the
+    """One write by a client.
+
+    Times are milliseconds on the drill's clock. `replaced`, set only for an OK write, is the number in the
     reply: None for no value, FOREIGN for a value that is not ours. `node` is the node that answered.
     """
 
@@ -116,7 +118,7 @@ class HistoryFindings:
 
 
 def check(history: History) -> HistoryFindings:
-    """Raises ValueError if a number was used twice for one key."""
+    """Finds lost writes and anomalies. Raises ValueError if a number was used twice for one key."""
     findings = HistoryFindings(writes=len(history.writes), reads=len(history.reads))
     writes: dict[str, list[Write]] = {}
     reads: dict[str, list[Read]] = {}

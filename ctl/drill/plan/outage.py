@@ -44,7 +44,9 @@ class Outage:
 def outage(
     shard: str, clients: str, writes: Sequence[Write], fault_ms: float, end_ms: float, *, expected: bool
 ) -> Outage:
-    """`writes` are that group's writes to the shard; `end_ms` is when its writer stopped. Raises ValueError
+    """Measures a shard's outage for one group of clients.
+
+    `writes` are that group's writes to the shard; `end_ms` is when its writer stopped. Raises ValueError
     if no write was acknowledged before the fault.
     """
     done = sorted(write.done_ms for write in writes if write.outcome is WriteOutcome.OK)

@@ -44,7 +44,9 @@ class LimitCheck:
 
 @dataclass(frozen=True)
 class DrillReport:
-    """`recovered_ms` is when, after the healing, all nodes agreed and every replica was replicating again;
+    """The results of a drill.
+
+    `recovered_ms` is when, after the healing, all nodes agreed and every replica was replicating again;
     None if that did not happen in time. `interrupted` means that Ctrl-C healed the fault early. The report is
     not `complete` if the drill's records stop before its end.
     """

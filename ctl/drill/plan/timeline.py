@@ -60,7 +60,7 @@ _SAYINGS: tuple[tuple[Kind, str], ...] = (
 _FLAGS: tuple[tuple[str, Kind, str], ...] = (
     ("s_down", "sdown", "considers the primary down"),
     ("o_down", "odown", "a quorum considers the primary down"),
-    ("failover_in_progress", "election", "starts a fail-over"),
+    ("failover_in_progress", "election", "starts a failover"),
 )
 _SEEN: Mapping[str, Kind] = {"suspected": "pfail", "failed": "fail", "recovered": "cleared", "state": "state"}
 
@@ -70,7 +70,10 @@ _OF_OTHERS: frozenset[Kind] = frozenset(("pfail", "fail", "fail-heard"))
 
 @dataclass(frozen=True, slots=True)
 class TimelineEvent:
-    """`node` is an address; empty for what clients or ctl observed. `source`: log, poll, clients or ctl."""
+    """One event of a timeline.
+
+    `node` is an address; empty for what clients or ctl observed. `source`: log, poll, clients or ctl.
+    """
 
     at_ms: float
     node: str
@@ -154,7 +157,7 @@ _MILESTONES: tuple[tuple[str, tuple[Kind, ...]], ...] = (
 
 
 def milestones(marks: Sequence[TimelineEvent], out_of_reach: Collection[str] = ()) -> list[Milestone]:
-    """The milestones that were reached, in fail-over order. `marks` may be in any order.
+    """The milestones that were reached, in failover order. `marks` may be in any order.
 
     If nodes were made `out_of_reach`, only the other nodes' failure reports about them count. Their own
     reports are ignored, and so are false suspicions caused by a busy machine.

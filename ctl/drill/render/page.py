@@ -53,7 +53,10 @@ def _first_figures(report: DrillReport) -> Html:
 
 
 def phases(milestones: Sequence[Milestone]) -> Html:
-    """Each phase starts where the previous one ended. Healing is left out, since the drill decides when."""
+    """Splits the timeline into phases.
+
+    Each phase starts where the previous one ended. Healing is left out, since the drill decides when.
+    """
     reached = [each for each in milestones if each.name not in _APART]
     spans, before_ms = [], 0.0
     for each in reached[1:]:

@@ -14,13 +14,16 @@ LISTED_MAX = 20
 MARKS_MAX = 60
 # Of little use on a first reading; --json has them.
 _DETAILS = frozenset(("report", "ready", "unable", "switch"))
-# Every step of a rolling restart has its own fail-over, whose details would hide the steps.
+# Every step of a rolling restart has its own failover, whose details would hide the steps.
 _STEPS = frozenset(("fault", "step", "promoted", "synced", "fail", "gap", "well"))
 
 
 @dataclass(frozen=True, slots=True)
 class Section:
-    """`rows` have as many cells as `headings`; `sentences` are shown before the table."""
+    """One section of a report.
+
+    `rows` have as many cells as `headings`; `sentences` are shown before the table.
+    """
 
     title: str
     headings: tuple[str, ...] = ()
@@ -33,7 +36,7 @@ def verdict_label(report: DrillReport) -> str:
 
 
 def sections(report: DrillReport) -> list[Section]:
-    """In the order of a reader's questions: how did it end, what happened, who was affected."""
+    """Builds the report's sections: how it ended, what happened, who was affected."""
     rolling = report.drill.kind == "restart-rolling"
     return [
         _verdict(report),
@@ -58,7 +61,7 @@ def _verdict(report: DrillReport) -> Section:
     where = plural(sum(map(len, sides)), "node") + f" ({', '.join(report.servers)})"
     sentences = [
         f"{began}, {where}, {report.drill.patience} {report.node_timeout_ms} ms; "
-        f"{plural(report.writers, 'writer')}, client time-out {report.client_timeout_ms} ms."
+        f"{plural(report.writers, 'writer')}, client timeout {report.client_timeout_ms} ms."
     ]
     sentences += [
         f"Side {at}: {', '.join(side)}" + (" (majority)" if at - 1 == report.drill.majority else "")

@@ -118,7 +118,10 @@ def _read(path: Path) -> str:
 
 
 def _replace_all(written: Iterable[tuple[Path, str]]) -> None:
-    """Raises CtlError. If there is not enough disk space for all files, none is changed."""
+    """Replaces the files' contents.
+
+    Raises CtlError. If there is not enough disk space for all files, none is changed.
+    """
     fresh: list[tuple[Path, Path]] = []
     try:
         for path, text in written:

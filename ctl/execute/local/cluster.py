@@ -482,7 +482,7 @@ def _with_started(
 async def wait_ready(
     cluster: LocalCluster, nodes: Sequence[LocalNode], fleet: Fleet, *, timeout_s: float = math.inf
 ) -> None:
-    """Returns once every node answers and has loaded its data. Loading does not count towards the time-out.
+    """Returns once every node answers and has loaded its data. Loading does not count towards the timeout.
 
     Raises CtlError, with the node's last log line, if a node has exited.
     """

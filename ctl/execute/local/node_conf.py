@@ -275,7 +275,7 @@ def _inside(path: Path) -> str:
 
 
 def quoted(text: str) -> str:
-    """`text` quoted as one argument for redis.conf."""
+    """Returns `text` quoted as one argument for redis.conf."""
     escaped = text.replace("\\", "\\\\").replace('"', '\\"')
     return f'"{escaped}"'
 

@@ -45,7 +45,7 @@ def translate(paths: Iterable[Path], server: str) -> None:
 
 
 def read_text(path: Path) -> str:
-    """Raises CtlError."""
+    """Reads a node's file. Raises CtlError."""
     try:
         return path.read_text()
     except OSError as error:

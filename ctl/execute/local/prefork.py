@@ -37,7 +37,7 @@ def begin_for(args: Sequence[str]) -> None:
 
 
 def begin(command: Sequence[str]) -> PreforkProcess:
-    """Raises OSError."""
+    """Starts the forking process. Raises OSError."""
     complaints = _unnamed_file()
     return PreforkProcess(
         Popen(command, 0, stdin=PIPE, stdout=PIPE, stderr=complaints, start_new_session=True), complaints

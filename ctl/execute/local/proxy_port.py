@@ -35,7 +35,7 @@ def proxy_ports(directives: Iterable[Directive]) -> list[int]:
 
 
 def proxy_ports_of(cluster: LocalCluster) -> list[int]:
-    """Raises CtlError."""
+    """Reads a local cluster's proxy ports. Raises CtlError."""
     paths = filter(Path.exists, map(cluster.conf_path, cluster.nodes))
     return sorted({port for path in paths for port in proxy_ports(read_directives(path))})
 

@@ -57,7 +57,7 @@ async def reserved_ports(
 
 @contextmanager
 def reserved_directory(directory: Path) -> Iterator[None]:
-    """For a creation in `directory`, which need not exist. Raises CtlError if another is in progress."""
+    """Reserves `directory`, which need not exist, for a creation. Raises CtlError if it is taken."""
     digest = hashlib.sha256(os.fsencode(os.path.realpath(directory))).hexdigest()
     with ExitStack() as held:
         if not _try_lock(f"dir-{digest}", held):

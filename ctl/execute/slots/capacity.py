@@ -37,7 +37,10 @@ async def find_shortages(fleet: Fleet, snapshot: ClusterSnapshot, steps: Sequenc
 
 
 async def _future_replica(fleet: Fleet, snapshot: ClusterSnapshot, step: Attach) -> NodeView | None:
-    """None for a node that ctl has yet to start, which gets the other nodes' maxmemory."""
+    """Returns the view of the node to attach.
+
+    None for a node that ctl has yet to start, which gets the other nodes' maxmemory.
+    """
     if (member := snapshot.member(step.node)) is not None:
         return member.view
     return await view_of(fleet, step.address) if step.node and step.address else None

@@ -36,14 +36,14 @@ Loads = dict[int, dict[str, int]]
 
 @dataclass(frozen=True, slots=True)
 class MoveCosts:
-    """`moves` with their costs; `atomic` if every pair of nodes supports atomic migration."""
+    """An estimate: `moves` with their costs; `atomic` if every pair of nodes supports atomic migration."""
 
     moves: tuple[Move, ...]
     atomic: bool
 
 
 async def costs_of(fleet: Fleet, snapshot: ClusterSnapshot, moves: Sequence[Move]) -> MoveCosts:
-    """Raises CtlError when a source does not answer."""
+    """Estimates the keys and bytes of moves. Raises CtlError when a source does not answer."""
     found: dict[int, Move] = {}
 
     async def one(index: int, move: Move) -> None:

@@ -78,7 +78,7 @@ class MoveMeter:
 
     @property
     def done(self) -> str:
-        """`120 of 2,000 slots`."""
+        """Formats progress: `120 of 2,000 slots`."""
         return f"{self.slots:,} of {count(max(self._totals[0], self.slots), 'slot')}"
 
     def add(self, moved: MovedKeys) -> None:

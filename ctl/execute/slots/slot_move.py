@@ -70,7 +70,7 @@ Command: TypeAlias = tuple[str | int | bytes, ...]
 
 @dataclass(frozen=True, slots=True)
 class MoveRoute:
-    """From which primary to which. `reach` is the target's address as the source knows it."""
+    """The source and target of a move. `reach` is the target's address as the source knows it."""
 
     source_id: str
     source: Address
@@ -437,7 +437,7 @@ class KeyMover:
     async def _setslot(
         self, node: Address, wanted: Sequence[Command], *, unless: str | None = None, kept: bool = False
     ) -> None:
-        """Raises CtlError for a refusal, unless its text contains `unless`.
+        """Sends CLUSTER SETSLOT. Raises CtlError for a refusal, unless its text contains `unless`.
 
         With `kept`, nodes that support it reply only once the change is on their replicas and on disk. Valkey
         always waits for replicas. A node refuses if a replica does not answer because it has died; on the

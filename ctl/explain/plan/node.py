@@ -1,7 +1,7 @@
 """Explains a node's state: who considers it failed and since when, and what blocks a replica's election.
 
 Failure is a matter of opinion. A node suspects (PFAIL) any node that does not answer its pings within the
-node time-out. Primaries report their suspicions to each other. Once a majority of the primaries with slots
+node timeout. Primaries report their suspicions to each other. Once a majority of the primaries with slots
 agrees, one of them declares FAIL, and all nodes follow. A replica of a failed primary then asks for votes,
 unless its own state forbids it. This module checks those conditions one by one, using the replica's figures.
 
@@ -25,7 +25,10 @@ DEFAULT_PING_PERIOD_S = 10
 
 
 def explain_node(inspection: Inspection, member: Member, reports: Mapping[str, int]) -> Explanation:
-    """`reports` has the result of CLUSTER COUNT-FAILURE-REPORTS for `member`, by the queried node's id."""
+    """Explains a node's state.
+
+    `reports` has the result of CLUSTER COUNT-FAILURE-REPORTS for `member`, by the queried node's id.
+    """
     statements = [*_identity(inspection, member), *_answering(member)]
     statements += _opinions(inspection, member, reports)
     statements += _own_state(member)
@@ -110,7 +113,7 @@ def _opinions(inspection: Inspection, member: Member, reports: Mapping[str, int]
 
 
 def _opinion(inspection: Inspection, view: NodeView, line: NodeLine) -> str:
-    """`10.0.0.1:7000 says fail, last pong 12.3 s ago, no link`."""
+    """Describes one node's view of another: `10.0.0.1:7000 says fail, last pong 12.3 s ago, no link`."""
     parts = [f"{view.address} says {_flag(line)}" if _flag(line) else f"{view.address} considers it healthy"]
     now_ms = inspection.facts_of(view).now_ms
     if now_ms is not None and line.pong_received_ms:

@@ -34,7 +34,10 @@ class Statement:
 
 @dataclass(frozen=True, slots=True)
 class Explanation:
-    """`facts` is the machine-readable answer; its values are text, numbers, or None."""
+    """The result of `ctl cluster explain`.
+
+    `facts` is the machine-readable answer; its values are text, numbers, or None.
+    """
 
     kind: SubjectKind
     subject: str
@@ -100,7 +103,10 @@ def _key_subject(snapshot: ClusterSnapshot, key: bytes, db: int) -> Subject:
 def explain_key(
     inspection: Inspection, key: bytes, counts: Mapping[str, int], copies: Sequence[KeyCopy], db: int = 0
 ) -> Explanation:
-    """`counts` has the slot's key count by node id; `copies` has each queried node's answer about the key."""
+    """Explains where a key is.
+
+    `counts` has the slot's key count by node id; `copies` has each queried node's answer about the key.
+    """
     slot = _key_subject(inspection.snapshot, key, db).slot
     owner = inspection.owner(slot)
     statements = [_unsharded(db)] if db in inspection.snapshot.unsharded else _hashing(key)

@@ -274,7 +274,10 @@ class StreamApplier:
     async def _send(
         self, database: SourceDatabase, queue: CommandQueue, derived: Iterable[bytes]
     ) -> list[Reply]:
-        """After a failure, the `derived` keys may have been made from wrong data."""
+        """Sends the queued commands.
+
+        After a failure, the `derived` keys may have been made from wrong data.
+        """
         if not queue.keys:
             return []
         db, slot_of = database.goal, self._target.slot_of

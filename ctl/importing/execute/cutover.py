@@ -39,7 +39,7 @@ async def refusing(fleet: Fleet, node: Address) -> bool:
 
 
 async def _settings(fleet: Fleet, node: Address) -> dict[str, int]:
-    """Raises ReplyError, LinkError."""
+    """Reads the directives that a cut-over changes. Raises ReplyError, LinkError."""
     settings = {}
     for name in DIRECTIVES:
         reply = await fleet.call(node, "CONFIG", "GET", name)
@@ -77,7 +77,7 @@ class SourceWrites:
         await self._each(self._primaries, one, "to stop its writes for the cut-over", hint)
 
     async def pause(self, pause_s: float) -> None:
-        """Raises CtlError."""
+        """Pauses the source's writes. Raises CtlError."""
         self._touched = True
 
         async def one(node: Address) -> None:
@@ -101,7 +101,7 @@ class SourceWrites:
         return offsets
 
     async def refuse(self) -> None:
-        """Raises CtlError."""
+        """Makes the source refuse writes. Raises CtlError."""
         self._touched = self._closing = True
 
         async def replica(node: Address) -> None:

@@ -41,7 +41,10 @@ from node.resp.client import Reply, ReplyError
 
 @dataclass
 class Prediction:
-    """`outcome` has what would be left out, and `shortages` the nodes that would run out of memory."""
+    """The result of a dry run.
+
+    `outcome` has what would be left out, and `shortages` the nodes that would run out of memory.
+    """
 
     outcome: RestoreResult = field(default_factory=RestoreResult)
     shortages: list[str] = field(default_factory=list)

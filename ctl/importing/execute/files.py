@@ -19,7 +19,7 @@ from ctl.sources.plan.origin import DataSource
 async def import_files(
     order: ImportOptions, origin: DataSource, on_progress: Callable[[TransferProgress], None]
 ) -> RestoreResult:
-    """Raises CtlError with a hint on how to continue."""
+    """Loads the files' keys into the cluster. Raises CtlError with a hint on how to continue."""
     contents, outcome = origin.contents, RestoreResult()
     assert contents is not None
     async with target_of(order.into, "import") as (routes, target):

@@ -51,7 +51,10 @@ SILENCE_MIN_S = 30.0
 
 
 class SourceFollower(AsyncExitStack):
-    """`received` and `settled` are offsets in the stream: the cluster has all writes up to `settled`."""
+    """Replicates from one source.
+
+    `received` and `settled` are offsets in the stream: the cluster has all writes up to `settled`.
+    """
 
     def __init__(
         self, fleet: Fleet, node: Address, order: ImportOptions, into: ApplyContext, *, is_clustered: bool

@@ -75,7 +75,7 @@ class LiveImport:
     resynced_for: set[Difference] = field(default_factory=set)
 
     async def run(self) -> RestoreResult:
-        """Raises CtlError with a hint on how to resume."""
+        """Runs the import. Raises CtlError with a hint on how to resume."""
         started, outcome = trio.current_time(), self.outcome
         with self.uninterruptible:
             try:
@@ -195,7 +195,7 @@ class SyncSession:
         self._background = trio.CancelScope(shield=True)
 
     async def run(self) -> None:
-        """Raises CtlError."""
+        """Loads the snapshots and follows the streams. Raises CtlError."""
         with as_ctl_errors():
             async with AsyncExitStack() as stack:
                 await self._open(stack)
@@ -273,7 +273,7 @@ class SyncSession:
                 self._background.cancel()
 
     async def _load(self) -> None:
-        """Nothing is removed before all snapshots are here."""
+        """Loads the sources' snapshots. Nothing is removed before all snapshots are here."""
         for follower in self._followers:
             await follower.has_snapshot.wait()
         await self._target.remove_imported(self._journal)
@@ -460,5 +460,8 @@ class SyncSession:
 
 
 def _differences(report: VerifyReport) -> list[Difference]:
-    """The cluster may have libraries and search definitions of its own."""
+    """Selects the differences that prevent a cut-over.
+
+    The cluster may have libraries and search definitions of its own.
+    """
     return [each for each in report.differences if each.subject == "key" or each.kind != "extra"]

@@ -244,7 +244,7 @@ async def offsets_of(fleet: Fleet, origin: DataSource) -> dict[Address, int]:
 async def _counted(
     order: ImportOptions, origin: DataSource, table: Mapping[bytes, CommandInfo]
 ) -> DataSource:
-    """`origin` with counts of its values of types that the cluster lacks. Raises CtlError."""
+    """Returns `origin` with counts of its values of types that the cluster lacks. Raises CtlError."""
     kinds = [kind for kind, rare in origin.rare.items() if not rare.number and command_for(kind) not in table]
     if not kinds:
         return origin

@@ -49,7 +49,10 @@ class DatabaseReplacedError(ResyncError):
 
 
 class LiveTarget(SlotRouter):
-    """`own_keys` has, by database, the keys of the cluster that did not come from the source."""
+    """The cluster that a live import writes to.
+
+    `own_keys` has, by database, the keys of the cluster that did not come from the source.
+    """
 
     def __init__(
         self, fleet: Fleet, snapshot: ClusterSnapshot, check_lock: Callable[[], None], *, may_evict: bool
@@ -110,7 +113,7 @@ class LiveTarget(SlotRouter):
         return self._clients[node, db]
 
     async def pipeline(self, node: Address, db: int, commands: Sequence[Command]) -> list[Reply]:
-        """Raises CtlError, ReplyError."""
+        """Sends commands to one node. Raises CtlError, ReplyError."""
         self._check_lock()
         if self._watch is not None:
             await self._watch.check(node, commands)
@@ -169,7 +172,7 @@ class LiveTarget(SlotRouter):
 
 
 async def delete_keys(routes: SlotRouter, db: int, keys: Sequence[bytes]) -> None:
-    """Raises CtlError."""
+    """Deletes keys from the cluster. Raises CtlError."""
     for at in range(0, len(keys), 4 * BATCH_KEYS):
         some = keys[at : at + 4 * BATCH_KEYS]
         slots = [routes.slot_of(db, key) for key in some]

@@ -44,7 +44,9 @@ async def copy_users(
     outcome: RestoreResult,
     dry_run: Callable[[str, str], Awaitable[str]] | None = None,
 ) -> None:
-    """Unless they `are_wanted`, only notes the users that the cluster lacks. Raises CtlError.
+    """Copies the source's ACL users.
+
+    Unless they `are_wanted`, only notes the users that the cluster lacks. Raises CtlError.
 
     With `dry_run` nothing is written. It takes a name and rules, and predicts the result of `give_user`.
     """

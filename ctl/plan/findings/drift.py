@@ -113,7 +113,7 @@ def user_drift(inspection: Inspection) -> Iterator[Finding]:
             "warning",
             "acl-drift",
             f"ACL user {quoted(name)} {_difference(missing, odd)}",
-            "A client's rights depend on the node. After a fail-over it may be locked out.",
+            "A client's rights depend on the node. After a failover it may be locked out.",
             tuple(member.node_id for member in (*missing, *odd)),
             f"ctl cluster call ACL SETUSER {quoted(name)} reset RULES…",
         )

@@ -22,7 +22,9 @@ FIX = "ctl cluster fix"
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """`code` is stable, for scripts. `text` states the problem, and `explanation` why it matters. `action` is
+    """One result of `check` or `doctor`.
+
+    `code` is stable, for scripts. `text` states the problem, and `explanation` why it matters. `action` is
     a command, or a sentence if no single command will do; it is empty if there is nothing to do.
 
     `nodes` (ids) and `slots` are the affected ones.

@@ -1,4 +1,4 @@
-"""Whether each node could log in to its primary, and to the nodes that a fail-over may make its primary.
+"""Whether each node could log in to its primary, and to the nodes that a failover may make its primary.
 
 A replication link outlives a change of password, so a wrong masterauth shows only at the next connection,
 perhaps months later. The nodes' masteruser and masterauth are therefore compared with their peers' ACL users.
@@ -33,7 +33,7 @@ def refused_logins(inspection: Inspection) -> Iterator[Finding]:
             "warning",
             "replication-auth",
             f"{names(nodes)} cannot log in to {peers}: {reason}",
-            "Replication stops at the next lost connection, restart or fail-over.",
+            "Replication stops at the next lost connection, restart or failover.",
             tuple(node.node_id for node in nodes),
             action,
         )

@@ -14,7 +14,7 @@ from ctl.text import listed
 
 
 def failed_nodes(inspection: Inspection) -> Iterator[Finding]:
-    """A node that is down is an error, except a primary without slots: its fail-over has finished."""
+    """A node that is down is an error, except a primary without slots: its failover has finished."""
     snapshot = inspection.snapshot
     for member in snapshot.members:
         severity: Severity = "warning" if member.is_primary and not member.line.slots else "error"
@@ -203,7 +203,7 @@ def unsharded_disagreement(inspection: Inspection) -> Iterator[Finding]:
             "error",
             "unsharded-disagreement",
             f"{names(members, 'lacks')} unsharded databases that other nodes have",
-            f"Such a node cannot serve their keys, not even after a fail-over. {unsharded.WHY}.",
+            f"Such a node cannot serve their keys, not even after a failover. {unsharded.WHY}.",
             tuple(member.node_id for member in members),
             "Remove these nodes, or give all the same cluster-databases and cluster-unsharded-databases.",
         )

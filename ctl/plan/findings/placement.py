@@ -112,6 +112,6 @@ def quorum(inspection: Inspection) -> Iterator[Finding]:
             "warning",
             "few-primaries",
             f"{number} primar{'y owns' if number == 1 else 'ies own'} all slots",
-            "Fail-over needs the votes of a majority of primaries, so at least three.",
+            "Failover needs the votes of a majority of primaries, so at least three.",
             action="ctl cluster add-node HOST:PORT, then ctl cluster rebalance --use-empty",
         )

@@ -87,7 +87,7 @@ def unconfirmed_writes(inspection: Inspection) -> Iterator[Finding]:
                 "error",
                 "writes-refused",
                 f"{primary.name} refuses writes because too few replicas acknowledge them",
-                "min-replicas-policy is refuse: a fail-over could lose such writes.",
+                "min-replicas-policy is refuse: a failover could lose such writes.",
                 (primary.node_id,),
                 "Bring its replicas back; or ctl cluster call --node primaries "
                 "CONFIG SET min-replicas-policy degrade",
@@ -97,7 +97,7 @@ def unconfirmed_writes(inspection: Inspection) -> Iterator[Finding]:
                 "warning",
                 "writes-unconfirmed",
                 f"{primary.name} acknowledges writes that too few replicas have received",
-                "min-replicas-policy is degrade: a fail-over may lose what is written now.",
+                "min-replicas-policy is degrade: a failover may lose what is written now.",
                 (primary.node_id,),
                 f"ctl cluster explain --node {primary.name}",
             )

@@ -18,7 +18,9 @@ def _go_on(program: str = "ctl cluster") -> str:
 
 
 def begun(change: Change, program: str = "ctl cluster", *, under_way: bool, rests: bool = False) -> Finding:
-    """For a change with a journal. `under_way`: a local ctl is running it. `rests`: it waited for clients."""
+    """Reports an unfinished change that has a journal. `under_way`: a local ctl is running it. `rests`: it
+    waited for clients.
+    """
     if rests and not under_way:
         return Finding(
             "warning",

@@ -128,7 +128,10 @@ def sentinel_target(options: dict[str, Any]) -> SentinelTarget:
 
 
 def local_sentinels(directory: Path, *, or_copy: bool = False) -> LocalCluster:
-    """Raises UsageError if `directory` holds no sentinels, and CtlError for a copy unless `or_copy`."""
+    """Loads the local servers and sentinels.
+
+    Raises UsageError if `directory` holds no sentinels, and CtlError for a copy unless `or_copy`.
+    """
     cluster = load(directory)
     if cluster is None:
         raise UsageError(

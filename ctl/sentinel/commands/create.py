@@ -135,7 +135,7 @@ def command(
 
 
 def _check_options(name: str, sentinels: int, quorum: int | None, user: str | None) -> None:
-    """Raises UsageError."""
+    """Validates the options. Raises UsageError."""
     if not name or any(char in ", " or not char.isprintable() for char in name):
         raise UsageError(
             f"--name {name!r} is invalid", "A name must not contain spaces, commas or control characters."

@@ -26,7 +26,10 @@ _NAMED = re.compile(r" name=sentinel-([0-9a-f]{8})-.* user=(\S+)")
 
 
 class SentinelDeployment(Deployment):
-    """`party` has the connections to both servers and sentinels."""
+    """A primary with its replicas and sentinels.
+
+    `party` has the connections to both servers and sentinels.
+    """
 
     program = PROGRAM
 
@@ -58,7 +61,7 @@ class SentinelDeployment(Deployment):
         return ("SENTINEL", "FLUSHCONFIG") if node in self._sentinels else super().rewrite_command(node)
 
     async def save(self, node: Address) -> None:
-        """A sentinel has no CONFIG REWRITE; it uses SENTINEL FLUSHCONFIG."""
+        """Makes a node save its settings. A sentinel has no CONFIG REWRITE; it uses SENTINEL FLUSHCONFIG."""
         if node not in self._sentinels:
             await super().save(node)
             return

@@ -25,7 +25,7 @@ HINTS = {
 
 @dataclass(frozen=True, slots=True)
 class Promotion:
-    """The result of a fail-over."""
+    """The result of a failover."""
 
     promoted: Address
     report: FailoverReport
@@ -38,7 +38,7 @@ def best_leader(snapshot: SentinelSnapshot) -> SentinelView:
 
 
 def hands_over(view: SentinelView) -> bool:
-    """Whether a manual fail-over led by this sentinel loses no writes."""
+    """Whether a manual failover led by this sentinel loses no writes."""
     return view.info.get("server_name") == "shoal"
 
 

@@ -193,7 +193,7 @@ def quorum(snapshot: SentinelSnapshot) -> Iterator[Finding]:
         yield Finding(
             "info",
             "quorum-of-one",
-            "a single sentinel that cannot reach the primary starts a fail-over",
+            "a single sentinel that cannot reach the primary starts a failover",
             "A fault in its own network is enough.",
             action=f"SENTINEL SET {snapshot.name} quorum {have // 2 + 1}, sent to each",
         )
@@ -263,7 +263,7 @@ def disagreement(snapshot: SentinelSnapshot) -> Iterator[Finding]:
                 "warning",
                 "settings-drift",
                 f"sentinels differ in {name}: {listed}",
-                "Each sentinel has its own settings. The one that leads a fail-over uses its own.",
+                "Each sentinel has its own settings. The one that leads a failover uses its own.",
                 action=f"SENTINEL SET {snapshot.name} {name} VALUE, sent to each",
             )
 
@@ -282,7 +282,7 @@ def states(snapshot: SentinelSnapshot) -> Iterator[Finding]:
         yield Finding(
             "info",
             "failover-under-way",
-            f"the sentinel {leading[0].address} leads a fail-over",
+            f"the sentinel {leading[0].address} leads a failover",
             f"Its state is {leading[0].primary.get('failover-state', 'starting')}.",
         )
 

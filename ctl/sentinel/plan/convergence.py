@@ -55,7 +55,7 @@ def _view(snapshot: SentinelSnapshot, view: SentinelView, servers: int, sentinel
     if address_of(view.primary) != snapshot.primary.address:
         yield f"{who} does not know the current primary yet"
     if view.fails_over:
-        yield f"{who} has not finished the fail-over"
+        yield f"{who} has not finished the failover"
     if len(view.peers) < sentinels - 1:
         yield f"{who} knows {len(view.peers)} of {count(sentinels - 1, 'other')}"
     if len(view.replicas) < servers - 1:

@@ -24,7 +24,10 @@ class AlreadyMemberError(PlanError):
 
 
 def plan_removal(snapshot: SentinelSnapshot, name: str) -> Removal:
-    """`name` is an address or a port. Raises PlanError if it is unknown or still needed."""
+    """Plans removing a server or sentinel.
+
+    `name` is an address or a port. Raises PlanError if it is unknown or still needed.
+    """
     leaver = _find(snapshot, name)
     if not leaver.is_sentinel:
         if leaver.address == snapshot.primary.address:
@@ -66,7 +69,10 @@ def _find(snapshot: SentinelSnapshot, name: str) -> Removal:
 
 
 def require_unused(snapshot: SentinelSnapshot, address: Address, info: str) -> None:
-    """`info` is the INFO of a server that is to become a replica and lose its data. Raises PlanError."""
+    """Checks that a server may be added.
+
+    `info` is the INFO of a server that is to become a replica and lose its data. Raises PlanError.
+    """
     known = {view.info.get("run_id") for view in snapshot.servers.views}
     fields = parse_info(info)
     keys = sum(

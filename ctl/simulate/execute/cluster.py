@@ -24,7 +24,9 @@ _LEFT_OUT: frozenset[Kind] = frozenset(("fail-heard", "unable"))
 
 
 class SimulatedCluster(Cluster):
-    """`changed` is set whenever a node's routes or state may have changed. `hindrances` has each replica's
+    """A scenario's nodes in the simulator.
+
+    `changed` is set whenever a node's routes or state may have changed. `hindrances` has each replica's
     last reason for not taking over, by name. `away` are the members that clients cannot reach now.
     """
 

@@ -4,7 +4,7 @@
     wait for
 
 That is when all nodes have noticed the faults, and each shard is available or has an obstacle. A run that
-does not get there ends after LIMIT_TIMEOUTS node time-outs without a change.
+does not get there ends after LIMIT_TIMEOUTS node timeouts without a change.
 """
 
 from __future__ import annotations
@@ -105,7 +105,7 @@ class _ScenarioRunner:
             self._on_event(Waiting(text, may_last=self._shown_s - self._started_s > LONG_S))
 
     def _advance(self, for_ms: int, what: str) -> None:
-        """In steps of a millisecond, of which one may take seconds in a large cluster."""
+        """Advances virtual time by milliseconds, each of which may take seconds in a large cluster."""
         for _ in range(for_ms):
             self._cluster.advance(1)
             self._show(f"{what}{self._cluster.messages:,} messages")

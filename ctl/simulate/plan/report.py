@@ -112,8 +112,10 @@ class WriteGap:
 
 @dataclass(frozen=True, slots=True)
 class ShardReport:
-    """`shard` is the name of its first primary, `primary` that of its last. `lost_writes_ms` is how long the
-    first one, cut off, accepted writes that the fail-over discards.
+    """The results for one shard.
+
+    `shard` is the name of its first primary, `primary` that of its last. `lost_writes_ms` is how long the
+    first one, cut off, accepted writes that the failover discards.
     """
 
     shard: str
@@ -139,7 +141,10 @@ class BusTraffic:
 
 @dataclass(frozen=True, slots=True)
 class SimulationReport:
-    """`idle` is the traffic before the fault, `traffic` that of each second after it, until `end_ms`."""
+    """The results of a simulation.
+
+    `idle` is the traffic before the fault, `traffic` that of each second after it, until `end_ms`.
+    """
 
     scenario: Scenario
     shards: tuple[ShardReport, ...]

@@ -28,7 +28,9 @@ TARGETS = "A target is a node, host:HOST, zone:ZONE, primaries:N or primaries:N%
 
 @dataclass(frozen=True, slots=True)
 class SimulationOptions:
-    """`faults` are kinds with their comma-separated targets. `directives` override those of all nodes.
+    """What the user wants simulated.
+
+    `faults` are kinds with their comma-separated targets. `directives` override those of all nodes.
     Without `duration_s` the faults are never healed.
     """
 
@@ -41,7 +43,10 @@ class SimulationOptions:
 
 @dataclass(frozen=True, slots=True)
 class SimulatedFault:
-    """`target` is a phrase. The nodes of one cut-off still reach each other."""
+    """One fault and the nodes that it hits.
+
+    `target` is a phrase. The nodes of one cut-off still reach each other.
+    """
 
     kind: Kind
     target: str
@@ -50,7 +55,10 @@ class SimulatedFault:
 
 @dataclass(frozen=True)
 class Scenario:
-    """`settings` are by node id. The `absent` members are down from the start, and stay down."""
+    """The nodes and faults of a simulation.
+
+    `settings` are by node id. The `absent` members are down from the start, and stay down.
+    """
 
     inspection: Inspection
     question: SimulationOptions
@@ -71,7 +79,7 @@ class Scenario:
 
     @cached_property
     def node_timeout_ms(self) -> int:
-        """The longest of the nodes' time-outs."""
+        """The longest of the nodes' timeouts."""
         return max(each.node_timeout_ms for each in self.settings.values())
 
     @cached_property
@@ -86,7 +94,10 @@ class Scenario:
 
 
 def plan_scenario(inspection: Inspection, question: SimulationOptions) -> Scenario:
-    """Without faults, the first zone loses power; without zones, a primary is killed. Raises PlanError."""
+    """Builds a scenario.
+
+    Without faults, the first zone loses power; without zones, a primary is killed. Raises PlanError.
+    """
     snapshot = inspection.snapshot
     absent = frozenset(m for m in snapshot.members if not m.healthy or m.link_state not in ("", "up"))
     _require_served(inspection, absent)
@@ -186,7 +197,7 @@ def _notes(inspection: Inspection, absent: frozenset[Member]) -> Iterator[str]:
     if others := [member for member in present if not member.server.startswith("shoal")]:
         yield (
             f"{names(others, 'runs')} another server, but Shoal's logic is simulated. Redis and Valkey"
-            " notice a killed process only after the node time-out, and take longer to elect."
+            " notice a killed process only after the node timeout, and take longer to elect."
         )
     if strict := [member for member in present if _needs_replicas(inspection, member)]:
         yield (

@@ -28,7 +28,7 @@ HOSTS_PER_SUBNET = 250
 
 @dataclass(frozen=True, slots=True)
 class ClusterShape:
-    """`replicas` is per primary. With one zone, nodes report none."""
+    """The size of a hypothetical cluster. `replicas` is per primary. With one zone, nodes report none."""
 
     nodes: int
     replicas: int

@@ -20,7 +20,10 @@ DIRECTIVES = (
 async def check_defaults(
     credentials: Credentials, sources: Sequence[Address], fleet: Fleet, targets: Sequence[Address]
 ) -> None:
-    """Raises CtlError if they differ. A node that does not report a directive is not compared."""
+    """Compares the defaults of both sides.
+
+    Raises CtlError if they differ. A node that does not report a directive is not compared.
+    """
     async with Fleet(credentials) as source_fleet:
         theirs = await _settings(source_fleet, sources)
     for name, value in sorted(await _settings(fleet, targets)):

@@ -217,7 +217,7 @@ class _FileChecker:
         self._selected = self._selected_in_aof = 0
 
     def read(self, path: Path, on_bytes: Callable[[int], None], *, last: bool) -> None:
-        """Raises CtlError for damage, OSError."""
+        """Checks one file. Raises CtlError for damage, OSError."""
         self._selected = start = 0
         with path.open("rb") as file:
             head = file.read(HEADER_BYTES)

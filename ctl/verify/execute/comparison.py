@@ -67,7 +67,9 @@ class _SuspectKey:
 
 @dataclass
 class Comparison:
-    """Call `run`; if keys remain undecided, pause the source's writes and call `settle`. Both raise CtlError.
+    """Compares a source with its copy.
+
+    Call `run`; if keys remain undecided, pause the source's writes and call `settle`. Both raise CtlError.
 
     `caught_up` returns once the copy has applied every write that the source had taken when it was called.
     `ignores` takes a source's database and a key, and excludes keys beyond what `selection` does. With
@@ -281,7 +283,10 @@ class Comparison:
             self.report.add(difference)
 
     async def different_definitions(self) -> list[Difference]:
-        """Every primary of the copy must have what any primary of the source has."""
+        """Compares function libraries and search definitions.
+
+        Every primary of the copy must have what any primary of the source has.
+        """
         read = partial(read_definitions, indexes=self.selection.target_db(0) == 0)
         sources = await self.source.on_each(partial(read, self.source))
         await self.caught_up()

@@ -36,7 +36,10 @@ def digest(elements: Iterable[object]) -> int:
 
 
 def content_of(payload: bytes, now_ms: int) -> ValueSummary | None:
-    """None for a hash whose fields have all expired. A value that cannot be decoded is taken as it is."""
+    """Summarises a DUMP payload.
+
+    None for a hash whose fields have all expired. A value that cannot be decoded is taken as it is.
+    """
     try:
         value = load_payload(payload, relaxed=True)
     except RdbEmptyError:

@@ -80,7 +80,7 @@ async def verify_server(
     credentials: Credentials,
     on_progress: Callable[[TransferProgress], None],
 ) -> VerifyReport:
-    """Raises CtlError."""
+    """Compares the cluster with a server or another cluster. Raises CtlError."""
     async with comparing(job, node, credentials) as comparison:
         await comparison.run(on_progress)
         await _settle(comparison, job.pause_s)
@@ -90,7 +90,7 @@ async def verify_server(
 async def verify_replicas(
     job: VerifyOptions, on_progress: Callable[[TransferProgress], None]
 ) -> VerifyReport:
-    """Raises CtlError, also if a replica cannot be compared."""
+    """Compares each replica with its primary. Raises CtlError, also if a replica cannot be compared."""
     report = VerifyReport()
     async with Fleet(job.credentials) as fleet:
         snapshot = await gather(fleet, job.seeds)

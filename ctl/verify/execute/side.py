@@ -145,7 +145,7 @@ class ServerReader:
 
 
 class ClusterReader(ServerReader):
-    """The primaries of a cluster, through fail-overs and slot migrations. `scan` covers at least `slots`."""
+    """The primaries of a cluster, through failovers and slot migrations. `scan` covers at least `slots`."""
 
     def __init__(self, fleet: Fleet, snapshot: ClusterSnapshot, timeout_s: float) -> None:
         super().__init__(fleet, snapshot.views[0].address, timeout_s)

@@ -61,7 +61,9 @@ def _add(calls: Counter[int], buckets: list[Value]) -> None:
 
 
 def percentile(calls: Mapping[int, int], share: float) -> float | None:
-    """In microseconds; None if there are no calls. A bucket starts at half its upper limit."""
+    """Estimates a latency percentile in microseconds; None if there are no calls. A bucket starts at half its
+    upper limit.
+    """
     wanted = sum(calls.values()) * share
     for upper in sorted(calls):
         if calls[upper] and calls[upper] >= wanted:

@@ -13,7 +13,7 @@ from waiting import wait_until
 
 
 def unlinked(made: Any) -> bool:
-    """Whether a replica is not in step, as is normal for a moment after a fail-over."""
+    """Whether a replica is not in step, as is normal for a moment after a failover."""
     return any(node["link"] not in (None, "up") for node in made.json("status")["nodes"])
 
 
@@ -111,7 +111,7 @@ def test_a_graceful_failover_and_back_loses_nothing_and_is_measured(made: Any) -
 
 
 def test_a_primary_that_died_is_found_replaced_and_brought_back(made: Any) -> None:
-    """The tour of a failure: check, the refusal of a graceful fail-over, --force, start, check."""
+    """The tour of a failure: check, the refusal of a graceful failover, --force, start, check."""
     _, second, _, _, its_replica, _ = ports(made)
     [process] = [node.process for node in made.cluster.nodes if node.port == second]
     os.kill(process.pid, signal.SIGKILL)

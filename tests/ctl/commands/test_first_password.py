@@ -70,7 +70,7 @@ def test_check_finds_a_login_that_would_be_refused(
     ctl("call", "ACL", "SETUSER", "default", ">secret")
     [finding] = refused_logins(ctl, *login)
     assert "masterauth is empty" in finding["text"]
-    assert len(finding["nodes"]) == 2, "the primary is a replica after a fail-over"
+    assert len(finding["nodes"]) == 2, "the primary is a replica after a failover"
     assert refused_logins(ctl, *login, verb="doctor") == [finding]
     assert finding["action"] == "ctl cluster set-config --stdin masterauth"
     ctl("set-config", "--stdin", "masterauth", "--yes", *login, typed="secret\n")

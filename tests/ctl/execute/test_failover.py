@@ -72,7 +72,7 @@ async def command(planned: Failover, fleet: Any) -> None:
 
 
 async def test_failover_waits_for_a_bus_link_to_reconnect(planned: Failover, autojump_clock: object) -> None:
-    """Soon after another fail-over a replica has no link to its new primary for a moment."""
+    """Soon after another failover a replica has no link to its new primary for a moment."""
     fleet = Replica(NO_LINK, NO_LINK, None)
     await command(planned, fleet)
     assert fleet.asked == [("CLUSTER", "FAILOVER")] * 3

@@ -59,7 +59,7 @@ def test_ids_are_shown_in_full_if_they_fit(clusters: Any) -> None:
 
 
 def test_failed_nodes_are_counted_apart_from_roles(clusters: Any) -> None:
-    """After a fail-over the old primary keeps its flag in the others' eyes, and owns nothing."""
+    """After a failover the old primary keeps its flag in the others' eyes, and owns nothing."""
     specs = clusters.three_shards()
     specs[0].answers, specs[0].slots = False, ""
     specs[3].slots, specs[3].primary = "0-5460", None

@@ -34,7 +34,7 @@ def test_a_killed_primary_is_replaced_without_waiting_for_the_time_out(simulate:
 
 
 def test_bus_traffic_follows_the_time_out(simulate: Any) -> None:
-    """Each of 30 links carries a PING and a PONG of over 2 KB in half a time-out."""
+    """Each of 30 links carries a PING and a PONG of over 2 KB in half a timeout."""
     quick, slow = (simulate(f"--nodes 6 --node-timeout {ms}")["bus"]["idle"] for ms in (1000, 4000))
     assert quick["messages_per_s"] == pytest.approx(120, rel=0.3)
     assert quick["bytes_per_s"] > 2000 * quick["messages_per_s"]
@@ -110,7 +110,7 @@ def test_the_report_and_its_page(ctl: Any, tmp_path: Path) -> None:
     lines = replace(ctl, group="simulate")(*arguments).splitlines()
     assert lines[0] == "Simulation: cut off 10.0.0.1:7000"
     assert lines[2].startswith("The cluster recovers: all slots are available again after ")
-    assert "The fail-over discards those writes" in lines[3]
+    assert "The failover discards those writes" in lines[3]
     for part in ("Phases, after the fault", "Times without writes", "Bus traffic", "Failover election won"):
         assert part in page.read_text()
 

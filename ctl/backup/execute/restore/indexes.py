@@ -27,7 +27,10 @@ _CATALOG_FORMAT = 1
 
 
 class IndexLoader:
-    """An existing index is replaced, or else kept with a note. The methods raise LinkError."""
+    """Creates a source's search indexes in the cluster.
+
+    An existing index is replaced, or else kept with a note. The methods raise LinkError.
+    """
 
     def __init__(
         self,
@@ -47,7 +50,7 @@ class IndexLoader:
         self._lock = trio.Lock()
 
     async def load(self, record: Catalog | ModuleAux) -> None:
-        """For a record of a snapshot."""
+        """Creates the definitions in a snapshot's record."""
         async with self._lock:
             if record in self._seen:
                 return
@@ -62,11 +65,11 @@ class IndexLoader:
                 await self._apply(list(_commands_of(found)))
 
     def leave_out(self) -> None:
-        """For a record of a snapshot whose database 0 does not become the cluster's."""
+        """Skips the definitions of a snapshot whose database 0 does not become the cluster's."""
         self._note("Not imported: search indexes, which belong to database 0.")
 
     async def follow(self, argv: Argv) -> None:
-        """For a command of a stream that is DEFINING."""
+        """Applies a stream's command that matches DEFINING."""
         async with self._lock:
             if argv[0].upper() == b"FT._MERGE":
                 for data in argv[1:]:
@@ -170,7 +173,7 @@ def _commands_of(found: Definitions) -> Iterator[Argv]:
 
 
 def _catalog_commands(data: bytes, with_removals: bool) -> Iterator[Argv]:
-    """From the entries of node/search/catalog/catalog.py. Raises ValueError, TypeError or LookupError."""
+    """Turns the entries of a search catalog into commands. Raises ValueError, TypeError or LookupError."""
     version, _, rows = msgpack.unpackb(data)
     if version != _CATALOG_FORMAT:
         raise ValueError(version)

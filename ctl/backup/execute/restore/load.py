@@ -54,7 +54,10 @@ class KeyBatch:
 
 
 class KeyLoader:
-    """Any number of tasks may `add` keys inside `run`; all are written when `run` returns."""
+    """Writes keys to the cluster in batches.
+
+    Any number of tasks may `add` keys inside `run`; all are written when `run` returns.
+    """
 
     def __init__(
         self,
@@ -238,7 +241,10 @@ class FunctionLoader:
         self._lock = trio.Lock()
 
     async def load(self, library: Library) -> None:
-        """An existing library is replaced, or else kept and reported if it differs. Raises CtlError."""
+        """Loads a function library.
+
+        An existing library is replaced, or else kept and reported if it differs. Raises CtlError.
+        """
         async with self._lock:
             if library.record in self._known:
                 return

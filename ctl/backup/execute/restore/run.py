@@ -70,7 +70,10 @@ async def look_at(into: RestoreTarget, manifest: Manifest) -> RestorePlan:
 async def restore(
     into: RestoreTarget, directory: Path, manifest: Manifest, on_progress: Callable[[TransferProgress], None]
 ) -> RestoreResult:
-    """Raises CtlError with a hint on how to continue. `verify` must have checked the files first."""
+    """Restores a backup.
+
+    Raises CtlError with a hint on how to continue. `verify` must have checked the files first.
+    """
     outcome = RestoreResult()
     async with target_of(into, "restore") as (routes, snapshot):
         databases = await databases_of(routes.fleet, snapshot, EVERYTHING)

@@ -59,7 +59,10 @@ KEY_BYTES = 60
 
 @dataclass(frozen=True, slots=True)
 class TrialNodes:
-    """`loaded` is the node that loaded the file itself; `restored` is the target of the restore."""
+    """The two nodes of a test restore.
+
+    `loaded` is the node that loaded the file itself; `restored` is the target of the restore.
+    """
 
     loaded: Address
     restored: Address
@@ -191,7 +194,7 @@ async def _end(home: Path) -> None:
 
 
 async def _start(home: Path, port: int, file: Path, shard: ShardFile, server: tuple[str, ...]) -> TrialNodes:
-    """Raises BackupError when the file cannot be loaded."""
+    """Starts the nodes for one shard's file. Raises BackupError when the file cannot be loaded."""
     password = secrets.token_hex(16)
     credentials = Credentials(None, password)
     nodes = (LocalNode(port), LocalNode(port + 1))

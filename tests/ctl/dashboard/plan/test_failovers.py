@@ -1,4 +1,4 @@
-"""ctl.dashboard.plan.failovers: fail-overs as stories."""
+"""ctl.dashboard.plan.failovers: failovers as stories."""
 
 from __future__ import annotations
 

@@ -50,7 +50,7 @@ def written(number: int, done_ms: float, replaced: int | None, node: str) -> Com
     return CompletedWrite("clients", OLD, Write("k", number, done_ms - 5, done_ms, outcome, replaced, node))
 
 
-# The second write is lost in the fail-over, and the fifth is read before its reply arrives.
+# The second write is lost in the failover, and the fifth is read before its reply arrives.
 RECORDS: list[Record] = [
     written(1, 900, None, OLD),
     written(2, 990, 1, OLD),

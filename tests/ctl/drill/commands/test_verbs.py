@@ -191,7 +191,7 @@ def test_sentinels_are_drilled_by_commands_of_the_operator(watched: Drills, tmp_
 
 
 def test_partition_reports_lost_writes_acknowledged_by_the_minority(shoal: Drills) -> None:
-    """A primary alone goes on until the node time-out; the drill must see that, or it sees nothing."""
+    """A primary alone goes on until the node timeout; the drill must see that, or it sees nothing."""
     report = shoal.report("partition", "--duration", "3", "--max-lost", "0", status=1)
     failed = [each["what"] for each in report["judgements"] if not each["passed"]]
     assert failed == ["acknowledged writes lost"]
@@ -207,7 +207,7 @@ def test_partition_reports_lost_writes_acknowledged_by_the_minority(shoal: Drill
 
 def test_invalid_options_are_rejected_before_the_drill_starts(shoal: Drills) -> None:
     assert "no node 9" in shoal("kill", "9", "--yes", status=2)
-    assert "not longer than the node time-out" in shoal("pause", "--duration", "0.5", "--yes", status=2)
+    assert "not longer than the node timeout" in shoal("pause", "--duration", "0.5", "--yes", status=2)
     assert "must be given together" in shoal("kill", "--fault-command", "true", "--yes", status=2)
     assert "needs a confirmation" in shoal("kill", status=2)
     assert "no such directory" in shoal("kill", "--yes", "--report", "/nonexistent/x.md", status=1)

@@ -29,7 +29,7 @@ def test_the_first_primary_with_a_replica_is_killed_unless_another_is_named(clus
 
 def test_a_fault_lasts_longer_than_its_detection(clusters: Any) -> None:
     assert planned(clusters, "kill").duration_s == 5.0
-    with pytest.raises(UsageError, match="not longer than the node time-out"):
+    with pytest.raises(UsageError, match="not longer than the node timeout"):
         planned(clusters, "pause", duration_s=2.0)
 
 

@@ -53,7 +53,7 @@ def client_of(sentinels: list[int]) -> Callable[..., Any]:
 
 
 def epoch(watched: Any) -> int:
-    """How many fail-overs there have been."""
+    """How many failovers there have been."""
     return max(int(each.get("config_epoch") or 0) for each in watched.json("status")["sentinels"])
 
 

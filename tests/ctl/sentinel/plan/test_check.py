@@ -41,7 +41,7 @@ def test_a_healthy_deployment_has_no_findings(watched: Any) -> None:
         ({"sentinels": {2: {"primary": {"ip": "10.0.0.2", "config-epoch": "2"}}}}, "primary-disagreement",
          "sentinel 10.0.0.3:26379 does not know the current primary yet"),
         ({"sentinels": {2: {"primary": {"flags": "master,failover_in_progress"}}}}, "failover-under-way",
-         "sentinel 10.0.0.3:26379 has not finished the fail-over"),
+         "sentinel 10.0.0.3:26379 has not finished the failover"),
         ({"sentinels": {2: {"primary": {"quorum": "3"}}}}, "settings-drift", None),
         ({"sentinels": {2: {"info": {"sentinel_tilt": "1"}}}}, "tilt", None),
         ({"infos": {1: {"slave_priority": "0"}, 2: {"slave_priority": "0"}}}, "no-candidate", None),
