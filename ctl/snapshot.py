@@ -48,11 +48,6 @@ class Address(NamedTuple):
     def __str__(self) -> str:
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
 
-    def redirected(self, error: str) -> Address:
-        """The address in this node's reply `MOVED 3999 host:port`, or ASK; an empty host means its own."""
-        where = error.split()[2]
-        return Address(self.host, int(where[1:])) if where.startswith(":") else Address.parse(where)
-
     def is_called(self, text: str) -> bool:
         """Whether `text` is this address or just its port. `localhost` matches a loopback address."""
         name, _, port = text.rpartition(":")

@@ -16,6 +16,7 @@ import trio
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.fleet import Fleet, primary_exception
 from ctl.execute.gather import gather_only, pause_after, refused
+from ctl.execute.redirects import parse_redirect
 from ctl.execute.settings import node_timeout
 from ctl.plan.failover import (
     Failover,
@@ -124,11 +125,11 @@ class WriteProbe:
             await self._client.call("SET", key, self.successes, "EX", PROBE_TTL_S, timeout_s=1.0)
             return True
         except ReplyError as error:
-            if error.code not in ("MOVED", "ASK"):
+            if (redirect := parse_redirect(self._addresses[0], error)) is None:
                 self.errors.add(error.code)
             await self._leave()
-            if error.code == "MOVED":
-                moved_to = self._addresses[0].redirected(error.text)
+            if redirect and not redirect.is_ask:
+                moved_to = redirect.target
                 self._addresses = [moved_to, *(address for address in self._addresses if address != moved_to)]
             elif error.code == "READONLY":  # from a replica outside cluster mode
                 self._addresses = [*self._addresses[1:], self._addresses[0]]

@@ -38,6 +38,7 @@ import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import NamedTuple
 from urllib.parse import quote, unquote_to_bytes
 
@@ -46,6 +47,7 @@ import trio
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.fleet import PASSING_ERRORS, Credentials, Fleet
 from ctl.execute.gather import refused
+from ctl.execute.redirects import follow_redirects
 from ctl.snapshot import Address
 from node.resp.client import LinkError, Reply, ReplyError
 from node.resp.stream import TimedOut
@@ -355,23 +357,22 @@ class LockKey:
             raise
 
     async def _follow(self, name: str, args: tuple[str | int | bytes, ...]) -> Reply:
-        where, asking = self._at, False
+        async def remember(owner: Address) -> None:
+            self._at = owner
+
+        send = partial(self.fleet.pipeline, timeout_s=self._timeout_s)
         for _ in range(REDIRECTIONS_MAX):
-            commands: list[tuple[str | int | bytes, ...]] = [("ASKING",)] if asking else []
-            replies = await self.fleet.pipeline(
-                where, [*commands, (name, KEY, *args)], timeout_s=self._timeout_s
+            answer = await follow_redirects(
+                self._at, (name, KEY, *args), send=send, on_moved=remember, attempts=REDIRECTIONS_MAX
             )
-            reply = replies[-1]
+            if answer is None:
+                break
+            reply = answer[0]
             if not isinstance(reply, ReplyError):
                 return reply
-            if reply.code == "READONLY" and len(self._seeds) > 1:  # sentinels have made it a replica
-                self._at = where = self._next_seed()
-                continue
-            if reply.code not in ("MOVED", "ASK"):
+            if reply.code != "READONLY" or len(self._seeds) <= 1:
                 raise reply
-            where, asking = where.redirected(reply.text), reply.code == "ASK"
-            if not asking:
-                self._at = where
+            self._at = self._next_seed()  # sentinels have made the node a replica
         raise ReplyError(f"ERR nodes redirect the slot of {KEY.decode()} to each other")
 
     @property

@@ -19,6 +19,7 @@ import trio
 from ctl.errors import UnreachableError
 from ctl.execute.fleet import PASSING_ERRORS, Fleet, concurrently
 from ctl.execute.gather import gather, refused
+from ctl.execute.redirects import REDIRECTS, parse_redirect
 from ctl.execute.slots.capacity import EvictionWatch
 from ctl.execute.slots.slot_move import Command
 from ctl.snapshot import Address, ClusterSnapshot
@@ -151,14 +152,13 @@ class SlotRouter:
         self, slot: int, node: Address, command: Command, error: ReplyError, db: int
     ) -> RoutedReply | str:
         """The answer, or the reason to resend the command (empty after MOVED). Raises LinkError."""
-        if error.code == "MOVED":
-            self._owners[slot] = node.redirected(error.text)
-            return ""
         reply: Reply = error
-        if error.code == "ASK":
-            replies = await self.fleet.pipeline(node.redirected(error.text), [("ASKING",), command], db=db)
-            reply = replies[-1]
-        if isinstance(reply, ReplyError) and reply.code in (*PASSING_ERRORS, "MOVED", "ASK"):
+        if redirect := parse_redirect(node, error):
+            if not redirect.is_ask:  # resent with the new owner's next batch
+                self._owners[slot] = redirect.target
+                return ""
+            reply = (await self.fleet.pipeline(redirect.target, redirect.pipeline(command), db=db))[-1]
+        if isinstance(reply, ReplyError) and reply.code in (*PASSING_ERRORS, *REDIRECTS):
             return f"{node}: {reply.text}"
         return RoutedReply(reply, again=False)
 

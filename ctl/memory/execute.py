@@ -20,6 +20,7 @@ from functools import partial
 import trio
 
 from ctl.execute.fleet import Fleet, concurrently
+from ctl.execute.redirects import REDIRECTS
 from ctl.memory.plan import MemoryScan, NodeScan, ScannedKey
 from ctl.snapshot import ClusterSnapshot, NodeView, keys_by_database
 from node.resp.client import LinkError, Reply, ReplyError
@@ -176,7 +177,7 @@ class _Scanner:
     def _note_errors(self, replies: Iterable[Reply]) -> None:
         error = next((reply for reply in replies if isinstance(reply, ReplyError)), None)
         if error and not self.node.problem:
-            moved = error.code in ("MOVED", "ASK")
+            moved = error.code in REDIRECTS
             self.node.problem = "keys moved to another node meanwhile" if moved else error.text
 
 

@@ -22,6 +22,7 @@ from ctl.drill.execute.discovery import Discovery
 from ctl.drill.plan.history import FOREIGN, Read, Write, WriteOutcome
 from ctl.drill.plan.records import ClientError, CompletedWrite, DrillRecords, FinalValue
 from ctl.execute.fleet import Credentials, Fleet
+from ctl.execute.redirects import REDIRECTS, Pipeline, follow_redirects
 from ctl.snapshot import Address
 from gossip.slots import SLOT_COUNT, SlotSet, key_slot
 from node.resp.client import Client, ConnectError, LinkError, Reply, ReplyError, TimedOut
@@ -34,7 +35,7 @@ READ_EACH = 4  # one read per this many writes
 # Errors that a node returns before it executes anything; after any other error the outcome is unknown.
 _NOT_DONE = frozenset(
     (
-        "MOVED", "ASK", "CLUSTERDOWN", "READONLY", "LOADING", "MASTERDOWN", "TRYAGAIN", "NOAUTH", "NOPERM",
+        *REDIRECTS, "CLUSTERDOWN", "READONLY", "LOADING", "MASTERDOWN", "TRYAGAIN", "NOAUTH", "NOPERM",
         "WRONGPASS", "OOM", "MISCONF", "NOREPLICAS", "DENIED", "BUSY",
     )
 )  # fmt: skip
@@ -121,27 +122,27 @@ class RoutingClient:
 
     async def call(self, slot: int, *args: str | bytes | int) -> tuple[Reply, Address]:
         """The reply and the node that gave it. Raises RequestError."""
-        asking, owner = False, self._group.owner(slot)
-        for _ in range(REDIRECTIONS_MAX):
-            if owner is None:
-                raise RequestError("no owner", f"no node knows the owner of slot {slot}", sent=False)
-            reply = await self._ask(owner, args, asking=asking)
-            if not isinstance(reply, ReplyError):
-                return reply, owner
-            if reply.code not in ("MOVED", "ASK"):
-                sent = reply.code not in _NOT_DONE
-                raise RequestError(reply.code, f"{owner}: {reply.text}", sent=sent)
-            redirect, asking = owner.redirected(reply.text), reply.code == "ASK"
-            if not asking:
-                await self._group.learn()  # if one slot has moved, others have too
-                self._group.redirected(slot, redirect)
-            owner = redirect
-        raise RequestError("redirections", f"nodes redirect slot {slot} to each other", sent=False)
 
-    async def _ask(self, node: Address, args: Sequence[str | bytes | int], *, asking: bool) -> Reply:
+        async def remember(owner: Address) -> None:
+            await self._group.learn()  # if one slot has moved, others have too
+            self._group.redirected(slot, owner)
+
+        if (owner := self._group.owner(slot)) is None:
+            raise RequestError("no owner", f"no node knows the owner of slot {slot}", sent=False)
+        answer = await follow_redirects(
+            owner, args, send=self._send, on_moved=remember, attempts=REDIRECTIONS_MAX
+        )
+        if answer is None:
+            raise RequestError("redirections", f"nodes redirect slot {slot} to each other", sent=False)
+        reply, node = answer
+        if isinstance(reply, ReplyError):
+            raise RequestError(reply.code, f"{node}: {reply.text}", sent=reply.code not in _NOT_DONE)
+        return answer
+
+    async def _send(self, node: Address, commands: Pipeline) -> list[Reply]:
         try:
             client = await self._client(node)
-            return (await client.pipeline([*([("ASKING",)] if asking else []), args]))[-1]
+            return await client.pipeline(commands)
         except ReplyError as refused:
             raise RequestError(refused.code, f"{node}: {refused.text}", sent=False) from refused
         except LinkError as error:

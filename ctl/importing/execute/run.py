@@ -31,6 +31,7 @@ from ctl.execute.context import primary_addresses
 from ctl.execute.fleet import Credentials, Fleet, concurrently
 from ctl.execute.gather import gather, hint_for, refused
 from ctl.execute.rdb import Entry, Library, kind_in
+from ctl.execute.redirects import REDIRECTS
 from ctl.execute.replication_link import link_errors, open_link
 from ctl.importing.execute.cutover import SourceWrites, refusing, replicas_of
 from ctl.importing.execute.journal import ImportJournal
@@ -396,7 +397,7 @@ async def knows_deadlines(client: Client) -> bool:
     try:
         await client.call("PEXPIRETIME", "")
     except ReplyError as error:
-        return error.code in ("MOVED", "ASK")
+        return error.code in REDIRECTS
     return True
 
 

@@ -27,6 +27,7 @@ from ctl.execute.databases import filled_databases
 from ctl.execute.fleet import PASSING_ERRORS, Fleet, concurrently
 from ctl.execute.lock import KEY
 from ctl.execute.rdb import Entry
+from ctl.execute.redirects import REDIRECTS
 from ctl.execute.routes import CALL_TIMEOUT_S, RoutedReply, SlotRouter
 from ctl.execute.slots.slot_move import Command
 from ctl.importing.execute.journal import ImportJournal
@@ -34,7 +35,7 @@ from ctl.snapshot import Address, ClusterSnapshot
 from node.resp.client import Client, LinkError, Reply, ReplyError
 
 CLIENT_NAME = "shoal-ctl-import"
-CHANGING = ("MOVED", "ASK", "READONLY", "UNCONFIRMED", *PASSING_ERRORS)
+CHANGING = (*REDIRECTS, "READONLY", "UNCONFIRMED", *PASSING_ERRORS)
 """The errors of a cluster that is resharding or failing over."""
 SCAN_KEYS = 5000
 _IMPORTING_CLIENT = re.compile(rb"^id=(\d+) .* name=%b " % CLIENT_NAME.encode(), re.MULTILINE)

@@ -14,6 +14,7 @@ import trio
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.fleet import PASSING_ERRORS, Fleet, concurrently
 from ctl.execute.gather import gather, hint_for, refused
+from ctl.execute.redirects import REDIRECTS
 from ctl.execute.routes import SlotRouter
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info, server_name
 from ctl.text import slots_named
@@ -24,7 +25,7 @@ from node.resp.client import LinkError, ReplyError, encode_command
 SCAN_KEYS = 2000
 RETRY_S = 0.1
 ALL_SLOTS = SlotSet.from_ranges([(0, SLOT_COUNT - 1)])
-_REDIRECTIONS = ("MOVED", "ASK", *PASSING_ERRORS)
+_REDIRECTIONS = (*REDIRECTS, *PASSING_ERRORS)
 
 Command = tuple[bytes | str | int, ...]
 Info = Mapping[str, str]
