@@ -11,13 +11,13 @@ Source of the formats: the pages of CLUSTER NODES, CLUSTER INFO and INFO.
 
 from __future__ import annotations
 
-import re
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property, lru_cache
 from typing import NamedTuple
 
+from gossip.node_lines import NodeFields, parse_slots, split_reply
 from gossip.slots import SLOT_COUNT, SlotSet, slot_in
 
 SENTINEL = "sentinel"
@@ -27,8 +27,6 @@ FEW_NODES = 30
 """A cluster with more nodes is large: they join by gossip, and are summarised instead of listed."""
 LINES_PER_S = 30_000
 """How many lines of CLUSTER NODES a polling loop reads. One poll of N nodes has N * N."""
-_SECRET_AS_HOST = re.compile(r"(\n.{40} [0-9a-f]{40})(?s:.*?)(?=:\d+@\d)")
-"""Valkey takes the secret of a Redis 8 node for its address, and prints it with whatever bytes follow."""
 
 
 class Address(NamedTuple):
@@ -386,8 +384,7 @@ def poll_period_s(views: Iterable[NodeView]) -> float:
 
 def parse_cluster_nodes(text: str) -> tuple[NodeLine, ...]:
     """The lines of CLUSTER NODES. Raises ValueError for text that is not in its format."""
-    text = _SECRET_AS_HOST.sub(r"\1", "\n" + text)
-    return tuple(_parse_line(line) for line in text.splitlines() if line)
+    return tuple(map(_parse_line, split_reply(text)))
 
 
 def parse_info(text: str) -> dict[str, str]:
@@ -411,12 +408,9 @@ def server_name(info: Mapping[str, str]) -> str:
     return f"{name} {info.get(f'{name}_version') or info.get('redis_version', '')}".strip()
 
 
-def _parse_line(line: str) -> NodeLine:
-    fields = line.split(None, 8)
-    if len(fields) < 8:
-        raise ValueError(f"not a line of CLUSTER NODES: {line!r}")
-    node_id, where, flags, primary, ping_sent, pong_received, epoch, link = fields[:8]
-    said = _parse_description(node_id, where, flags, primary, fields[8] if len(fields) > 8 else "")
+def _parse_line(fields: NodeFields) -> NodeLine:
+    node_id, where, flags, primary, ping_sent, pong_received, epoch, link, slots = fields
+    said = _parse_description(node_id, where, flags, primary, slots)
     return NodeLine(
         said.node_id,
         said.address,
@@ -439,7 +433,7 @@ def _parse_description(node_id: str, where: str, flags: str, primary: str, slot_
     """The fields that all nodes report alike, so they are parsed and stored once. The others are zero."""
     endpoint, _, hostname = where.partition(",")
     host_port, _, bus_port = endpoint.partition("@")
-    slots, migrating, importing = _parse_slots(slot_fields.split())
+    slots, migrating, importing = parse_slots(slot_fields)
     flag_set = frozenset(flags.split(","))
     if "slave" in flag_set:
         # Valkey and Shoal replicas mirror their primary's open slots, but only the primary can close them.
@@ -459,25 +453,6 @@ def _parse_description(node_id: str, where: str, flags: str, primary: str, slot_
         migrating=migrating,
         importing=importing,
     )
-
-
-def _parse_slots(fields: Iterable[str]) -> tuple[SlotSet, dict[int, str], dict[int, str]]:
-    """Parses `0-5460 5462 [77->-id] [78-<-id]` into owned, migrating and importing slots."""
-    ranges: list[tuple[int, int]] = []
-    migrating: dict[int, str] = {}
-    importing: dict[int, str] = {}
-    for entry in fields:
-        if entry.startswith("["):
-            slot, arrow, node_id = entry[1:-1].partition("->-")
-            if arrow:
-                migrating[int(slot)] = node_id
-                continue
-            slot, _, node_id = entry[1:-1].partition("-<-")
-            importing[int(slot)] = node_id
-        else:
-            first, _, last = entry.partition("-")
-            ranges.append((int(first), int(last or first)))
-    return SlotSet.from_ranges(ranges), migrating, importing
 
 
 def _by_primary(replicas: Iterable[Member]) -> dict[str | None, tuple[Member, ...]]:

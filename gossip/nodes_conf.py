@@ -51,6 +51,7 @@ from urllib.parse import quote, unquote
 from gossip.errors import NodesConfError
 from gossip.member import Member
 from gossip.messages import NodeFlag, NodeId
+from gossip.node_lines import parse_slots, split_line
 from gossip.slots import SLOT_COUNT, SlotSet
 from gossip.state import Backup, ClusterState, is_node_id, random_node_id, slots_of
 
@@ -71,7 +72,6 @@ _FLAGS_BY_NAME = {
     "noflags": 0,
 }
 _BUS_PORT_OFFSET = 10000
-_FIXED_FIELDS = 8
 _EPOCH_MAX = 2**64 - 1
 _GIVEN = "shoal-given"
 _WHOLE = "shoal-whole"
@@ -84,10 +84,7 @@ _SLOT = "shoal-slot"
 _ADDED = f"vars {_SLOT} "
 _EPOCHS = {"currentepoch": "currentEpoch", "lastvoteepoch": "lastVoteEpoch"}
 
-_fields = re.compile(r"\S+", re.ASCII).findall  # a name may contain non-ASCII spaces
-_open_slot = re.compile(r"\[([0-9]{1,5})-([<>])-([^\]]*)\]").fullmatch
 _slot_change = re.compile(r"([0-9]{1,5}):([^:]*):([^:]*):([^:]*)").fullmatch
-_slot_range = re.compile(r"([0-9]{1,5})(?:-([0-9]{1,5}))?").fullmatch
 
 
 @dataclass(slots=True)  # frozen instances take three times as long to create, and we need one per member
@@ -341,14 +338,14 @@ def parse_node_line(line: str, number: int = 0) -> NodeRecord:
 
     Raises NodesConfError.
     """
-    fields = _fields(line)
-    if len(fields) < _FIXED_FIELDS:
-        raise NodesConfError(number, f"expected at least {_FIXED_FIELDS} fields, found {len(fields)}")
-    node, address, flags, replica_of, ping_sent, pong_received, epoch, link = fields[:_FIXED_FIELDS]
+    try:
+        node, address, flags, replica_of, ping_sent, pong_received, epoch, link, rest = split_line(line)
+    except ValueError as error:
+        raise NodesConfError(number, str(error)) from None
     if link not in ("connected", "disconnected"):
         raise NodesConfError(number, f"link state {link!r} is neither connected nor disconnected")
     ip, port, bus_port, hostname, aux = _parse_address(number, address)
-    slots, migrating, importing = _parse_slots(number, fields[_FIXED_FIELDS:])
+    slots, migrating, importing = _parse_slots(number, rest)
     record = NodeRecord(
         node=_parse_id(number, node),
         flags=_parse_flags(number, flags),
@@ -415,7 +412,7 @@ def _parse_backup(number: int, text: str) -> Backup | None:
 
 
 def _parse_commas(number: int, text: str) -> SlotSet:
-    return _parse_slots(number, text.replace(",", " ").split())[0]
+    return _parse_slots(number, text.replace(",", " "))[0]
 
 
 def _parse_by_node(number: int, text: str) -> dict[NodeId, SlotSet]:
@@ -495,29 +492,14 @@ def _check_role(number: int, record: NodeRecord) -> None:
         raise NodesConfError(number, "the node replicates another but is not flagged slave")
 
 
-def _parse_slots(number: int, fields: list[str]) -> tuple[SlotSet, dict[int, NodeId], dict[int, NodeId]]:
-    """The slots served, the migrating slots and the importing slots."""
-    ranges: list[tuple[int, int]] = []
-    migrating: dict[int, NodeId] = {}
-    importing: dict[int, NodeId] = {}
-    for text in fields:
-        if text.startswith("["):
-            opened = _open_slot(text)
-            if not opened or int(opened[1]) >= SLOT_COUNT:
-                raise NodesConfError(number, f"{text!r} is not an open slot")
-            towards = migrating if opened[2] == ">" else importing
-            towards[int(opened[1])] = _parse_id(number, opened[3])
-        else:
-            served = _slot_range(text)
-            if not served:
-                raise NodesConfError(number, f"{text!r} is not a slot or range of slots")
-            ranges.append((int(served[1]), int(served[2] or served[1])))
+def _parse_slots(number: int, text: str) -> tuple[SlotSet, dict[int, NodeId], dict[int, NodeId]]:
+    """Parses the owned, migrating and importing slots, and checks their node ids."""
     try:
-        slots = SlotSet.from_ranges(ranges)
+        slots, migrating, importing = parse_slots(text, allow_repeats=False)
     except ValueError as error:
         raise NodesConfError(number, str(error)) from None
-    if len(slots) != sum(last - first + 1 for first, last in ranges):
-        raise NodesConfError(number, "a slot is listed twice")
+    for node in (*migrating.values(), *importing.values()):
+        _parse_id(number, node)
     return slots, migrating, importing
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 
 from gossip.member import Member
+from gossip.node_lines import parse_slots, split_reply
 from gossip.slots import SlotSet
 from node.acl.logins import INTERNAL_USER
 from node.base.faults import Faults
@@ -146,17 +147,13 @@ class Peers:
 def _read_map(text: bytes, node_id: str) -> dict[str, SlotSet] | None:
     """Parses CLUSTER NODES. A node that was reset, or replaced at its address, stands for `node_id`."""
     owners = {}
-    for line in text.decode("utf-8", "replace").splitlines():
-        args = line.split(" ")
-        if len(args) < 8:
-            continue
-        ranges = [arg.partition("-") for arg in args[8:] if not arg.startswith("[")]
-        try:
-            slots = SlotSet.from_ranges((int(first), int(last or first)) for first, _, last in ranges)
-        except ValueError:
-            return None
-        if "myself" in args[2].split(","):
-            owners[node_id] = slots
-        elif args[0] != node_id:
-            owners[args[0]] = slots
+    try:
+        for line in split_reply(text.decode("utf-8", "replace")):
+            slots, _, _ = parse_slots(line.slots)
+            if "myself" in line.flags.split(","):
+                owners[node_id] = slots
+            elif line.node != node_id:
+                owners[line.node] = slots
+    except ValueError:
+        return None
     return owners
