@@ -102,12 +102,14 @@ def choose_base_port(host: str, wanted: int | None, count: int, use: PortKind) -
 
 
 @contextmanager
-def reserved(host: str, count: int, first_port: int) -> Iterator[int]:
-    """The first port of a free range that no other caller gets meanwhile, in any process. Raises CtlError.
+def reserved(host: str, count: int, base_ports: Iterable[int]) -> Iterator[int]:
+    """Reserves the first free range of `count` ports that starts at one of `base_ports`; yields that port.
 
-    Nodes need a moment to bind their ports. So the UDP twin of each bus port is held as a lock.
+    A TCP port is free until its node binds it, and while that node is down. So the UDP twin of each bus port
+    is held as a lock against other callers, in any process; nodes bind the twin of a proxy port themselves.
+    Raises CtlError.
     """
-    for base_port in range(first_port, PORT_MAX - count + 1, count):
+    for base_port in base_ports:
         with ExitStack() as locks:
             try:
                 for port in range(base_port, base_port + count):

@@ -33,7 +33,7 @@ from ctl.execute.fleet import Credentials, Fleet, concurrently, primary_exceptio
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.node_conf import Directive, render
-from ctl.execute.local.ports import reserved
+from ctl.execute.local.ports import PORT_MAX, reserved
 from ctl.execute.local.prefork import OWN_SERVER
 from ctl.execute.rdb import Cutter, Entry
 from ctl.snapshot import Address
@@ -84,7 +84,7 @@ async def try_restore(
         shard_of = f"shard {number} of {len(manifest.shards)}"
         part = replace(manifest, shards=(shard,), notes=())
         async with temporary_home() as home:
-            with reserved(HOST, 2, FIRST_PORT) as port:
+            with reserved(HOST, 2, range(FIRST_PORT, PORT_MAX - 1, 2)) as port:
                 pair = await _start(home, port, directory / shard.file, shard, server)
             await _restore(pair, directory, part, _titled(on_progress, f"testing {shard_of}"))
             meter = TransferMeter(on_progress, f"comparing {shard_of}", shard.size_bytes)
@@ -158,7 +158,7 @@ async def start_temporary_node(
     """Starts a Shoal node in a `temporary_home`, and waits until it has loaded `rdb`. Raises CtlError."""
     password = secrets.token_hex(16)
     credentials, extra = Credentials(None, password), [*dict([*_directives(password), *directives]).items()]
-    with reserved(HOST, 1, FIRST_PORT) as port:
+    with reserved(HOST, 1, range(FIRST_PORT, PORT_MAX)) as port:
         cluster = LocalCluster(home, HOST, OWN_SERVER, (LocalNode(port),), "creating", False, credentials)
         directory = cluster.node_directory(cluster.nodes[0])
         local.lay_out(cluster, lambda _: render(HOST, port, directory, extra, None))

@@ -76,8 +76,9 @@ def test_sentinels_begin_at_the_port_that_clients_expect() -> None:
 
 def test_a_reserved_range_is_not_given_twice(free_run: Callable[[int], int]) -> None:
     base = free_run(3)
-    with ports.reserved("127.0.0.1", 2, base) as first, ports.reserved("127.0.0.1", 1, base) as second:
+    bases = range(base, ports.PORT_MAX)
+    with ports.reserved("127.0.0.1", 2, bases) as first, ports.reserved("127.0.0.1", 1, bases) as second:
         assert first == base
         assert second > base + 1
-    with listening(base + ports.BUS_OFFSET), ports.reserved("127.0.0.1", 1, base) as third:
+    with listening(base + ports.BUS_OFFSET), ports.reserved("127.0.0.1", 1, bases) as third:
         assert third > base
