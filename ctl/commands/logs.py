@@ -13,12 +13,10 @@ from ctl.execute.local.log_files import follow, tail
 from ctl.render.console import say
 from ctl.text import json_text
 
-
-@click.command("logs", cls=Verb, example="ctl cluster logs 7000 -f")
-@click.argument("node", type=node_name, required=False)
-@directory_option
-@click.option("-f", "--follow", "following", is_flag=True, help="Follow new lines until Ctrl-C.")
-@click.option(
+follow_option = click.option(
+    "-f", "--follow", "following", is_flag=True, help="Follow new lines until Ctrl-C."
+)
+lines_option = click.option(
     "-n",
     "--lines",
     default=20,
@@ -26,6 +24,13 @@ from ctl.text import json_text
     show_default=True,
     help="Lines to show from each log.",
 )
+
+
+@click.command("logs", cls=Verb, example="ctl cluster logs 7000 -f")
+@click.argument("node", type=node_name, required=False)
+@directory_option
+@follow_option
+@lines_option
 @json_option
 def command(node: str | None, directory: Path, following: bool, lines: int, as_json: bool) -> None:
     """Show the logs of a local cluster.

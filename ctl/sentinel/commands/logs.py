@@ -8,22 +8,15 @@ import click
 
 from ctl.commands.addresses import node_name
 from ctl.commands.common import Verb, json_option
-from ctl.commands.logs import show_logs
+from ctl.commands.logs import follow_option, lines_option, show_logs
 from ctl.sentinel.commands.common import directory_option, local_sentinels
 
 
 @click.command("logs", cls=Verb, example="ctl sentinel logs 26379 -f")
 @click.argument("node", type=node_name, required=False)
 @directory_option
-@click.option("-f", "--follow", "following", is_flag=True, help="Follow new lines until Ctrl-C.")
-@click.option(
-    "-n",
-    "--lines",
-    default=20,
-    type=click.IntRange(0),
-    show_default=True,
-    help="Lines to show from each log.",
-)
+@follow_option
+@lines_option
 @json_option
 def command(node: str | None, directory: Path, following: bool, lines: int, as_json: bool) -> None:
     """Show the logs of local servers and sentinels.
