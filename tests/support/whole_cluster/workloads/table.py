@@ -28,6 +28,8 @@ _OF_THE_ENCODING = rb"OBJECT|PFDEBUG|JSON\.DEBUG|(TS|TDIGEST)\.INFO|XINFO STREAM
 """Their replies or effects change when a value is saved and loaded, as they do on one server."""
 _FAR_TIME = rb".* %d\d+" % (FAR_MS.start // 10_000)
 """MIGRATE sends a time to live, so an expiry time may shift by the milliseconds of the transfer."""
+_NEVER_ACTIVE = re.compile(rb"(?<=\ninactive\r\n:)-1")
+"""An atomic migration recreates a stream by commands, and none of them sets a consumer's times."""
 _SCRIPT_OF = dict(zip(scripts.DIGESTS, scripts.SCRIPTS, strict=True))
 _PIPELINE = 8
 
@@ -84,7 +86,8 @@ class Mirror(Workload):
         ours = iter(self._session.send(self.prefix, *requests))
         theirs, self._in_doubt = iter(self._single.exchange(*requests)), []
         for unit, _ in units:
-            found = disagreement(unit, *(b"".join(islice(each, len(unit))) for each in (ours, theirs)))
+            replies = (b"".join(islice(each, len(unit))) for each in (ours, theirs))
+            found = disagreement(unit, *(_NEVER_ACTIVE.sub(b"0", each) for each in replies))
             assert not found or self.expects(Effects.LOSES | Effects.ISOLATES), (
                 f"{shown(found[0])} gets {found[1]!r:.400}, but from one server {found[2]!r:.400}; "
                 f"it is part of: {'; '.join(map(shown, unit))}"
