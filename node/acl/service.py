@@ -28,19 +28,16 @@ from node.acl.rules import RuleError, Rules, UnmatchedError, merged, valid_name
 from node.acl.selector import Reason, allows_channel
 from node.acl.user import DEFAULT, User, default_user
 from node.acl.uses import Access, Request
-from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.base.quoting import quote
 from node.client.client import Client
 from node.client.lines import client_line
 from node.client.modes import Kind
-from node.client.registry import Clients
-from node.config.config import Config
 from node.config.file import COMMAND_LINE, ConfigFileError, Line
 from node.config.rewrite import read_text, replace_file
 from node.config.table import ACL_PUBSUB_DEFAULT, ACLFILE, ACLLOG_MAX_LEN, REQUIREPASS
+from node.context import NodeContext
 from node.observe.info import Item, Sources
-from node.observe.log import Log
 from node.registry.command import Command
 from node.registry.registry import Table
 
@@ -99,21 +96,21 @@ class Denial(NamedTuple):
 class Acl(Logins):
     """The users of a node. `bind` must be called first."""
 
-    def __init__(self, config: Config, log: Log, clock: Clock, clients: Clients) -> None:
-        super().__init__(clock, {DEFAULT: default_user()})
-        self._config = config
-        self._log = log
-        self._clock = clock
-        self._clients = clients
+    def __init__(self, context: NodeContext) -> None:
+        super().__init__(context.clock, {DEFAULT: default_user()})
+        self._config = context.config
+        self._log = context.log
+        self._clock = context.clock
+        self._clients = context.clients
         self.on_change: list[Callable[[], None]] = []  # users, or the meaning of their rules, changed
         self._node_user = default_user()  # replaced when the first node logs in
         self.node_secrets: Callable[[], set[bytes]] | None = (
             None  # the secrets of the cluster's nodes; None: no cluster
         )
-        self.log = AclLog(lambda: config[ACLLOG_MAX_LEN])
-        self._follow_password(config[REQUIREPASS])
-        config.on_change(REQUIREPASS, self._follow_password)
-        config.contribute("user", self._config_lines)
+        self.log = AclLog(lambda: context.config[ACLLOG_MAX_LEN])
+        self._follow_password(context.config[REQUIREPASS])
+        context.config.on_change(REQUIREPASS, self._follow_password)
+        context.config.contribute("user", self._config_lines)
 
     def bind(self, table: Table) -> None:
         """Call with the table as declared, before commands are renamed. Call again when commands are added,

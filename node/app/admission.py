@@ -15,21 +15,16 @@ from functools import partial
 
 from node.acl.service import Acl
 from node.acl.user import DEFAULT
-from node.base.clock import Clock
 from node.client.client import Client
 from node.client.lines import client_line, not_at_rest
-from node.client.registry import Clients
 from node.config import table as directives
-from node.config.config import Config
 from node.config.limits import replica_output_limit
 from node.config.special_kinds import BufferLimit
+from node.context import NodeContext
 from node.net.accepting import Admission
 from node.net.listen import Listener, ListenerDeps, ListenError, unix_listener
-from node.net.loop import EventLoop
 from node.net.streams import note_over_limit
 from node.net.tcp_ports import HANDSHAKE_TIMEOUT_S, Handshake, TcpPort
-from node.observe.log import Log
-from node.observe.stats import Stats
 from node.resp.request import SPEAKS_TLS
 from node.tls.contexts import Tls
 
@@ -46,37 +41,29 @@ _FOLLOWED = (
 class Server:
     """The listening sockets, the settings of new clients, and the limits of all."""
 
-    def __init__(
-        self,
-        config: Config,
-        log: Log,
-        clock: Clock,
-        stats: Stats,
-        loop: EventLoop,
-        clients: Clients,
-        admission: Admission,
-        acl: Acl,
-        tls: Tls,
-        after: Callable[[int, Callable[[], None]], object],
-    ) -> None:
-        self._config = config
-        self._log = log
-        self._clock = clock
-        self._stats = stats
-        self._loop = loop
-        self._clients = clients
+    def __init__(self, context: NodeContext, *, admission: Admission, acl: Acl, tls: Tls) -> None:
+        self._config = context.config
+        self._log = context.log
+        self._clock = context.clock
+        self._stats = context.stats
+        self._loop = context.loop
+        self._clients = context.clients
         self._admission = admission
         self._acl = acl
         self._tls = tls
-        config.on_change_of(_FOLLOWED, self._follow)
+        context.config.on_change_of(_FOLLOWED, self._follow)
         acl.on_change.append(self._follow)
         self._follow()
         per_turn = directives.MAX_NEW_CONNECTIONS_PER_CYCLE
         tls_per_turn = directives.MAX_NEW_TLS_CONNECTIONS_PER_CYCLE
-        deps = self._listener_deps = ListenerDeps(log.warning, loop.modify, after)
+        deps = self._listener_deps = ListenerDeps(
+            context.log.warning, context.loop.modify, context.timers.after
+        )
         self._ports = (
-            TcpPort(directives.PORT, per_turn, config, deps, loop, admission),
-            TcpPort(directives.TLS_PORT, tls_per_turn, config, deps, loop, self._accepted_tls),
+            TcpPort(directives.PORT, per_turn, context.config, deps, context.loop, admission),
+            TcpPort(
+                directives.TLS_PORT, tls_per_turn, context.config, deps, context.loop, self._accepted_tls
+            ),
         )
         self._proxy_ports: list[TcpPort] = []
         self._handshakes: set[Handshake] = set()

@@ -22,16 +22,15 @@ from typing import TYPE_CHECKING
 
 from node.base.parallel import runs_in_parallel, with_node_lock, worker_number
 from node.client.client import Client
-from node.client.registry import Clients
 from node.client.table import INTERNAL_ERROR
+from node.context import NodeContext
 from node.dataset.changes import EventClass
 from node.dispatch.dispatcher import Dispatcher
 from node.dispatch.propagation import PropagationLog
 from node.formats.rdb.value import dump_payload
 from node.net.listen import Listener
-from node.net.loop import EventLoop, Source
+from node.net.loop import Source
 from node.net.tcp_ports import Handshake
-from node.observe.internal_errors import InternalErrors
 from node.registry.command import Command
 from node.registry.spec import Flag
 
@@ -44,19 +43,12 @@ _RELOADS = ([b"DEBUG", b"RELOAD"], [b"DEBUG", b"LOADAOF"])
 class Containment:
     """One per node. Each method takes an exception that its caller has just caught."""
 
-    def __init__(
-        self,
-        errors: InternalErrors,
-        clients: Clients,
-        propagation: PropagationLog,
-        dispatcher: Dispatcher,
-        loop: EventLoop,
-    ) -> None:
-        self._errors = errors
-        self._clients = clients
+    def __init__(self, context: NodeContext, *, propagation: PropagationLog, dispatcher: Dispatcher) -> None:
+        self._errors = context.errors
+        self._clients = context.clients
         self._propagation = propagation
         self.dispatchers = [dispatcher]  # by thread
-        self._loop = loop
+        self._loop = context.loop
 
     def handler_failed(self, error: Exception, client: Client, command: Command, argv: list[bytes]) -> bytes:
         """Applies the command's changes, and returns the text of its error.

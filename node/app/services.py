@@ -1,6 +1,6 @@
 """Creates every service of a node, in dependency order.
 
-Nothing here touches a socket or a data file. A service gets the services below it as constructor arguments
+Nothing here touches a socket or a data file. A service gets the context, and the services below it by keyword
 (docs/architecture.md has their order). What it needs from a service that is created later is passed as a
 callable that looks it up.
 """
@@ -22,19 +22,16 @@ from node.app.containment import Containment
 from node.base.clock import Clock
 from node.base.faults import Faults
 from node.base.parallel import runs_in_parallel
-from node.base.state import ServerState, StateFlag
-from node.base.timers import Timers
+from node.base.state import StateFlag
 from node.client.client import Client
 from node.client.long_replies import LongReplies
-from node.client.registry import Clients
 from node.cluster.host import DataHost
 from node.cluster.service import Cluster
 from node.commands.cluster_access import ClusterAccess
 from node.config import table as directives
 from node.config.config import Config
 from node.config.file import Line
-from node.dataset.changes import Changes
-from node.dataset.database import Database, Policy
+from node.context import create_context
 from node.dataset.lazyfree import LazyFree
 from node.dispatch.blocking import Blocking
 from node.dispatch.checks import Checks
@@ -73,14 +70,12 @@ from node.observe.commandstats import Timing
 from node.observe.hot_keys import HotKeys
 from node.observe.identity import Identity
 from node.observe.info import Info, Of
-from node.observe.internal_errors import InternalErrors
 from node.observe.latency import Latency
 from node.observe.log import open_log
 from node.observe.memory import MemoryWatch
 from node.observe.memory_report import MemoryReport
 from node.observe.monitor import Monitors
 from node.observe.slot_counters import SlotCounters
-from node.observe.stats import Stats
 from node.persistence.aof.service import Aof
 from node.persistence.aof.writer import AofWriter
 from node.persistence.child import Forks
@@ -195,34 +190,23 @@ class Services:
         return "S" if self.is_replica() else "M"
 
     def _make_foundation(self) -> None:
-        """The databases and the clock."""
+        """Creates the context, and the helpers that need no service."""
         config = self.config
         self.clock = Clock()
-        self.stats = Stats()
-        self.errors = InternalErrors(self.log, self.stats, self.log.die)
-        self.server_state = ServerState()
-        self.changes = Changes()
-        self.policy = Policy()
-        are_unsharded = config[directives.CLUSTER_UNSHARDED_DATABASES]
-        self.databases = [
-            Database(index, self.changes, self.policy, is_unsharded=are_unsharded and index > 0)
-            for index in range(config[directives.DATABASES])
-        ]
-        has_no_other = config[directives.CLUSTER_ENABLED] and len(self.databases) == 1
-        for database in self.databases:
-            database.databases, database.is_clustered = self.databases, has_no_other
-        self.lazyfree = LazyFree()
         self.loop = EventLoop(self.clock)
-        self.timers = Timers(self.clock, self.loop.end_turn)
+        self.context = context = create_context(config, self.log, self.clock, self.loop)
+        self.errors, self.stats, self.server_state = context.errors, context.stats, context.server_state
+        self.timers, self.clients = context.timers, context.clients
+        self.databases, self.changes, self.policy = context.databases, context.changes, context.policy
+        self.lazyfree = LazyFree()
         self.faults = Faults(self.timers.after)
         self.identity = Identity(config, self.is_replica, as_sentinel=self.as_sentinel)
         self.tls = Tls(config, self.log)
 
     def _make_clients(self) -> None:
-        """Clients, and the blocking and notification services."""
+        """Creates ACL, search, and the blocking and notification services."""
         config = self.config
-        self.clients = Clients(self.clock, self.server_state, self.timers, self.stats, self.errors.report)
-        self.acl = Acl(config, self.log, self.clock, self.clients)
+        self.acl = Acl(self.context)
         self.propagation = PropagationLog(self.changes.sinks)
         self.blocking = Blocking(self.clients)
         self.watches = Watches(self.clock, self.databases)
@@ -240,11 +224,14 @@ class Services:
             Notifications(config, self.changes, self.pubsub),
         )
         self.long_replies = LongReplies(self.clock, self.clients, self.timers)
-        self.key_sizes = KeySizes(self.databases, self.clock, self.clients, self.timers)
+        self.key_sizes = KeySizes(self.context)
         self.search = Search(
-            config, self.clock, self.server_state, self.timers, self.acl, self.databases[0], self.effects,
-            self.propagation,
-        )  # fmt: skip
+            self.context,
+            acl=self.acl,
+            database=self.databases[0],
+            effects=self.effects,
+            propagation=self.propagation,
+        )
 
     def _make_observers(self) -> None:
         config = self.config
@@ -258,9 +245,12 @@ class Services:
         self.info = Info()
         self.forks = Forks(self.log)
         self.scripting = Scripting(
-            config, self.log, self.clock, self.server_state, self.errors, self.clients, self.propagation,
-            self.loop, self.forks, self.acl, self._is_moving_slot,
-        )  # fmt: skip
+            self.context,
+            propagation=self.propagation,
+            forks=self.forks,
+            acl=self.acl,
+            is_moving_slot=self._is_moving_slot,
+        )
         self.memory = MemoryWatch(self.scripting.memory_bytes, Of(self.changes, "total"))
         self.clients_survey = ClientsSurvey(self.clients.by_id, self.clock)
         self.memory_report = MemoryReport(
@@ -271,18 +261,12 @@ class Services:
             lambda: self.aof.writer.buffer_bytes,
         )
         self.cron = Cron(
-            self.clock,
-            self.stats,
-            self.databases,
-            self.policy,
-            self.apply_changes,
-            self.loop.end_turn,
-            self.lazyfree,
-            self.reservations,
+            self.context,
+            apply_expired=self.apply_changes,
+            lazyfree=self.lazyfree,
+            reservations=self.reservations,
         )
-        self.defrag = Defrag(
-            config, self.stats, self.server_state, self.databases, self.memory, self.timers, self.forks
-        )
+        self.defrag = Defrag(self.context, watch=self.memory, forks=self.forks)
         self.cron.every_round += [self.defrag.tick, self.search.tick]
         self.cron.every_second.append(self.search.every_second)
 
@@ -293,31 +277,55 @@ class Services:
         self.accesses = Accesses(config, self.clock, self.policy.uses)
         self.forks.on_child.append(self.accesses.follow_child)
         self.snapshots = Snapshots(
-            self.databases, self.log, self.forks, self.scripting.texts, self.accesses.usage
+            self.context, forks=self.forks, functions=self.scripting.texts, usage=self.accesses.usage
         )
         self.snapshots.keyless.append(self.search)
         stream = Stream()
         writer = AofWriter(
-            config, log, self.clock, self.server_state, self.forks, self.propagation, self.loop, self.faults,
-            stream, self._has_primary,
-        )  # fmt: skip
+            self.context,
+            forks=self.forks,
+            propagation=self.propagation,
+            faults=self.faults,
+            stream=stream,
+            is_replica=self._has_primary,
+        )
         self.aof = Aof(
-            config, log, self.clock, self.databases, self.propagation, self.loop, self.forks, self.snapshots,
-            writer, self.is_importing,
-        )  # fmt: skip
+            self.context,
+            propagation=self.propagation,
+            forks=self.forks,
+            snapshots=self.snapshots,
+            writer=writer,
+            is_importing=self.is_importing,
+        )
         self.cron.every_round.append(self.aof.tick)
         self.cron.due_in_s.append(writer.due_in_s)
         self.saving = Saving(
-            config, log, self.clock, self.server_state, self.changes, self.forks, self.snapshots,
-            self.loop.end_turn, self._snapshot_position, self._has_primary, log.die,
-        )  # fmt: skip
-        self.loads = Loads(config, self.clients, self.loop.end_turn)
+            self.context,
+            forks=self.forks,
+            snapshots=self.snapshots,
+            position=self._snapshot_position,
+            is_replica=self._has_primary,
+            die=log.die,
+        )
+        self.loads = Loads(self.context)
         self.replication = Replication(
-            config, log, self.clock, self.stats, self.server_state, self.clients, self.timers, self.databases,
-            self.changes, self.policy, self.lazyfree, self.propagation.sinks, self.accesses, self.faults,
-            self.tls, self.loop, self.loading, self.snapshots, self.aof, self.loads, self.take_keyless,
-            self.search.losses_of, stream, self.new_client, lambda: self.dispatcher, self.is_importing,
-        )  # fmt: skip
+            self.context,
+            lazyfree=self.lazyfree,
+            sinks=self.propagation.sinks,
+            accesses=self.accesses,
+            faults=self.faults,
+            tls=self.tls,
+            loading=self.loading,
+            snapshots=self.snapshots,
+            aof=self.aof,
+            loads=self.loads,
+            take_keyless=self.take_keyless,
+            losses=self.search.losses_of,
+            stream=stream,
+            new_client=self.new_client,
+            dispatcher=lambda: self.dispatcher,
+            is_importing=self.is_importing,
+        )
 
     def take_keyless(self, file: RdbLoader) -> None:
         """Replaces the functions and the indexes with those of a file whose keys have been loaded."""
@@ -326,9 +334,11 @@ class Services:
 
     def _make_cluster_side(self) -> None:
         """The cluster, and key and slot migration; MIGRATE also works outside a cluster."""
-        host = DataHost(self.clock, self.databases, self.replication, self.aof, self._may_change_in_pause)
+        host = DataHost(
+            self.context, replication=self.replication, aof=self.aof, may_change=self._may_change_in_pause
+        )
         self.cluster = self._make_cluster(host) if self.config[directives.CLUSTER_ENABLED] else None
-        self.acceptor = Acceptor(self.config, self.loop, self.clients, self.acl, self.cluster)
+        self.acceptor = Acceptor(self.context, acl=self.acl, cluster=self.cluster)
         if self.cluster is not None:
             self._shared_state = shared = cache(partial(self._make_shared_state, self.cluster))
             self.cluster.on_note[PROXY_NOTES] = lambda sender, note: shared().received(sender, note)
@@ -342,19 +352,16 @@ class Services:
         self.searches = Searches(self.config, self.clients, self.loop.end_turn)
         core = None if self.cluster is None else self.cluster.core
         scheduler = Scheduler(
-            self.clients,
-            self.timers,
-            self.loop.end_turn,
-            lambda: not runs_in_parallel() and StateFlag.BUSY not in self.server_state,
+            self.context, is_alone=lambda: not runs_in_parallel() and StateFlag.BUSY not in self.server_state
         )
         self.spanning = SpanningQueries(
-            self.config,
-            scheduler,
-            core,
-            self._started_proxy,
-            self.search,
-            self.search.memory,
-            lambda: self.table,
+            self.context,
+            scheduler=scheduler,
+            core=core,
+            proxy=self._started_proxy,
+            definitions=self.search,
+            memory=self.search.memory,
+            table=lambda: self.table,
         )
         self.moving = self._make_moving()
         self.cluster_access = ClusterAccess(
@@ -367,20 +374,38 @@ class Services:
     def _make_cluster(self, host: DataHost) -> Cluster:
         rng = random.Random(secrets.randbits(64))
         return Cluster(
-            self.config, self.log, self.clock, self.timers, self.databases, self.clients, self.watches,
-            self.pubsub, self.faults, self.tls, self.loop, self.scripting, self.replication, host, rng,
-            self._fail,
-        )  # fmt: skip
+            self.context,
+            watches=self.watches,
+            pubsub=self.pubsub,
+            faults=self.faults,
+            tls=self.tls,
+            scripting=self.scripting,
+            replication=self.replication,
+            host=host,
+            rng=rng,
+            fatal=self._fail,
+        )
 
     def _make_migrations(self, cluster: Cluster) -> Migrations:
         from node.slot_migration.service import Migrations  # a standalone node has no slots to move
 
         migrations = Migrations(
-            self.config, self.log, self.clock, self.stats, self.server_state, self.timers, self.databases,
-            self.changes, self.clients, self.propagation, self.watches, self.effects, self.faults, self.tls,
-            self.loop, self.acl, self.snapshots, self.aof, self.scripting, self.replication, cluster,
-            self.new_client, lambda: self.table, self.reservations,
-        )  # fmt: skip
+            self.context,
+            propagation=self.propagation,
+            watches=self.watches,
+            effects=self.effects,
+            faults=self.faults,
+            tls=self.tls,
+            acl=self.acl,
+            snapshots=self.snapshots,
+            aof=self.aof,
+            scripting=self.scripting,
+            replication=self.replication,
+            cluster=cluster,
+            new_client=self.new_client,
+            table=lambda: self.table,
+            reservations=self.reservations,
+        )
         self.cron.every_second.append(migrations.every_second)
         return migrations
 
@@ -389,43 +414,49 @@ class Services:
         from node.cluster.subscriber_counts import SubscriberCounts
 
         self.scripting.exchange = exchange = ScriptExchange(
-            self.scripting, cluster, self.clients, self.server_state, self.timers, self.log,
-            migrations.target.restore_functions,
-        )  # fmt: skip
+            self.context,
+            scripting=self.scripting,
+            cluster=cluster,
+            restore_libraries=migrations.target.restore_functions,
+        )
         cluster.on_note[SCRIPT_NOTES] = exchange.received
         self.cron.every_second.append(exchange.every_second)
-        counts = SubscriberCounts(self.scripting, self.pubsub, cluster, self.clients, self.timers, self.log)
+        counts = SubscriberCounts(
+            self.context, scripting=self.scripting, channels=self.pubsub, cluster=cluster
+        )
         self.scripting.subscribers, cluster.on_note[SUBSCRIBER_NOTES] = counts, counts.received
         self.cron.every_second.append(counts.every_second)
 
     def _make_exchange(self, cluster: Cluster) -> Exchange:
         from node.search.catalog.exchange import Exchange  # only a cluster that uses search loads it
 
-        return Exchange(
-            self.search, cluster, self.server_state, self.timers, self.propagation, self.changes, self.log
-        )
+        return Exchange(self.context, search=self.search, cluster=cluster, propagation=self.propagation)
 
     def _make_eviction(self) -> None:
         self.eviction = Eviction(
-            self.config, self.log, self.stats, self.server_state, self.databases, self.lazyfree, self.memory,
-            self.accesses, self.timers, self.propagation, self.aof.writer, self.replication, self.migrations,
-            self.search.memory, self.apply_changes,
-        )  # fmt: skip
-        client_eviction = ClientEviction(self.config, self.log, self.stats, self.clients.__iter__)
+            self.context,
+            lazyfree=self.lazyfree,
+            watch=self.memory,
+            accesses=self.accesses,
+            propagation=self.propagation,
+            aof_writer=self.aof.writer,
+            replication=self.replication,
+            migrations=self.migrations,
+            queries=self.search.memory,
+            apply_removed=self.apply_changes,
+        )
+        client_eviction = ClientEviction(self.context)
         self.cron.every_round += [self.eviction.relieve, client_eviction.tick]
         self.clients.on_pause.append(self.eviction.start_afresh)
 
     def _make_moving(self) -> Moving:
         return Moving(
-            self.clock,
-            self.clients,
-            self.changes,
-            KeysInFlight(self.clients, self.effects.slot_watchers, self.server_state),
-            Targets(
+            self.context,
+            flight=KeysInFlight(self.context, watchers=self.effects.slot_watchers),
+            targets=Targets(
                 lambda: self.config[directives.BIND_SOURCE_ADDR], self.faults.may_reach, self.tls.to_node
             ),
-            self.apply_changes,
-            self.loop.end_turn,
+            apply_removed=self.apply_changes,
             is_replica=self._has_primary,
             in_cluster=self.cluster is not None,
         )
@@ -434,21 +465,23 @@ class Services:
         """The commands, and what runs them."""
         config = self.config
         self.reload = Reload(
-            config,
-            self.log,
-            self.clock,
-            self.databases,
-            self.accesses,
-            self.saving,
-            self.take_keyless,
-            self.search.losses_of,
-            self.is_replica,
+            self.context,
+            accesses=self.accesses,
+            saving=self.saving,
+            take_keyless=self.take_keyless,
+            losses=self.search.losses_of,
+            is_replica=self.is_replica,
         )
         self.lifecycle = Lifecycle(
-            self.log, config, self.clients, self.loading, self.saving, self.aof, self.replication,
-            self.cluster, as_sentinel=self.as_sentinel,
-        )  # fmt: skip
-        self.modules = Modules(config, self.log, self.clients, self.acl, lambda: self.dispatcher)
+            self.context,
+            loading=self.loading,
+            saving=self.saving,
+            aof=self.aof,
+            replication=self.replication,
+            cluster=self.cluster,
+            as_sentinel=self.as_sentinel,
+        )
+        self.modules = Modules(self.context, acl=self.acl, units=lambda: self.dispatcher)
         self.sentinels = self._make_sentinels(lines.get("sentinel", ())) if self.as_sentinel else None
         services = self._for_handlers()
         if self.sentinels is not None:
@@ -457,24 +490,11 @@ class Services:
         self._make_eviction()
         self.dispatcher = self.make_dispatcher()
         self.loop.connect_to(self.dispatcher)
-        self.containment = Containment(
-            self.errors, self.clients, self.propagation, self.dispatcher, self.loop
-        )
+        self.containment = Containment(self.context, propagation=self.propagation, dispatcher=self.dispatcher)
         follow_import_mode(config, self.server_state, self.policy, self.replication.choose_expiry)
         self.admission = Admission(self.loop, self.databases, self.changes, self.served)
         self.acceptor.admission = self.admission
-        self.server = Server(
-            config,
-            self.log,
-            self.clock,
-            self.stats,
-            self.loop,
-            self.clients,
-            self.admission,
-            self.acl,
-            self.tls,
-            self.timers.after,
-        )
+        self.server = Server(self.context, admission=self.admission, acl=self.acl, tls=self.tls)
         has_proxy = config[directives.CLUSTER_PROXY_PORT] or config[directives.CLUSTER_PROXY_TLS_PORT]
         self.proxy = self._make_proxy(self.cluster) if has_proxy and self.cluster is not None else None
         if self.proxy is not None:
@@ -486,14 +506,18 @@ class Services:
         from node.proxy.service import Proxy  # only a node that needs links loads it
 
         return Proxy(
-            self.config, self.loop, self.clients, self.acceptor, self.tls, self.faults, cluster, self.table,
-            self.server_state,
-        )  # fmt: skip
+            self.context,
+            acceptor=self.acceptor,
+            tls=self.tls,
+            faults=self.faults,
+            cluster=cluster,
+            table=self.table,
+        )
 
     def _make_shared_state(self, cluster: Cluster) -> SharedState:
         from node.proxy.shared_state import SharedState  # only a cluster with proxy ports needs it
 
-        shared = SharedState(self.config, cluster, self.timers, self.log)
+        shared = SharedState(self.context, cluster=cluster)
         self.cron.every_second.append(shared.greet)
         return shared
 
@@ -523,7 +547,7 @@ class Services:
         from node.sentinel.service import Sentinels  # only sentinels need to import it
 
         rng = random.Random(secrets.randbits(64))
-        return Sentinels(self.config, self.log, self.loop, self.pubsub, self.tls, lines, rng)
+        return Sentinels(self.context, pubsub=self.pubsub, tls=self.tls, lines=lines, rng=rng)
 
     def _for_handlers(self) -> list[object]:
         """The services that command handlers may ask for: see node.registry.spec."""

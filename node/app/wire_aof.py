@@ -15,16 +15,13 @@ def new_replay(services: Services, *, at_once: bool = False) -> Replay:
     client = services.new_client(0)
     client.from_primary = client.is_loader = True
     return Replay(
-        client,
-        services.dispatcher,
-        services.changes,
-        services.policy,
-        services.log,
-        services.stats,
-        (lambda _read_bytes: None) if at_once else services.loading.progress,
-        services.take_keyless,
-        services.search.losses_of,
-        services.accesses,
+        services.context,
+        client=client,
+        dispatch=services.dispatcher,
+        progress=(lambda _read_bytes: None) if at_once else services.loading.progress,
+        take_keyless=services.take_keyless,
+        losses=services.search.losses_of,
+        accesses=services.accesses,
         at_once=at_once,
         skip_modules=services.config[directives.RDB_SKIP_MODULE_VALUES],
         panics=services.config[directives.PROPAGATION_ERROR_BEHAVIOR] == "panic",

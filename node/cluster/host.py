@@ -6,11 +6,11 @@ from collections.abc import Callable
 from functools import cache
 
 from gossip.settings import StreamState
-from node.base.clock import Clock
 from node.base.platform import boot_id
 from node.client.client import Client
 from node.client.transaction import CombinedCommand
-from node.dataset.database import Database, count_in_slots
+from node.context import NodeContext
+from node.dataset.database import count_in_slots
 from node.persistence.aof.service import Aof
 from node.registry.command import Command
 from node.replication.service import Replication
@@ -36,17 +36,12 @@ class DataHost:
     """Answers the gossip core's questions about the node's data (gossip.settings.Host)."""
 
     def __init__(
-        self,
-        clock: Clock,
-        databases: list[Database],
-        replication: Replication,
-        aof: Aof,
-        may_change: Callable[[], bool],
+        self, context: NodeContext, *, replication: Replication, aof: Aof, may_change: Callable[[], bool]
     ) -> None:
         """`may_change` returns whether the data or the slots may still change in spite of a pause."""
         self._may_change = may_change
-        self._clock = clock
-        self._databases = databases
+        self._clock = context.clock
+        self._databases = context.databases
         self._replication = replication
         self._aof = aof
 

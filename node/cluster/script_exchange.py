@@ -24,13 +24,11 @@ from typing import NamedTuple
 from gossip.member import Member
 from gossip.messages import SCRIPT_NOTES
 from node.base.errors import CommandError
-from node.base.state import ServerState, StateFlag
-from node.base.timers import Timers
+from node.base.state import StateFlag
 from node.client.blocks import POSTPONED, Block
 from node.client.client import Client
-from node.client.registry import Clients
 from node.cluster.service import Cluster
-from node.observe.log import Log
+from node.context import NodeContext
 from node.registry.command import Command
 from node.registry.spec import Flag
 from node.scripting.scripts import EVAL_SCRIPTS_MAX, Script, sha1hex
@@ -62,21 +60,19 @@ class ScriptExchange:
 
     def __init__(
         self,
+        context: NodeContext,
+        *,
         scripting: Scripting,
         cluster: Cluster,
-        clients: Clients,
-        state: ServerState,
-        timers: Timers,
-        log: Log,
         restore_libraries: Callable[[bytes], None],
     ) -> None:
         self._scripting = scripting
         self._scripts = scripting.scripts
         self._cluster = cluster
-        self._clients = clients
-        self._state = state
-        self._timers = timers
-        self._log = log
+        self._clients = context.clients
+        self._state = context.server_state
+        self._timers = context.timers
+        self._log = context.log
         self._restore_libraries = restore_libraries
         self._inbox: list[tuple[str, bytes]] = []
         self._unsent: list[Script] = []

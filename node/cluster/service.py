@@ -52,8 +52,6 @@ from gossip.state import Backup, ClusterState
 from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.base.faults import Faults
-from node.base.timers import Timers
-from node.client.registry import Clients
 from node.cluster.bus import Bus
 from node.cluster.host import count_keys, history_of
 from node.cluster.link import BusLink, Traffic
@@ -62,12 +60,9 @@ from node.cluster.publisher import Publisher
 from node.cluster.routing import Router
 from node.cluster.settings import FOLLOWED, bus_port, core_settings
 from node.config import table as directives
-from node.config.config import Config
-from node.dataset.database import Database
+from node.context import NodeContext
 from node.dispatch.pubsub import PubSub
 from node.dispatch.watches import Watches
-from node.net.loop import EventLoop
-from node.observe.log import Log as NodeLog
 from node.replication.service import Replication
 from node.scripting.service import Scripting
 from node.tls.contexts import Tls
@@ -87,29 +82,24 @@ class Cluster:
 
     def __init__(
         self,
-        config: Config,
-        log: NodeLog,
-        clock: Clock,
-        timers: Timers,
-        databases: list[Database],
-        clients: Clients,
+        context: NodeContext,
+        *,
         watches: Watches,
         pubsub: PubSub,
         faults: Faults,
         tls: Tls,
-        loop: EventLoop,
         scripting: Scripting,
         replication: Replication,
         host: Host,
         rng: Random,
         fatal: Callable[[str], None],
     ) -> None:
-        self._config = config
-        self._log = log
+        self._config = context.config
+        self._log = context.log
         self._clock = Clock()
-        self._node_clock = clock
-        self._databases = databases
-        self._clients = clients
+        self._node_clock = context.clock
+        self._databases = context.databases
+        self._clients = context.clients
         self._watches = watches
         self._runs = scripting.runs
         self._replication = replication
@@ -118,7 +108,7 @@ class Cluster:
         self.on_slots_lost: list[Callable[[SlotSet], None]] = []
         self.on_old_keys: list[Callable[[SlotSet], None]] = []
         self.on_note: dict[int, Callable[[str, bytes], None]] = {}  # by topic
-        self._loop = loop
+        self._loop = context.loop
         self._due_ms = 0  # when the loop calls `due`; 0: not set
         self._bus_due_ms = 0  # when the bus must be served without input; 0: never
         self._busy = False
@@ -133,44 +123,46 @@ class Cluster:
         self._views_version = -1
         self._turn_is_open = False  # whether `order_slot` was called in this turn
         self._written = trio.Event()  # set when nodes.conf has changed
-        self._file = NodesFile(config.resolve(config[directives.CLUSTER_CONFIG_FILE]), faults.before_sync)
+        self._file = NodesFile(
+            context.config.resolve(context.config[directives.CLUSTER_CONFIG_FILE]), faults.before_sync
+        )
         now_ms = self._clock.update_steady()
         state = self._file.load(now_ms, rng)
         if state is None:
             state = ClusterState.fresh(rng)
-            state.has_unsharded = config[directives.CLUSTER_UNSHARDED_DATABASES]
-            log.notice(f"No cluster configuration found, I'm {state.me.node_id}")
+            state.has_unsharded = context.config[directives.CLUSTER_UNSHARDED_DATABASES]
+            context.log.notice(f"No cluster configuration found, I'm {state.me.node_id}")
         else:
-            log.notice(f"Node configuration loaded, I'm {state.me.node_id}")
-        self._bus_port = bus_port(config)
+            context.log.notice(f"Node configuration loaded, I'm {state.me.node_id}")
+        self._bus_port = bus_port(context.config)
         run = rng.getrandbits(64) | 1
-        self.core = Core(core_settings(config, self._bus_port), state, host, rng, now_ms, run)
+        self.core = Core(core_settings(context.config, self._bus_port), state, host, rng, now_ms, run)
         self._file.save(state, fsync=True)
-        self._traffic = Traffic(loop, pubsub)
-        self._publisher = Publisher(self._traffic, timers, self._recipients)
-        self._set_send_limit(config[directives.CLUSTER_LINK_SENDBUF_LIMIT])
-        config.on_change(directives.CLUSTER_LINK_SENDBUF_LIMIT, self._set_send_limit)
+        self._traffic = Traffic(context.loop, pubsub)
+        self._publisher = Publisher(self._traffic, context.timers, self._recipients)
+        self._set_send_limit(context.config[directives.CLUSTER_LINK_SENDBUF_LIMIT])
+        context.config.on_change(directives.CLUSTER_LINK_SENDBUF_LIMIT, self._set_send_limit)
         self.bus = Bus(
             self,
-            loop,
+            context.loop,
             self._traffic,
             timeout_s=lambda: self.core.settings.node_timeout_ms / 1000,
             rest_s=lambda: self.core.rest_ms() / 1000,
-            source_address=lambda: config[directives.BIND_SOURCE_ADDR],
+            source_address=lambda: context.config[directives.BIND_SOURCE_ADDR],
             secure=tls.for_bus,
-            warn=log.warning,
+            warn=context.log.warning,
             serve_in=self._serve_bus_in,
         )
         self.cut: frozenset[str] = frozenset()  # fault injection: the ids of nodes we are cut off from
         self._dropped_type = -1  # see `drop_type`
-        self.router = Router(self.core, config, count_keys)
-        config.on_change_of(FOLLOWED, self._settings_changed)
-        config.store(directives.CLUSTER_LAST_BACKUP, state.last_backup or ())
-        config.on_change(directives.CLUSTER_LAST_BACKUP, self._record_backup)
+        self.router = Router(self.core, context.config, count_keys)
+        context.config.on_change_of(FOLLOWED, self._settings_changed)
+        context.config.store(directives.CLUSTER_LAST_BACKUP, state.last_backup or ())
+        context.config.on_change(directives.CLUSTER_LAST_BACKUP, self._record_backup)
         self._state = state
-        loop.now_and_then.append(self.wake)
-        loop.before_sleep.append(self.end_of_turn)
-        pubsub.forward = loop.publisher = self._publisher
+        context.loop.now_and_then.append(self.wake)
+        context.loop.before_sleep.append(self.end_of_turn)
+        pubsub.forward = context.loop.publisher = self._publisher
         replication.follower.cluster = self
 
     async def run(self, listeners: list[socket.socket]) -> None:

@@ -16,16 +16,14 @@ from typing import NamedTuple
 from gossip.member import Member
 from gossip.messages import SUBSCRIBER_NOTES
 from node.base.errors import CommandError
-from node.base.timers import Timers
 from node.client.blocks import POSTPONED, Block
 from node.client.client import Client
 from node.client.modes import Kind
-from node.client.registry import Clients
 from node.cluster.script_exchange import FETCH_TIMEOUT_MS, RESEND_MS
 from node.cluster.service import Cluster
+from node.context import NodeContext
 from node.dispatch.channels import Channels, subscriptions_version
 from node.engine.core.glob import glob_matches
-from node.observe.log import Log
 from node.scripting.service import Scripting
 
 AGE_MS_MAX = 1000  # a request that has since waited longer for something else needs another round
@@ -53,21 +51,15 @@ class SubscriberCounts:
     """One per node of a cluster."""
 
     def __init__(
-        self,
-        scripting: Scripting,
-        channels: Channels,
-        cluster: Cluster,
-        clients: Clients,
-        timers: Timers,
-        log: Log,
+        self, context: NodeContext, *, scripting: Scripting, channels: Channels, cluster: Cluster
     ) -> None:
         self._counted = scripting.counted
         self._counts_at_exec = scripting.counts_at_exec
         self._channels = channels
         self._cluster = cluster
-        self._clients = clients
-        self._timers = timers
-        self._log = log
+        self._clients = context.clients
+        self._timers = context.timers
+        self._log = context.log
         self._tables: dict[_Process, _Table] = {}
         self._round = 0
         self._awaited: set[_Process] = set()

@@ -14,9 +14,8 @@ import trio
 
 from node.base.errors import CommandError
 from node.base.steps import Steps
-from node.base.timers import Timers
 from node.client.client import Client
-from node.client.registry import Clients
+from node.context import NodeContext
 from node.resp.encode import error
 
 SLICE_S = 0.001
@@ -25,12 +24,10 @@ SLICE_S = 0.001
 class Scheduler:
     """One per node. `is_alone` says whether a callback of the event loop may read keys."""
 
-    def __init__(
-        self, clients: Clients, timers: Timers, end_turn: Callable[[], None], is_alone: Callable[[], bool]
-    ) -> None:
-        self.clients = clients
-        self.timers = timers
-        self.end_turn = end_turn
+    def __init__(self, context: NodeContext, *, is_alone: Callable[[], bool]) -> None:
+        self.clients = context.clients
+        self.timers = context.timers
+        self.end_turn = context.loop.end_turn
         self.is_alone = is_alone
         self.nursery: trio.Nursery | None = None
         self._ready: deque[Job] = deque()

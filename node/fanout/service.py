@@ -28,7 +28,7 @@ from node.client.blocks import Block
 from node.client.client import Client
 from node.client.registry import QUERYING
 from node.client.staging import StagedReply
-from node.config.config import Config
+from node.context import NodeContext
 from node.fanout.query import (
     PART,
     Definitions,
@@ -61,7 +61,8 @@ class SpanningQueries:
 
     def __init__(
         self,
-        config: Config,
+        context: NodeContext,
+        *,
         scheduler: Scheduler,
         core: Core | None,
         proxy: Callable[[trio.Nursery], Proxy],
@@ -69,7 +70,7 @@ class SpanningQueries:
         memory: QueryMemory,
         table: Callable[[], Table],
     ) -> None:
-        self._config = config
+        self._config = context.config
         self._scheduler = scheduler
         self._clients = scheduler.clients
         self._core = core

@@ -19,11 +19,10 @@ from collections.abc import Callable
 
 import trio
 
-from node.base.clock import Clock
-from node.dataset.database import Database, Policy
+from node.context import NodeContext
+from node.dataset.database import Database
 from node.dataset.lazyfree import LazyFree
 from node.dispatch.reservations import Reservations
-from node.observe.stats import Stats
 
 ROUND_MS = 100
 SLICE_S = 0.002
@@ -41,23 +40,20 @@ class Cron:
 
     def __init__(
         self,
-        clock: Clock,
-        stats: Stats,
-        databases: list[Database],
-        policy: Policy,
+        context: NodeContext,
+        *,
         apply_expired: Callable[[], None],
-        end_turn: Callable[[], None],
         lazyfree: LazyFree,
         reservations: Reservations,
     ) -> None:
         self._lazyfree = lazyfree
         self._reservations = reservations
-        self._clock = clock
-        self._stats = stats
-        self._databases = databases
-        self._policy = policy
+        self._clock = context.clock
+        self._stats = context.stats
+        self._databases = context.databases
+        self._policy = context.policy
         self._apply_expired = apply_expired
-        self._end_turn = end_turn
+        self._end_turn = context.loop.end_turn
         self.round_ms = ROUND_MS
         self.expire_slice_s = SLICE_S
         self.paused = False  # by DEBUG PAUSE-CRON

@@ -19,11 +19,9 @@ from typing import NamedTuple, Protocol
 import trio
 
 from node.base.integers import INT64_MAX
-from node.client.registry import Clients
 from node.cluster.service import Cluster
-from node.config.config import Config
 from node.config.table import SHUTDOWN_TIMEOUT
-from node.observe.log import Log
+from node.context import NodeContext
 from node.persistence.aof.service import Aof
 from node.persistence.loading import Loading
 from node.persistence.saving import SaveError, Saving
@@ -62,20 +60,18 @@ class Lifecycle:
 
     def __init__(
         self,
-        log: Log,
-        config: Config,
-        clients: Clients,
+        context: NodeContext,
+        *,
         loading: Loading,
         saving: Saving,
         aof: Aof,
         replication: Replication,
         cluster: Cluster | None,
-        *,
         as_sentinel: bool,
     ) -> None:
-        self._log = log
-        self._config = config
-        self._clients = clients
+        self._log = context.log
+        self._config = context.config
+        self._clients = context.clients
         self._loading = loading
         self._saving = saving
         self._aof = aof

@@ -12,10 +12,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from node.base.state import ServerState
 from node.client.blocks import Block
 from node.client.client import Client
-from node.client.registry import POSTPONED, Clients
+from node.client.registry import POSTPONED
+from node.context import NodeContext
 from node.dataset.changes import Change, EventClass, Watcher
 from node.dataset.database import Database
 from node.registry.command import Command
@@ -29,11 +29,11 @@ DatabaseKey = tuple[int, bytes]
 class KeysInFlight:
     """All of a node's keys in flight. `changed` holds the keys that were modified after they were sent."""
 
-    def __init__(self, clients: Clients, watchers: list[Watcher], server_state: ServerState) -> None:
+    def __init__(self, context: NodeContext, *, watchers: list[Watcher]) -> None:
         """`watchers` are the `slot_watchers` of node.dispatch.effects."""
-        self._clients = clients
+        self._clients = context.clients
         self._watchers = watchers
-        self._server_state = server_state
+        self._server_state = context.server_state
         self._waiting: dict[DatabaseKey, list[Client]] = {}  # the clients waiting for each key in flight
         self.changed: set[DatabaseKey] = set()
 

@@ -8,7 +8,6 @@ replica that cannot read it would continue without the key.
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import NamedTuple
 
 import trio
@@ -17,9 +16,8 @@ from node.base.size_limits import Limits
 from node.base.steps import at_once
 from node.client.blocks import Block
 from node.client.client import Client
-from node.client.registry import Clients
 from node.config import table as directives
-from node.config.config import Config
+from node.context import NodeContext
 from node.engine.keys.restoring import PAYLOAD_BYTES_AT_ONCE
 from node.formats.rdb.errors import RdbError
 from node.formats.rdb.slices import load_slices, portable_slices
@@ -55,10 +53,10 @@ class _Load:
 class Loads:
     """One per node."""
 
-    def __init__(self, config: Config, clients: Clients, end_turn: Callable[[], None]) -> None:
-        self._config = config
-        self._clients = clients
-        self._end_turn = end_turn
+    def __init__(self, context: NodeContext) -> None:
+        self._config = context.config
+        self._clients = context.clients
+        self._end_turn = context.loop.end_turn
         self._nursery: trio.Nursery | None = None
         self._made: dict[int, _Load] = {}  # by client id; kept until its command runs again
 

@@ -19,12 +19,11 @@ from typing import NamedTuple
 
 import trio
 
-from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.client.blocks import Block
 from node.client.client import Client
-from node.client.registry import Clients
-from node.dataset.changes import Changes, EventClass
+from node.context import NodeContext
+from node.dataset.changes import EventClass
 from node.dataset.database import Database, Value
 from node.engine.core.lazyfree import UNLINKED
 from node.engine.streams.object import Stream
@@ -91,24 +90,22 @@ class Moving:
 
     def __init__(
         self,
-        clock: Clock,
-        clients: Clients,
-        changes: Changes,
+        context: NodeContext,
+        *,
         flight: KeysInFlight,
         targets: Targets,
         apply_removed: Callable[[], None],
-        end_turn: Callable[[], None],
         is_replica: Callable[[], bool],
         in_cluster: bool,
     ) -> None:
         """`apply_removed` propagates and signals the keys that were deleted outside a command."""
-        self._clock = clock
-        self._clients = clients
-        self._changes = changes
+        self._clock = context.clock
+        self._clients = context.clients
+        self._changes = context.changes
         self.flight = flight
         self.targets = targets
         self._apply_removed = apply_removed
-        self._end_turn = end_turn
+        self._end_turn = context.loop.end_turn
         self._is_replica = is_replica
         self._restore = b"RESTORE-ASKING" if in_cluster else b"RESTORE"
         self._nursery: trio.Nursery | None = None

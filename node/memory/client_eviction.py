@@ -10,26 +10,20 @@ Source: https://redis.io/docs/reference/clients/, "Client Eviction".
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
-
 from node.client.client import Client
-from node.config.config import Config
 from node.config.table import MAXMEMORY, MAXMEMORY_CLIENTS
+from node.context import NodeContext
 from node.net.streams import note_over_limit
-from node.observe.log import Log
-from node.observe.stats import Stats
 
 
 class ClientEviction:
     """One per node; `tick` is called every 100 ms."""
 
-    def __init__(
-        self, config: Config, log: Log, stats: Stats, clients: Callable[[], Iterable[Client]]
-    ) -> None:
-        self._config = config
-        self._log = log
-        self._stats = stats
-        self._clients = clients
+    def __init__(self, context: NodeContext) -> None:
+        self._config = context.config
+        self._log = context.log
+        self._stats = context.stats
+        self._clients = context.clients
 
     def _limit_bytes(self) -> int:
         """0 means no limit. A percentage refers to maxmemory, and gives no limit if that is not set."""
@@ -40,7 +34,7 @@ class ClientEviction:
         limit_bytes = self._limit_bytes()
         if not limit_bytes:
             return
-        sizes = [(kept_bytes(client), client) for client in self._clients() if _counts(client)]
+        sizes = [(kept_bytes(client), client) for client in self._clients if _counts(client)]
         total_bytes = sum(size for size, _ in sizes)
         if total_bytes <= limit_bytes:
             return

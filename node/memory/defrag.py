@@ -15,17 +15,14 @@ from __future__ import annotations
 
 import time
 
-from node.base.state import ServerState, StateFlag
-from node.base.timers import Timers
+from node.base.state import StateFlag
 from node.config import table as directives
-from node.config.config import Config
-from node.dataset.database import Database
+from node.context import NodeContext
 from node.engine.core.memory import slack_bytes
 from node.engine.keyspace.defrag import Walk
 from node.memory.heap_trim import HeapTrim
 from node.observe.info import Of, Sources
 from node.observe.memory import MemoryWatch
-from node.observe.stats import Stats
 from node.persistence.child import Forks
 
 _HINDRANCES = (StateFlag.LOADING, StateFlag.ASYNC_LOADING, StateFlag.BUSY)
@@ -43,22 +40,13 @@ _CATCH_UP_S = 0.02  # pauses are shortened to make up for slices that were up to
 class Defrag:
     """One per node."""
 
-    def __init__(
-        self,
-        config: Config,
-        stats: Stats,
-        server_state: ServerState,
-        databases: list[Database],
-        watch: MemoryWatch,
-        timers: Timers,
-        forks: Forks,
-    ) -> None:
-        self._config = config
-        self._stats = stats
-        self._server_state = server_state
-        self._databases = databases
+    def __init__(self, context: NodeContext, *, watch: MemoryWatch, forks: Forks) -> None:
+        self._config = context.config
+        self._stats = context.stats
+        self._server_state = context.server_state
+        self._databases = context.databases
         self._watch = watch
-        self._timers = timers
+        self._timers = context.timers
         self._forks = forks
         self.cpu_percent = 0  # of the current cycle; 0: there is none
         self._walk: Walk | None = None
@@ -71,7 +59,7 @@ class Defrag:
         self._measured = (0, 0.0, 0)  # the bytes in use, until when the measurement holds, and the waste
         self._is_forced = False
         self._is_purging = False  # cycles run at full effort until one gains nothing
-        config.on_change(directives.ACTIVEDEFRAG, self._follow_switch)
+        context.config.on_change(directives.ACTIVEDEFRAG, self._follow_switch)
 
     def info_stats(self) -> Sources:
         """Fields of INFO stats."""

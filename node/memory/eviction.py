@@ -33,11 +33,9 @@ import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Protocol
 
-from node.base.state import ServerState, StateFlag
-from node.base.timers import Timers
+from node.base.state import StateFlag
 from node.config import table as directives
-from node.config.config import Config
-from node.dataset.database import Database
+from node.context import NodeContext
 from node.dataset.lazyfree import LazyFree
 from node.dispatch.propagation import PropagationLog
 from node.engine.core.blob import held_bytes
@@ -45,9 +43,7 @@ from node.engine.core.memory import counted_bytes
 from node.engine.keyspace.eviction import Victims
 from node.observe.access import Accesses
 from node.observe.info import Derived, If, Of, Sources
-from node.observe.log import Log
 from node.observe.memory import MemoryWatch
-from node.observe.stats import Stats
 from node.persistence.aof.writer import AofWriter
 from node.replication.service import Replication
 
@@ -79,15 +75,11 @@ class Eviction:
 
     def __init__(
         self,
-        config: Config,
-        log: Log,
-        stats: Stats,
-        server_state: ServerState,
-        databases: list[Database],
+        context: NodeContext,
+        *,
         lazyfree: LazyFree,
         watch: MemoryWatch,
         accesses: Accesses,
-        timers: Timers,
         propagation: PropagationLog,
         aof_writer: AofWriter,
         replication: Replication,
@@ -95,21 +87,21 @@ class Eviction:
         queries: Queries,
         apply_removed: Callable[[], None],
     ) -> None:
-        self._config = config
-        self._log = log
-        self._stats = stats
-        self._server_state = server_state
+        self._config = context.config
+        self._log = context.log
+        self._stats = context.stats
+        self._server_state = context.server_state
         self._lazyfree = lazyfree
         self._watch = watch
         self._accesses = accesses
         self._apply_removed = apply_removed
         self._queries = queries
-        self._timers = timers
+        self._timers = context.timers
         self._propagation = propagation
         self._aof_writer = aof_writer
         self._replication = replication
         self._migrations = migrations
-        self._victims = Victims(databases, server_state, random.getrandbits(64))
+        self._victims = Victims(context.databases, context.server_state, random.getrandbits(64))
         self.exceeded_s = 0.0  # total time spent above the limit
         self._exceeded_since_s: float | None = None
         self._limit_bytes = self._margin_bytes = 0
@@ -118,15 +110,17 @@ class Eviction:
         self._evicts = False
         self._spared_until_s = 0.0
         self._goes_on = False
-        config.on_change(directives.MAXMEMORY, self._follow_limit)
-        config.on_change_of((directives.MAXMEMORY_POLICY, directives.IMPORT_MODE), self._follow_policy)
-        config.on_change(directives.MAXMEMORY_EVICTION_TENACITY, self._follow_tenacity)
+        context.config.on_change(directives.MAXMEMORY, self._follow_limit)
+        context.config.on_change_of(
+            (directives.MAXMEMORY_POLICY, directives.IMPORT_MODE), self._follow_policy
+        )
+        context.config.on_change(directives.MAXMEMORY_EVICTION_TENACITY, self._follow_tenacity)
         replication.on_role_change.append(self.start_afresh)
         if migrations is not None:
             migrations.target.is_over_limit = self.is_over_limit
         self._follow_policy()
-        self._set_limit(config[directives.MAXMEMORY])
-        self._follow_tenacity(config[directives.MAXMEMORY_EVICTION_TENACITY])
+        self._set_limit(context.config[directives.MAXMEMORY])
+        self._follow_tenacity(context.config[directives.MAXMEMORY_EVICTION_TENACITY])
 
     # Settings
 

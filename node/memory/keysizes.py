@@ -14,13 +14,11 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterator
 
-from node.base.clock import Clock
-from node.base.timers import Timers
 from node.client.blocks import Block
 from node.client.client import Client
 from node.client.long_replies import SLICE_S
-from node.client.registry import POSTPONED, Clients
-from node.dataset.database import Database
+from node.client.registry import POSTPONED
+from node.context import NodeContext
 from node.memory.size_counts import Census
 from node.observe.info import Fields
 
@@ -53,11 +51,11 @@ class _Asked:
 class KeySizes:
     """One count serves all the clients that asked while the previous count was in progress."""
 
-    def __init__(self, databases: list[Database], clock: Clock, clients: Clients, timers: Timers) -> None:
-        self._databases = databases
-        self._clock = clock
-        self._clients = clients
-        self._timers = timers
+    def __init__(self, context: NodeContext) -> None:
+        self._databases = context.databases
+        self._clock = context.clock
+        self._clients = context.clients
+        self._timers = context.timers
         self._sizes: dict[int, Sizes] | None = None  # by database, once the count is complete
         self._counting: list[_Asked] = []
         self._next: list[_Asked] = []

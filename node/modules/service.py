@@ -27,15 +27,13 @@ from node.base.errors import CommandError
 from node.base.quoting import quote
 from node.client.blocks import Block
 from node.client.client import Client
-from node.client.registry import Clients
-from node.config.config import Config
+from node.context import NodeContext
 from node.dispatch.dispatcher import Dispatcher
 from node.modules.access import ModuleCall
 from node.modules.loader import ModuleError, Source, check, described, hung_together, others_code, read
 from node.modules.native import Commands
 from node.modules.writes import WRITES
 from node.observe.info import Fields, If, Provider, Size
-from node.observe.log import Log
 from node.registry.built_in_modules import BUILT_IN_MODULES, BuiltInModule
 from node.registry.command import Command
 from node.registry.registry import Runner, Table
@@ -76,18 +74,16 @@ def _shown(path: bytes) -> str:
 class Modules:
     """One per node. `bind` must be called first. `units` returns the dispatcher, which is created later."""
 
-    def __init__(
-        self, config: Config, log: Log, clients: Clients, acl: Acl, units: Callable[[], Dispatcher]
-    ) -> None:
-        self._config = config
-        self._log = log
-        self._clients = clients
+    def __init__(self, context: NodeContext, *, acl: Acl, units: Callable[[], Dispatcher]) -> None:
+        self._config = context.config
+        self._log = context.log
+        self._clients = context.clients
         self._services: dict[type, object] = {}
         self._table: Table | None = None
         self.by_name: dict[bytes, Module] = {}
         self._acl = acl
         self._units = units
-        config.contribute("loadmodule", self._config_lines)
+        context.config.contribute("loadmodule", self._config_lines)
 
     def bind(self, table: Table, services: Mapping[type, object]) -> None:
         """Sets the table that modules add to, and the services that their handlers may need."""

@@ -4,13 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from node.base.clock import Clock
 from node.config import table as directives
-from node.config.config import Config
-from node.dataset.database import Database
+from node.context import NodeContext
 from node.observe.access import Accesses
 from node.observe.info import Of, Sources
-from node.observe.log import Log
 from node.persistence.loading import Loading
 from node.persistence.rdb_loader import LoadError, Losses, RdbFile, RdbLoader
 from node.persistence.saving import Saving
@@ -21,20 +18,18 @@ class Reload:
 
     def __init__(
         self,
-        config: Config,
-        log: Log,
-        clock: Clock,
-        databases: list[Database],
+        context: NodeContext,
+        *,
         accesses: Accesses,
         saving: Saving,
         take_keyless: Callable[[RdbLoader], None],
         losses: Losses,
         is_replica: Callable[[], bool],
     ) -> None:
-        self._config = config
-        self._log = log
-        self._clock = clock
-        self._databases = databases
+        self._config = context.config
+        self._log = context.log
+        self._clock = context.clock
+        self._databases = context.databases
         self._accesses = accesses
         self._saving = saving
         self._is_replica = is_replica

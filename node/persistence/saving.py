@@ -26,14 +26,11 @@ from contextlib import suppress
 
 import trio
 
-from node.base.clock import Clock
-from node.base.state import ServerState, StateFlag
+from node.base.state import StateFlag
 from node.config import table as directives
-from node.config.config import Config
-from node.dataset.changes import Changes
+from node.context import NodeContext
 from node.formats.rdb.primitives import FieldExpiry
 from node.observe.info import Fields, If, Of, Provider, Sources
-from node.observe.log import Log
 from node.persistence.child import Child, ChildError, Forks, Reporter
 from node.persistence.files import (
     InUseError,
@@ -72,26 +69,21 @@ class Saving:
 
     def __init__(
         self,
-        config: Config,
-        log: Log,
-        clock: Clock,
-        server_state: ServerState,
-        changes: Changes,
+        context: NodeContext,
+        *,
         forks: Forks,
         snapshots: Snapshots,
-        end_turn: Callable[[], None],
         position: Callable[[], StreamPosition | None],
         is_replica: Callable[[], bool],
         die: Callable[[str], None],
     ) -> None:
-        self._config = config
-        self._log = log
-        self._clock = clock
-        self._server_state = server_state
-        self._changes = changes
+        self._config = context.config
+        self._log = context.log
+        self._server_state = context.server_state
+        self._changes = context.changes
         self._forks = forks
         self._snapshots = snapshots
-        self._end_turn = end_turn
+        self._end_turn = context.loop.end_turn
         self._lock = NameLock()
         self._nursery: trio.Nursery | None = None
         self._child: Child | None = None
@@ -111,10 +103,10 @@ class Saving:
         self.saves = 0
         self.failures = 0  # in a row
         self.scheduled = False
-        config.on_change_of(
+        context.config.on_change_of(
             (directives.SAVE, directives.STOP_WRITES_ON_BGSAVE_ERROR), self._update_server_state
         )
-        config.on_change_of((directives.REPLICA_IGNORE_DISK_WRITE_ERRORS,), self._reset_changes_seen)
+        context.config.on_change_of((directives.REPLICA_IGNORE_DISK_WRITE_ERRORS,), self._reset_changes_seen)
 
     @property
     def path(self) -> str:

@@ -23,17 +23,17 @@ from __future__ import annotations
 import os
 import signal
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from typing import NamedTuple, Protocol
 
 import trio
 
 from node.base.platform import enlarge_pipe, nonblocking_pipe
+from node.context import NodeContext
 from node.dataset.database import Database
 from node.formats.rdb.file import RdbWriter, Usage
 from node.formats.rdb.foreign import AFTER_KEYS, BEFORE_KEYS
 from node.formats.rdb.primitives import FieldExpiry
-from node.observe.log import Log
 from node.observe.memory import usage
 from node.persistence.child import Forks, run_child
 
@@ -77,15 +77,15 @@ class Snapshots:
 
     def __init__(
         self,
-        databases: Sequence[Database],
-        log: Log,
+        context: NodeContext,
+        *,
         forks: Forks,
         functions: Callable[[], list[bytes]],
         usage: Callable[[], Usage | None],
         cpu_s: Callable[[], float] = time.thread_time,
     ) -> None:
-        self._databases = databases
-        self._log = log
+        self._databases = context.databases
+        self._log = context.log
         self._cpu_s = cpu_s
         self._forks = forks
         self.inline_keys_max = INLINE_KEYS_MAX

@@ -7,12 +7,9 @@ from collections.abc import Awaitable, Callable
 import trio
 
 from node.base.faults import Faults
-from node.base.state import ServerState
 from node.client.client import Client
-from node.client.registry import Clients
 from node.cluster.service import Cluster
-from node.config.config import Config
-from node.net.loop import EventLoop
+from node.context import NodeContext
 from node.observe.info import Of, Size, Sources
 from node.proxy.commands import load_handlers
 from node.proxy.peers.acceptor import Acceptor
@@ -37,26 +34,36 @@ REST_S = 0.005  # a cluster changes in bursts
 class Proxy:
     def __init__(
         self,
-        config: Config,
-        loop: EventLoop,
-        clients: Clients,
+        context: NodeContext,
+        *,
         acceptor: Acceptor,
         tls: Tls,
         faults: Faults,
         cluster: Cluster,
         table: Table,
-        state: ServerState,
     ) -> None:
-        self._loop = loop
+        self._loop = context.loop
         self.topology = Topology(cluster.core, faults)
-        self._links = Links(config, loop, clients, acceptor, tls, cluster, self.topology, Requests(table))
+        self._links = Links(
+            context,
+            acceptor=acceptor,
+            tls=tls,
+            cluster=cluster,
+            topology=self.topology,
+            requests=Requests(table),
+        )
         self._spare_pools: dict[Client, Pool] = {}  # of queries, until the next `_tend`
         self._deps = SessionDeps(
-            config, clients, self._links, self._start, Followers(self.topology), Lineages(cluster.core.state)
+            context.config,
+            context.clients,
+            self._links,
+            self._start,
+            Followers(self.topology),
+            Lineages(cluster.core.state),
         )
         self._sessions: set[Session] = set()
         self._is_ending = False
-        self._port = SharedPort(config, state, faults, cluster.core)
+        self._port = SharedPort(context, faults=faults, core=cluster.core)
         self._accept: Callable[[bool], None] | None = None
         self.on_clients_closed: list[Callable[[], None]] = []
         faults.on_cut.append(lambda _peers: self._update_ports())
@@ -66,7 +73,7 @@ class Proxy:
         cluster.router.on_change.append(self._drain_if_leaving)
         for callbacks in (faults.on_cut, faults.on_healed):
             callbacks.append(lambda _peers: self.topology.note_change())
-        clients.on_removed.append(self._removed)
+        context.clients.on_removed.append(self._removed)
         load_handlers()
 
     def adopt(self, server: ServerDeps, client: Client) -> None:

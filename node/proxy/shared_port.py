@@ -14,9 +14,9 @@ from enum import Enum, auto
 
 from gossip.core import Core
 from node.base.faults import Faults
-from node.base.state import ServerState, StateFlag
+from node.base.state import StateFlag
 from node.config import table as directives
-from node.config.config import Config
+from node.context import NodeContext
 
 _LOOPBACK = {"*": "127.0.0.1", "0.0.0.0": "127.0.0.1", "::*": "::1", "::": "::1"}
 
@@ -32,16 +32,18 @@ class Absence(Enum):
 class SharedPort:
     """`absence` and `is_unable` are as of the last `update`. A node never leaves a port of its own."""
 
-    def __init__(self, config: Config, state: ServerState, faults: Faults, core: Core) -> None:
-        self._config = config
-        self._state = state
+    def __init__(self, context: NodeContext, *, faults: Faults, core: Core) -> None:
+        self._config = context.config
+        self._state = context.server_state
         self._faults = faults
         self._core = core
-        self._port = config[directives.CLUSTER_PROXY_PORT] or config[directives.CLUSTER_PROXY_TLS_PORT]
+        self._port = (
+            context.config[directives.CLUSTER_PROXY_PORT] or context.config[directives.CLUSTER_PROXY_TLS_PORT]
+        )
         self._lock: socket.socket | None = None
         self.absence: Absence | None = None
         self.is_unable = False
-        config.on_change_of((directives.BIND,), self.release)
+        context.config.on_change_of((directives.BIND,), self.release)
 
     def update(self, *, is_leaving: bool) -> None:
         """`is_leaving` if the node shuts down or has no cluster."""

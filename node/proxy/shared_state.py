@@ -25,11 +25,9 @@ import trio
 from gossip.member import Member
 from gossip.messages import PROXY_NOTES
 from node.base.errors import CommandError
-from node.base.timers import Timers
 from node.cluster.service import Cluster
-from node.config.config import Config
 from node.config.table import BY_NAME, FT_CONFIG_NAMES
-from node.observe.log import Log
+from node.context import NodeContext
 from node.proxy.shared_counters import Counts, Ledger
 
 EVENTS = b"notify-keyspace-events"
@@ -49,14 +47,14 @@ class _Greeting:
 class SharedState:
     """One per node, from its first note on if it has no proxy port."""
 
-    def __init__(self, config: Config, cluster: Cluster, timers: Timers, log: Log) -> None:
-        self._config = config
+    def __init__(self, context: NodeContext, *, cluster: Cluster) -> None:
+        self._config = context.config
         self._cluster = cluster
-        self._timers = timers
-        self._log = log
+        self._timers = context.timers
+        self._log = context.log
         self._forget()
         for name, directive in _DIRECTIVES.items():
-            config.on_change_of([directive], partial(self._changed_here, name))
+            context.config.on_change_of([directive], partial(self._changed_here, name))
         cluster.on_routes_changed.append(self._follow)
 
     def _forget(self) -> None:

@@ -21,10 +21,9 @@ from typing import Protocol
 import trio
 
 from node.client.client import Client
-from node.dataset.database import Policy
+from node.context import NodeContext
 from node.dispatch.dispatcher import Dispatcher
 from node.key_migration.restore_jobs import Loads
-from node.net.loop import EventLoop
 from node.persistence.aof.service import Aof
 from node.replication.apply_errors import Refusals, StreamError
 from node.replication.reader import StreamReader
@@ -57,24 +56,24 @@ class Applier(StreamReader):
 
     def __init__(
         self,
+        context: NodeContext,
+        *,
         client: Client,
         stream: Stream,
-        policy: Policy,
         refusals: Refusals,
         dispatcher: Dispatcher,
-        loop: EventLoop,
         aof: Aof,
         loads: Loads,
         cluster: Membership | None,
         on_refusal: Callable[[StreamError], None],
     ) -> None:
-        super().__init__(client, stream, policy, dispatcher)
+        super().__init__(client, stream, context.policy, dispatcher)
         self.slice_ns = SLICE_NS
         self._stream = stream
-        self._policy = policy
+        self._policy = context.policy
         self._refusals = refusals
         self._execute = dispatcher.execute
-        self._loop = loop
+        self._loop = context.loop
         self._aof = aof
         self._loads = loads
         self._cluster = cluster

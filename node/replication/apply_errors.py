@@ -20,9 +20,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from node.config import table as directives
-from node.config.config import Config
-from node.observe.log import Log
-from node.observe.stats import Stats
+from node.context import NodeContext
 from node.registry.command import Command
 from node.registry.foreign import is_foreign
 from node.replication.handshake import shown
@@ -39,10 +37,10 @@ class StreamError(Exception):
 class Refusals:
     """`die` ends the process at once, with the reason."""
 
-    def __init__(self, config: Config, log: Log, stats: Stats, die: Callable[[str], None]) -> None:
-        self._config = config
-        self._log = log
-        self._stats = stats
+    def __init__(self, context: NodeContext, *, die: Callable[[str], None]) -> None:
+        self._config = context.config
+        self._log = context.log
+        self._stats = context.stats
         self._die = die
 
     def judge(self, command: Command | None, name: bytes, text: bytes) -> None:

@@ -23,12 +23,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from node.base.clock import Clock
-from node.base.state import ServerState, StateFlag
-from node.base.timers import Timers
+from node.base.state import StateFlag
 from node.config import table as directives
-from node.config.config import Config
-from node.observe.log import Log
+from node.context import NodeContext
 from node.replication.grace import GracePeriod
 from node.replication.replicas import Replicas
 from node.replication.sender import HeldReplies, ReplyQueue
@@ -50,23 +47,20 @@ class Confirmation(ReplyQueue):
 
     def __init__(
         self,
-        config: Config,
-        log: Log,
-        clock: Clock,
-        server_state: ServerState,
-        timers: Timers,
+        context: NodeContext,
+        *,
         stream: Stream,
         replicas: Replicas,
         grace: GracePeriod,
         makes_stream: Callable[[], bool],
         recheck: Callable[[], None],
     ) -> None:
-        super().__init__(replicas, stream, clock)
-        self._config = config
-        self._log = log
-        self._clock = clock
-        self._server_state = server_state
-        self._timers = timers
+        super().__init__(replicas, stream, context.clock)
+        self._config = context.config
+        self._log = context.log
+        self._clock = context.clock
+        self._server_state = context.server_state
+        self._timers = context.timers
         self._stream = stream
         self._replicas = replicas
         self._grace = grace

@@ -21,14 +21,11 @@ from __future__ import annotations
 from enum import Enum
 from typing import NamedTuple, Protocol
 
-from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.base.integers import INT64_MAX
-from node.base.timers import Timer, Timers
-from node.client.registry import Clients
+from node.base.timers import Timer
 from node.config import table as directives
-from node.config.config import Config
-from node.observe.log import Log
+from node.context import NodeContext
 from node.replication.primary import Primary
 from node.replication.replicas import Replica, State
 from node.replication.stream import Stream
@@ -65,22 +62,12 @@ class Roles(Protocol):
 class Failover:
     """One per node; at most one fail-over is in progress."""
 
-    def __init__(
-        self,
-        config: Config,
-        log: Log,
-        clock: Clock,
-        clients: Clients,
-        timers: Timers,
-        stream: Stream,
-        primary: Primary,
-        roles: Roles,
-    ) -> None:
-        self._config = config
-        self._log = log
-        self._clock = clock
-        self._clients = clients
-        self._timers = timers
+    def __init__(self, context: NodeContext, *, stream: Stream, primary: Primary, roles: Roles) -> None:
+        self._config = context.config
+        self._log = context.log
+        self._clock = context.clock
+        self._clients = context.clients
+        self._timers = context.timers
         self._stream = stream
         self._primary = primary
         self._roles = roles

@@ -27,21 +27,15 @@ from typing import Protocol
 
 import trio
 
-from node.base.clock import Clock
 from node.base.faults import Faults
 from node.client.client import Client
 from node.config import table as directives
-from node.config.config import Config
-from node.dataset.changes import Changes
-from node.dataset.database import Database, Policy
+from node.context import NodeContext
 from node.dataset.lazyfree import LazyFree
 from node.dispatch.dispatcher import Dispatcher
 from node.formats.rdb.errors import RdbError
 from node.key_migration.restore_jobs import Loads
-from node.net.loop import EventLoop
 from node.observe.access import Accesses
-from node.observe.log import Log
-from node.observe.stats import Stats
 from node.persistence.aof.service import Aof
 from node.persistence.loading import Loading
 from node.persistence.rdb_loader import Losses, RdbLoader
@@ -97,14 +91,9 @@ class Follower:
 
     def __init__(
         self,
-        config: Config,
-        log: Log,
-        clock: Clock,
-        stats: Stats,
+        context: NodeContext,
+        *,
         stream: Stream,
-        databases: list[Database],
-        changes: Changes,
-        policy: Policy,
         lazyfree: LazyFree,
         new_client: Callable[[bytes], Client],
         end_client: Callable[[Client], None],
@@ -116,32 +105,29 @@ class Follower:
         accesses: Accesses,
         faults: Faults,
         tls: Tls,
-        loop: EventLoop,
         aof: Aof,
         loads: Loads,
         take_keyless: Callable[[RdbLoader], None],
         losses: Losses,
         dispatcher: Callable[[], Dispatcher],
     ) -> None:
+        self._context = context
         self.cluster: Membership | None = None
         self._accesses = accesses
         self._faults = faults
         self._tls = tls
-        self._loop = loop
         self._aof = aof
         self._loads = loads
         self._take_keyless = take_keyless
         self._losses = losses
         self._dispatcher = dispatcher
         self._loading = loading
-        self._config = config
-        self._log = log
-        self._clock = clock
-        self._stats = stats
+        self._config = context.config
+        self._log = context.log
+        self._clock = context.clock
+        self._stats = context.stats
         self._stream = stream
-        self._databases = databases
-        self._changes = changes
-        self._policy = policy
+        self._databases = context.databases
         self._lazyfree = lazyfree
         self._new_client = new_client
         self._end_client = end_client
@@ -154,7 +140,7 @@ class Follower:
         self._released.set()
         self._db_index = 0  # the stream's selected database while there is no link, also across primaries
         self._data_ms: int | None = None  # when our data last matched the primary's
-        self._refusals = Refusals(config, log, stats, log.die)
+        self._refusals = Refusals(context, die=context.log.die)
         self.gave_up_data = False  # the data was dropped for a snapshot that has not been loaded yet
         self.stuck = ""  # why writes are missing here; cleared by the next full sync
         self._data_of: tuple[str, int] | None = None  # the primary we have synced with since `follow`
@@ -170,7 +156,7 @@ class Follower:
         self._on_link = on_link
         self._on_replaced = on_replaced
         self._on_new_history = on_new_history
-        config.on_change_of((directives.MASTERAUTH, directives.MASTERUSER), self.hurry_up)
+        context.config.on_change_of((directives.MASTERAUTH, directives.MASTERUSER), self.hurry_up)
 
     # Orders
 
@@ -384,18 +370,22 @@ class Follower:
             raise Refused("MASTER has a new replication ID, unknown on the cluster bus so far", soon=True)
         self._set_state(LinkState.SYNC)
         loader = SnapshotLoader(
-            self._databases, self._changes, self._policy, self._accesses,
+            self._context,
+            accesses=self._accesses,
             losses=self._losses,
             skip_modules=self._config[directives.RDB_SKIP_MODULE_VALUES],
             relaxed=self._config[directives.RDB_VERSION_CHECK] == "relaxed",
-        )  # fmt: skip
+        )
         sync = FullSync(
-            self._config, self._log, self._loading, loader, connection,
-            lambda: self._read(connection),
-            lambda: self._give_up_data(loader),
-            way_of(self._config, self.held_keys(), careful=self._may_have_lost_data(answer)),
+            self._context,
+            loading=self._loading,
+            loader=loader,
+            connection=connection,
+            read=lambda: self._read(connection),
+            give_up=lambda: self._give_up_data(loader),
+            way=way_of(self._config, self.held_keys(), careful=self._may_have_lost_data(answer)),
             rehearses=bool(self.stuck),
-        )  # fmt: skip
+        )
         self.receiver = sync.receiver
         try:
             rest = await sync.run(float(self._config[directives.REPL_TIMEOUT]))
@@ -462,9 +452,16 @@ class Follower:
         client.db = client.databases[min(self._db_index, len(client.databases) - 1)]
         self._clock.update_steady()
         applier = self.applier = Applier(
-            client, self._stream, self._policy, self._refusals, self._dispatcher(), self._loop, self._aof,
-            self._loads, self.cluster, self._get_stuck,
-        )  # fmt: skip
+            self._context,
+            client=client,
+            stream=self._stream,
+            refusals=self._refusals,
+            dispatcher=self._dispatcher(),
+            aof=self._aof,
+            loads=self._loads,
+            cluster=self.cluster,
+            on_refusal=self._get_stuck,
+        )
         self.gave_up_data = False
         self._data_of = self.primary
         self._connected_at_s = trio.current_time()

@@ -33,8 +33,8 @@ import trio
 
 from node.config import table as directives
 from node.config.config import Config
+from node.context import NodeContext
 from node.formats.rdb.errors import RdbError
-from node.observe.log import Log
 from node.persistence.loading import Loading
 from node.replication.handshake import Refused
 from node.replication.load import SnapshotLoader
@@ -71,19 +71,18 @@ class FullSync:
 
     def __init__(
         self,
-        config: Config,
-        log: Log,
+        context: NodeContext,
+        *,
         loading: Loading,
         loader: SnapshotLoader,
         connection: BufferedStream,
         read: Callable[[], Awaitable[bytes]],
         give_up: Callable[[], None],
         way: Way,
-        *,
         rehearses: bool = False,
     ) -> None:
-        self._config = config
-        self._log = log
+        self._config = context.config
+        self._log = context.log
         self._loading = loading
         self._loader = loader
         self._connection = connection
@@ -91,7 +90,7 @@ class FullSync:
         self._spool: Spool | None = None
         self._way = Way.DISK if rehearses and way is Way.FLUSH else way
         self._rehearses = rehearses
-        self.receiver = Receiver(self._counted(read), connection, self._open, log)
+        self.receiver = Receiver(self._counted(read), connection, self._open, context.log)
 
     async def run(self, timeout_s: float) -> bytes:
         """Loads the whole snapshot into the loader; returns the bytes received after it.

@@ -13,10 +13,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from node.base.clock import Clock
 from node.base.integers import INT64_MAX
-from node.base.timers import Timer, Timers
-from node.client.registry import Clients
+from node.base.timers import Timer
+from node.context import NodeContext
 
 FAILOVER_MS = 10_000
 ANNOUNCED_MS_MAX = 3_600_000
@@ -26,10 +25,10 @@ _REASON = "waiting_for_replicas"
 class GracePeriod:
     """`on_change` is called when a period is announced or expires, and must call `update`."""
 
-    def __init__(self, clock: Clock, timers: Timers, clients: Clients, on_change: Callable[[], None]) -> None:
-        self._clock = clock
-        self._timers = timers
-        self._clients = clients
+    def __init__(self, context: NodeContext, *, on_change: Callable[[], None]) -> None:
+        self._clock = context.clock
+        self._timers = context.timers
+        self._clients = context.clients
         self._on_change = on_change
         self._timer: Timer | None = None
         self._is_announced = False

@@ -12,8 +12,8 @@ from collections.abc import Awaitable, Callable, Iterator
 
 import trio
 
-from node.dataset.changes import Changes
-from node.dataset.database import Database, Policy
+from node.context import NodeContext
+from node.dataset.database import Database
 from node.observe.access import Accesses
 from node.persistence.rdb_loader import Losses, RdbLoader, without_search
 
@@ -25,19 +25,17 @@ class SnapshotLoader:
 
     def __init__(
         self,
-        databases: list[Database],
-        changes: Changes,
-        policy: Policy,
-        accesses: Accesses | None = None,
+        context: NodeContext,
         *,
+        accesses: Accesses | None = None,
         skip_modules: bool = False,
         relaxed: bool = False,
         losses: Losses = without_search,
     ) -> None:
         self._losses = losses
-        self._live = databases
-        self._changes = changes
-        self._policy = policy
+        self._live = context.databases
+        self._changes = context.changes
+        self._policy = context.policy
         self._skip_modules = skip_modules
         self.relaxed = relaxed
         self._fresh = self._empty_ones()

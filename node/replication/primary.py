@@ -15,17 +15,12 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
-from node.base.clock import Clock
-from node.base.state import ServerState, StateFlag
-from node.base.timers import Timers
+from node.base.state import StateFlag
 from node.client.client import Client
-from node.client.registry import Clients
 from node.config import table as directives
-from node.config.config import Config
 from node.config.limits import replica_output_limit
+from node.context import NodeContext
 from node.formats.rdb.primitives import FieldExpiry
-from node.observe.log import Log
-from node.observe.stats import Stats
 from node.persistence.snapshot import Snapshots, StreamPosition
 from node.replication.confirmation import Confirmation
 from node.replication.grace import GracePeriod
@@ -50,51 +45,41 @@ class Primary(Sender):
 
     def __init__(
         self,
-        config: Config,
-        log: Log,
-        clock: Clock,
-        stats: Stats,
-        server_state: ServerState,
-        timers: Timers,
+        context: NodeContext,
+        *,
         stream: Stream,
         snapshots: Snapshots,
-        end_turn: Callable[[], None],
         spawn: Spawn,
         makes_stream: Callable[[], bool],
         expected: Callable[[], int | None],
         is_importing: Callable[[], bool],
         selected_db: Callable[[], int],
         on_backlog: Callable[[], None],
-        clients: Clients,
     ) -> None:
-        super().__init__(Replicas(), stream, clock, stats)
-        self.abort = clients.abort
-        self._config = config
-        self._log = log
-        self._clock = clock
-        self._stats = stats
-        self._server_state = server_state
+        super().__init__(Replicas(), stream, context.clock, context.stats)
+        self.abort = context.clients.abort
+        self._config = context.config
+        self._log = context.log
+        self._clock = context.clock
+        self._stats = context.stats
+        self._server_state = context.server_state
         self._stream = stream
         self._snapshots = snapshots
-        self._end_turn = end_turn
+        self._end_turn = context.loop.end_turn
         self._spawn = spawn
         self._makes_stream = makes_stream
         self._expected = expected
         self._transfer: Transfer | None = None
-        self._pinged_ms = clock.steady_ms
-        self._alone_since_ms = clock.steady_ms
-        self.grace = GracePeriod(clock, timers, clients, self.update_state)
+        self._pinged_ms = context.clock.steady_ms
+        self._alone_since_ms = context.clock.steady_ms
+        self.grace = GracePeriod(context, on_change=self.update_state)
         self.confirmation = Confirmation(
-            config,
-            log,
-            clock,
-            server_state,
-            timers,
-            stream,
-            self.replicas,
-            self.grace,
-            makes_stream,
-            self.update_state,
+            context,
+            stream=stream,
+            replicas=self.replicas,
+            grace=self.grace,
+            makes_stream=makes_stream,
+            recheck=self.update_state,
         )
         self._selected_db = selected_db
         self._on_backlog = on_backlog
@@ -107,8 +92,8 @@ class Primary(Sender):
             directives.MIN_REPLICAS_ACKNOWLEDGE_TIMEOUT,
             directives.MIN_REPLICAS_POLICY,
         )
-        config.on_change_of(state_inputs, self.update_state)
-        config.on_change(directives.REPL_BACKLOG_SIZE, self._resize_backlog)
+        context.config.on_change_of(state_inputs, self.update_state)
+        context.config.on_change(directives.REPL_BACKLOG_SIZE, self._resize_backlog)
 
     # The stream
 

@@ -14,25 +14,19 @@ from collections.abc import Awaitable, Callable
 
 import trio
 
-from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.base.faults import Faults
-from node.base.state import ServerState, StateFlag
-from node.base.timers import Timers
+from node.base.state import StateFlag
 from node.client.client import Client
-from node.client.registry import POSTPONED, QUERYING, Clients
+from node.client.registry import POSTPONED, QUERYING
 from node.config import table as directives
-from node.config.config import Config
-from node.dataset.changes import Changes, SinkFunction
-from node.dataset.database import Database, Policy
+from node.context import NodeContext
+from node.dataset.changes import SinkFunction
 from node.dataset.lazyfree import LazyFree
 from node.dispatch.dispatcher import Dispatcher
 from node.dispatch.propagation import Sink
 from node.key_migration.restore_jobs import Loads
-from node.net.loop import EventLoop
 from node.observe.access import Accesses
-from node.observe.log import Log
-from node.observe.stats import Stats
 from node.persistence.aof.service import Aof
 from node.persistence.loading import Loading
 from node.persistence.rdb_loader import Losses, RdbLoader
@@ -62,22 +56,13 @@ class Replication:
 
     def __init__(
         self,
-        config: Config,
-        log: Log,
-        clock: Clock,
-        stats: Stats,
-        server_state: ServerState,
-        clients: Clients,
-        timers: Timers,
-        databases: list[Database],
-        changes: Changes,
-        policy: Policy,
+        context: NodeContext,
+        *,
         lazyfree: LazyFree,
         sinks: list[Sink | SinkFunction],
         accesses: Accesses,
         faults: Faults,
         tls: Tls,
-        loop: EventLoop,
         loading: Loading,
         snapshots: Snapshots,
         aof: Aof,
@@ -89,16 +74,16 @@ class Replication:
         dispatcher: Callable[[], Dispatcher],
         is_importing: Callable[[], bool],
     ) -> None:
-        self._config = config
-        self._log = log
-        self._clock = clock
-        self._server_state = server_state
-        self._clients = clients
-        self._timers = timers
-        self._policy = policy
+        self._config = context.config
+        self._log = context.log
+        self._clock = context.clock
+        self._server_state = context.server_state
+        self._clients = context.clients
+        self._timers = context.timers
+        self._policy = context.policy
         self._sinks = sinks
         self._make_client = new_client
-        self._loop = loop
+        self._loop = context.loop
         self._nursery: trio.Nursery | None = None
         self._asked_offset = -1  # the offset for which `lagging` last requested acknowledgements
         self._withheld = False  # whether replicas are refused
@@ -108,26 +93,44 @@ class Replication:
         self.on_link_client: list[Callable[[Client], None]] = []
         self.stream = stream
         self.primary = Primary(
-            config, log, clock, stats, server_state, timers, stream, snapshots, loop.end_turn, self._spawn,
-            lambda: self.is_primary, lambda: self.expected_replicas(), is_importing,
-            lambda: 0 if self.is_primary else self.follower.selected_db,
-            self._choose_sink, clients,
-        )  # fmt: skip
+            context,
+            stream=stream,
+            snapshots=snapshots,
+            spawn=self._spawn,
+            makes_stream=lambda: self.is_primary,
+            expected=lambda: self.expected_replicas(),
+            is_importing=is_importing,
+            selected_db=lambda: 0 if self.is_primary else self.follower.selected_db,
+            on_backlog=self._choose_sink,
+        )
         self.follower = Follower(
-            config, log, clock, stats, self.stream, databases, changes, policy, lazyfree,
-            self._new_link_client,
-            clients.remove, self.primary.flush, loading,
-            self._update_server_state, self._data_replaced, self.primary.drop_replicas,
-            accesses, faults, tls, loop, aof, loads, take_keyless, losses, dispatcher,
-        )  # fmt: skip
-        self.failover = Failover(config, log, clock, clients, timers, self.stream, self.primary, self)
+            context,
+            stream=self.stream,
+            lazyfree=lazyfree,
+            new_client=self._new_link_client,
+            end_client=context.clients.remove,
+            flush=self.primary.flush,
+            loading=loading,
+            on_link=self._update_server_state,
+            on_replaced=self._data_replaced,
+            on_new_history=self.primary.drop_replicas,
+            accesses=accesses,
+            faults=faults,
+            tls=tls,
+            aof=aof,
+            loads=loads,
+            take_keyless=take_keyless,
+            losses=losses,
+            dispatcher=dispatcher,
+        )
+        self.failover = Failover(context, stream=self.stream, primary=self.primary, roles=self)
         self.follower.failover = self.failover
         self.primary.confirmation.file = aof.writer
         self.on_data_replaced.append(aof.start_anew)
         aof.writer.on_synced.append(self.follower.more_is_synced)
-        loop.writers.append(self.primary)
-        clients.on_removed.append(self.primary.closed)
-        config.on_change_of(
+        context.loop.writers.append(self.primary)
+        context.clients.on_removed.append(self.primary.closed)
+        context.config.on_change_of(
             (directives.REPLICA_READ_ONLY, directives.REPLICA_SERVE_STALE_DATA), self._update_server_state
         )
 

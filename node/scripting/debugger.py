@@ -26,15 +26,11 @@ from typing import NoReturn
 
 import trio
 
-from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.base.integers import INT64_MAX
 from node.client.client import Client
-from node.client.registry import Clients
+from node.context import NodeContext
 from node.dispatch.propagation import PropagationLog
-from node.net.loop import EventLoop
-from node.observe.internal_errors import InternalErrors
-from node.observe.log import Log
 from node.persistence.child import Forks, run_child
 from node.resp.encode import RESP3, command, error
 from node.resp.request import RequestParser
@@ -82,24 +78,21 @@ class Debugger:
 
     def __init__(
         self,
+        context: NodeContext,
+        *,
         runs: Runs,
-        log: Log,
-        clock: Clock,
-        errors: InternalErrors,
-        clients: Clients,
         propagation: PropagationLog,
-        loop: EventLoop,
         forks: Forks,
         new_interpreter: NewInterpreter,
         is_moving_slot: Callable[[], bool],
     ) -> None:
         self._runs = runs
-        self._log = log
-        self._clock = clock
-        self._errors = errors
-        self._clients = clients
+        self._log = context.log
+        self._clock = context.clock
+        self._errors = context.errors
+        self._clients = context.clients
         self._propagation = propagation
-        self._loop = loop
+        self._loop = context.loop
         self._forks = forks
         self._new_interpreter = new_interpreter
         self._is_moving_slot = is_moving_slot
@@ -107,7 +100,7 @@ class Debugger:
         self._debugged: dict[int, _Debugged] = {}
         self._nursery: trio.Nursery | None = None
         self.wanted: set[int] = set()
-        clients.on_removed.append(self.forget)
+        context.clients.on_removed.append(self.forget)
 
     async def run(self) -> None:
         """The task; runs until cancelled."""

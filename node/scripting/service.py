@@ -12,12 +12,9 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from node.acl.service import Acl
-from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.base.parallel import worker_number
-from node.base.state import ServerState
-from node.client.registry import Clients
-from node.config.config import Config
+from node.context import NodeContext
 from node.dispatch.dispatcher import Dispatcher
 from node.dispatch.propagation import PropagationLog
 from node.formats.rdb.crc64 import crc64
@@ -25,10 +22,7 @@ from node.formats.rdb.errors import RdbError
 from node.formats.rdb.file import OP_FUNCTION, OP_FUNCTION_PRE_RELEASE
 from node.formats.rdb.primitives import Reader, Writer
 from node.formats.rdb.value import FOOTER_BYTES, WRITTEN_VERSION, dialect_of
-from node.net.loop import EventLoop
 from node.observe.info import Derived, Fields, If, Of, Provider, Size, Sources
-from node.observe.internal_errors import InternalErrors
-from node.observe.log import Log
 from node.observe.memory import human
 from node.persistence.child import Forks
 from node.scripting.debugger import Debugger
@@ -47,34 +41,25 @@ class Scripting(Evaluation):
 
     def __init__(
         self,
-        config: Config,
-        log: Log,
-        clock: Clock,
-        server_state: ServerState,
-        errors: InternalErrors,
-        clients: Clients,
+        context: NodeContext,
+        *,
         propagation: PropagationLog,
-        loop: EventLoop,
         forks: Forks,
         acl: Acl,
         is_moving_slot: Callable[[], bool],
     ) -> None:
-        super().__init__(Runs(config, log, server_state, propagation, loop, acl), Scripts())
-        self._log = log
+        super().__init__(Runs(context, propagation=propagation, acl=acl), Scripts())
+        self._log = context.log
         self._for_scripts: Interpreter | None = None
         self._for_functions: Interpreter | None = None
         self._for_workers: dict[int, Interpreter] = {}  # by number
         self.debugger = Debugger(
-            self.runs,
-            log,
-            clock,
-            errors,
-            clients,
-            propagation,
-            loop,
-            forks,
-            _debugged_interpreter,
-            is_moving_slot,
+            context,
+            runs=self.runs,
+            propagation=propagation,
+            forks=forks,
+            new_interpreter=_debugged_interpreter,
+            is_moving_slot=is_moving_slot,
         )
         self.debugged = self.debugger.wanted
 

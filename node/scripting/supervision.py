@@ -21,15 +21,13 @@ from dataclasses import dataclass
 
 from node.acl.service import Acl
 from node.base.errors import CommandError
-from node.base.state import ServerState, StateFlag
+from node.base.state import StateFlag
 from node.client.client import Client
-from node.config.config import Config
 from node.config.table import BUSY_REPLY_THRESHOLD
+from node.context import NodeContext
 from node.dispatch.dispatcher import Dispatcher
 from node.dispatch.exclusion import Reason, briefly_alone
 from node.dispatch.propagation import PropagationLog
-from node.net.loop import EventLoop
-from node.observe.log import Log
 from node.registry.command import Command
 from node.registry.registry import Table
 from node.resp.encode import RESP2, RESP3
@@ -57,21 +55,14 @@ class ScriptDeps:
 class Runs(ScriptCalls):
     """One per dispatcher; the object that Lua calls (`node.scripting.interpreter.ScriptHost`)."""
 
-    def __init__(
-        self,
-        config: Config,
-        log: Log,
-        server_state: ServerState,
-        propagation: PropagationLog,
-        loop: EventLoop,
-        acl: Acl,
-    ) -> None:
-        super().__init__(server_state)
-        self._config = config
-        self._log = log
-        self._server_state = server_state
+    def __init__(self, context: NodeContext, *, propagation: PropagationLog, acl: Acl) -> None:
+        self._context = context
+        super().__init__(context.server_state)
+        self._config = context.config
+        self._log = context.log
+        self._server_state = context.server_state
         self._propagation = propagation
-        self._loop = loop
+        self._loop = context.loop
         self._acl = acl
         self._load_until_s = 0.0
         self.of_workers: list[Runs] = []
@@ -79,7 +70,7 @@ class Runs(ScriptCalls):
         self.on_busy: set[Callable[[], None]] = set()  # each is called once, during the next slow run
 
     def for_worker(self, dispatcher: Dispatcher) -> Runs:
-        runs = Runs(self._config, self._log, self._server_state, dispatcher.log, self._loop, self._acl)
+        runs = Runs(self._context, propagation=dispatcher.log, acl=self._acl)
         runs.connect(dispatcher, self.deps)
         runs._main, runs.on_busy = self, self.on_busy
         return runs

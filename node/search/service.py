@@ -8,13 +8,12 @@ from typing import TYPE_CHECKING
 
 from node.acl.service import Acl
 from node.acl.uses import Access
-from node.base.clock import Clock
 from node.base.errors import CommandError
-from node.base.state import ServerState, StateFlag
+from node.base.state import StateFlag
 from node.base.steps import Steps
-from node.base.timers import Timer, Timers
+from node.base.timers import Timer
 from node.client.client import Client
-from node.config.config import Config
+from node.context import NodeContext
 from node.dataset.database import Database
 from node.dispatch.effects import Effects
 from node.dispatch.prefixes import add_function, remove_function
@@ -47,29 +46,28 @@ class Search:
 
     def __init__(
         self,
-        config: Config,
-        clock: Clock,
-        state: ServerState,
-        timers: Timers,
+        context: NodeContext,
+        *,
         acl: Acl,
         database: Database,
         effects: Effects,
         propagation: PropagationLog,
     ) -> None:
-        self.config = config
-        self.memory = QueryMemory(config)
+        self._context = context
+        self.config = context.config
+        self.memory = QueryMemory(context.config)
         self.indexes: dict[bytes, Index] = {}
         self.dictionaries: dict[bytes, set[bytes]] = {}
         self.catalog: Catalog | None = None
         self.exchange: Callable[[], Exchange] | None = None
         self.may_be_stale = False
-        self.started_ms, self.unreported_flush_ms = clock.now_ms, 0
+        self.started_ms, self.unreported_flush_ms = context.clock.now_ms, 0
         self._by_name: dict[bytes, Index] = {}  # also by alias
         self._dropped: list[Index] = []
         self._unpolled: list[Index] = []
-        self._clock = clock
-        self._state = state
-        self._timers = timers
+        self._clock = context.clock
+        self._state = context.server_state
+        self._timers = context.timers
         self._acl = acl
         self._database = database
         self._effects = effects
@@ -150,7 +148,7 @@ class Search:
     def cursors(self) -> Cursors:
         from node.search.aggregation.cursors import Cursors
 
-        return Cursors(self._timers, self.config)
+        return Cursors(self._context)
 
     @cached_property
     def deletions(self) -> Deletions:

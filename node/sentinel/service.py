@@ -28,11 +28,9 @@ from gossip.sentinel.model import LinkId, Master
 from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.config import table as directives
-from node.config.config import Config
 from node.config.file import Line
+from node.context import NodeContext
 from node.dispatch.pubsub import PubSub
-from node.net.loop import EventLoop
-from node.observe.log import Log
 from node.sentinel.conf_file import ConfFile
 from node.sentinel.hosts import Names
 from node.sentinel.links import LinkDeps, Manners, ServerLink
@@ -53,22 +51,15 @@ class Sentinels:
     """One per process in sentinel mode. Construction raises ConfigFileError for an unusable file."""
 
     def __init__(
-        self,
-        config: Config,
-        log: Log,
-        loop: EventLoop,
-        pubsub: PubSub,
-        tls: Tls,
-        lines: Sequence[Line],
-        rng: Random,
+        self, context: NodeContext, *, pubsub: PubSub, tls: Tls, lines: Sequence[Line], rng: Random
     ) -> None:
-        self._config = config
-        self._log = log
-        self._loop = loop
+        self._config = context.config
+        self._log = context.log
+        self._loop = context.loop
         self._pubsub = pubsub
         self._tls = tls
         self._clock = Clock()
-        self.file = ConfFile(config, lines, rng, self._clock.update_steady())
+        self.file = ConfFile(context.config, lines, rng, self._clock.update_steady())
         self._set_port()
         self.core = Sentinel(self.file.settings, self.file.state, rng, self._clock.update_steady())
         self._hellos: dict[bytes, Hello] = {}  # parsed hellos by their text, which rarely changes
@@ -87,7 +78,9 @@ class Sentinels:
         self._is_busy = False
         self._is_unsaved = False
         self._has_news = False  # there are unsaved changes that commit us to nothing
-        self._deps = LinkDeps(loop, self._secure, lambda: config[directives.BIND_SOURCE_ADDR], self._after)
+        self._deps = LinkDeps(
+            context.loop, self._secure, lambda: context.config[directives.BIND_SOURCE_ADDR], self._after
+        )
 
     def _secure(self, plain: socket.socket) -> TlsSocket | None:
         client = self._tls.to_primary()

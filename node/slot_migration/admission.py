@@ -11,8 +11,7 @@ from collections.abc import Callable
 import trio
 
 from node.config import table as directives
-from node.config.config import Config
-from node.observe.log import Log
+from node.context import NodeContext
 from node.persistence.aof.service import Aof
 from node.replication.primary import Primary
 
@@ -23,10 +22,10 @@ class Admission:
     """One per node in cluster mode. `is_cleaning_up` returns whether a failed import is being deleted."""
 
     def __init__(
-        self, config: Config, log: Log, primary: Primary, aof: Aof, is_cleaning_up: Callable[[], bool]
+        self, context: NodeContext, *, primary: Primary, aof: Aof, is_cleaning_up: Callable[[], bool]
     ) -> None:
-        self._config = config
-        self._log = log
+        self._config = context.config
+        self._log = context.log
         self._primary = primary
         self._aof = aof
         self._is_cleaning_up = is_cleaning_up

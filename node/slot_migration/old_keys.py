@@ -14,7 +14,7 @@ lost, and tools can see it. The owner may also have deleted them since, so an op
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 
 import trio
 
@@ -22,8 +22,8 @@ from gossip.member import Member
 from gossip.slots import SlotSet
 from node.base.plurals import plural
 from node.cluster.service import Cluster
+from node.context import NodeContext
 from node.dataset.database import Database, count_in_slots
-from node.observe.log import Log
 from node.resp.client import Client, ReplyError
 from node.resp.stream import LinkError
 from node.slot_migration.cleanup import SlotCleanup
@@ -44,21 +44,20 @@ class OldKeys:
 
     def __init__(
         self,
-        log: Log,
+        context: NodeContext,
+        *,
         cluster: Cluster,
         peers: Peers,
-        databases: list[Database],
         cleanup: SlotCleanup,
         propagate: Propagate,
-        end_turn: Callable[[], None],
     ) -> None:
-        self._log = log
+        self._log = context.log
         self._cluster = cluster
         self._peers = peers
-        self._databases = databases
+        self._databases = context.databases
         self._cleanup = cleanup
         self._propagate = propagate
-        self._end_turn = end_turn
+        self._end_turn = context.loop.end_turn
         self._found = trio.Event()
         self.slots = SlotSet()  # whose keys are still to be compared
         self.written_s = 0.0

@@ -19,26 +19,17 @@ import trio
 
 from gossip.slots import SlotSet
 from node.acl.service import Acl
-from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.base.faults import Faults
-from node.base.state import ServerState
-from node.base.timers import Timers
 from node.client.blocks import POSTPONED, Block
 from node.client.client import Client
-from node.client.registry import Clients
 from node.cluster.service import Cluster
-from node.config.config import Config
-from node.dataset.changes import Changes
-from node.dataset.database import Database
+from node.context import NodeContext
 from node.dispatch.effects import Effects
 from node.dispatch.propagation import PropagationLog
 from node.dispatch.reservations import Reservations
 from node.dispatch.watches import Watches
-from node.net.loop import EventLoop
 from node.observe.info import Sources
-from node.observe.log import Log
-from node.observe.stats import Stats
 from node.persistence.aof.service import Aof
 from node.persistence.snapshot import Snapshots
 from node.registry.command import Command
@@ -71,21 +62,13 @@ class Migrations:
 
     def __init__(
         self,
-        config: Config,
-        log: Log,
-        clock: Clock,
-        stats: Stats,
-        server_state: ServerState,
-        timers: Timers,
-        databases: list[Database],
-        changes: Changes,
-        clients: Clients,
+        context: NodeContext,
+        *,
         propagation: PropagationLog,
         watches: Watches,
         effects: Effects,
         faults: Faults,
         tls: Tls,
-        loop: EventLoop,
         acl: Acl,
         snapshots: Snapshots,
         aof: Aof,
@@ -96,40 +79,63 @@ class Migrations:
         table: Callable[[], Table],
         reservations: Reservations,
     ) -> None:
-        self._log = log
+        self._log = context.log
         self._aof = aof
-        self._clients = clients
+        self._clients = context.clients
         self._watches = watches
-        self._loop = loop
+        self._loop = context.loop
         self._replication = replication
         self._cluster = cluster
         self._nursery: trio.Nursery | None = None
         propagate = propagation.propagate
-        slot_pause = self._slot_pause = SlotPause(server_state, clients.end_block)
-        cleanup = self._slot_cleanup = SlotCleanup(databases, propagate)
-        jobs = self.jobs = Jobs(config, log, clock.update)
-        feed = Feed(propagation.sinks, table, databases)
+        slot_pause = self._slot_pause = SlotPause(context.server_state, context.clients.end_block)
+        cleanup = self._slot_cleanup = SlotCleanup(context.databases, propagate)
+        jobs = self.jobs = Jobs(context.config, context.log, context.clock.update)
+        feed = Feed(propagation.sinks, table, context.databases)
         flushes = Flushes(effects.slot_watchers)
-        peers = Peers(config, cluster, tls, faults)
+        peers = Peers(context.config, cluster, tls, faults)
         self.departures = Departures(cluster, replication, cleanup)
         self.source = Source(
-            config, log, cluster, peers, jobs, slot_pause, feed,
-            Snapshotter(log, databases, feed, peers, snapshots),
-            flushes.watchers, stats, timers, loop, scripting, replication, self.start,
-            self.departures.announce, reservations,
-        )  # fmt: skip
-        self._admission = Admission(config, log, replication.primary, aof, lambda: self.target.is_cleaning_up)
+            context,
+            cluster=cluster,
+            peers=peers,
+            jobs=jobs,
+            slot_pause=slot_pause,
+            feed=feed,
+            snapshotter=Snapshotter(context, feed=feed, peers=peers, snapshots=snapshots),
+            watchers=flushes.watchers,
+            scripting=scripting,
+            replication=replication,
+            start=self.start,
+            on_change=self.departures.announce,
+            reservations=reservations,
+        )
+        self._admission = Admission(
+            context, primary=replication.primary, aof=aof, is_cleaning_up=lambda: self.target.is_cleaning_up
+        )
         self.target: Target = Target(
-            config, log, databases, changes, cluster, jobs, slot_pause, cleanup, peers, self.source,
-            flushes.watchers, stats, timers, propagation.propagate_outside_unit, loop, scripting, replication,
-            self._admission, self.start, table, new_client,
-        )  # fmt: skip
+            context,
+            cluster=cluster,
+            jobs=jobs,
+            slot_pause=slot_pause,
+            slot_cleanup=cleanup,
+            peers=peers,
+            source=self.source,
+            watchers=flushes.watchers,
+            propagate=propagation.propagate_outside_unit,
+            scripting=scripting,
+            replication=replication,
+            admission=self._admission,
+            start=self.start,
+            table=table,
+            new_client=new_client,
+        )
         self.orders = Orders(cluster, jobs, self.target)
-        succession = Succession(log, cluster, peers, self.start)
-        self.tracking = Tracking(cluster, jobs, self.target, succession, propagate, timers)
-        self.old_keys = OldKeys(log, cluster, peers, databases, cleanup, propagate, loop.end_turn)
-        changes.on_flush.append(flushes.expect)
-        clients.on_removed.extend([self.source.client_closed, self.target.client_closed])
+        succession = Succession(context.log, cluster, peers, self.start)
+        self.tracking = Tracking(cluster, jobs, self.target, succession, propagate, context.timers)
+        self.old_keys = OldKeys(context, cluster=cluster, peers=peers, cleanup=cleanup, propagate=propagate)
+        context.changes.on_flush.append(flushes.expect)
+        context.clients.on_removed.extend([self.source.client_closed, self.target.client_closed])
         faults.on_cut.append(self.cut_off)
         acl.node_secrets = peers.secrets
         replication.on_role_change.append(self.role_changed)

@@ -12,9 +12,9 @@ import trio
 
 from gossip.slots import SlotSet
 from node.base.platform import unshared_bytes
-from node.dataset.database import Database, count_in_slots
+from node.context import NodeContext
+from node.dataset.database import count_in_slots
 from node.formats.rdb.primitives import FieldExpiry
-from node.observe.log import Log
 from node.persistence.snapshot import SnapshotChild, SnapshotError, Snapshots
 from node.slot_migration.export import Export, Failed
 from node.slot_migration.feed import Feed, Known
@@ -79,16 +79,9 @@ class Pieces:
 class Snapshotter:
     """One snapshot is made at a time."""
 
-    def __init__(
-        self,
-        log: Log,
-        databases: list[Database],
-        feed: Feed,
-        peers: Peers,
-        snapshots: Snapshots,
-    ) -> None:
-        self._log = log
-        self._databases = databases
+    def __init__(self, context: NodeContext, *, feed: Feed, peers: Peers, snapshots: Snapshots) -> None:
+        self._log = context.log
+        self._databases = context.databases
         self._feed = feed
         self._peers = peers
         self._snapshots = snapshots

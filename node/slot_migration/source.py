@@ -12,16 +12,12 @@ import trio
 from gossip.core import Core
 from gossip.slots import SlotSet
 from node.base.errors import CommandError
-from node.base.timers import Timers
 from node.client.client import Client
 from node.cluster.service import Cluster
 from node.config import table as directives
-from node.config.config import Config
 from node.config.special_kinds import BufferLimit
+from node.context import NodeContext
 from node.dispatch.reservations import Reservations
-from node.net.loop import EventLoop
-from node.observe.log import Log
-from node.observe.stats import Stats
 from node.replication.grace import FAILOVER_MS
 from node.replication.service import Replication
 from node.resp.encode import command
@@ -52,8 +48,8 @@ class Source:
 
     def __init__(
         self,
-        config: Config,
-        log: Log,
+        context: NodeContext,
+        *,
         cluster: Cluster,
         peers: Peers,
         jobs: Jobs,
@@ -61,23 +57,20 @@ class Source:
         feed: Feed,
         snapshotter: Snapshotter,
         watchers: list[Watcher],
-        stats: Stats,
-        timers: Timers,
-        loop: EventLoop,
         scripting: Scripting,
         replication: Replication,
         start: Callable[[Callable[[], Awaitable[None]]], None],
         on_change: Callable[[], None],
         reservations: Reservations,
     ) -> None:
-        self._config = config
-        self._log = log
+        self._config = context.config
+        self._log = context.log
         self._cluster = cluster
         self._jobs = jobs
         self._slot_pause = slot_pause
         self._feed = feed
-        self._timers = timers
-        self._loop = loop
+        self._timers = context.timers
+        self._loop = context.loop
         self._scripting = scripting
         self._replication = replication
         self._start_task = start
@@ -88,7 +81,7 @@ class Source:
         self._flushes = FlushWatch(watchers, lambda: self._end_all("Data was flushed"))
         self.peers = peers
         self.snapshotter = snapshotter
-        self.stats = stats
+        self.stats = context.stats
         self.prevent_pause = False  # DEBUG: exports wait before they hold writers back
 
     @property

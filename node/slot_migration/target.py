@@ -12,16 +12,11 @@ import trio
 from gossip.member import Member
 from gossip.slots import SlotSet
 from node.base.errors import CommandError
-from node.base.timers import Timers
 from node.client.client import Client
 from node.cluster.service import Cluster
 from node.config import table as directives
-from node.config.config import Config
-from node.dataset.changes import Changes
-from node.dataset.database import Database, count_in_slots
-from node.net.loop import EventLoop
-from node.observe.log import Log
-from node.observe.stats import Stats
+from node.context import NodeContext
+from node.dataset.database import count_in_slots
 from node.registry.registry import Table
 from node.replication.service import Replication
 from node.scripting.service import Scripting
@@ -53,10 +48,8 @@ class Target:
 
     def __init__(
         self,
-        config: Config,
-        log: Log,
-        databases: list[Database],
-        changes: Changes,
+        context: NodeContext,
+        *,
         cluster: Cluster,
         jobs: Jobs,
         slot_pause: SlotPause,
@@ -64,10 +57,7 @@ class Target:
         peers: Peers,
         source: Source,
         watchers: list[Watcher],
-        stats: Stats,
-        timers: Timers,
         propagate: Propagate,
-        loop: EventLoop,
         scripting: Scripting,
         replication: Replication,
         admission: Admission,
@@ -75,18 +65,18 @@ class Target:
         table: Callable[[], Table],
         new_client: Callable[[int], Client],
     ) -> None:
-        self._config = config
-        self._log = log
-        self._databases = databases
-        self._changes = changes
+        self._config = context.config
+        self._log = context.log
+        self._databases = context.databases
+        self._changes = context.changes
         self._cluster = cluster
         self._jobs = jobs
         self._slot_pause = slot_pause
         self._slot_cleanup = slot_cleanup
         self._source = source
-        self._timers = timers
+        self._timers = context.timers
         self._propagate = propagate
-        self._loop = loop
+        self._loop = context.loop
         self._scripting = scripting
         self._replication = replication
         self._admission = admission
@@ -99,7 +89,7 @@ class Target:
         self._deleting = 0  # imports that failed and whose keys are still being deleted
         self._flushes = FlushWatch(watchers, self._flushed)
         self.peers = peers
-        self.stats = stats
+        self.stats = context.stats
         self.prevent_failover = False  # DEBUG: imports do nothing with a grant
 
     @property

@@ -30,16 +30,13 @@ from typing import NamedTuple
 import trio
 
 from node.client.client import Client
-from node.dataset.changes import Changes
-from node.dataset.database import Policy
+from node.context import NodeContext
 from node.dispatch.dispatcher import Dispatcher
 from node.formats.aof_scan import AofFormatError, Batch, Scanner, ends_in_zeros
 from node.formats.rdb.errors import RdbError
 from node.formats.rdb.file import is_rdb
 from node.formats.rdb.search_commands import UNSUPPORTED
 from node.observe.access import Accesses
-from node.observe.log import Log
-from node.observe.stats import Stats
 from node.persistence.aof.directory import AofDirectory
 from node.persistence.aof.errors import AofError
 from node.persistence.aof.runner import Runner
@@ -69,17 +66,14 @@ class Replay:
 
     def __init__(
         self,
+        context: NodeContext,
+        *,
         client: Client,
         dispatch: Dispatcher,
-        changes: Changes,
-        policy: Policy,
-        log: Log,
-        stats: Stats,
         progress: Callable[[int], None],
         take_keyless: Callable[[RdbLoader], None],
         losses: Losses,
         accesses: Accesses | None = None,
-        *,
         at_once: bool = False,
         skip_modules: bool = False,
         panics: bool = False,
@@ -88,10 +82,10 @@ class Replay:
         self._client = client
         self._dispatch = dispatch
         self._runner = Runner(client, dispatch)
-        self._changes = changes
-        self._policy = policy
-        self._log = log
-        self._stats = stats
+        self._changes = context.changes
+        self._policy = context.policy
+        self._log = context.log
+        self._stats = context.stats
         self._progress = progress
         self.take_keyless = take_keyless
         self._losses = losses

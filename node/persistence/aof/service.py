@@ -16,15 +16,11 @@ from contextlib import suppress
 
 import trio
 
-from node.base.clock import Clock
 from node.config import table as directives
-from node.config.config import Config
 from node.config.directive import ConfigError
-from node.dataset.database import Database
+from node.context import NodeContext
 from node.dispatch.propagation import PropagationLog
 from node.formats.rdb.primitives import FieldExpiry
-from node.net.loop import EventLoop
-from node.observe.log import Log
 from node.persistence import files
 from node.persistence.aof.commands import data_set_commands
 from node.persistence.aof.directory import AofDirectory
@@ -45,41 +41,38 @@ class Aof:
 
     def __init__(
         self,
-        config: Config,
-        log: Log,
-        clock: Clock,
-        databases: list[Database],
+        context: NodeContext,
+        *,
         propagation: PropagationLog,
-        loop: EventLoop,
         forks: Forks,
         snapshots: Snapshots,
         writer: AofWriter,
         is_importing: Callable[[], bool],
     ) -> None:
-        self._config = config
-        self._log = log
+        self._config = context.config
+        self._log = context.log
         self._forks = forks
-        self._clock = clock
-        self._databases = databases
+        self._clock = context.clock
+        self._databases = context.databases
         self._propagation = propagation
-        self._loop = loop
+        self._loop = context.loop
         self._snapshots = snapshots
         self._is_importing = is_importing
         self.writer = writer
         self.directory = AofDirectory(
-            config[directives.DIR],
-            config[directives.APPENDDIRNAME],
-            config[directives.APPENDFILENAME],
-            log.notice,
+            context.config[directives.DIR],
+            context.config[directives.APPENDDIRNAME],
+            context.config[directives.APPENDFILENAME],
+            context.log.notice,
         )
         self.state = State.OFF
         self._child: Child | None = None
         self._nursery: trio.Nursery | None = None
         self.rewrites = RewriteFigures()
-        self.back_off = BackOff(log.warning)
+        self.back_off = BackOff(context.log.warning)
         self.scheduled = False
         self.base_bytes = 0
-        config.on_change(directives.APPENDONLY, self._switch)
+        context.config.on_change(directives.APPENDONLY, self._switch)
 
     def _pass(self, event: Event) -> None:
         """Moves to the next state according to the transition table."""

@@ -28,14 +28,11 @@ from typing import NamedTuple
 
 import trio
 
-from node.base.clock import Clock
 from node.base.faults import Faults
-from node.base.state import ServerState, StateFlag
+from node.base.state import StateFlag
 from node.config import table as directives
-from node.config.config import Config
+from node.context import NodeContext
 from node.dispatch.propagation import PropagationLog, Sink
-from node.net.loop import EventLoop
-from node.observe.log import Log
 from node.persistence.aof.appender import Appender
 from node.persistence.aof.buffer import AofBuffer
 from node.persistence.child import Forks
@@ -62,24 +59,21 @@ class AofWriter(AofBuffer):
 
     def __init__(
         self,
-        config: Config,
-        log: Log,
-        clock: Clock,
-        server_state: ServerState,
+        context: NodeContext,
+        *,
         forks: Forks,
         propagation: PropagationLog,
-        loop: EventLoop,
         faults: Faults,
         stream: Sink,
         is_replica: Callable[[], bool],
     ) -> None:
-        super().__init__(clock, stream)
-        self._config = config
-        self._log = log
-        self._server_state = server_state
+        super().__init__(context.clock, stream)
+        self._config = context.config
+        self._log = context.log
+        self._server_state = context.server_state
         self._forks = forks
         self._propagation = propagation
-        self._loop = loop
+        self._loop = context.loop
         self._faults = faults
         self._stream = stream
         self._is_replica = is_replica
@@ -102,7 +96,7 @@ class AofWriter(AofBuffer):
             directives.AOF_TIMESTAMP_ENABLED,
             directives.MIN_REPLICAS_TO_ACKNOWLEDGE,
         )
-        config.on_change_of(followed, self._follow)
+        context.config.on_change_of(followed, self._follow)
         self._follow()
 
     def _follow(self) -> None:

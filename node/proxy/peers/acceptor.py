@@ -20,11 +20,9 @@ from node.acl.service import Acl
 from node.acl.user import DEFAULT, User
 from node.client.client import Client
 from node.client.lines import LINK_NAME
-from node.client.registry import Clients
 from node.config import table as directives
-from node.config.config import Config
+from node.context import NodeContext
 from node.net.accepting import Admission
-from node.net.loop import EventLoop
 from node.net.streams import CloseCode, Stream, Trunk
 from node.proxy.peers.login import Login
 from node.resp.encode import OK, RESP3
@@ -49,12 +47,10 @@ class Acceptor:
 
     admission: Admission
 
-    def __init__(
-        self, config: Config, loop: EventLoop, clients: Clients, acl: Acl, cluster: Cluster | None
-    ) -> None:
-        self._config = config
-        self._loop = loop
-        self._clients = clients
+    def __init__(self, context: NodeContext, *, acl: Acl, cluster: Cluster | None) -> None:
+        self._config = context.config
+        self._loop = context.loop
+        self._clients = context.clients
         self._acl = acl
         self._cluster = cluster
         self._nonce = secrets.token_hex(16).encode()

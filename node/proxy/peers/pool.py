@@ -19,11 +19,9 @@ import trio
 from node.acl.user import DEFAULT
 from node.base.errors import CommandError
 from node.client.client import Client
-from node.client.registry import Clients
 from node.cluster.service import Cluster
 from node.config import table as directives
-from node.config.config import Config
-from node.net.loop import EventLoop
+from node.context import NodeContext
 from node.net.streams import CloseCode, Stream, Trunk
 from node.proxy.forwarding.link import Link
 from node.proxy.forwarding.routing import NumberedLinks
@@ -122,18 +120,17 @@ class Links:
 
     def __init__(
         self,
-        config: Config,
-        loop: EventLoop,
-        clients: Clients,
+        context: NodeContext,
+        *,
         acceptor: Acceptor,
         tls: Tls,
         cluster: Cluster,
         topology: Topology,
         requests: Requests,
     ) -> None:
-        self._config = config
-        self._loop = loop
-        self._clients = clients
+        self._config = context.config
+        self._loop = context.loop
+        self._clients = context.clients
         self._acceptor = acceptor
         self._tls = tls
         self._cluster = cluster

@@ -11,10 +11,10 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from node.base.errors import CommandError
-from node.base.timers import Timer, Timers
+from node.base.timers import Timer
 from node.client.client import Client
 from node.config import table as directives
-from node.config.config import Config
+from node.context import NodeContext
 from node.resp.encode import Encoder
 from node.search.aggregation.tables import Charge
 from node.search.arguments import Arguments
@@ -79,9 +79,9 @@ class Cursor:
 class Cursors:
     """The cursors that are not being read. The methods raise CommandError."""
 
-    def __init__(self, timers: Timers, config: Config) -> None:
-        self._config = config
-        self._timers = timers
+    def __init__(self, context: NodeContext) -> None:
+        self._config = context.config
+        self._timers = context.timers
         self._open: dict[int, Cursor] = {}
 
     @property

@@ -37,12 +37,10 @@ from typing import NamedTuple
 import trio
 
 from gossip.member import Member
-from node.base.state import ServerState, StateFlag
-from node.base.timers import Timers
+from node.base.state import StateFlag
 from node.cluster.service import Cluster
-from node.dataset.changes import Changes
+from node.context import NodeContext
 from node.dispatch.propagation import TO_FILES, PropagationLog
-from node.observe.log import Log
 from node.search.catalog.catalog import BUCKETS, Entry, Owner, decode, encode
 
 WAIT_S_MAX = 5.0
@@ -72,22 +70,15 @@ class Exchange:
     """One per node of a cluster, from the first definition or message on."""
 
     def __init__(
-        self,
-        search: Owner,
-        cluster: Cluster,
-        state: ServerState,
-        timers: Timers,
-        propagation: PropagationLog,
-        changes: Changes,
-        log: Log,
+        self, context: NodeContext, *, search: Owner, cluster: Cluster, propagation: PropagationLog
     ) -> None:
         self._search = search
         self._cluster = cluster
-        self._state = state
-        self._timers = timers
+        self._state = context.server_state
+        self._timers = context.timers
         self._propagation = propagation
-        self._changes = changes
-        self._log = log
+        self._changes = context.changes
+        self._log = context.log
         self._rounds: dict[int, _Round] = {}
         self._local_lock = trio.Lock()
         self._ticket: int | None = None

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 import trio
 
+from contexts import make_context
 from gossip.slots import key_slot
 from node.app.node import Node
 from node.app.process import PidFile
@@ -31,7 +32,11 @@ def config(tmp_path: Path, free_port: Callable[[], int]) -> Config:
         key = b"key:%d" % n
         database.put(key, key_slot(key), b"value")
     (tmp_path / "dump.rdb").write_bytes(
-        b"".join(Snapshots([database], Log(), Forks(Log()), list, lambda: None).pieces())
+        b"".join(
+            Snapshots(
+                make_context(databases=[database]), forks=Forks(Log()), functions=list, usage=lambda: None
+            ).pieces()
+        )
     )
     config = Config()
     config.store(directives.DIR, str(tmp_path))

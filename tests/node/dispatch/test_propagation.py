@@ -207,9 +207,18 @@ async def test_a_replica_applies_a_stream_as_it_would_each_command(
         if watched:
             node.effects.watchers.append(changes.extend)
         stream = Stream()
-        refusals = Refusals(node.config, node.log, node.stats, pytest.fail)
-        parts = node.dispatcher, node.loop, node.aof, node.loads, node.cluster
-        applier = Applier(client, stream, node.policy, refusals, *parts, lambda bad: pytest.fail(str(bad)))
+        refusals = Refusals(node.context, die=pytest.fail)
+        applier = Applier(
+            node.context,
+            client=client,
+            stream=stream,
+            refusals=refusals,
+            dispatcher=node.dispatcher,
+            aof=node.aof,
+            loads=node.loads,
+            cluster=node.cluster,
+            on_refusal=lambda bad: pytest.fail(str(bad)),
+        )
         for _ in range(40):
             units = [_sent_by_a_primary(rng, 1 if in_cluster else 2) for _ in range(rng.choice([1, 5, 40]))]
             data, start = b"".join(units), stream.offset

@@ -8,15 +8,10 @@ import pytest
 import trio
 import trio.testing
 
-from node.base.clock import Clock
-from node.base.counters import Counters
+from contexts import make_context
 from node.base.state import ServerState
-from node.base.timers import Timers
-from node.client.registry import Clients
-from node.config.config import Config
 from node.config.table import SHUTDOWN_TIMEOUT
 from node.housekeeping.shutdown import Lifecycle, ShutdownOptions
-from node.observe.log import Log
 from node.persistence.loading import Loading
 from node.persistence.saving import SaveError
 
@@ -27,10 +22,8 @@ class FakeServices:
     """
 
     def __init__(self) -> None:
-        self.config = Config()
-        clock = Clock()
-        self.timers = Timers(clock, lambda: None)
-        self.clients = Clients(clock, ServerState(), self.timers, Counters(), pytest.fail)
+        self.context = make_context()
+        self.config, self.clients = self.context.config, self.context.clients
         self.lagging: list[str] = []
         self.failure = ""
         self.is_first_base_coming = self.is_starting = False
@@ -56,9 +49,14 @@ def lifecycle(services):
     cluster = SimpleNamespace(core=SimpleNamespace(state=SimpleNamespace(me=services)))
     loading = Loading(ServerState())
     return Lifecycle(
-        Log("nothing"), services.config, services.clients, loading, services, services, replication, cluster,
+        services.context,
+        loading=loading,
+        saving=services,
+        aof=services,
+        replication=replication,
+        cluster=cluster,
         as_sentinel=False,
-    )  # fmt: skip
+    )
 
 
 async def test_it_ends_at_once_when_nothing_lags(lifecycle, autojump_clock):

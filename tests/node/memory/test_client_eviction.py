@@ -9,7 +9,7 @@ from node.memory.client_eviction import ClientEviction
 
 @pytest.fixture
 def tick(node):
-    return ClientEviction(node.config, node.log, node.stats, node.clients.__iter__).tick
+    return ClientEviction(node.context).tick
 
 
 @pytest.fixture

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from contexts import make_context
 from gossip.slots import key_slot
 from info_fields import info_fields
 from node.base.clock import Clock
@@ -78,7 +79,11 @@ def filled() -> list[Database]:
 
 @pytest.fixture
 def image(filled: list[Database]) -> bytes:
-    return b"".join(Snapshots(filled, Log(), Forks(Log()), list, lambda: None).pieces())
+    return b"".join(
+        Snapshots(
+            make_context(databases=filled), forks=Forks(Log()), functions=list, usage=lambda: None
+        ).pieces()
+    )
 
 
 @pytest.mark.parametrize("merge", [False, True])
@@ -142,7 +147,9 @@ def test_more_databases_than_there_are_here(image: bytes) -> None:
 
 
 def test_position_of_the_stream_and_functions_are_kept(filled: list[Database]) -> None:
-    snapshots = Snapshots(filled, Log(), Forks(Log()), list, lambda: None)
+    snapshots = Snapshots(
+        make_context(databases=filled), forks=Forks(Log()), functions=list, usage=lambda: None
+    )
     snapshots.functions = lambda: [b"#!lua name=a\n", b"#!lua name=b\n"]
     image = b"".join(snapshots.pieces(StreamPosition(3, b"a" * 40, 77)))
     loader = load(RdbLoader(make_databases(), now_ms=None), image)
@@ -176,7 +183,11 @@ def test_lru_data_of_keys_is_passed_on(filled: list[Database], policy: str) -> N
     keys = list(contents(filled))
     for number, (index, key) in enumerate(keys):
         here.restore(filled[index], key, number * 100, number % 256)
-    image = b"".join(Snapshots(filled, Log(), Forks(Log()), list, here.usage).pieces())
+    image = b"".join(
+        Snapshots(
+            make_context(databases=filled), forks=Forks(Log()), functions=list, usage=here.usage
+        ).pieces()
+    )
     load(RdbLoader(databases, now_ms=None, accesses=there), image)
     assert contents(databases) == contents(filled)
     for index, key in keys:

@@ -15,12 +15,11 @@ from pathlib import Path
 import pytest
 import trio
 
+from contexts import make_context
 from gossip.slots import key_slot
 from info_fields import info_fields
-from node.base.clock import Clock
-from node.base.state import ServerState, StateFlag
+from node.base.state import StateFlag
 from node.config import table as directives
-from node.config.config import Config
 from node.config.special_kinds import SavePoint
 from node.dataset.changes import Changes
 from node.dataset.database import Database, Policy
@@ -39,23 +38,16 @@ class Bench:
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
-        self.config = Config()
+        context = make_context()
+        self.config, self.server_state, self.changes = context.config, context.server_state, context.changes
         self.config.store(directives.DIR, str(directory))
-        self.server_state = ServerState()
-        self.changes = Changes()
-        self.database = Database(0, self.changes, Policy())
-        log = Log()
-        self.forks = Forks(log)
-        self.snapshots = Snapshots([self.database], log, self.forks, list, lambda: None)
+        self.database = context.databases[0]
+        self.forks = Forks(context.log)
+        self.snapshots = Snapshots(context, forks=self.forks, functions=list, usage=lambda: None)
         self.saving = Saving(
-            self.config,
-            log,
-            Clock(),
-            self.server_state,
-            self.changes,
-            self.forks,
-            self.snapshots,
-            end_turn=lambda: None,
+            context,
+            forks=self.forks,
+            snapshots=self.snapshots,
             position=lambda: None,
             is_replica=lambda: False,
             die=pytest.fail,

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 import trio
 
+from contexts import make_context
 from gossip.slots import key_slot
 from node.dataset.changes import Changes
 from node.dataset.database import Database, Policy
@@ -36,7 +37,9 @@ def put(databases: list[Database]) -> Callable[..., None]:
 
 @pytest.fixture
 def snapshots(databases: list[Database]) -> Snapshots:
-    return Snapshots(databases, Log(), Forks(Log()), list, lambda: None)
+    return Snapshots(
+        make_context(databases=databases), forks=Forks(Log()), functions=list, usage=lambda: None
+    )
 
 
 def contents(file: bytes) -> dict[tuple[int, bytes], tuple[Any, int | None]]:
@@ -76,7 +79,13 @@ def test_large_data_sets_are_not_made_in_line(
 def test_in_line_gives_up_when_it_takes_too_long(databases: list[Database], put: Callable[..., None]) -> None:
     """But never for a small file, however slow the machine is."""
     ticks = iter(range(100_000))
-    snapshots = Snapshots(databases, Log(), Forks(Log()), list, lambda: None, lambda: float(next(ticks)))
+    snapshots = Snapshots(
+        make_context(databases=databases),
+        forks=Forks(Log()),
+        functions=list,
+        usage=lambda: None,
+        cpu_s=lambda: float(next(ticks)),
+    )
     put(b"k", b"v")
     assert snapshots.in_line() is not None
     put(b"large", b"v" * snapshot.INLINE_BYTES_SURE)

@@ -11,6 +11,7 @@ import pytest
 import trio
 import trio.testing
 
+from contexts import make_context
 from fake_servers import read_exactly
 from gossip.slots import key_slot
 from node.app.node import Node
@@ -161,7 +162,11 @@ def snapshot_of(*databases: dict[bytes, Any], expire_at_ms: dict[bytes, int] | N
             if key in content:
                 database.set_expiry(key, at_ms)
         made.append(database)
-    return b"".join(Snapshots(made, Log(), Forks(Log()), list, lambda: None).pieces())
+    return b"".join(
+        Snapshots(
+            make_context(databases=made), forks=Forks(Log()), functions=list, usage=lambda: None
+        ).pieces()
+    )
 
 
 def stored(node: Node, index: int = 0) -> dict[bytes, Any]:

@@ -470,7 +470,7 @@ async def test_old_data_are_freed_in_slices(
 ) -> None:
     """The loader looks at the time now and then, and lets others run when its slice is over."""
     monkeypatch.setattr(load, "SLICE_S", -1.0)
-    loader = load.SnapshotLoader(node.databases, node.changes, node.policy)
+    loader = load.SnapshotLoader(node.context)
     turns = 0
     async with trio.open_nursery() as nursery:
 

@@ -161,7 +161,7 @@ async def test_a_trial_load_follows_rdb_version_check(node: Node, snapshot_of: A
             await trio.lowlevel.checkpoint()
             return next(pieces)
 
-        await load.SnapshotLoader(node.databases, node.changes, node.policy, relaxed=relaxed).rehearse(read)
+        await load.SnapshotLoader(node.context, relaxed=relaxed).rehearse(read)
 
     await rehearse(relaxed=True)
     with pytest.raises(RdbError, match="version"):
@@ -219,7 +219,7 @@ async def test_libraries_of_the_primary_are_handed_on(node: Node, primary: Any) 
     taken: list[list[bytes]] = []
     node.scripting.take = taken.append
     node.replication.follow("p", 1)
-    snapshots = Snapshots(node.databases, Log(), Forks(Log()), list, lambda: None)
+    snapshots = Snapshots(node.context, forks=Forks(Log()), functions=list, usage=lambda: None)
     snapshots.functions = lambda: [b"#!lua name=a\n", b"#!lua name=b\n"]
     await (await primary.accept()).full_sync(b"".join(snapshots.pieces()))
     assert taken == [[b"#!lua name=a\n", b"#!lua name=b\n"]]

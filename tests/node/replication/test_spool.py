@@ -20,7 +20,9 @@ def snapshot(node: Node) -> bytes:
     for n in range(2000):
         key = b"key:%d" % n
         node.databases[0].put(key, key_slot(key), b"x" * 200)
-    return b"".join(Snapshots(node.databases, node.log, Forks(node.log), list, lambda: None).pieces())
+    return b"".join(
+        Snapshots(node.context, forks=Forks(node.log), functions=list, usage=lambda: None).pieces()
+    )
 
 
 async def spooled(directory: Path, data: bytes) -> Spool:

@@ -15,6 +15,7 @@ from typing import Any
 import hiredis
 import pytest
 
+from contexts import make_context
 from gossip.slots import key_slot
 from node.base.size_limits import DEFAULT
 from node.dataset.changes import Changes
@@ -181,7 +182,9 @@ def databases_of(values: dict[bytes, Any], count: int = 2) -> list[Database]:
 
 
 def image_of(values: dict[bytes, Any], field_expiry: FieldExpiry = FieldExpiry.REDIS) -> bytes:
-    snapshots = Snapshots(databases_of(values), Log(), Forks(Log()), list, lambda: None)
+    snapshots = Snapshots(
+        make_context(databases=databases_of(values)), forks=Forks(Log()), functions=list, usage=lambda: None
+    )
     return b"".join(snapshots.pieces(compress=True, field_expiry=field_expiry))
 
 

@@ -12,6 +12,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
+from contexts import make_context
 from node.base.errors import CommandError
 from node.resp.encode import OK
 from node.search.catalog.catalog import INDEX, Catalog
@@ -52,8 +53,10 @@ class Node:
         core = SimpleNamespace(state=state, send_note=lambda to, payload, _: bus.send(node_id, to, payload))
         cluster = SimpleNamespace(core=core, order=lambda order: order(core, 0))
         timers = SimpleNamespace(after=lambda _ms, callback: callback())
-        effects = SimpleNamespace(propagate=ignore, total=0)
-        exchange = Exchange(self, cluster, (), timers, effects, effects, None)
+        propagation = SimpleNamespace(propagate=ignore)
+        exchange = Exchange(
+            make_context(timers=timers), search=self, cluster=cluster, propagation=propagation
+        )
         self.exchange, self.open_catalog, self.find = lambda: exchange, lambda: self.catalog, ignore
 
     def now_ms(self) -> int:
