@@ -412,19 +412,19 @@ def _parse_line(fields: NodeFields) -> NodeLine:
     node_id, where, flags, primary, ping_sent, pong_received, epoch, link, slots = fields
     said = _parse_description(node_id, where, flags, primary, slots)
     return NodeLine(
-        said.node_id,
-        said.address,
-        said.bus_port,
-        said.hostname,
-        said.flags,
-        said.primary_id,
-        int(ping_sent),
-        int(pong_received),
-        int(epoch),
-        link == "connected",
-        said.slots,
-        said.migrating,
-        said.importing,
+        node_id=said.node_id,
+        address=said.address,
+        bus_port=said.bus_port,
+        hostname=said.hostname,
+        flags=said.flags,
+        primary_id=said.primary_id,
+        ping_sent_ms=int(ping_sent),
+        pong_received_ms=int(pong_received),
+        config_epoch=int(epoch),
+        link_up=link == "connected",
+        slots=said.slots,
+        migrating=said.migrating,
+        importing=said.importing,
     )
 
 

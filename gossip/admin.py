@@ -53,6 +53,7 @@ class Admin:
     def __init__(
         self,
         ctx: Context,
+        *,
         speaker: Speaker,
         handshake: Handshake,
         epochs: Epochs,

@@ -64,6 +64,7 @@ class Claims:
     def __init__(
         self,
         ctx: Context,
+        *,
         speaker: Speaker,
         roles: Roles,
         epochs: Epochs,

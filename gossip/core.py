@@ -121,18 +121,40 @@ class Core:
         self._confirmation = Confirmation(ctx, self._speaker)
         self._data_loss = DataLoss(ctx)
         self._health = Health(
-            ctx, self._confirmation, self._data_loss, self._succession, self._copies, heartbeats
+            ctx,
+            confirmation=self._confirmation,
+            data_loss=self._data_loss,
+            succession=self._succession,
+            copies=self._copies,
+            heartbeats=heartbeats,
         )
         self._lost_claims = LostClaims(
-            ctx, self._speaker, self._roles, self._epochs, self._health, self._data_loss
+            ctx,
+            speaker=self._speaker,
+            roles=self._roles,
+            epochs=self._epochs,
+            health=self._health,
+            data_loss=self._data_loss,
         )
         self._split_shard = SplitShard(ctx, self._speaker, self._health, self._lost_claims)
         self._claims = Claims(
-            ctx, self._speaker, self._roles, self._epochs, self._health, self._lost_claims, self._split_shard
+            ctx,
+            speaker=self._speaker,
+            roles=self._roles,
+            epochs=self._epochs,
+            health=self._health,
+            lost_claims=self._lost_claims,
+            split_shard=self._split_shard,
         )
         self._handover = Handover(ctx, self._speaker, self._epochs)
         self._admin = Admin(
-            ctx, self._speaker, self._handshake, self._epochs, self._roles, self._manual, self._candidate
+            ctx,
+            speaker=self._speaker,
+            handshake=self._handshake,
+            epochs=self._epochs,
+            roles=self._roles,
+            manual=self._manual,
+            candidate=self._candidate,
         )
         self._reception = Reception(
             ctx=ctx,

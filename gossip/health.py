@@ -73,6 +73,7 @@ class Health:
     def __init__(
         self,
         ctx: Context,
+        *,
         confirmation: Confirmation,
         data_loss: DataLoss,
         succession: Succession,

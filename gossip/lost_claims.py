@@ -44,6 +44,7 @@ class LostClaims:
     def __init__(
         self,
         ctx: Context,
+        *,
         speaker: Speaker,
         roles: Roles,
         epochs: Epochs,

@@ -303,16 +303,16 @@ def parse(data: bytes) -> NodesConf:
     _check_agreement(records, [*leaving, *taken])
     _take_announced(records, announced)
     return NodesConf(
-        tuple(records.values()),
-        epochs["currentepoch"],
-        epochs["lastvoteepoch"],
-        given,
-        leaving,
-        taken,
-        whole,
-        last_backup,
-        tuple(changes),
-        has_unsharded,
+        records=tuple(records.values()),
+        current_epoch=epochs["currentepoch"],
+        last_vote_epoch=epochs["lastvoteepoch"],
+        given=given,
+        leaving=leaving,
+        taken=taken,
+        whole=whole,
+        last_backup=last_backup,
+        changes=tuple(changes),
+        has_unsharded=has_unsharded,
     )
 
 
@@ -545,9 +545,16 @@ def dump(state: ClusterState) -> bytes:
     leaving, taken = (
         {peer.node_id: slots for peer, slots in by_peer.items()} for by_peer in (state.leaving, state.taken)
     )
-    epochs = (state.current_epoch, state.last_vote_epoch)
     conf = NodesConf(
-        (), *epochs, state.given, leaving, taken, state.whole, state.last_backup, (), state.has_unsharded
+        records=(),
+        current_epoch=state.current_epoch,
+        last_vote_epoch=state.last_vote_epoch,
+        given=state.given,
+        leaving=leaving,
+        taken=taken,
+        whole=state.whole,
+        last_backup=state.last_backup,
+        has_unsharded=state.has_unsharded,
     )
     return _file(lines, conf)
 
@@ -597,17 +604,30 @@ def record_of(state: ClusterState, member: Member) -> NodeRecord:
     primary = member.primary
     # By position: so many keywords take longer than all the rest.
     return NodeRecord(
-        member.node_id, member.flags, member.ip, member.port, member.bus_port,
-        primary.node_id if primary else "",
-        member.ping_sent_ms, member.pong_received_ms, (primary or member).config_epoch,
-        member.myself or (member.link is not None and member.link.is_open),
-        member.slots,
-        {slot: peer.node_id for slot, peer in opened.migrating.items()} if opened else {},
-        {slot: peer.node_id for slot, peer in opened.importing.items()} if opened else {},
-        member.hostname, member.shard_id, member.human_nodename, member.plain_port, state.tls_first,
-        member.availability_zone, member.client_ipv4, member.client_ipv6,
-        member.client_port, member.client_tls_port,
-    )  # fmt: skip
+        node=member.node_id,
+        flags=member.flags,
+        ip=member.ip,
+        port=member.port,
+        bus_port=member.bus_port,
+        replica_of=primary.node_id if primary else "",
+        ping_sent_ms=member.ping_sent_ms,
+        pong_received_ms=member.pong_received_ms,
+        config_epoch=(primary or member).config_epoch,
+        connected=member.myself or (member.link is not None and member.link.is_open),
+        slots=member.slots,
+        migrating={slot: peer.node_id for slot, peer in opened.migrating.items()} if opened else {},
+        importing={slot: peer.node_id for slot, peer in opened.importing.items()} if opened else {},
+        hostname=member.hostname,
+        shard_id=member.shard_id,
+        human_nodename=member.human_nodename,
+        plain_port=member.plain_port,
+        tls_first=state.tls_first,
+        availability_zone=member.availability_zone,
+        client_ipv4=member.client_ipv4,
+        client_ipv6=member.client_ipv6,
+        client_port=member.client_port,
+        client_tls_port=member.client_tls_port,
+    )
 
 
 def load(data: bytes, now_ms: int, rng: Random) -> ClusterState:

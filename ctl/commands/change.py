@@ -103,14 +103,14 @@ class ChangeOptions:
     def location(self) -> ChangeTarget:
         where = self.where
         return ChangeTarget(
-            where.seeds,
-            where.credentials,
-            where.local,
-            self.timeout_s,
-            self.atomic,
-            self.secrets,
-            self.connect,
-            self.ignore_maxmemory,
+            seeds=where.seeds,
+            credentials=where.credentials,
+            local=where.local,
+            timeout_s=self.timeout_s,
+            atomic=self.atomic,
+            secrets=self.secrets,
+            connect=self.connect,
+            ignore_maxmemory=self.ignore_maxmemory,
         )
 
 

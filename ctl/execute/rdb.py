@@ -182,7 +182,9 @@ class _PayloadReader(RdbReader):
                     footers = _FOOTERS if skippers is SKIPPERS else _VALKEY_FOOTERS
                     payload = b"%c%b%b" % (code, data[body:end], footers[code])
                     payload += crc64(payload).to_bytes(8, "little")
-                entries.append(Entry(key, payload, expire_at_ms, idle_s, freq, self._db, string, kind))
+                entries.append(
+                    Entry(key, payload, expire_at_ms, idle_s, freq, self._db, string=string, kind=kind)
+                )
                 start = reader.pos = end
                 expire_at_ms = idle_s = freq = None
                 if data[start] == OP_EXPIRE_MS:

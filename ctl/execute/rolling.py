@@ -35,6 +35,7 @@ class RollingRestart:
     def __init__(
         self,
         members: Sequence[Member],
+        *,
         everybody: Sequence[Address],
         restarter: Restarter,
         fleet: Fleet,

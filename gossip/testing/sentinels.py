@@ -332,9 +332,15 @@ class Site:
         run_id = f"{server.number:08x}{server.life:032x}"
         if server.follows is not None:
             return Report(
-                run_id, Role.REPLICA, (), server.follows, server.link_up, server.link_down_ms, 100,
-                server.offset,
-            )  # fmt: skip
+                run_id=run_id,
+                role=Role.REPLICA,
+                replicas=(),
+                master=server.follows,
+                link_up=server.link_up,
+                link_down_ms=server.link_down_ms,
+                priority=100,
+                offset=server.offset,
+            )
         replicas = [
             each.address
             for each in self.servers

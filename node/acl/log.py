@@ -64,6 +64,8 @@ class AclLog:
                 known.client = client
                 self.entries.insert(0, self.entries.pop(at))
                 return
-        self.entries.insert(0, Entry(self._next_id, reason, context, what, user, client, now_ms, now_ms))
+        self.entries.insert(
+            0, Entry(self._next_id, reason, context, what, user, client, created_ms=now_ms, updated_ms=now_ms)
+        )
         self._next_id += 1
         del self.entries[self._limit() :]

@@ -60,9 +60,21 @@ class Server:
             context.log.warning, context.loop.modify, context.timers.after
         )
         self._ports = (
-            TcpPort(directives.PORT, per_turn, context.config, deps, context.loop, admission),
             TcpPort(
-                directives.TLS_PORT, tls_per_turn, context.config, deps, context.loop, self._accepted_tls
+                directives.PORT,
+                accepts_per_turn=per_turn,
+                config=context.config,
+                deps=deps,
+                loop=context.loop,
+                accepted=admission,
+            ),
+            TcpPort(
+                directives.TLS_PORT,
+                accepts_per_turn=tls_per_turn,
+                config=context.config,
+                deps=deps,
+                loop=context.loop,
+                accepted=self._accepted_tls,
             ),
         )
         self._proxy_ports: list[TcpPort] = []
@@ -101,7 +113,15 @@ class Server:
         )
         is_shared = config[directives.CLUSTER_PROXY_REUSE_PORT]
         self._proxy_ports = [
-            TcpPort(port, per_turn, config, deps, self._loop, take, is_shared=is_shared)
+            TcpPort(
+                port,
+                accepts_per_turn=per_turn,
+                config=config,
+                deps=deps,
+                loop=self._loop,
+                accepted=take,
+                is_shared=is_shared,
+            )
             for port, per_turn, take in ports
             if config[port]
         ]
@@ -184,7 +204,16 @@ class Server:
         deadline_s = time.monotonic() + HANDSHAKE_TIMEOUT_S
         secured = self._tls.for_client(plain)
         shaken = partial(self._shaken, adopt)
-        self._handshakes.add(Handshake(secured, address, local_address, self._loop, deadline_s, shaken))
+        self._handshakes.add(
+            Handshake(
+                secured,
+                address=address,
+                local_address=local_address,
+                loop=self._loop,
+                deadline_s=deadline_s,
+                ended=shaken,
+            )
+        )
 
     def _shaken(
         self, adopt: Callable[[Client], None] | None, handshake: Handshake, failure: str | None

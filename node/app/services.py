@@ -166,7 +166,15 @@ class Services:
         observers = Observers(
             self.stats, self.timing, self.call_costs, self.slot_counters, self.monitors.clients
         )
-        return Dispatcher(self.table, self.stats, self.clients, self.timers, checks, self.effects, observers)
+        return Dispatcher(
+            table=self.table,
+            stats=self.stats,
+            clients=self.clients,
+            timers=self.timers,
+            checks=checks,
+            effects=self.effects,
+            observers=observers,
+        )
 
     def _is_moving_slot(self) -> bool:
         return self.migrations is not None and self.migrations.is_holding
@@ -214,14 +222,14 @@ class Services:
         self.pubsub = PubSub(self.clients, self.timers)
         self.tracking = Tracking(config, self.clock, self.clients, self.timers)
         self.effects = Effects(
-            self.databases,
-            self.changes,
-            self.server_state,
-            self.propagation,
-            self.watches,
-            self.blocking,
-            self.tracking.invalidation,
-            Notifications(config, self.changes, self.pubsub),
+            databases=self.databases,
+            changes=self.changes,
+            state=self.server_state,
+            log=self.propagation,
+            watches=self.watches,
+            blocking=self.blocking,
+            invalidation=self.tracking.invalidation,
+            notifications=Notifications(config, self.changes, self.pubsub),
         )
         self.long_replies = LongReplies(self.clock, self.clients, self.timers)
         self.key_sizes = KeySizes(self.context)
@@ -526,12 +534,12 @@ class Services:
 
         assert self.cluster is not None
         return ServerDeps(
-            self.config,
-            self.clients,
-            self.cluster.core.state,
-            self.info,
-            self._shared_state(),
-            self.scripting.runs,
+            config=self.config,
+            clients=self.clients,
+            state=self.cluster.core.state,
+            info=self.info,
+            shared=self._shared_state(),
+            runs=self.scripting.runs,
         )
 
     def _started_proxy(self, nursery: trio.Nursery) -> Proxy:

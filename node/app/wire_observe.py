@@ -52,16 +52,16 @@ def _add_info(services: Services) -> None:
     services.cron.due_in_s.append(clients.due_in_s)
     backlog = Of(services.replication.stream, "backlog")
     observed = Observed(
-        services.config,
-        services.identity,
-        services.stats,
-        services.memory,
-        services.databases,
-        services.lazyfree,
-        services.table,
-        clients,
-        services.clients,
-        If(backlog, lambda: len(backlog()), 0),
+        config=services.config,
+        identity=services.identity,
+        stats=services.stats,
+        memory=services.memory,
+        databases=services.databases,
+        lazyfree=services.lazyfree,
+        table=services.table,
+        clients=clients,
+        client_table=services.clients,
+        backlog_bytes=If(backlog, lambda: len(backlog()), 0),
     )
     add_sections(info, observed)
     info.add("server", {"clients_hz": Derived(lambda ms: 1000 // ms, Of(services.cron, "round_ms"))})

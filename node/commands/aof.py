@@ -61,7 +61,7 @@ def waitaof(
         raise CommandError(_ON_REPLICA)
     if local and not aof.is_on:
         raise CommandError(_NO_AOF)
-    wait = _Wait(aof, replication, clients, client, local, count)
+    wait = _Wait(aof, replication=replication, clients=clients, client=client, local=local, count=count)
     if wait.is_over() or client.in_unit:
         return wait.reply()
     wait.begin()
@@ -73,7 +73,7 @@ class _Wait:
     """One client's WAITAOF, which waits for the writes made before it arrived."""
 
     def __init__(
-        self, aof: Aof, replication: Replication, clients: Clients, client: Client, local: int, count: int
+        self, aof: Aof, *, replication: Replication, clients: Clients, client: Client, local: int, count: int
     ) -> None:
         self._aof = aof
         self._replicas = replication.primary.replicas

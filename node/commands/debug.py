@@ -78,7 +78,18 @@ def debug(
     if not may_use(config[ENABLE_DEBUG_COMMAND], client.address):
         raise CommandError(_DENIED)
     deps = DebugDeps(
-        config, policy, log, saving, reload, aof, faults, scripting, cron, cluster, defrag, clock
+        config=config,
+        policy=policy,
+        log=log,
+        saving=saving,
+        reload=reload,
+        aof=aof,
+        faults=faults,
+        scripting=scripting,
+        cron=cron,
+        cluster=cluster,
+        defrag=defrag,
+        clock=clock,
     )
     return SUBCOMMANDS.run(deps, client, argv)
 

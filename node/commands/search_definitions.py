@@ -33,7 +33,9 @@ def _declare_change(
     ) -> bytes | Block:
         from node.search.catalog.changing import Change
 
-        return Change(name, queries, search, acl, clients, client, argv).run()
+        return Change(
+            name, queries=queries, search=search, acl=acl, clients=clients, client=client, argv=argv
+        ).run()
 
     change.__doc__ = summary
     command(

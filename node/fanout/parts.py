@@ -109,7 +109,7 @@ class Shard(NamedTuple):
     ) -> Gathering:
         if not self.core.state.voters():
             raise CommandError(INCOMPLETE)
-        return Gathering(proxy, self, job, client, query, argv, version)
+        return Gathering(proxy, shard=self, job=job, client=client, query=query, argv=argv, version=version)
 
     def encoded_part(self, query: Query, client: Client, argv: list[bytes], wanted: bytes) -> Steps[bytes]:
         start_s = monotonic()
@@ -200,6 +200,7 @@ class Gathering:
     def __init__(
         self,
         proxy: Proxy,
+        *,
         shard: Shard,
         job: Job,
         client: Client,

@@ -26,12 +26,12 @@ class TcpPort:
     def __init__(
         self,
         port: Directive[int],
+        *,
         accepts_per_turn: Directive[int],
         config: Config,
         deps: ListenerDeps,
         loop: EventLoop,
         accepted: Accepted,
-        *,
         is_shared: bool = False,
     ) -> None:
         self._is_shared = is_shared
@@ -120,6 +120,7 @@ class Handshake:
     def __init__(
         self,
         socket: TlsSocket,
+        *,
         address: bytes,
         local_address: bytes,
         loop: EventLoop,

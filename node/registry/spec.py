@@ -253,11 +253,28 @@ def command(
         summary = (handler.__doc__ or "").strip().split("\n")[0]
         among.append(
             CommandSpec(
-                name, arity, group, flags, tuple(keys), since, complexity, summary, tuple(categories),
-                tuple(tips), handler, services, find_keys, (), replaced_by, deprecated_since,
-                waits, route=route, traits=traits, database_args=database_args,
+                name=name,
+                arity=arity,
+                group=group,
+                flags=flags,
+                keys=tuple(keys),
+                since=since,
+                complexity=complexity,
+                summary=summary,
+                categories=tuple(categories),
+                tips=tuple(tips),
+                handler=handler,
+                needs=services,
+                find_keys=find_keys,
+                history=(),
+                replaced_by=replaced_by,
+                deprecated_since=deprecated_since,
+                waits=waits,
+                route=route,
+                traits=traits,
+                database_args=database_args,
             )
-        )  # fmt: skip
+        )
         return handler
 
     return declare
@@ -289,12 +306,29 @@ def compiled(
     """Declares a compiled command, beside its handler."""
     DECLARED.append(
         CommandSpec(
-            name, arity, group, flags, tuple(keys), since, complexity, summary, tuple(categories),
-            tuple(tips), handler, needs if isinstance(needs, tuple) else (needs,), find_keys, (),
-            replaced_by, deprecated_since, waits, takes=takes, route=route, traits=traits,
+            name=name,
+            arity=arity,
+            group=group,
+            flags=flags,
+            keys=tuple(keys),
+            since=since,
+            complexity=complexity,
+            summary=summary,
+            categories=tuple(categories),
+            tips=tuple(tips),
+            handler=handler,
+            needs=needs if isinstance(needs, tuple) else (needs,),
+            find_keys=find_keys,
+            history=(),
+            replaced_by=replaced_by,
+            deprecated_since=deprecated_since,
+            waits=waits,
+            takes=takes,
+            route=route,
+            traits=traits,
             database_args=database_args,
         )
-    )  # fmt: skip
+    )
 
 
 def container(
@@ -312,6 +346,18 @@ def container(
     """Declares a command that only holds subcommands."""
     among.append(
         CommandSpec(
-            name, arity, group, flags, (), since, complexity, summary, tuple(categories), (), None, (), None
+            name=name,
+            arity=arity,
+            group=group,
+            flags=flags,
+            keys=(),
+            since=since,
+            complexity=complexity,
+            summary=summary,
+            categories=tuple(categories),
+            tips=(),
+            handler=None,
+            needs=(),
+            find_keys=None,
         )
     )

@@ -238,7 +238,14 @@ class Primary(Sender):
             return
         disk_less = self._config[directives.REPL_DISKLESS_SYNC] and all(r.understands_eof for r in waiting)
         directory = None if disk_less else self._config[directives.DIR]
-        transfer = Transfer(self, self._snapshots, self._log, self._end_turn, waiting, directory)
+        transfer = Transfer(
+            self,
+            snapshots=self._snapshots,
+            log=self._log,
+            end_turn=self._end_turn,
+            replicas=waiting,
+            directory=directory,
+        )
         if self._spawn(transfer.run):
             self._transfer = transfer
 

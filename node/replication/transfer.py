@@ -40,6 +40,7 @@ class Transfer:
     def __init__(
         self,
         side: Side,
+        *,
         snapshots: Snapshots,
         log: Log,
         end_turn: Callable[[], None],

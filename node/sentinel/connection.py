@@ -48,6 +48,7 @@ class Connection:
     def __init__(
         self,
         poller: Poller,
+        *,
         address: tuple[str, int],
         source_ip: str,
         secure: Callable[[socket.socket], TlsSocket | None],

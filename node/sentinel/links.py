@@ -66,6 +66,7 @@ class ServerLink:
     def __init__(
         self,
         id: LinkId,
+        *,
         address: Address,
         to_sentinel: bool,
         manners: Manners,
@@ -97,13 +98,13 @@ class ServerLink:
         deps = self._deps
         return Connection(
             deps.poller,
-            self._address,
-            deps.source_ip(),
-            deps.secure,
-            deps.after,
-            on_open,
-            on_end,
-            on_message,
+            address=self._address,
+            source_ip=deps.source_ip(),
+            secure=deps.secure,
+            after=deps.after,
+            on_open=on_open,
+            on_end=on_end,
+            on_message=on_message,
         )
 
     def _log_in(self, connection: Connection, use: str) -> None:

@@ -358,12 +358,12 @@ class Sentinels:
             manners = self._manners_of(self.core.state.masters[effect.master])
         link = ServerLink(
             effect.link,
-            effect.address,
-            effect.to_sentinel,
-            manners,
-            self.run_id[:8],
-            self._deps,
-            self,
+            address=effect.address,
+            to_sentinel=effect.to_sentinel,
+            manners=manners,
+            label=self.run_id[:8],
+            deps=self._deps,
+            events=self,
         )
         self._links[effect.link] = link
 

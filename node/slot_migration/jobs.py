@@ -31,7 +31,17 @@ class Jobs:
     ) -> Job:
         """Adds a job. Without `source` and `target` it is a replica's record: see Job."""
         now_ms = self._unix_ms()
-        job = Job(name, imports, slots, source, target, state, now_ms, self._log, self._unix_ms)
+        job = Job(
+            name=name,
+            imports=imports,
+            slots=slots,
+            source=source,
+            target=target,
+            state=state,
+            created_ms=now_ms,
+            log=self._log,
+            clock=self._unix_ms,
+        )
         job.on_end.append(lambda: self._count(job))
         self._jobs.insert(0, job)
         return job

@@ -132,7 +132,14 @@ class Migrations:
         )
         self.orders = Orders(cluster, jobs, self.target)
         succession = Succession(context.log, cluster, peers, self.start)
-        self.tracking = Tracking(cluster, jobs, self.target, succession, propagate, context.timers)
+        self.tracking = Tracking(
+            cluster,
+            jobs=jobs,
+            target=self.target,
+            succession=succession,
+            propagate=propagate,
+            timers=context.timers,
+        )
         self.old_keys = OldKeys(context, cluster=cluster, peers=peers, cleanup=cleanup, propagate=propagate)
         context.changes.on_flush.append(flushes.expect)
         context.clients.on_removed.extend([self.source.client_closed, self.target.client_closed])

@@ -47,6 +47,7 @@ class Tracking:
     def __init__(
         self,
         cluster: Cluster,
+        *,
         jobs: Jobs,
         target: Target,
         succession: Succession,

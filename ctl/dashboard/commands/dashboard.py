@@ -100,7 +100,17 @@ def command(
         )
     if page_password and tls is None:
         raise UsageError("a password needs TLS, or others can read it", "Add --page-cert and --page-key.")
-    show = Dashboard(where, host, port, interval, allow_changes, tls, page_password, as_json, not no_browser)
+    show = Dashboard(
+        where=where,
+        host=host,
+        port=port,
+        interval_s=interval,
+        allow_changes=allow_changes,
+        tls=tls,
+        password=page_password,
+        as_json=as_json,
+        browser=not no_browser,
+    )
     with suppress(KeyboardInterrupt):
         run(show.run)
 

@@ -297,7 +297,12 @@ class DrillRunner:
             # Raises the UsageError that says which options are missing.
             return fault_for(self._drill, None, self._fleet, stop, start)
         return RollingRestart(
-            self._drill.victims, self._addresses, restarter, self._fleet, self._record_step, self._interrupted
+            self._drill.victims,
+            everybody=self._addresses,
+            restarter=restarter,
+            fleet=self._fleet,
+            on_step=self._record_step,
+            interrupted=self._interrupted,
         )
 
     def _record_step(self, node: str, text: str) -> None:

@@ -50,4 +50,13 @@ def pace(shard: str, clients: str, writes: Iterable[Write], begin_ms: float, end
                 slowest[at] = max(slowest[at], took_ms)
     took.sort()
     half, most = (took[int(len(took) * share)] if took else 0.0 for share in (0.5, 0.99))
-    return Throughput(shard, clients, begin_ms, step_ms, tuple(acked), tuple(slowest), half, most)
+    return Throughput(
+        shard=shard,
+        clients=clients,
+        begin_ms=begin_ms,
+        step_ms=step_ms,
+        acked=tuple(acked),
+        slowest_ms=tuple(slowest),
+        half_ms=half,
+        most_ms=most,
+    )

@@ -39,6 +39,7 @@ class Change:
     def __init__(
         self,
         name: bytes,
+        *,
         queries: SpanningQueries,
         search: Search,
         acl: Acl,

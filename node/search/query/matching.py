@@ -66,7 +66,10 @@ def select(
     Without `scores`, those of the selection mean nothing. Without `statistics`, this node's are used.
     """
     view = yield from _view_for(index, root, scope)
-    return (yield from (matcher or Matcher)(index, view, options, budget, scores, statistics).select(root))
+    matching = (matcher or Matcher)(
+        index, view, options=options, budget=budget, scores=scores, statistics=statistics
+    )
+    return (yield from matching.select(root))
 
 
 def statistics_of(
@@ -95,6 +98,7 @@ class Matcher:
         self,
         index: Index,
         view: View,
+        *,
         options: Options,
         budget: Budget,
         scores: bool,
@@ -135,12 +139,12 @@ class Matcher:
         selection = Selection(
             self._index,
             view,
-            matches,
-            self._clauses,
-            self._distances,
-            self._words,
-            options.dialect,
-            self._budget,
+            matches=matches,
+            clauses=self._clauses,
+            distances=self._distances,
+            terms=self._words,
+            dialect=options.dialect,
+            budget=self._budget,
         )
         if self._scorer is not None and options.scorer == b"BM25STD.NORM":
             highest = self._highest or (yield from selection.highest())

@@ -34,6 +34,7 @@ class Selection:
         self,
         index: Index,
         view: View,
+        *,
         matches: Matches,
         clauses: int,
         distances: dict[bytes, Hits],

@@ -18,7 +18,15 @@ def test_a_link_fails_when_no_descriptor_is_left(monkeypatch: pytest.MonkeyPatch
     monkeypatch.setattr(connection.socket, "socket", Mock(side_effect=OSError(errno.EMFILE, "Too many")))
     events, after = Mock(), Mock()
     deps = LinkDeps(Mock(), Mock(), str, after)
-    link = ServerLink(1, Address("127.0.0.1", 1), False, Manners("", "", {}), "label", deps, events)
+    link = ServerLink(
+        1,
+        address=Address("127.0.0.1", 1),
+        to_sentinel=False,
+        manners=Manners("", "", {}),
+        label="label",
+        deps=deps,
+        events=events,
+    )
     events.failed.assert_not_called()
     if is_closed:
         link.close()

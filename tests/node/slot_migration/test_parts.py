@@ -237,7 +237,9 @@ def test_a_replica_does_not_skip_what_it_cannot_stage(
 ) -> None:
     """The primary's import goes on; what a replica lacks of it would be lost with the primary."""
     unused: Any = None
-    tracking = Tracking(unused, unused, unused, unused, unused, unused)
+    tracking = Tracking(
+        unused, jobs=unused, target=unused, succession=unused, propagate=unused, timers=unused
+    )
     client.server_side.from_primary = True
     tracking.follow(client.server_side)
     job = Job(b"j" * 40, True, SLOTS, "", "", State.ON_PRIMARY, 0, node.log, lambda: 0)
@@ -252,7 +254,9 @@ def test_a_replica_stages_a_transaction_once_if_the_link_breaks_inside_it(
     node: Node, staging: Staging, propagated: list[list[bytes]]
 ) -> None:
     unused: Any = None
-    tracking = Tracking(unused, unused, unused, unused, unused, unused)
+    tracking = Tracking(
+        unused, jobs=unused, target=unused, succession=unused, propagate=unused, timers=unused
+    )
     tracking.add(Job(b"j" * 40, True, SLOTS, "", "", State.ON_PRIMARY, 0, node.log, lambda: 0), "", staging)
     transaction = [[b"MULTI"], [b"INCR", KEY], [b"EXEC"]]
     for received in (transaction[:2], transaction):

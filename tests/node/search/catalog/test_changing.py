@@ -82,7 +82,9 @@ class Node:
         )
         queries = SimpleNamespace(block=lambda _client, work: work())
         try:
-            return await Change(argv[0], queries, self, None, None, client, argv).run()
+            return await Change(
+                argv[0], queries=queries, search=self, acl=None, clients=None, client=client, argv=argv
+            ).run()
         except CommandError as error:
             return str(error)
 
