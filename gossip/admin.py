@@ -76,7 +76,7 @@ class Admin:
         self._taken = False  # whether we have gained slots and not announced them yet
 
     def member(self, node_id: NodeId) -> Member:
-        """Raises ClusterError for an unknown node."""
+        """Returns the member with this ID. Raises ClusterError for an unknown node."""
         member = self._ctx.state.members.get(node_id)
         if member is None:
             raise ClusterError(f"Unknown node {node_id}")
@@ -195,7 +195,10 @@ class Admin:
         return concerns_shard or action is not SlotAction.NODE
 
     def _would_change(self, slot: int, action: SlotAction, peer: Member | None) -> bool:
-        """Most nodes that get SETSLOT NODE have already heard the new owner's claim."""
+        """Whether SETSLOT would change the slot's state.
+
+        Most nodes that get SETSLOT NODE have already heard the new owner's claim.
+        """
         state = self._ctx.state
         match action:
             case SlotAction.STABLE:
@@ -361,7 +364,7 @@ class Admin:
         self._roles.follow(primary)
 
     def replicate_no_one(self) -> None:
-        """A replica becomes an empty primary, in a shard of its own; a primary stays what it is."""
+        """Turn a replica into an empty primary in a shard of its own; a primary stays as it is."""
         ctx = self._ctx
         if ctx.me.is_replica:
             ctx.log(LogLevel.NOTICE, "Stop replication and turning myself into empty primary")
@@ -370,7 +373,7 @@ class Admin:
             ctx.recheck()
 
     def _leave_shard(self) -> None:
-        """Also flushes the data, which belongs to the shard."""
+        """Leave the shard, and flush the data that belongs to it."""
         self._candidate.reset()
         self._manual.reset()
         self._roles.step_up()

@@ -7,7 +7,7 @@ moving them. But when the other side of an open slot fails over, the slot stays 
 which may claim it. A replica knows only the open slots that its primary propagates, and treats claims to them
 like any other claim.
 
-When a claim takes our shard's last slot, a fail-over has happened or the slots have moved, and we become a
+When a claim takes our shard's last slot, a failover has happened or the slots have moved, and we become a
 replica of the claimer. That is how an old primary rejoins, and how the other replicas of a failed primary
 find the new one. If both happened while we were away, we follow our shard's new primary, even if we hear of
 the moved slots last, and whatever cluster-allow-replica-migration says. If we keep slots that it never knew
@@ -39,7 +39,7 @@ A primary that calls itself a replica has given up its slots. If it follows a no
 took them over, and we move them without waiting for the new primary's claim, so clients see no gap.
 
 Source: the Redis cluster specification, "Hash slots configuration propagation" and "UPDATE messages"; for
-fail-overs during a slot migration, Valkey 8.
+failovers during a slot migration, Valkey 8.
 """
 
 from __future__ import annotations

@@ -2,9 +2,9 @@
 
 A process can stop for a long time without noticing: SIGSTOP, a suspended laptop, a busy hypervisor. When it
 resumes, requests wait in its sockets and its own tables still say that it is the primary. But after a pause
-longer than the node time-out a replica may have been elected, and every write the old primary acknowledges
+longer than the node timeout a replica may have been elected, and every write the old primary acknowledges
 would be lost. Redis and Valkey acknowledge those writes. Here, when the core sees a gap in its own time
-longer than the node time-out, a primary stops being ok (`Down.PAUSED`) before any socket is served. The same
+longer than the node timeout, a primary stops being ok (`Down.PAUSED`) before any socket is served. The same
 holds at start for a primary that loads slots from its file (`Down.REJOINING`).
 
 The primary then sends a PING to every voting primary, and serves again when a majority, itself included, has
@@ -12,14 +12,14 @@ answered. The rules for an answer:
 - It is a PONG to a PING sent after the gap. A link keeps order, so PONGs to earlier PINGs are skipped.
 - Its gossip does not flag us as failing. (Shoal nodes report this to a failed receiver, redis-server to a
   suspected one.) A peer that flags us is asked again after ASK_AGAIN_MS, or later if many do. It clears the
-  flag when it hears from us, or when nobody has replaced us within twice the node time-out.
+  flag when it hears from us, or when nobody has replaced us within twice the node timeout.
 - If its current epoch is greater than ours was before the gap, an election has taken place somewhere and we
   may not have the result yet. We then also wait for the rejoin delay.
 
 If a majority has not voted up to some epoch, no majority can have elected our replica in that epoch. If we
 were replaced, the new primary's claim, or an UPDATE from any node, makes us its replica in the meantime.
 
-The gap is no evidence against other nodes either: their pending time-outs are extended (`Detector.shift`).
+The gap is no evidence against other nodes either: their pending timeouts are extended (`Detector.shift`).
 """
 
 from __future__ import annotations
@@ -36,7 +36,10 @@ ASK_AGAIN_MS_PER_PEER = 5
 
 
 class Confirmation:
-    """`active` while we wait to be confirmed; `paused` distinguishes a pause from a start."""
+    """Keeps a primary that was away from serving until a majority has confirmed it.
+
+    `active` while we wait to be confirmed; `paused` distinguishes a pause from a start.
+    """
 
     def __init__(self, ctx: Context, speaker: Speaker) -> None:
         self._ctx = ctx

@@ -69,7 +69,7 @@ class Duty(Enum):
 
 @dataclass(slots=True)
 class ManualFailoverState:
-    """A manual fail-over in progress; see `gossip.failover`.
+    """A manual failover in progress; see `gossip.failover`.
 
     On the primary, `paused` and `replica` are set while it pauses writes. On the replica, `primary_offset` is
     the offset to catch up with, once known; `asked_ms` is when it last sent MFSTART; and `may_ask` lets it

@@ -264,7 +264,10 @@ class Core:
         self._ctx.recheck_wanted = True
 
     def _beat(self) -> None:
-        """In a large cluster, also does what would otherwise wake the node between two heartbeats."""
+        """Send the heartbeats that are due.
+
+        In a large cluster, also does what would otherwise wake the node between two heartbeats.
+        """
         self._heartbeats.proceed()
         if self._ctx.is_large:
             self._stay_awake()
@@ -303,7 +306,7 @@ class Core:
         self._apply_consequences()
 
     def woke_up(self, now_ms: int) -> bool:
-        """Whether this process did not run for longer than the node time-out; if so, drain before serving.
+        """Whether this process did not run for longer than the node timeout; if so, drain before serving.
 
         Cheap enough for every turn of an event loop. It keeps a primary that was stopped from acknowledging
         the requests waiting in its sockets (`gossip.confirmation`).
@@ -318,12 +321,12 @@ class Core:
     # links
 
     def accepted(self, peer_ip: str, local_ip: str, now_ms: int) -> LinkId:
-        """A peer has connected to our bus port; returns the link's id."""
+        """Register a peer's connection to our bus port, and return the link's id."""
         with self._input(now_ms):
             return self._links.accept(peer_ip, local_ip)
 
     def link_opened(self, link_id: LinkId, now_ms: int) -> None:
-        """An OpenLink has succeeded."""
+        """Report that an OpenLink has succeeded."""
         with self._input(now_ms) as ctx:
             link = ctx.links.get(link_id)
             if link is None or link.member is None:
@@ -337,7 +340,7 @@ class Core:
             member.wants_meet = False
 
     def link_failed(self, link_id: LinkId, now_ms: int, *, refused: bool) -> None:
-        """An OpenLink has failed; `refused`: the host itself answered that nothing listens there."""
+        """Report that an OpenLink has failed; `refused`: the host answered that nothing listens there."""
         with self._input(now_ms) as ctx:
             link = ctx.links.get(link_id)
             if link is None or link.member is None:
@@ -383,7 +386,7 @@ class Core:
             return link is not None and not self._copies.is_copy and self._reception.identify(link)
 
     def heard(self, link_id: LinkId, at_ms: int, now_ms: int) -> None:
-        """An identified link delivered its latest message at `at_ms`."""
+        """Record that an identified link delivered its latest message at `at_ms`."""
         with self._input(now_ms) as ctx:
             if (link := ctx.links.get(link_id)) is not None and link.member is not None:
                 self._reception.heard(link.member, max(link.member.data_received_ms, min(at_ms, now_ms)))
@@ -440,7 +443,7 @@ class Core:
 
     @property
     def slots_concluded(self) -> bool:
-        """False while consequences of slot commands are pending, above all the routing update."""
+        """Whether all consequences of slot commands have been applied, above all the routing update."""
         return self._admin.concluded
 
     def conclude_slots(self, now_ms: int) -> None:
@@ -453,12 +456,12 @@ class Core:
         self._admin.check_set_slot(slot, action, node_id)
 
     def slots_begin_to_leave(self, slots: SlotSet, target: NodeId, now_ms: int) -> None:
-        """An atomic migration starts copying these slots to `target`, which claims them once it has all."""
+        """Report that a migration starts copying these slots to `target`, which claims them at its end."""
         with self._input(now_ms):
             self._handover.begin(slots, target)
 
     def slots_stay(self, slots: SlotSet) -> None:
-        """The atomic migration has ended. May be called while effects are being carried out."""
+        """Report the end of an atomic migration. May be called while effects are being carried out."""
         self._handover.end(slots)
 
     def inherit_exports(self, slots: SlotSet) -> SlotSet:
@@ -482,12 +485,12 @@ class Core:
         self.state.settle_taken(granted)
 
     def insist_on(self, slots: SlotSet, source: NodeId, now_ms: int) -> None:
-        """A majority has confirmed that the slots taken from `source` are ours."""
+        """Record that a majority has confirmed the slots taken from `source` as ours."""
         with self._input(now_ms):
             self._handover.confirmed(slots, source)
 
     def keep_slots(self, now_ms: int) -> None:
-        """An outgoing migration was cancelled: renew our claim above any that its target may have made."""
+        """Renew our claim after a cancelled export, above any that its target may have made."""
         with self._input(now_ms):
             self._handover.keep()
 
@@ -563,7 +566,10 @@ class Core:
             self._admin.keep_keys(slots)
 
     def lost_data(self, now_ms: int) -> None:
-        """There was no data to load, and no file explains why: wait for our replicas. Once, at start."""
+        """Wait for our replicas, because there was no data to load and no file explains why.
+
+        Once, at start.
+        """
         with self._input(now_ms):
             self._data_loss.begin()
 
@@ -655,7 +661,10 @@ class Core:
 
     @property
     def has_local_effects(self) -> bool:
-        """If not, an adapter that has more inputs at hand may pass them in before it drains."""
+        """Whether effects on this node are pending.
+
+        If not, an adapter that has more inputs at hand may pass them in before it drains.
+        """
         return bool(self._ctx.local)
 
     def drain(self) -> list[Effect]:
@@ -727,7 +736,7 @@ class Core:
 
     @property
     def pausing_for_failover(self) -> bool:
-        """Whether writes are paused for a manual fail-over by one of our replicas."""
+        """Whether writes are paused for a manual failover by one of our replicas."""
         return self._ctx.manual.paused
 
     def count_failure_reports(self, node_id: NodeId, now_ms: int) -> int:

@@ -8,7 +8,7 @@ the moment when nothing else keeps it from serving. The wait ends when
 - it is no longer a primary: a replica has taken over;
 - the replicas that report the same data as its own (`Host.replicas_in_step`) are as many as its known
   replicas that have not failed, so none has anything to give back; or
-- the longer of MIN_LIMIT_MS and LIMIT_TIMEOUTS node time-outs has passed: no replica is able to take over.
+- the longer of MIN_LIMIT_MS and LIMIT_TIMEOUTS node timeouts has passed: no replica is able to take over.
 
 A primary never waits here if it restarts with data, has no replicas, or has already served.
 """
@@ -24,7 +24,10 @@ LOOK_PERIOD_MS = 100
 
 
 class DataLoss:
-    """`begin` reports a start without data; `holds` is checked when nothing else prevents serving."""
+    """Keeps a primary that started without its data from serving.
+
+    `begin` reports a start without data; `holds` is checked when nothing else prevents serving.
+    """
 
     def __init__(self, ctx: Context) -> None:
         self._ctx = ctx
@@ -32,7 +35,7 @@ class DataLoss:
         self._until_ms = 0
 
     def begin(self) -> None:
-        """The data is gone: wait for the replicas that may have it."""
+        """Start waiting for the replicas that may still have the lost data."""
         ctx = self._ctx
         if ctx.me.is_primary and ctx.me.slots and ctx.me.replicas:
             self._wanted = True

@@ -1,6 +1,6 @@
 """Who is alive: suspicion, and the verdict of the majority.
 
-    healthy ──no answer for the node time-out─────▶ pfail ──a majority of primaries reports it──▶ failed
+    healthy ──no answer for the node timeout──────▶ pfail ──a majority of primaries reports it──▶ failed
     healthy ──connections refused (see below)─────▶ pfail
     pfail ──it answers──▶ healthy         failed ──it answers, and `_clear_if_due` agrees──▶ healthy
 
@@ -9,14 +9,14 @@ says when it is pinged. Anything received from a member proves it alive, but onl
 a wait.
 
 Suspicion (`pfail`) is local, and every heartbeat reports it. A primary's report about a member is kept for
-twice the node time-out. A member has failed when we suspect it ourselves and the reports, including ours if
+twice the node timeout. A member has failed when we suspect it ourselves and the reports, including ours if
 we vote, make a majority of the slot-serving primaries. A FAIL message then makes everyone agree. The majority
-is weak, because reports are gathered over time, not at one instant. That is enough, since a fail-over is
+is weak, because reports are gathered over time, not at one instant. That is enough, since a failover is
 decided by votes in an epoch.
 
 Refused connections as evidence (our addition). A host that answers a connection attempt with a reset is up,
 and nothing listens on that port: the process died. So we suspect a member at once, instead of after the node
-time-out, if it has sent us a PONG before and now refuses us twice or more over `refusal_window_ms`. This only
+timeout, if it has sent us a PONG before and now refuses us twice or more over `refusal_window_ms`. This only
 changes when suspicion starts: the majority must still agree, and a process that restarts within the window is
 never suspected. The rule does not apply to a node in handshake.
 
@@ -87,7 +87,7 @@ class Detector:
     # suspicion
 
     def suspect(self, member: Member) -> None:
-        """We cannot reach the member."""
+        """Mark a member that we cannot reach as PFAIL."""
         ctx = self._ctx
         if member.unreachable:
             return
@@ -137,7 +137,7 @@ class Detector:
     # reports and verdict
 
     def report(self, about: Member, reporter: Member) -> None:
-        """A voting primary says that it cannot reach `about`."""
+        """Record a voting primary's report that it cannot reach `about`."""
         if reporter.node_id not in about.failure_reports:
             text = f"Node {reporter.label} reported node {about.label} as not reachable."
             self._ctx.log(LogLevel.VERBOSE, text)
@@ -145,7 +145,7 @@ class Detector:
         self.judge(about)
 
     def withdraw(self, about: Member, reporter: Member) -> None:
-        """The reporter can reach `about` (again)."""
+        """Remove the reporter's failure report on `about`."""
         if about.failure_reports.pop(reporter.node_id, None) is not None:
             text = f"Node {reporter.label} reported node {about.label} is back online."
             self._ctx.log(LogLevel.VERBOSE, text)
@@ -216,7 +216,7 @@ class Detector:
         """A failed member answers again.
 
         A replica, or a primary without slots, is cleared at once. A primary that still owns slots after twice
-        the node time-out was not replaced, so it is cleared too; before that, a fail-over may be in progress.
+        the node timeout was not replaced, so it is cleared too; before that, a failover may be in progress.
         A primary that reports that it serves has been confirmed by a majority, so the verdict is outdated.
         """
         ctx = self._ctx
@@ -235,7 +235,7 @@ class Detector:
         ctx.recheck()
 
     def shift(self, gap_ms: int) -> None:
-        """Extend the members' time-outs by our own pause, which is no evidence against them."""
+        """Extend the members' timeouts by our own pause, which is no evidence against them."""
         now_ms = self._ctx.now_ms
         for member in self._ctx.state.others():
             if member.ping_sent_ms:

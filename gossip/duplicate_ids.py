@@ -8,7 +8,7 @@ headers, its *run id* (`run`). redis-server and Valkey send none; for them, othe
 The members' side. A peer may speak for a member on a new link with a run id other than the known one. We
 refuse that newcomer while the member
 
-- is alive: we heard from it within the node time-out, and either it has answered on our link to it, or the
+- is alive: we heard from it within the node timeout, and either it has answered on our link to it, or the
   newcomer has another address and the member's own link to us is open;
 - is awaited: we have just started, and it has not yet answered at its address in our nodes.conf. Copies may
   already be running when a cluster starts. An operator's MEET does not wait;
@@ -22,7 +22,7 @@ was awaited. So the member is accepted again if it returns to its old address wi
 The newcomer's side. While more members refuse us than accept us, we are *disputed*: we do not serve, follow
 no primary, acknowledge nothing, and ask again every ASK_AGAIN_MS. This lets a node move while its old process
 lingers for a moment, or before anybody has noticed that its old machine lost power. No member considers a
-dead node alive for longer than the node time-out. So if enough members to dispute us have refused us for
+dead node alive for longer than the node timeout. So if enough members to dispute us have refused us for
 longer than that, we are a copy. We then close all links and neither send nor receive, so that we cannot
 replace the original on the day it dies. A restart or CLUSTER RESET starts over.
 
@@ -47,7 +47,7 @@ ASK_AGAIN_MS = 500
 HOME_MS = 600_000
 REPLACED_TIMEOUTS = 2
 REPLACED_MS_MIN = 10_000
-"""A dead primary is replaced, if at all, within REPLACED_TIMEOUTS node time-outs or this, if longer."""
+"""A dead primary is replaced, if at all, within REPLACED_TIMEOUTS node timeouts or this, if longer."""
 SEEN_MS = 3_600_000
 SEEN_MAX = 32
 
@@ -65,7 +65,9 @@ class Sighting(NamedTuple):
 
 
 class Copies:
-    """`disputed`: we may not act as a member. `is_copy`: we never will. `original` is the address of the node
+    """Detects two processes with the same node ID.
+
+    `disputed`: we may not act as a member. `is_copy`: we never will. `original` is the address of the node
     with our id, while it is alive. `may_feed`: replicas may receive our data.
     """
 
@@ -184,7 +186,7 @@ class Copies:
     # the newcomer's side
 
     def refused(self, member: NodeId, entry: GossipEntry) -> None:
-        """A member says that our id belongs to another node."""
+        """Handle a member's reply that our id belongs to another node."""
         now_ms = self._ctx.now_ms
         self.refusals[member] = entry
         if not entry.pong_received_s:
@@ -270,7 +272,7 @@ class Copies:
             raise ClusterError(self.text)
 
     def reset(self) -> None:
-        """We have left the cluster."""
+        """Forget all disputes, after this node has left the cluster."""
         self.refusals.clear()
         self._since_ms.clear()
         self._witnesses.clear()

@@ -42,8 +42,9 @@ class Persist(NamedTuple):
 
 
 class PersistSlots(NamedTuple):
-    """Only the owners or migration peers of these slots have changed. The change must survive a killed
-    process: write it before any later effect, and sync it soon after.
+    """Save the owners and migration peers of these slots only.
+
+    The change must survive a killed process: write it before any later effect, and sync it soon after.
     """
 
     slots: tuple[int, ...]
@@ -91,8 +92,9 @@ class FollowPrimary(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class BecomePrimary:
-    """We are a primary now: stop replicating, keep the data. `expects_replicas`: the failover was planned,
-    and other nodes of the shard are about to follow us.
+    """Become a primary: stop replicating, and keep the data.
+
+    `expects_replicas`: the failover was planned, and other nodes of the shard are about to follow us.
     """
 
     expects_replicas: bool = False
@@ -104,7 +106,7 @@ class RoutesChanged:
 
 
 class SlotsLost(NamedTuple):
-    """Other nodes own these slots and have their keys: delete the local keys."""
+    """Delete the local keys of these slots, because other nodes own them and have their keys."""
 
     slots: SlotSet
 
@@ -123,7 +125,7 @@ class PauseWrites(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class ResumeWrites:
-    """The manual fail-over is over, one way or the other."""
+    """Resume writes: the manual failover has succeeded or failed."""
 
 
 @dataclass(frozen=True, slots=True)

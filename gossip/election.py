@@ -2,7 +2,7 @@
 
 The voter's rules (`Voter`). Only a primary with slots votes. It votes once per epoch, and never in an epoch
 older than its current one. It votes only for a replica whose primary has failed, or on FORCE_ACK (a manual
-fail-over). It does not vote for a second replica of the same primary within two node time-outs, so that the
+failover). It does not vote for a second replica of the same primary within two node timeouts, so that the
 winner has time to announce itself (unless the primary has been re-elected since). It refuses a replica whose
 claim to any slot is older than the owner's config epoch and, where writes are confirmed, a replica that knows
 fewer siblings than the voter does (`gossip.enrolment`). The vote is on disk before it is sent. While the
@@ -12,7 +12,7 @@ needed (the request may arrive before the voter notices that its link to the dea
 The candidate's steps (`Candidate`):
 
     primary fails ──▶ GATHER offsets of the other replicas ──▶ WAIT by rank ──▶ ASK every primary
-                                                                                  │ majority  │ time-out
+                                                                                  │ majority  │ timeout
                                                                                promoted     again later
 
 These start when the primary is not only marked failed but gone (`gossip.presence`), or when the replica
@@ -32,7 +32,7 @@ voters first, so they get the requests in the order of their epochs, and give se
 disk. A shard that does not ask loses its turn after SHARD_DELAY_MS, or later in a large cluster.
 
 In a large cluster, requests go only to the primaries and to the replicas that may be candidates too. A
-manual fail-over, during which clients wait, first asks just over a majority, and the others after SPARE_MS.
+manual failover, during which clients wait, first asks just over a majority, and the others after SPARE_MS.
 
 Redis waits half a second plus a random delay before any replica asks. We wait only where we must, and meet
 the purposes of that delay as follows:
@@ -43,7 +43,7 @@ the purposes of that delay as follows:
 - Elections must not collide. The turns above see to that. A candidate that hears another request in its
   epoch, or of a later epoch, may get no more votes. It asks again in a new epoch when its turn comes, but not
   before two turns' time, doubled with each request. A voter may vote again for the candidate it chose
-  before (redis-server would not, for two node time-outs). Votes are counted separately for every epoch we
+  before (redis-server would not, for two node timeouts). Votes are counted separately for every epoch we
   asked in.
 
 Offsets are comparable only within one history. A node that was made a replica of the failed primary but never
@@ -52,12 +52,12 @@ received its stream may have the history of an earlier, replaced primary. It ran
 Where replicas confirm writes, offsets decide not only who goes first but who may stand at all
 (`gossip.completeness`), unless the operator prefers a shard that may have lost some writes (`may_degrade`).
 
-An attempt without a majority expires after max(2 * node time-out, 2000) ms, and the next one starts after
+An attempt without a majority expires after max(2 * node timeout, 2000) ms, and the next one starts after
 twice that. A replica does not stand if it never had its shard's data, if it has been cut off from its primary
-for more than `replica_validity_factor` node time-outs, or if it received writes that it cannot apply and so
+for more than `replica_validity_factor` node timeouts, or if it received writes that it cannot apply and so
 knows to be missing. Data belongs to a shard, not to one primary: a replica that has just switched to a new
 primary can replace it, should it die at once. So can a restarted replica that has not reached its primary, if
-every write needs confirmation by all replicas and its files hold what it acknowledged. A manual fail-over
+every write needs confirmation by all replicas and its files hold what it acknowledged. A manual failover
 accepts any data, including stale data and data that a restarted replica loaded from its files.
 
 Source: the Redis cluster specification, "Replica election and promotion", "Masters reply to replica vote
@@ -136,7 +136,7 @@ class Voter:
             self._vote(candidate)
 
     def _is_needless(self, candidate: Member, header: Header) -> bool:
-        """Whether the primary to be replaced still answers, and the fail-over is not a manual one."""
+        """Whether the primary to be replaced still answers, and the failover is not a manual one."""
         assert candidate.primary is not None
         if _is_manual(header) or (header.doubts and candidate.primary.unproven):
             return False
@@ -287,7 +287,7 @@ class Candidate:
         self._advance(attempt, manual=manual)
 
     def _await_silence(self, primary: Member) -> None:
-        """Our primary is marked failed but is not gone: ping it, and check again soon."""
+        """Ping our primary, which is marked failed but is not gone, and check again soon."""
         ctx = self._ctx
         self._hindered("Master is flagged as failing, but may still be alive.")
         if not primary.ping_sent_ms and ctx.now_ms - primary.pong_received_ms >= LOOK_PERIOD_MS:
@@ -426,7 +426,7 @@ class Candidate:
         )
 
     def _turn_ms(self, attempt: Attempt, *, manual: bool) -> int:
-        """When to ask, unless another election begins or ends before."""
+        """When to ask for votes, unless another election begins or ends first."""
         if manual or attempt.awaited:
             return attempt.ready_ms
         delay_ms = self._failed_before(attempt.primary) * self._shard_ms + attempt.rank * RANK_DELAY_MS
@@ -568,7 +568,7 @@ class Candidate:
         self._roles.promote()
 
     def _hindered(self, why: str) -> None:
-        """Log why the fail-over is stalled, once it takes long; repeats a reason only after RELOG_MS."""
+        """Log why the failover is stalled, once it takes long; repeats a reason only after RELOG_MS."""
         ctx = self._ctx
         if why == self._hindrance and ctx.now_ms - self._logged_ms < RELOG_MS:
             return

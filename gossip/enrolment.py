@@ -19,7 +19,7 @@ from gossip.sender import Speaker
 
 
 class Enrolment:
-    """`done` once a majority knows us as our primary's replica."""
+    """Makes a replica known to the primaries. `done` once a majority knows us as our primary's replica."""
 
     def __init__(self, ctx: Context, speaker: Speaker) -> None:
         self._ctx = ctx
@@ -29,7 +29,7 @@ class Enrolment:
         self.done = False
 
     def begin(self) -> None:
-        """We follow a primary from now on."""
+        """Start enrolling as the replica of a new primary."""
         self.done = False
         self._known_to.clear()
         links = [voter.link for voter in self._ctx.state.voters() if voter.link is not None]

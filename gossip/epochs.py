@@ -58,7 +58,10 @@ class Epochs:
         return True
 
     def resolve_collision(self, sender: Member) -> None:
-        """The sender has our config epoch. Of two primaries, the one with the smaller id takes a new one."""
+        """Resolve a collision of the sender's config epoch with ours.
+
+        Of two primaries, the one with the smaller id takes a new one.
+        """
         ctx = self._ctx
         me = ctx.me
         if not (me.is_primary and sender.is_primary):

@@ -1,10 +1,10 @@
-"""Role changes: replacing a primary, following one, and the manual fail-over that combines both.
+"""Role changes: replacing a primary, following one, and the manual failover that combines both.
 
-Taking over and following are the two transitions of a node's role. Both end any manual fail-over, are saved
+Taking over and following are the two transitions of a node's role. Both end any manual failover, are saved
 before anything is sent, and notify the adapter (BecomePrimary, FollowPrimary). Following also closes the open
 slots, unless we stay a replica of the same shard.
 
-Manual fail-over, without losing a write:
+Manual failover, without losing a write:
 
     replica                                    primary
     CLUSTER FAILOVER ──MFSTART──▶              pauses client writes, so its offset stops
@@ -127,14 +127,14 @@ class Roles:
 
 
 class ManualFailover:
-    """A fail-over by agreement with the primary; the state is `Context.manual`."""
+    """A failover by agreement with the primary; the state is `Context.manual`."""
 
     def __init__(self, ctx: Context, speaker: Speaker) -> None:
         self._ctx = ctx
         self._speaker = speaker
 
     def reset(self) -> None:
-        """End any manual fail-over in progress."""
+        """End any manual failover in progress."""
         ctx = self._ctx
         if ctx.manual.paused:
             ctx.local.append(ResumeWrites())

@@ -110,7 +110,10 @@ class GossipSection:
         self._ctx.routes_changed = True
 
     def _learn_shard(self, sender: Member, shard_id: str) -> None:
-        """A primary decides its shard's id; a replica decides only if we do not know its primary."""
+        """Update a member's shard id.
+
+        A primary decides its shard's id; a replica decides only if we do not know its primary.
+        """
         if sender.primary is None and self._ctx.state.set_shard(sender, shard_id):
             self._ctx.save_news(sender)
 

@@ -85,7 +85,7 @@ class Handover:
         self._announce()
 
     def confirmed(self, slots: SlotSet, source: NodeId) -> None:
-        """A majority knows that slots of `source` are ours.
+        """Record that a majority knows the slots of `source` as ours.
 
         Some may be leaving again by now. If we defended those against their next owner, it would do the same
         against us, and the two would raise their epochs for ever.
@@ -98,7 +98,7 @@ class Handover:
             self._ctx.save()
 
     def keep(self) -> None:
-        """Our slots stay ours, whatever a node that fell silent may claim later."""
+        """Keep our slots, whatever a node that fell silent may claim later."""
         ctx = self._ctx
         ctx.state.current_epoch = ctx.state.greatest_epoch() + KEEP_STEPS
         ctx.me.config_epoch = self._epochs.next()

@@ -7,7 +7,7 @@ A node joins on an operator's command (CLUSTER MEET), or because a member gossip
     a member's gossip about an unknown node ──▶ a member at once, under the gossiped id
 
 MEET is the only message that makes a stranger trusted, and only an operator's command sends it. So two
-clusters do not merge because an address was reused. A stand-in that does not answer within the node time-out
+clusters do not merge because an address was reused. A stand-in that does not answer within the node timeout
 (at least a second) is dropped. If the stand-in's real id turns out to be known already, the known member
 takes over the address and the stand-in is dropped, unless the peer is a copy (`gossip.duplicate_ids`).
 
@@ -57,7 +57,7 @@ class Handshake:
         self._stand_in(normal_ip, port, bus_port, wants_meet=True)
 
     def met(self, link: Link, header: Header) -> None:
-        """An unknown node sent MEET: identify it over a link of our own."""
+        """Identify an unknown node that has sent MEET, over a link of our own."""
         self._stand_in(header.ip or link.peer_ip, header.port, header.bus_port, plain_port=header.plain_port)
 
     def _stand_in(
@@ -104,7 +104,7 @@ class Handshake:
         return not stand_in.queued and waited_ms > self._ctx.settings.handshake_timeout_ms
 
     def finish(self, link: Link, header: Header) -> bool:
-        """The peer of a stand-in has sent its id; returns whether the stand-in is a member now."""
+        """Complete a handshake once the peer has sent its id; returns whether it is a member now."""
         ctx = self._ctx
         member = link.member
         assert member is not None
@@ -150,7 +150,7 @@ class Handshake:
         self._move(member, ip, header.port, header.bus_port, header.plain_port)
 
     def hear_address(self, member: Member, entry: GossipEntry) -> None:
-        """We cannot reach the member, but the sender of the gossip can: use the gossiped address."""
+        """Use the gossiped address of a member that the sender can reach, but we cannot."""
         if entry.ip and entry.bus_port and not entry.flags & NodeFlag.NOADDR:
             self._move(member, entry.ip, entry.port, entry.bus_port, entry.plain_port)
 

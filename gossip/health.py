@@ -8,16 +8,16 @@ The state is down, and clients are refused, when (in order of precedence):
   elect replacements for us.
 
 A primary that serves slots also counts silence as unreachability: it stops as soon as it has not heard from a
-majority for the node time-out. Suspicion alone comes up to half a time-out later, because it is counted from
-a PING, and a member that has just answered gets its next PING only after half the time-out. The majority
+majority for the node timeout. Suspicion alone comes up to half a timeout later, because it is counted from
+a PING, and a member that has just answered gets its next PING only after half the timeout. The majority
 counts the same way on its own links. So one side of a partition may be early and the other late, and the old
 primary and its successor would both accept writes (as in Redis). Silence is counted from the start of the
-partition at the latest, and the other side cannot suspect us until a time-out after that. So a primary that
+partition at the latest, and the other side cannot suspect us until a timeout after that. So a primary that
 is cut off has stopped before its successor is elected. The writes it acknowledged until then are still lost,
 as replication is asynchronous. Only a primary's own messages end its silence, not gossip about it, so we ping
 the silent in good time (`gossip.heartbeats`).
 
-A primary waits before it reports ok again. After being in a minority it waits for the node time-out, clamped
+A primary waits before it reports ok again. After being in a minority it waits for the node timeout, clamped
 to 0.5 to 5 s, so that it can learn whether it was replaced. It skips that wait if it had been in the minority
 since it started, because a majority has then just confirmed it. A primary restarted with slots waits
 WRITABLE_DELAY_MS, and for replicas that may have more data (`gossip.succession`, `gossip.data_loss`). A node
@@ -47,9 +47,9 @@ WRITABLE_DELAY_MS = 2_000
 # A quorum check later than this means that we were stalled, and have not yet read what others sent.
 LATE_MS = 20
 REACH_OUT_FRACTION = 4
-"""A primary pings others when only the node time-out divided by this is left until it loses the majority."""
+"""A primary pings others when only the node timeout divided by this is left until it loses the majority."""
 AHEAD_FRACTION = 8
-"""It then pings enough of them to gain the node time-out divided by this."""
+"""It then pings enough of them to gain the node timeout divided by this."""
 REACH_OUT_AGAIN_MS = 100
 
 _has_failed = attrgetter("failed")
@@ -68,7 +68,10 @@ class Down(Enum):
 
 
 class Health:
-    """`down` is the current verdict; `Context.ok` is the same as a boolean."""
+    """Decides whether this node may serve.
+
+    `down` is the current verdict; `Context.ok` is the same as a boolean.
+    """
 
     def __init__(
         self,
@@ -149,7 +152,7 @@ class Health:
         return Down.NOT
 
     def rejoin(self) -> None:
-        """We turn out to be a primary with slots: ask a majority first, as after any start."""
+        """Ask a majority before serving, since we turn out to be a primary with slots."""
         self._ctx.ok = False
         self._writable_ms = self._ctx.now_ms + WRITABLE_DELAY_MS
         self._confirmation.begin(paused=False)
@@ -208,7 +211,7 @@ class Health:
 
     @property
     def _silence_ms(self) -> int:
-        """The silence allowed: healthy members answer within half the node time-out, or the PING interval."""
+        """The silence allowed: healthy members answer within half the node timeout, or the PING interval."""
         settings = self._ctx.settings
         return max(settings.node_timeout_ms, settings.heartbeat_ms + settings.node_timeout_ms // 2)
 

@@ -1,7 +1,7 @@
 """Whom to ping, and when.
 
 A member gets a PING when its last PONG, to us or to a node that gossips about it, is older than half the node
-time-out. When a PING is due, members that are due soon get it too. It is built and encoded once, and a node
+timeout. When a PING is due, members that are due soon get it too. It is built and encoded once, and a node
 in a large cluster wakes up for heartbeats no more often than a node in a small one.
 
 Gossip says only that a member is alive. Its role, its slots and whether its link to us works show only in its
@@ -90,7 +90,7 @@ class Heartbeats:
 
 
 def _idle(members: Iterable[Member]) -> Iterator[Member]:
-    """Those that have an open link and no PING to answer."""
+    """Yield the members that have an open link and no PING to answer."""
     for each in members:
         if not (each.ping_sent_ms or each.handshake) and each.link is not None and each.link.is_open:
             yield each

@@ -30,13 +30,13 @@ class Introductions:
         self._since_ms = 0  # the members from then on have not been introduced; 0: all have
 
     def expect(self) -> None:
-        """Newcomers are on their way: a stranger has sent MEET."""
+        """Prepare for new nodes, after an unknown one has sent MEET."""
         ctx = self._ctx
         if ctx.is_large:
             ctx.gathers_until_ms = ctx.now_ms + GATHER_MS_MAX
 
     def met(self, member: Member) -> None:
-        """A handshake has made a member."""
+        """Record a member whose handshake has completed."""
         ctx = self._ctx
         self._since_ms = min(self._since_ms or ctx.now_ms, member.created_ms)
         if ctx.is_gathering:

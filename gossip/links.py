@@ -10,10 +10,10 @@ A node that starts or joins greets at most GREETINGS_MAX members at a time, in r
 half of them have answered. So nodes that start together go at the pace at which they answer, and a member
 that waits for its turn does not time out. Our own shard never waits. A member that does not accept the
 connection gives up its turn after ACCEPT_MS, and one that does not answer after a quarter of the node
-time-out.
+timeout.
 
-A link is replaced when it has delivered nothing for half the node time-out, with a PING unanswered all that
-time, and is at least one node time-out old. The node may be healthy and only the connection dead.
+A link is replaced when it has delivered nothing for half the node timeout, with a PING unanswered all that
+time, and is at least one node timeout old. The node may be healthy and only the connection dead.
 
 The core gives each link a number, and never reuses one.
 """
@@ -71,13 +71,13 @@ class Links:
         return link
 
     def opened(self, link: Link) -> None:
-        """An outbound link has been accepted."""
+        """Mark an outbound link as open."""
         link.is_open = True
         if link in self._greetings:
             self._greetings[link] = self._ctx.now_ms + self._ctx.settings.node_timeout_ms // 4
 
     def greeted(self, link: Link) -> None:
-        """A link has delivered a PONG, or never will."""
+        """Stop waiting for a link's first PONG, which has come or never will."""
         if self._greetings.pop(link, 0) and self._queue and len(self._greetings) <= GREETINGS_MAX // 2:
             self._ctx.timers.by(Duty.CONNECT, self._ctx.now_ms)
 

@@ -15,7 +15,7 @@ slots, or while it receives its primary's stream, because it then knows better t
 An epoch may not be enough. Slots change owner without a new epoch when the new owner already has the
 greatest, and a third node may miss the end of a move and give a slot back to its former owner. Then nobody
 claims the slot, while its keys are on the node that last had it or is importing it. That node takes the slot
-when nobody has claimed it for a node time-out.
+when nobody has claimed it for a node timeout.
 
 None of this deletes keys: see `gossip.claims`.
 """
@@ -39,7 +39,10 @@ ALL_SLOTS = SlotSet.all()
 
 
 class LostClaims:
-    """`stranded` holds slots that others claimed from us while we had keys that they may lack."""
+    """Recovers this node's last claim from its peers.
+
+    `stranded` holds slots that others claimed from us while we had keys that they may lack.
+    """
 
     def __init__(
         self,
@@ -114,7 +117,7 @@ class LostClaims:
         self._speaker.broadcast_pong()
 
     def take_what_is_left(self) -> None:
-        """Take the slots whose keys are here, once nobody has claimed them for a node time-out."""
+        """Take the slots whose keys are here, once nobody has claimed them for a node timeout."""
         ctx, state = self._ctx, self._ctx.state
         left = ALL_SLOTS - (state.assigned - state.unclaimed)
         if left:

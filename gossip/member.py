@@ -155,7 +155,7 @@ class Member:
 
     @property
     def votes(self) -> bool:
-        """Only a primary that serves slots counts in a majority."""
+        """Whether it counts in a majority, as only a primary with slots does."""
         return self.is_primary and bool(self.slots)
 
     @property
@@ -220,7 +220,7 @@ class Member:
 
 
 def _dialect_of(own_flags: int) -> int:
-    """Valkey 9 sets the extensions flag in its own header flags."""
+    """Infer a peer's dialect from its flags. Valkey 9 sets the extensions flag in its own header flags."""
     if not own_flags & NodeFlag.LIGHT_PUBLISH_SUPPORTED:
         return Dialect.REDIS_7_2
     return Dialect.VALKEY_9 if own_flags & NodeFlag.EXTENSIONS_SUPPORTED else Dialect.VALKEY_8

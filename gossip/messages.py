@@ -61,8 +61,8 @@ REPLICAS_MAX = 255
 class MessageFlag:
     """The first byte of the header's message flags."""
 
-    PAUSED = 1  # the sender, a primary, has paused writes for a manual fail-over
-    FORCE_ACK = 2  # vote although the primary is not in FAIL (manual fail-over)
+    PAUSED = 1  # the sender, a primary, has paused writes for a manual failover
+    FORCE_ACK = 2  # vote although the primary is not in FAIL (manual failover)
     EXT_DATA = 4  # extensions follow the gossip section
 
 
@@ -178,7 +178,7 @@ class Ping(NamedTuple):
 
 
 class Fail(NamedTuple):
-    """A majority of primaries cannot reach `node`."""
+    """FAIL: announces that a majority of primaries cannot reach `node`."""
 
     header: Header
     node: NodeId

@@ -194,7 +194,7 @@ def _with_commas(slots: SlotSet) -> str:
 
 
 def node_line(record: NodeRecord, *, aux: bool = False) -> str:
-    """One line of CLUSTER NODES, or with `aux` of nodes.conf, without its line break."""
+    """Format a line of CLUSTER NODES, or with `aux` of nodes.conf, without its line break."""
     address = f"{record.ip}:{record.port}@{record.bus_port}"
     if record.hostname or aux:
         address += f",{record.hostname}"
@@ -334,7 +334,7 @@ def _is_piece(line: str) -> bool:
 
 
 def parse_node_line(line: str, number: int = 0) -> NodeRecord:
-    """One line of nodes.conf or CLUSTER NODES; `number` is for the error.
+    """Parse a line of nodes.conf or CLUSTER NODES; `number` is for the error.
 
     Raises NodesConfError.
     """
@@ -671,7 +671,10 @@ def load(data: bytes, now_ms: int, rng: Random) -> ClusterState:
 
 
 def _apply(state: ClusterState, change: SlotChange) -> None:
-    """Raises NodesConfError if a node has no line, or if the owner is a replica."""
+    """Apply a saved slot change to the state.
+
+    Raises NodesConfError if a node has no line, or if the owner is a replica.
+    """
     nodes = (change.owner, change.migrating, change.importing)
     if unknown := {*nodes} - {"", *state.members}:
         text = f"a change of slot {change.slot} refers to unknown node {unknown.pop()}"

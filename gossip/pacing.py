@@ -16,7 +16,7 @@ from collections import deque
 from gossip.member import Member
 
 MEMBERS_MIN = 8
-"""Events about so many members within WINDOW_MS start the rests. A few fail-overs in a row concern fewer."""
+"""Events about so many members within WINDOW_MS start the rests. A few failovers in a row concern fewer."""
 WINDOW_MS = 1_000
 REST_MS_MAX = 200
 SLOW_MS = 500
@@ -30,7 +30,7 @@ class Pace:
         self._were_slow: deque[bool] = deque(maxlen=PONGS_KEPT)
 
     def note(self, about: Member | None, now_ms: int) -> None:
-        """Something has happened to a member of another shard, or to a stranger."""
+        """Record an event that concerns a member of another shard, or an unknown node."""
         events_ms = self._events_ms
         events_ms.pop(about, None)
         events_ms[about] = now_ms
@@ -38,7 +38,7 @@ class Pace:
             self._until_ms = events_ms.pop(next(iter(events_ms))) + WINDOW_MS
 
     def answered(self, after_ms: int) -> None:
-        """A PONG has taken so long."""
+        """Record the round-trip time of a PING."""
         self._were_slow.append(after_ms > SLOW_MS)
 
     def is_congested(self, now_ms: int) -> bool:

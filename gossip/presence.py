@@ -7,13 +7,13 @@ Before a replica stands, and before a primary votes, each checks its own evidenc
 - A replica stands when its primary is *gone*: either it refused the last connection attempt, or a PING has
   been pending for a while and nothing has arrived lately on the bus or the replication stream. Until that is
   certain the replica pings and waits. A dead primary is gone at once (its host refuses connections). So is a
-  silent one, since it is marked failed only after a node time-out of silence.
+  silent one, since it is marked failed only after a node timeout of silence.
 - A voter refuses while the primary *answers* it. The voters that reported the failure do not hear the
   primary, so a majority that cannot reach a primary can replace it, even if other nodes reach it.
 - A primary may answer its replica and still be cut off from the majority. Its heartbeats show that: it does
   not serve, and reports so many voters as unreachable that it is *alone*. Then its replica need not wait.
 
-A manual fail-over skips all these checks.
+A manual failover skips all these checks.
 """
 
 from __future__ import annotations
@@ -57,5 +57,5 @@ class Presence:
 
     @property
     def _lately_ms(self) -> int:
-        """A healthy member is heard from within this time; a failed one has been silent for longer."""
+        """The time within which a healthy member is heard from; a failed one has been silent for longer."""
         return self._ctx.settings.node_timeout_ms * 3 // 4

@@ -6,7 +6,7 @@ replica moves there when all of these hold:
 - its own primary keeps at least `migration_barrier` working replicas without it;
 - its primary has at least two working replicas, and no primary has more;
 - it has the smallest id among the working replicas of all such primaries, so that (usually) only one moves;
-- the target has been orphaned for DELAY_MS: after a fail-over, its replicas need time to announce themselves.
+- the target has been orphaned for DELAY_MS: after a failover, its replicas need time to announce themselves.
 
 Source: the Redis cluster specification, "Replica migration".
 """

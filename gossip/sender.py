@@ -158,7 +158,7 @@ class Speaker:
         self.ping_all(self._ctx.state.others(), MessageType.PONG)
 
     def announce_role(self, *, is_paused: bool) -> None:
-        """Announce our new role. If a manual fail-over has paused clients, they must not wait for hundreds of
+        """Announce our new role. If a manual failover has paused clients, they must not wait for hundreds of
         messages: our shard is told first. Until the others know, the old primary redirects their clients.
         """
         ctx = self._ctx

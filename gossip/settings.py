@@ -91,7 +91,7 @@ class Settings:
 
     @property
     def rejoin_delay_ms(self) -> int:
-        """How long a primary refuses clients after leaving a minority, so that it hears of a fail-over."""
+        """How long a primary refuses clients after leaving a minority, so that it hears of a failover."""
         return min(max(self.node_timeout_ms, 500), 5_000)
 
 

@@ -70,7 +70,7 @@ class SlotSet:
     __slots__ = ("_bitmap", "_bits")
 
     def __init__(self, slots: Iterable[int] = ()) -> None:
-        """Raises ValueError for a slot outside 0..16383."""
+        """Builds the set. Raises ValueError for a slot outside 0..16383."""
         self._bits, self._bitmap = 0, b""
         if not slots:
             return

@@ -26,11 +26,14 @@ from gossip.slots import SlotSet
 from gossip.state import random_node_id, slots_of
 
 WAIT_TIMEOUTS = 3
-"""A successor with the keys of an imported slot takes it after one node time-out (`gossip.lost_claims`)."""
+"""A successor with the keys of an imported slot takes it after one node timeout (`gossip.lost_claims`)."""
 
 
 class SplitShard:
-    """`lost` holds the slots that our successor has taken, until we have followed it or left its shard."""
+    """Gives a replaced primary that keeps some slots a shard of its own.
+
+    `lost` holds the slots that our successor has taken, until we have followed it or left its shard.
+    """
 
     def __init__(self, ctx: Context, speaker: Speaker, health: Health, lost_claims: LostClaims) -> None:
         self._ctx = ctx
@@ -41,7 +44,7 @@ class SplitShard:
         self._lost_ms = 0
 
     def replaced(self, slots: SlotSet) -> None:
-        """Our former replica has taken these slots, and we are still a primary."""
+        """Record that our former replica has taken these slots while we are still a primary."""
         self.lost, self._lost_ms = self.lost | slots, self._ctx.now_ms
 
     def proceed(self) -> None:

@@ -8,7 +8,7 @@ for election is always a safe choice, as after any other death of its primary.
 The primary's side. A process that starts in a shard with slots is *unproven*, and says so in its headers.
 That ends when it is elected, receives a primary's stream, or may have acknowledged a write: replicas have its
 data, as many as must confirm a write, or none must and it has served. An unproven primary does not serve
-before each of its replicas has connected without doubts, has failed, or has been silent for a node time-out.
+before each of its replicas has connected without doubts, has failed, or has been silent for a node timeout.
 
 The replica's side. A replica that is fit for election *doubts* its primary when the primary's address
 changes, and where replicas confirm writes also when its run id does. It then receives no stream, and so

@@ -45,7 +45,7 @@ def _control(name: str) -> None:
 
 
 def node() -> None:
-    """`shoal-node`: one node."""
+    """Runs `shoal-node`."""
     stop_at_foreign_packages()
     from node.__main__ import main
 
@@ -53,7 +53,7 @@ def node() -> None:
 
 
 def sentinel() -> None:
-    """`shoal-sentinel`: `shoal-node --sentinel`, just as redis-sentinel is `redis-server --sentinel`."""
+    """Runs `shoal-sentinel`, which is `shoal-node --sentinel`."""
     stop_at_foreign_packages()
     from node.__main__ import main
 

@@ -36,7 +36,7 @@ x-environment: &environment
   SHOAL_BIND: ${SHOAL_BIND:-127.0.0.1}
   SHOAL_PASSWORD: ${SHOAL_PASSWORD:-}
   SHOAL_DOWN_AFTER: "5000"
-  # Longer than SHOAL_DOWN_AFTER plus a fail-over: see deploy/bin/start-node.
+  # Longer than SHOAL_DOWN_AFTER plus a failover: see deploy/bin/start-node.
   SHOAL_RESTART_DELAY: "10"
 
 services:

@@ -1,8 +1,8 @@
 """A lock with a fencing token: who holds it has a number that grows with every holder, and what the lock
 protects refuses a number smaller than one it has seen.
 
-A lock with a time-out alone is not safe: its holder may sleep through the time-out (a long collection, a
-paused machine) and write when another holds it; replication is asynchronous, so a fail-over may forget a
+A lock with a timeout alone is not safe: its holder may sleep through the timeout (a long collection, a
+paused machine) and write when another holds it; replication is asynchronous, so a failover may forget a
 lock. The token makes both harmless, provided that what is written to checks it, as `FencedRegister` does
 here and a database would in its UPDATE … WHERE.
 """

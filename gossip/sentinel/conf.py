@@ -27,7 +27,10 @@ _INT_MAX = 2**31 - 1
 
 
 class ConfError(Exception):
-    """`line` is the index of the offending line among the given lines, from 0."""
+    """An invalid line of sentinel.conf.
+
+    `line` is the index of the offending line among the given lines, from 0.
+    """
 
     def __init__(self, reason: str, line: int) -> None:
         super().__init__(reason)
@@ -48,7 +51,7 @@ class Outside:
 
 
 def read(lines: Sequence[Args], outside: Outside, rng: Random, now_ms: int) -> tuple[State, Globals]:
-    """Raises ConfError."""
+    """Parse the `sentinel` lines of sentinel.conf. Raises ConfError."""
     reader = _Reader(outside, State.fresh(rng), now_ms)
     for turn in (_GLOBAL, _FIRST, None):
         for number, args in enumerate(lines):

@@ -41,7 +41,10 @@ class Context:
         self.timers.by(what, self.now_ms)
 
     def event(self, level: Level, type: str, about: Instance | str, more: str = "", of: str = "") -> None:
-        """`more` is appended to the description; `of` is the primary's name when `about` is a string."""
+        """Emit an event.
+
+        `more` is appended to the description; `of` is the primary's name when `about` is a string.
+        """
         if isinstance(about, str):
             self.local.append(Event(level, type, about, of))
             return

@@ -83,7 +83,7 @@ class Sentinel:
     # inputs
 
     def tick(self, now_ms: int) -> None:
-        """Time has passed."""
+        """Run the timers that are due."""
         self._detector.pass_time(now_ms)
         self._detector.leave_tilt()
         self._run_due()
@@ -96,7 +96,7 @@ class Sentinel:
         return alive_ms if due_ms is None else min(due_ms, alive_ms)
 
     def opened(self, link_id: LinkId, now_ms: int) -> None:
-        """The connection is open and authenticated."""
+        """Report that a connection is open and authenticated."""
         with self._input(now_ms) as ctx:
             if (link := ctx.state.links.get(link_id)) is not None:
                 self._links.opened(link)
@@ -111,7 +111,7 @@ class Sentinel:
                 self._detector.judge(link)
 
     def closed(self, link_id: LinkId, now_ms: int) -> None:
-        """A connection has ended."""
+        """Report that a connection has ended."""
         with self._input(now_ms) as ctx:
             if (link := ctx.state.links.get(link_id)) is not None:
                 self._links.closed(link)
@@ -139,7 +139,7 @@ class Sentinel:
             ctx.look_at(link)
 
     def hello(self, hello: Hello, now_ms: int) -> None:
-        """A hello message arrived, from another sentinel or from this one."""
+        """Handle a hello message from another sentinel or from this one."""
         self._detector.pass_time(now_ms)
         self._election.heard_from(hello.run_id, hello.current_epoch)
         self._discovery.hello(hello)
@@ -185,7 +185,7 @@ class Sentinel:
             self._operator.remove(name)
 
     def reset(self, names: list[str], now_ms: int) -> None:
-        """SENTINEL RESET: forget the replicas and sentinels of these primaries, and any fail-over."""
+        """SENTINEL RESET: forget the replicas and sentinels of these primaries, and any failover."""
         with self._input(now_ms):
             for name in names:
                 self._operator.reset(name)
@@ -207,7 +207,7 @@ class Sentinel:
 
     def check_quorum(self, name: str) -> tuple[int, bool, bool]:
         """SENTINEL CKQUORUM: the number of usable sentinels, whether they are enough to declare the primary
-        down, and whether they are enough to elect a fail-over leader.
+        down, and whether they are enough to elect a failover leader.
         """
         master = self._operator.master(name)
         usable = 1 + sum(not (peer.is_down or peer.link.dead) for peer in master.peers.values())
@@ -226,7 +226,7 @@ class Sentinel:
 
     @property
     def tilt_since_ms(self) -> int:
-        """0 while not in TILT."""
+        """When TILT mode began; 0 outside it."""
         return self._ctx.tilt_ms
 
     @property

@@ -33,7 +33,9 @@ class Persist:
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """`type` is the channel to publish on (`+sdown`), and `text` the message. `master` names the primary
+    """Log and publish an event.
+
+    `type` is the channel to publish on (`+sdown`), and `text` the message. `master` names the primary
     concerned, whose notification script gets the event; "" for none.
     """
 
@@ -76,7 +78,7 @@ class Open:
 
 @dataclass(frozen=True, slots=True)
 class Close:
-    """The core has forgotten the link and wants no report of it."""
+    """Close a link that the core has forgotten, without reporting back."""
 
     link: LinkId
 

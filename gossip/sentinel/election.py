@@ -1,4 +1,4 @@
-"""Elects the leader of a fail-over: the sentinel that a majority voted for in an epoch.
+"""Elects the leader of a failover: the sentinel that a majority voted for in an epoch.
 
 Each sentinel has one vote per primary and epoch. It votes for the first candidate that asks, itself included,
 and never changes its vote: the vote is on disk before it is sent. A candidate takes the next epoch, votes for
@@ -6,7 +6,7 @@ itself and asks all the others. It leads if its votes reach both a majority of a
 so no epoch has two leaders.
 
 *Taking turns.* Candidates that ask at the same moment split the votes. So each waits some milliseconds for
-every live sentinel with a smaller run id. A sentinel that has voted for another waits until that fail-over
+every live sentinel with a smaller run id. A sentinel that has voted for another waits until that failover
 ends or its leader dies.
 
 *An outdated file.* A sentinel started with an old file does not know how it has voted since. So it votes only

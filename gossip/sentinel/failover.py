@@ -1,4 +1,4 @@
-"""A fail-over, from the leader election until the last replica follows the new primary.
+"""A failover, from the leader election until the last replica follows the new primary.
 
     wait_start           we ask for votes
     select_slave         we lead; the replicas report their offsets, and we choose the best
@@ -10,7 +10,7 @@ Clients are sent to the new primary as soon as it is promoted, not when the last
 leader dies before that, nothing has changed, and another sentinel starts again. If it dies later, some
 replicas are left misconfigured, and any sentinel fixes them (`gossip.sentinel.reconfiguration`).
 
-*In an operator's fail-over* the primary is healthy. We send it FAILOVER, which pauses writes until the
+*In an operator's failover* the primary is healthy. We send it FAILOVER, which pauses writes until the
 replica has all of them, so nothing is lost. If the primary does not support FAILOVER, the replica is promoted
 as if the primary were dead. We still ask for votes, to make sure that no other sentinel leads in this epoch.
 If no majority can be reached, the operator's command is enough.

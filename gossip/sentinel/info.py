@@ -12,7 +12,10 @@ _REPLICA = re.compile(r"slave\d+")
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """For a replica, `master` is its primary, and `link_down_ms` is how long its link has been down."""
+    """The fields of a server's INFO that a sentinel needs.
+
+    For a replica, `master` is its primary, and `link_down_ms` is how long its link has been down.
+    """
 
     run_id: str
     role: Role
@@ -26,7 +29,7 @@ class Report:
 
 
 def parse_info(text: str) -> Report | None:
-    """None if the text has no role, and so is not a server's INFO."""
+    """Parse a server's INFO; None if the text has no role."""
     fields: dict[str, str] = {}
     replicas = []
     for line in text.splitlines():
@@ -57,7 +60,7 @@ def parse_info(text: str) -> Report | None:
 
 
 def _replica(value: str) -> Address | None:
-    """`ip=…,port=…,state=…`, or before Redis 2.8 `ip,port,state`."""
+    """Parse a replica's address from `ip=…,port=…,state=…`, or before Redis 2.8 `ip,port,state`."""
     parts = value.split(",")
     if "=" in value:
         named = dict(part.split("=", 1) for part in parts if "=" in part)

@@ -4,7 +4,7 @@ A link has one deadline in the core's timers, for its next task. Everything due 
 an idle primary costs a handful of wake-ups a second.
 
 A refused connection is evidence. If an instance has answered before, and its host refuses two connections at
-least `EVIDENCE_MS` apart, the process is dead. `Link.dead` shows that long before a time-out would.
+least `EVIDENCE_MS` apart, the process is dead. `Link.dead` shows that long before a timeout would.
 """
 
 from __future__ import annotations
@@ -89,7 +89,7 @@ class Links:
         return link.ping_ms + period_ms
 
     def _ping_period_ms(self, link: Link, given_ms: int) -> int:
-        """Sets how precisely the start of a silence is known; for primaries, a fraction of the time-out."""
+        """Sets how precisely the start of a silence is known; for primaries, a fraction of the timeout."""
         shortest_ms = min(self._ctx.state.periods.ping_period, given_ms)
         if isinstance(link.users[0], Master):
             return min(shortest_ms, max(_PING_PERIOD_MIN_MS, given_ms // _PINGS_IN_DOWN_AFTER))
@@ -201,7 +201,7 @@ class Links:
         link.silent_ms = link.silent_ms or self._ctx.now_ms
 
     def failed(self, link: Link, *, refused: bool) -> None:
-        """No connection could be made."""
+        """Record a failed attempt to connect."""
         ctx = self._ctx
         self._ended(link)
         link.failures += 1

@@ -22,7 +22,10 @@ _EPOCH_MAX = 2**64 - 1
 
 @dataclass(frozen=True, slots=True)
 class Hello:
-    """`sentinel` is the sender's address; an empty ip stands for the one at which the receiver reaches us."""
+    """The message with which a sentinel announces itself and its view of a primary.
+
+    `sentinel` is the sender's address; an empty ip stands for the one at which the receiver reaches us.
+    """
 
     sentinel: Address
     run_id: RunId
@@ -40,7 +43,7 @@ class Hello:
 
     @classmethod
     def parse(cls, text: str) -> Hello | None:
-        """None if the text is not a valid hello: anybody may publish on the channel."""
+        """Parse a hello; None if it is invalid, since anybody may publish on the channel."""
         fields = text.split(",")
         if len(fields) != _FIELDS:
             return None
@@ -72,7 +75,10 @@ def _number(text: str) -> int | None:
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """`candidate` wants to lead the fail-over in `epoch`; it is NOBODY when no vote is requested."""
+    """SENTINEL IS-MASTER-DOWN-BY-ADDR.
+
+    `candidate` wants to lead the failover in `epoch`; it is NOBODY when no vote is requested.
+    """
 
     master: Address
     epoch: int
@@ -81,7 +87,10 @@ class Question:
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """`leader` has the answering sentinel's vote in `leader_epoch`; NOBODY when no vote was requested."""
+    """The reply to SENTINEL IS-MASTER-DOWN-BY-ADDR.
+
+    `leader` has the answering sentinel's vote in `leader_epoch`; NOBODY when no vote was requested.
+    """
 
     is_down: bool
     leader: RunId = NOBODY

@@ -24,7 +24,7 @@ NOBODY: RunId = ""
 
 @dataclass(frozen=True, slots=True)
 class Address:
-    """We connect to `ip`. `hostname` is the name that it was resolved from, or ""."""
+    """An instance's address. We connect to `ip`. `hostname` is the name that it was resolved from, or ""."""
 
     ip: str
     port: int
@@ -35,7 +35,7 @@ class Address:
 
 
 class Role(Enum):
-    """The values are the role names in INFO and in events."""
+    """An instance's role, as INFO and events name it."""
 
     MASTER = "master"
     REPLICA = "slave"
@@ -149,7 +149,7 @@ NO_FAILURE = Failure(0)
 
 
 class Step(Enum):
-    """The steps of a fail-over; the values appear in SENTINEL MASTER and in events."""
+    """The steps of a failover; the values appear in SENTINEL MASTER and in events."""
 
     WAIT_START = "wait_start"
     SELECT_SLAVE = "select_slave"
@@ -160,7 +160,7 @@ class Step(Enum):
 
 @dataclass(eq=False, slots=True)
 class Failover:
-    """A fail-over that we lead, or want to lead. `changed_ms` is when its current step started."""
+    """A failover that we lead, or want to lead. `changed_ms` is when its current step started."""
 
     epoch: int
     started_ms: int
@@ -183,14 +183,14 @@ class Master(Instance):
     config_epoch: int = 0
     leader: RunId = NOBODY  # whom we voted for
     leader_epoch: int = 0
-    led_epoch: int = 0  # the last epoch in which we led a fail-over
+    led_epoch: int = 0  # the last epoch in which we led a failover
     odown_ms: int = 0
     failover: Failover | None = None
     not_before_ms: int = 0  # no new attempt until then
-    waits_for: RunId = NOBODY  # the leader whose fail-over we wait for
+    waits_for: RunId = NOBODY  # the leader whose failover we wait for
     rebooted_ms: int = 0  # when we noticed that it had restarted; 0 once it may count as up
     attempts: int = 0  # consecutive lost elections
-    lacks_replica: bool = False  # the last fail-over found no suitable replica
+    lacks_replica: bool = False  # the last failover found no suitable replica
     ask_ms: int = 0  # when to ask the other sentinels next
     asks: int = 0
 

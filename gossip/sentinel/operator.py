@@ -32,7 +32,7 @@ class Operator:
             ctx.look_at(link)
 
     def master(self, name: str) -> Master:
-        """Raises SentinelError."""
+        """Return the monitored primary with this name. Raises SentinelError."""
         master = self._ctx.state.masters.get(name)
         if master is None:
             raise SentinelError(NO_SUCH_MASTER)

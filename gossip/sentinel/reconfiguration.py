@@ -3,10 +3,10 @@
 A replica that reports itself a primary is either a replaced primary that has come back, or is being promoted
 by another sentinel right now. The first kind accepts writes that will be lost, so we reconfigure it at once,
 provided that our configuration is current: a majority of the sentinels has reported recently, and none knew a
-greater epoch. The leader of the last fail-over goes first. For the second kind we wait as long as news of the
+greater epoch. The leader of the last failover goes first. For the second kind we wait as long as news of the
 promotion could take.
 
-A replica that follows another server may be waiting its turn, since a fail-over leader redirects only
+A replica that follows another server may be waiting its turn, since a failover leader redirects only
 `parallel-syncs` at a time. We leave it to that leader for as long as that may take, unless the leader dies.
 """
 

@@ -21,7 +21,7 @@ def choose(state: State, master: Master, now_ms: int) -> Replica | None:
 
 
 def _rank(replica: Replica) -> tuple[int, int, bool, bool, str]:
-    """Among equals, prefers a replica that is already a primary, to complete an unfinished fail-over."""
+    """Among equals, prefers a replica that is already a primary, to complete an unfinished failover."""
     promoted = replica.role_reported is Role.MASTER
     return replica.priority, -replica.offset, not promoted, not replica.run_id, replica.run_id
 

@@ -35,7 +35,7 @@ def play(
     vote, so two primaries may share one until they hear of each other; epoch uniqueness is then not checked.
 
     With `confirmed_by`, that many replicas confirm each write, and no replica that lacks a confirmed write
-    may be elected. Operators then force no fail-overs, which may lose writes. With both options, clients
+    may be elected. Operators then force no failovers, which may lose writes. With both options, clients
     write keys, and every confirmed key must still exist at the end.
 
     With `disks_forget`, a power failure may also restore a nodes.conf that is several versions old, although
@@ -74,7 +74,7 @@ class Chaos:
     """Injects faults into a cluster, one after another, so that several overlap.
 
     Every fault ends by itself after some time; `Cluster.settle` ends the rest. `node_timeout_ms` sets
-    the scale: a fault may be too short to be noticed or long enough for a fail-over.
+    the scale: a fault may be too short to be noticed or long enough for a failover.
     """
 
     def __init__(self, cluster: Cluster, rng: Random, node_timeout_ms: int, *, moves: bool) -> None:
@@ -204,7 +204,7 @@ class Chaos:
         self._cluster.agenda.after(self._some_time_ms(), clear)
 
     def _manual_failover(self) -> None:
-        """An operator asks a random replica to take over; the attempt need not succeed."""
+        """Ask a random replica to take over; the attempt need not succeed."""
         replicas = [
             node.number
             for node in self._cluster.nodes
@@ -221,7 +221,7 @@ class Chaos:
             self._cluster.try_failover(number, force=force)
 
     def _switch_back_and_forth(self) -> None:
-        """A replica and its primary swap roles three times in quick succession."""
+        """Swap the roles of a replica and its primary three times in quick succession."""
         replicas = [
             (node.number, int(self._cluster.number_of(primary.node_id)))
             for node in self._cluster.nodes

@@ -48,7 +48,9 @@ class Safety:
         self._turn = 0
 
     def about_to_send(self, sender: int, receiver: int, message: Message, durable: bytes | None) -> None:
-        """Nodes are numbers here; `durable` is the nodes.conf that a power failure would leave the sender.
+        """Check a message before it is sent.
+
+        Nodes are numbers here; `durable` is the nodes.conf that a power failure would leave the sender.
 
         Raises InvariantError.
         """

@@ -355,7 +355,7 @@ class Life:
 
 
 class Cluster:
-    """`node_count` machines, none running yet; see `form` and `start`."""
+    """A simulated cluster of `node_count` machines, none running yet; see `form` and `start`."""
 
     def __init__(
         self, seed: int, node_count: int, settings: Settings | None = None, clock_spread_ms: int = 0
@@ -555,12 +555,12 @@ class Cluster:
         return True
 
     def confirm(self, wanted: int) -> None:
-        """From now on `wanted` replicas confirm each write, and no confirmed write may be lost."""
+        """Have `wanted` replicas confirm each write, and check that no confirmed write is lost."""
         self.confirmations = Confirmations(wanted)
         self._confirm()
 
     def hold_keys(self, wanted: int) -> None:
-        """From now on clients write keys, and no key that `wanted` replicas have had may be lost."""
+        """Have clients write keys, and check that no key that `wanted` replicas have had is lost."""
         self.keys = Keys(self, wanted, Random(self.rng.getrandbits(64)))
         self.keys.write()
 
@@ -601,7 +601,7 @@ class Cluster:
     ) -> bool:
         """CLUSTER FAILOVER on a replica; returns whether the node accepted the command.
 
-        `force` turns a normal fail-over into a forced one.
+        `force` turns a normal failover into a forced one.
         """
         if force and mode is FailoverMode.NORMAL:
             mode = FailoverMode.FORCE
@@ -654,7 +654,7 @@ class Cluster:
     # --- tracing -------------------------------------------------------------------------------------------
 
     def encode(self, message: Message) -> bytes:
-        """A broadcast is one message on many links, and is encoded once."""
+        """Encode a message; a broadcast is encoded only once for all its links."""
         if self._encoded is None or self._encoded[0] is not message:
             self._encoded = (message, wire.encode(message))
         return self._encoded[1]

@@ -26,7 +26,10 @@ def confirming(life: ProcessView, running: list[ProcessView]) -> int:
 
 
 class Confirmations:
-    """`last` is the last confirmed point by shard id: history and offset."""
+    """Checks that elections lose no confirmed write.
+
+    `last` is the last confirmed point by shard id: history and offset.
+    """
 
     def __init__(self, wanted: int) -> None:
         self._wanted = wanted

@@ -130,7 +130,7 @@ class SimHost:
         return self.keys.get(slot, frozenset())
 
     def put(self, slot: int, keys: frozenset[int]) -> None:
-        """From now on the slot has these keys."""
+        """Replace the keys of a slot."""
         self.catch_up()
         others = {each: there for each, there in self.keys.items() if each != slot}
         self.keys = {**others, slot: keys} if keys else others

@@ -214,7 +214,7 @@ class InstantCluster:
         self.run(settings.node_timeout_ms)
 
     def order(self, node: Resident, verb: Callable[..., object], *args: object, **options: object) -> None:
-        """An operator's command; the time is its last argument."""
+        """Run an operator's command, with the time as its last argument."""
         verb(*args, self.now_ms, **options)
         self.carry_out(node)
         self.run(0)

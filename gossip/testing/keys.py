@@ -25,7 +25,10 @@ STOP_SHARE = 0.02
 
 
 class Keys:
-    """`safe` holds the safe keys by slot. A written or moved key is safe once `wanted` replicas have it."""
+    """Writes and moves keys, and checks that none is lost.
+
+    `safe` holds the safe keys by slot. A written or moved key is safe once `wanted` replicas have it.
+    """
 
     def __init__(self, cluster: ClusterView, wanted: int, rng: Random) -> None:
         self._cluster = cluster
@@ -36,7 +39,7 @@ class Keys:
         self.safe: dict[int, set[int]] = {slot: set() for slot in self.slots}
 
     def write(self) -> None:
-        """A client writes a key to each primary that serves."""
+        """Write a key to each primary that serves."""
         running = self._running()
         for life in running:
             core = life.core
@@ -95,7 +98,10 @@ class Keys:
             self._cluster.agenda.after(COMPARE_MS, lambda: self.compare(life, left))
 
     def check(self) -> None:
-        """To be called when all nodes run. Raises InvariantError for a key that is gone."""
+        """Check that every safe key exists, once all nodes run.
+
+        Raises InvariantError for a key that is gone.
+        """
         primaries = [life for life in self._running() if life.core.state.me.is_primary]
         for slot, safe in self.safe.items():
             found = frozenset[int]().union(*(life.host.keys_of(slot) for life in primaries))

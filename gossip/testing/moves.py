@@ -21,7 +21,7 @@ def _set_slot(slot: int, action: SlotAction, name: NodeId, core: Core, now_ms: i
 
 
 class Operator:
-    """`node_timeout_ms` sets the scale of pauses."""
+    """Moves slots in a simulated cluster. `node_timeout_ms` sets the scale of pauses."""
 
     def __init__(self, cluster: Cluster, rng: Random, node_timeout_ms: int) -> None:
         self._cluster = cluster
@@ -100,7 +100,7 @@ class Operator:
     # Epochs that nobody has heard of
 
     def outgrow(self) -> None:
-        """Cut off a random shard, whose nodes then force fail-overs between themselves. The shard comes back
+        """Cut off a random shard, whose nodes then force failovers between themselves. The shard comes back
         with an epoch that nobody has heard of.
         """
         numbers = [node.number for node in self._cluster.nodes]

@@ -82,7 +82,7 @@ class Weather:
 
 
 class Network:
-    """Machines are numbers; `groups` holds each machine's side of a partition."""
+    """A simulated network. Machines are numbers; `groups` holds each machine's side of a partition."""
 
     def __init__(self, agenda: Agenda, rng: Random, machine_count: int) -> None:
         self.weather = Weather()
@@ -152,7 +152,7 @@ class Network:
         self._listeners[address] = process
 
     def process_died(self, address: Address) -> None:
-        """Its kernel closes its connections and refuses new ones from now on."""
+        """Close a dead process's connections and refuse new ones, as its kernel would."""
         process = self._listeners.pop(address)
         for end in self._ends_of(process):
             self.close(end)

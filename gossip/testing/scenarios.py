@@ -295,7 +295,7 @@ def _each(step: Callable[[int], None], args: list[str]) -> None:
 
 
 def _numbers(text: str) -> list[int]:
-    """`1,2` or `3..6`, or both."""
+    """Parse node numbers: `1,2` or `3..6`, or both."""
     numbers: list[int] = []
     for part in text.split(","):
         first, _, last = part.partition("..")

@@ -44,7 +44,7 @@ def play(seed: int, chaos_ms: int = 20_000) -> Site:
 def replace_primary(seed: int, *, pause: bool) -> int:
     """Kill or pause the primary of a healthy site; returns the milliseconds until all sentinels switch.
 
-    Raises InvariantError if that takes too long, or if another fail-over follows.
+    Raises InvariantError if that takes too long, or if another failover follows.
     """
     rng = Random(seed)
     settings: Lines = [("down-after-milliseconds", NAME, str(_CALM_DOWN_AFTER_MS))]
@@ -59,7 +59,7 @@ def replace_primary(seed: int, *, pause: bool) -> int:
     took_ms = site.agenda.now_ms - began_ms
     site.advance(_CALM_MS)
     if len(site.leaders) != 1:
-        raise InvariantError(f"seed {seed}: {len(site.leaders)} fail-overs\n" + "\n".join(site.trace))
+        raise InvariantError(f"seed {seed}: {len(site.leaders)} failovers\n" + "\n".join(site.trace))
     return took_ms
 
 

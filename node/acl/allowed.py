@@ -14,7 +14,10 @@ from node.registry.spec import Flag
 
 
 class Commands:
-    """Only node.acl.rules changes an instance, and only before any selector uses it."""
+    """The commands that a selector allows.
+
+    Only node.acl.rules changes an instance, and only before any selector uses it.
+    """
 
     __slots__ = ("all", "exceptions", "first_arguments", "future", "rules")
 

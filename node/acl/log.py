@@ -30,7 +30,7 @@ class Context(Enum):
 
 @dataclass(slots=True)
 class Entry:
-    """Times are Unix time; `client` is the line of CLIENT LIST."""
+    """An entry of ACL LOG. Times are Unix time; `client` is the line of CLIENT LIST."""
 
     id: int
     reason: Reason
@@ -44,7 +44,7 @@ class Entry:
 
 
 class AclLog:
-    """At most acllog-max-len entries, newest first."""
+    """The log of denials: at most acllog-max-len entries, newest first."""
 
     def __init__(self, limit: Callable[[], int]) -> None:
         self._limit = limit

@@ -207,7 +207,7 @@ class Rules:
         commands.record(command.title, allowed)
 
     def _allow_part(self, commands: Commands, text: bytes) -> None:
-        """`command|subcommand`, or `command|argument` of a command without subcommands."""
+        """Allows `command|subcommand`, or `command|argument` of a command without subcommands."""
         name, _, part = text.rpartition(b"|")
         command = self._catalog.find(name)
         if command is None:

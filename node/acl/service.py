@@ -158,7 +158,9 @@ class Acl(Logins):
         self._changed()
 
     def _weight(self, line: Line) -> int:
-        """Of several lines for one user, the one with the highest weight wins. This is needed because CONFIG
+        """Ranks a `user` line by its source.
+
+        Of several lines for one user, the one with the highest weight wins. This is needed because CONFIG
         REWRITE copies users from other files and from the command line into the main file.
         """
         return (line.source == self._config.path) + 2 * (line.source == COMMAND_LINE)
@@ -213,7 +215,7 @@ class Acl(Logins):
             self._log_denial(client, Reason.TLS_CERT, Context.TOPLEVEL, b"", names[-1])
 
     def authenticate_node(self, client: Client, secret: bytes, command: bytes) -> bool:
-        """A node may do nothing but fetch slots."""
+        """Logs in another node by the cluster's secret; it may then only fetch slots."""
         if self.node_secrets is None:
             raise CommandError(b"ERR Cannot authenticate as an internal connection on non-cluster instances")
         if not sum(compare_digest(secret, known) for known in self.node_secrets()):
@@ -368,7 +370,7 @@ class Acl(Logins):
         return users
 
     def _follow_password(self, password: bytes) -> None:
-        """requirepass is the only password of `default`."""
+        """Makes requirepass the only password of `default`."""
         default = self.users[DEFAULT]
         default.no_password = not password
         default.passwords = [password_hash(password)] if password else []

@@ -16,8 +16,9 @@ DEFAULT = b"default"
 
 
 class User:
-    """A new user is disabled and has no permissions. The first selector is its own; others are in
-    parentheses.
+    """An ACL user.
+
+    A new user is disabled and has no permissions. The first selector is its own; others are in parentheses.
 
     `logins` holds the last login with each password, by password hash.
     """

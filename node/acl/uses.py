@@ -40,7 +40,10 @@ DatabaseUse = tuple[int, int]
 
 
 class ChannelUse(NamedTuple):
-    """`at` is the argument index. A pattern is compared literally with the patterns in the rules."""
+    """A channel or pattern that a request names.
+
+    `at` is the argument index. A pattern is compared literally with the patterns in the rules.
+    """
 
     at: int
     is_pattern: bool

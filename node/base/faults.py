@@ -27,7 +27,10 @@ class Cancellable(Protocol):
 
 
 class Faults:
-    """`after` schedules a callback after a delay in milliseconds. `on_cut` and `on_healed` get the peers."""
+    """The faults injected into this node.
+
+    `after` schedules a callback after a delay in milliseconds. `on_cut` and `on_healed` get the peers.
+    """
 
     def __init__(self, after: Callable[[int, Callable[[], None]], Cancellable]) -> None:
         self._after = after

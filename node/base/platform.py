@@ -67,7 +67,7 @@ if sys.platform == "linux" and IS_LINUX:  # the first condition is for the type 
         return len(os.sched_getaffinity(0))
 
     def disable_huge_pages() -> None:
-        """For this process and its children. Raises OSError."""
+        """Disables transparent huge pages for this process and its children. Raises OSError."""
         import ctypes  # ctl does without it
 
         if ctypes.CDLL(None, use_errno=True).prctl(_PR_SET_THP_DISABLE, *map(ctypes.c_ulong, (1, 0, 0, 0))):
@@ -142,7 +142,7 @@ else:
     _FROM_SELECTOR = {theirs: ours for ours, theirs in _TO_SELECTOR.items()}
 
     class _SelectorPoller:
-        """On macOS the selector is a kqueue."""
+        """Imitates epoll with a selector, which on macOS is a kqueue."""
 
         def __init__(self) -> None:
             self._selector = selectors.DefaultSelector()
@@ -174,7 +174,10 @@ else:
         return made
 
     def hides_listener(family: int, address: tuple[Any, ...]) -> bool:
-        """With SO_REUSEADDR, macOS binds one address of a port that another process has on all addresses."""
+        """Whether another process already listens at this address.
+
+        With SO_REUSEADDR, macOS binds one address of a port that another process has on all addresses.
+        """
         with socket.socket(family, socket.SOCK_STREAM) as probe:
             probe.settimeout(_CONNECT_S)
             return probe.connect_ex(address) == 0
@@ -198,7 +201,7 @@ else:
         """Transparent huge pages are a feature of Linux."""
 
     def show_command(args: Sequence[str]) -> None:
-        """`ps` goes on showing the command of the parent."""
+        """Does nothing: `ps` goes on showing the parent's command."""
 
     def resident_bytes() -> tuple[int, int]:
         """Private memory cannot be told apart at a low cost."""
@@ -215,7 +218,7 @@ else:
             return 0
 
     def boot_id() -> str:
-        """It also changes when the clock is set."""
+        """Returns an ID of the machine's current boot. It also changes when the clock is set."""
         return f"booted-{psutil.boot_time():.0f}"
 
     def birth_of(pid: int) -> str | None:

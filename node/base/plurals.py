@@ -4,5 +4,5 @@ from __future__ import annotations
 
 
 def plural(count: int, noun: str) -> str:
-    """`1 key`, `2 keys`."""
+    """Formats a count with its noun: `1 key`, `2 keys`."""
     return f"{count} {noun}{'' if count == 1 else 's'}"

@@ -15,7 +15,7 @@ _HIERARCHIES = (
 
 
 def usable_processors(root: Path = Path("/")) -> int:
-    """Those of its affinity mask, or fewer if a cgroup that contains it has a quota."""
+    """Counts the processors of the affinity mask, or fewer if a cgroup has a quota."""
     count = processor_count()
     for line in _read(root / "proc/self/cgroup").splitlines():
         _, controllers, path = line.split(":", 2)

@@ -33,7 +33,7 @@ def at_once(steps: Steps[T]) -> T:
 
 
 def until(steps: Steps[T], deadline_s: float) -> Steps[T]:
-    """Like `steps`, but raises LateError if one ends after a time of `time.monotonic`, and more follow."""
+    """Runs `steps` until a time of `time.monotonic`. Raises LateError if some are left then."""
     with closing(steps):
         while True:
             try:

@@ -28,7 +28,7 @@ Report = Callable[[BaseException, Client | None], None]
 
 
 class Pause:
-    """One reason to hold requests back. A node may be paused by a client and by a fail-over at once."""
+    """One reason to hold requests back. A node may be paused by a client and by a failover at once."""
 
     __slots__ = ("all_commands", "until_ms")
 

@@ -4,7 +4,7 @@ The bus carries out the core's effects (open, send, close) and reports what happ
 nothing. All links share one poller, so a link costs nothing while it is quiet. A *round* reports
 what was read from the ready links, for at most SLICE_S. Frames are gathered per link until `flush`, which
 takes one system call for each link. Bytes that the socket does not take wait until it is ready, so one slow
-peer delays nobody. A connection attempt has no time-out here: the core closes a link that stays silent.
+peer delays nobody. A connection attempt has no timeout here: the core closes a link that stays silent.
 
 Published messages bypass the core. A link that carries them becomes *direct* (`node.cluster.link`): the event
 loop reads it, also while the bus rests, and only its other frames wait for a round.
@@ -381,7 +381,7 @@ class Bus:
         self._events.failed(link.id, refused=refused)
 
     def _connected(self, link: BusLink) -> None:
-        """A connection attempt has ended."""
+        """Handles the outcome of a connection attempt."""
         plain = link.socket
         if link.id not in self._links:
             return

@@ -116,7 +116,7 @@ class Router:
         keys: list[bytes],
         asking: bool,
     ) -> bytes | None:
-        """None when the request is served here, else the error or redirect it gets."""
+        """Returns the request's error or redirect, or None if it is served here."""
         state = self._core.state
         if self._core.copies.original:
             return b"-%b\r\n" % copy_error(self._core)
@@ -202,7 +202,7 @@ class Router:
         return TRYAGAIN if here else self._redirect(b"ASK", client, slot, target)
 
     def _redirect(self, kind: bytes, client: Client, slot: int, owner: Member) -> bytes:
-        """An empty host means the one that the client already used."""
+        """Encodes a redirect. An empty host means the one that the client already used."""
         values = audience(self._config, client.address, over_tls=client.over_tls)
         return b"-%b %d %b:%d\r\n" % (kind, slot, (values.host(owner) or "").encode(), values.port(owner))
 

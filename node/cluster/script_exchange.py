@@ -47,7 +47,10 @@ _KEPT, _EVICTABLE = b"k", b"e"  # precede a script's text
 
 
 class _Fetch(NamedTuple):
-    """`names` are those of the missing scripts. `awaited` has the nodes that are yet to answer, by ID."""
+    """A pending request for scripts.
+
+    `names` are those of the missing scripts. `awaited` has the nodes that are yet to answer, by ID.
+    """
 
     client: Client
     kind: int
@@ -56,7 +59,10 @@ class _Fetch(NamedTuple):
 
 
 class ScriptExchange:
-    """One per node of a cluster. `restore_libraries` loads and propagates a payload of FUNCTION DUMP."""
+    """Exchanges scripts and functions with the other nodes.
+
+    `restore_libraries` loads and propagates a payload of FUNCTION DUMP.
+    """
 
     def __init__(
         self,
@@ -146,7 +152,7 @@ class ScriptExchange:
             self._forwarded_bytes += len(text)
 
     def _find(self, names: list[bytes]) -> list[Script]:
-        """Those of the scripts that this node has cached or forwarded."""
+        """Returns the named scripts that this node has cached or forwarded."""
         known = self._scripts.by_name
         if missing := {name for name in names if name not in known}:
             for text, name in self._forwarded.items():
@@ -177,7 +183,7 @@ class ScriptExchange:
     # Fetches
 
     def _fetch(self, client: Client, kind: int, names: list[bytes], peers: list[Member]) -> Block | None:
-        """Silent nodes are asked too, but not waited for."""
+        """Asks other nodes for missing scripts. Silent nodes are asked too, but not waited for."""
         number = next(self._numbers)
         self._send(peers, kind, number, names)
         awaited = {peer.node_id for peer in peers if peer.run not in self._silent}
@@ -236,7 +242,10 @@ class ScriptExchange:
                 self._send(new, _OFFER, 0, names)
 
     def received(self, sender: str, payload: bytes) -> None:
-        """The bus is also read in the middle of a long script, where the cache must not change."""
+        """Queues a message from another node.
+
+        The bus is also read in the middle of a long script, where the cache must not change.
+        """
         self._inbox.append((sender, payload))
         if len(self._inbox) == 1:
             self._timers.after(0, self._read_inbox)
@@ -274,7 +283,7 @@ class ScriptExchange:
             self._answered(peer, number)
 
     def _peers(self) -> list[Member]:
-        """Redis and Valkey send no `run`."""
+        """Returns the reachable Shoal nodes. Redis and Valkey send no `run`."""
         return [each for each in self._cluster.core.state.others() if each.run and not each.unreachable]
 
     def _send(self, peers: Sequence[Member], kind: int, number: int, items: Iterable[bytes]) -> None:
@@ -287,7 +296,7 @@ def _item_of(script: Script) -> bytes:
 
 
 def _decode(payload: bytes) -> tuple[int, int, list[bytes]]:
-    """Raises struct.error."""
+    """Decodes a message into its kind, number and items. Raises struct.error."""
     kind, number = _HEAD.unpack_from(payload)
     items, end = [], _HEAD.size
     while end < len(payload):

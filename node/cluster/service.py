@@ -74,7 +74,9 @@ SYNC_AFTER_S = 0.2
 
 
 class Cluster:
-    """One per node in cluster mode. Raises NodesFileError at construction when nodes.conf cannot be used.
+    """Drives the gossip core and carries out its effects.
+
+    Raises NodesFileError at construction when nodes.conf cannot be used.
 
     `fatal` shuts the node down with a reason. The services above register callbacks in `on_routes_changed`,
     `on_slots_lost`, `on_old_keys` and `on_note`.
@@ -307,7 +309,7 @@ class Cluster:
             self.core.heard(link.id, link.take_heard_ms(), self._clock.update_steady())
 
     def _recipients(self) -> tuple[dict[BusLink, bool], list[BusLink], bytes]:
-        """See `Publisher`."""
+        """Returns the links on which `Publisher` sends messages."""
         links = {
             member: link
             for member in self._state.others()
@@ -513,7 +515,7 @@ class Cluster:
         try:
             self.order(lambda core, now_ms: core.failover(FailoverMode.FORCE, now_ms))
         except CommandError as refused:
-            self._log.warning(f"No fail-over: {refused.text.decode()}")
+            self._log.warning(f"No failover: {refused.text.decode()}")
 
     def knows_history(self, replid: bytes) -> bool:
         """Whether our primary's new history may replace our data; if not, asks the primary about it."""
@@ -530,12 +532,12 @@ class Cluster:
     # Fault injection
 
     def cut_off(self, peers: frozenset[str]) -> None:
-        """From now on frames to and from these node ids vanish."""
+        """Drops all frames to and from these node ids from now on."""
         self.cut, self._publisher.is_stale = peers, True
         self.bus.end_direct_delivery()
 
     def drop_type(self, kind: int) -> None:
-        """From now on incoming messages of this type vanish; -1: none; -2: all."""
+        """Drops incoming messages of this type from now on; -1: none; -2: all."""
         self._dropped_type = kind
         self.bus.end_direct_delivery()
 

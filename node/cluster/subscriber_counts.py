@@ -48,7 +48,7 @@ class _Table(NamedTuple):
 
 
 class SubscriberCounts:
-    """One per node of a cluster."""
+    """Keeps copies of the other nodes' subscriber counts."""
 
     def __init__(
         self, context: NodeContext, *, scripting: Scripting, channels: Channels, cluster: Cluster
@@ -70,7 +70,7 @@ class SubscriberCounts:
     # Requests
 
     def refresh(self, client: Client) -> Block | None:
-        """A Block makes the client's request wait until the copies are current."""
+        """Returns a Block if the client's request must wait until the copies are current."""
         if client in self._counted and self._clients.clock.steady_ms - self._counted[client][1] < AGE_MS_MAX:
             return None
         if not self._waiting:
@@ -157,7 +157,10 @@ class SubscriberCounts:
         self._cluster.order(lambda core, now_ms: core.send_note([peer], payload, now_ms, SUBSCRIBER_NOTES))
 
     def received(self, sender: str, payload: bytes) -> None:
-        """The bus is also read in the middle of a long script, where the copies must not change."""
+        """Queues a message from another node.
+
+        The bus is also read in the middle of a long script, where the copies must not change.
+        """
         self._timers.after(0, partial(self._handle, sender, payload))
 
     def _handle(self, sender: str, payload: bytes) -> None:
@@ -195,7 +198,7 @@ def _encode(channels: Channels) -> bytes:
 
 
 def _decode(version: int, payload: bytes) -> _Table:
-    """Raises struct.error."""
+    """Decodes a node's subscriber counts. Raises struct.error."""
     table, end = _Table(version, {}, {}), _HEAD.size
     while end < len(payload):
         is_pattern, count, length = _ENTRY.unpack_from(payload, end)

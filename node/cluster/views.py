@@ -78,7 +78,10 @@ class NodeLine(NamedTuple):
 
 
 def node_lines(cluster: Cluster, members: Iterable[Member], audience: Audience) -> list[NodeLine]:
-    """A copy hides the addresses of other nodes, which belong to the real cluster."""
+    """Returns the lines of CLUSTER NODES.
+
+    A copy hides the addresses of other nodes, which belong to the real cluster.
+    """
     state, is_copy = cluster.core.state, bool(cluster.core.copies.original)
     lines = []
     for member in members:
@@ -113,7 +116,10 @@ def shards(cluster: Cluster) -> list[list[Member]]:
 
 
 def health(member: Member, loading: bool) -> str:
-    """`online`, `fail` or `loading`, for CLUSTER SHARDS. A merely suspected member is not `fail`."""
+    """Returns the health for CLUSTER SHARDS: `online`, `fail` or `loading`.
+
+    A merely suspected member is not `fail`.
+    """
     if member.failed:
         return "fail"
     if loading if member.myself else member.is_replica and member.offset == 0:

@@ -75,7 +75,7 @@ def getuser(acl: Acl, client: Client, argv: list[bytes]) -> bytes:
 
 
 def _logins(acl: Acl, user: User, client: Client) -> bytes:
-    """For each password: the clients logged in with it, and the time and client of the last login."""
+    """Reports the clients that are logged in with each password, and its last login."""
     replies = []
     for password, clients in acl.clients_by_password(user).items():
         at_ms, last = user.logins.get(password, (0, None))

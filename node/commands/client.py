@@ -240,7 +240,7 @@ def unpause(clients: Clients, _client: Client, _argv: list[bytes]) -> bytes:
     complexity="O(1)", needs=Clients, route=Route.SESSION,
 )  # fmt: skip
 def unblock(clients: Clients, caller: Client, argv: list[bytes]) -> bytes:
-    """Unblocks a client in a blocking command, with a time-out or an error."""
+    """Unblocks a client in a blocking command, with a timeout or an error."""
     if len(argv) > 4:
         raise _too_many_arguments(argv)
     reason = argv[3].upper() if len(argv) == 4 else b"TIMEOUT"

@@ -19,7 +19,10 @@ DISABLED = b"ERR This instance has cluster support disabled"
 
 @dataclass
 class ClusterAccess:
-    """`installed` and `installed_migrations` are None when cluster-enabled is no."""
+    """Gives commands the services of cluster mode.
+
+    `installed` and `installed_migrations` are None when cluster-enabled is no.
+    """
 
     config: Config
     installed: Cluster | None
@@ -29,19 +32,19 @@ class ClusterAccess:
 
     @property
     def cluster(self) -> Cluster:
-        """Raises CommandError without cluster mode."""
+        """Returns the cluster service. Raises CommandError without cluster mode."""
         if self.installed is None:
             raise CommandError(DISABLED)
         return self.installed
 
     @property
     def migrations(self) -> Migrations:
-        """Raises CommandError without cluster mode."""
+        """Returns the slot migration service. Raises CommandError without cluster mode."""
         if self.installed_migrations is None:
             raise CommandError(DISABLED)
         return self.installed_migrations
 
     def require(self) -> None:
-        """For commands that need the mode but not the service. Raises CommandError."""
+        """Checks that cluster mode is enabled. Raises CommandError."""
         if self.installed is None:
             raise CommandError(DISABLED)

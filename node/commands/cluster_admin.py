@@ -131,7 +131,7 @@ def failover(access: ClusterAccess, log: Log, client: Client, argv: list[bytes])
         if not client.from_primary:
             raise
         log.warning(
-            f"Cannot start the fail-over that the primary requested: {refused.text.decode()}"
+            f"Cannot start the failover that the primary requested: {refused.text.decode()}"
         )  # others may still be elected
     return OK
 

@@ -106,7 +106,7 @@ class _Order(NamedTuple):
 
 
 def _order(client: Client, argv: list[bytes]) -> _Order:
-    """Raises CommandError."""
+    """Parses the arguments of SETSLOT. Raises CommandError."""
     action = _ACTIONS.get(argv[3].upper())
     if action is None:
         raise CommandError(_BAD_ACTION)

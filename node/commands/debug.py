@@ -155,7 +155,7 @@ def _force_defrag(deps: DebugDeps, _client: Client, argv: list[bytes]) -> bytes:
 
 @SUBCOMMANDS.add(b"JMAP", arity=2, help=("JMAP", "    Do nothing."))
 def _jmap(_deps: DebugDeps, _client: Client, _argv: list[bytes]) -> bytes:
-    """There is no Java heap to dump; test suites of several servers ask for it."""
+    """Does nothing; the test suites of several servers call it."""
     return OK
 
 

@@ -34,7 +34,7 @@ SUITE_SUBCOMMANDS = Subcommands()
 
 
 def _switch(value: bytes) -> bool:
-    """Raises CommandError."""
+    """Parses 0 or 1. Raises CommandError."""
     if value not in (b"0", b"1"):
         raise CommandError(SYNTAX)
     return value == b"1"
@@ -73,7 +73,7 @@ def _drop_messages(deps: DebugDeps, _client: Client, argv: list[bytes]) -> bytes
     arity=3,
     help=(
         "PAUSE-CRON (0|1)",
-        "    Pause or resume background work: active expiry, rates and time-outs.",
+        "    Pause or resume background work: active expiry, rates and timeouts.",
     ),
 )
 def _pause_cron(deps: DebugDeps, _client: Client, argv: list[bytes]) -> bytes:

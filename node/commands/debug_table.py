@@ -52,7 +52,10 @@ Handler: TypeAlias = Callable[[DebugDeps, Client, list[bytes]], bytes]
 
 
 class Subcommand(NamedTuple):
-    """`arity` counts DEBUG and the subcommand too (negative: at least), as in `node.registry.spec`."""
+    """A subcommand of DEBUG.
+
+    `arity` counts DEBUG and the subcommand too (negative: at least), as in `node.registry.spec`.
+    """
 
     arity: int
     help: tuple[str, ...]

@@ -49,7 +49,10 @@ def start(hot_keys: HotKeys, access: ClusterAccess, _client: Client, argv: list[
 
 
 def _wanted(access: ClusterAccess, argv: list[bytes]) -> Wanted:
-    """METRICS is the first option, and the others may come in any order. Raises CommandError."""
+    """Parses the options of HOTKEYS START.
+
+    METRICS is the first option, and the others may come in any order. Raises CommandError.
+    """
     if len(argv) < 4 or argv[2].upper() != b"METRICS":
         raise CommandError(_NO_METRICS)
     metrics, position = _metrics(argv)

@@ -91,7 +91,10 @@ def histogram(
 
 
 def _named(table: Table, names: list[bytes]) -> list[Command]:
-    """A container name selects the container and all its subcommands; unknown names are ignored."""
+    """Returns the named commands.
+
+    A container name selects the container and all its subcommands; unknown names are ignored.
+    """
     if not names:
         return table.called()
     found: dict[Command, None] = {}

@@ -47,7 +47,7 @@ def migrate(moving: Moving, client: Client, argv: list[bytes]) -> bytes | Block:
 
 
 def _order(argv: list[bytes]) -> Order:
-    """Raises CommandError."""
+    """Parses the arguments of MIGRATE. Raises CommandError."""
     copy = replace = False
     auth: tuple[bytes, ...] = ()
     keys = [argv[3]]
@@ -87,5 +87,5 @@ def _order(argv: list[bytes]) -> Order:
 
 
 def _port(text: bytes) -> int:
-    """0 for an invalid port. Nothing listens there, so MIGRATE reports that it cannot connect."""
+    """Parses a port; 0 if it is invalid. Nothing listens there, so MIGRATE reports that it cannot connect."""
     return int(text) if text.isdigit() and len(text) <= 5 and int(text) < 65536 else 0

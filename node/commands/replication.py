@@ -95,7 +95,7 @@ def failover(replication: Replication, config: Config, _client: Client, argv: li
 
 
 def _failover_options(argv: list[bytes]) -> FailoverOptions:
-    """Raises CommandError."""
+    """Parses the arguments of FAILOVER. Raises CommandError."""
     target: tuple[str, int] | None = None
     timeout_ms: int | None = None
     force = False

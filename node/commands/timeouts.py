@@ -1,4 +1,4 @@
-"""The time-out of a command that may wait, in milliseconds."""
+"""The timeout of a command that may wait, in milliseconds."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from node.registry.args import integer
 
 
 def deadline_ms(client: Client, text: bytes) -> int | None:
-    """Converts a time-out to a deadline in Unix milliseconds; None for 0 (no limit). Raises CommandError."""
+    """Converts a timeout to a deadline in Unix milliseconds; None for 0 (no limit). Raises CommandError."""
     timeout_ms = integer(text, b"ERR timeout is not an integer or out of range")
     if timeout_ms < 0:
         raise CommandError(b"ERR timeout is negative")

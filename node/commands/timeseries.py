@@ -46,7 +46,10 @@ _ORDER = itemgetter(2, 0)
 
 @dataclass
 class LabelQuery:
-    """`range` is two timestamps and the options of TS.RANGE. `reducer` is empty without GROUPBY."""
+    """A query of time series by their labels.
+
+    `range` is two timestamps and the options of TS.RANGE. `reducer` is empty without GROUPBY.
+    """
 
     name: bytes
     acl: Acl
@@ -85,7 +88,10 @@ class LabelQuery:
         return found
 
     def _other_moving_series(self, client: Client, slots: bytes, matches: set[bytes]) -> Steps[list[bytes]]:
-        """After a failed MIGRATE, the importing node may have copies of these whose old labels match."""
+        """Returns the series in migrating slots that do not match.
+
+        After a failed MIGRATE, the importing node may have copies of these whose old labels match.
+        """
         moving = [slot for slot, mark in enumerate(slots) if mark == REPORTED]
         keys = (key for slot in moving for key in client.db.slot_keys(slot, client.db.count))
         series: list[bytes] = []
@@ -100,7 +106,10 @@ class LabelQuery:
         return series
 
     def _readable(self, client: Client, rows: list[Row]) -> list[Row]:
-        """Only a list of names leaves out those that the user may not read."""
+        """Applies the user's key permissions to the rows.
+
+        Only a list of names leaves out those that the user may not read.
+        """
         if client.permissions is None:
             return rows
         readable = [row for row in rows if self.acl.may_read(client, self.name, row[0])]

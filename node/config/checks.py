@@ -39,13 +39,13 @@ def hostname(value: str) -> None:
 
 
 def node_name(value: str) -> None:
-    """A human-readable name, without the characters that are special in nodes.conf."""
+    """Checks that a name has no characters that are special in nodes.conf."""
     if _NOT_IN_NODE_NAMES.search(value):
         raise ConfigError("Announced human node name contained invalid character")
 
 
 def zone(value: str) -> None:
-    """An availability zone; it appears in INFO and in nodes.conf, where some characters are special."""
+    """Checks that an availability zone has no characters that are special in INFO or nodes.conf."""
     if _NOT_IN_NODE_NAMES.search(value):
         raise ConfigError("Availability zone contained invalid character")
 
@@ -101,7 +101,7 @@ def multiple_of_8(value: int) -> None:
 
 
 def power_of_two(directive: str) -> Callable[[int], None]:
-    """1, 2, 4 and so on."""
+    """Returns a check that a value is a power of two."""
 
     def check(value: int) -> None:
         if value & (value - 1):

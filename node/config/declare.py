@@ -94,7 +94,7 @@ def choice(
     synonyms: dict[str, str] | None = None,
     **rules: Unpack[Rules],
 ) -> Directive[str]:
-    """One of several words."""
+    """Declares a directive whose value is one of several words."""
     return Directive(name, Choice(words, synonyms), default, doc, **rules)
 
 

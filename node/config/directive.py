@@ -41,7 +41,7 @@ class Kind(abc.ABC, Generic[T]):
 
     @abc.abstractmethod
     def format(self, value: T) -> bytes:
-        """As CONFIG GET prints it."""
+        """Formats a value for CONFIG GET."""
 
     def combine(self, earlier: T, later: T) -> T:
         """Merges the values of two lines in one file, for kinds that accumulate."""
@@ -104,7 +104,7 @@ class Directive(Generic[T]):
         return self.ignored and f"Directive {self.name} is accepted but has no effect: {self.ignored}"
 
     def format(self, value: T) -> bytes:
-        """As CONFIG GET prints it."""
+        """Formats a value for CONFIG GET."""
         return self.kind.format(value)
 
     def lines(self, value: T) -> list[FileLine]:

@@ -286,7 +286,7 @@ class _Reader:
 
 
 def _decoded(data: bytes, source: str) -> bytes:
-    """Raises ConfigFileError."""
+    """Converts a file's text to UTF-8. Raises ConfigFileError."""
     try:
         return decoded(data)
     except TextError as wrong:

@@ -46,7 +46,7 @@ def parse_memory(arg: bytes) -> int | None:
 
 
 def format_memory(size_bytes: int) -> bytes:
-    """With the largest unit (gb, mb, kb) that divides it, as CONFIG REWRITE writes it."""
+    """Formats a size with the largest unit (gb, mb, kb) that divides it, for CONFIG REWRITE."""
     for unit, shift in ((b"gb", 30), (b"mb", 20), (b"kb", 10)):
         if size_bytes and size_bytes % (1 << shift) == 0:
             return b"%d%s" % (size_bytes >> shift, unit)
@@ -54,7 +54,7 @@ def format_memory(size_bytes: int) -> bytes:
 
 
 def _parse_percent(arg: bytes) -> int | None:
-    """75 for `75%`; None if `arg` is no percentage. Raises ConfigError above 100."""
+    """Parses `75%` as 75; None if `arg` is not a percentage. Raises ConfigError above 100."""
     percent = parse_integer(arg[:-1]) if arg.endswith(b"%") else None
     if percent is None or percent < 0:
         return None
@@ -64,7 +64,7 @@ def _parse_percent(arg: bytes) -> int | None:
 
 
 class YesNo(Kind[bool]):
-    """`yes` or `no`."""
+    """A boolean: `yes` or `no`."""
 
     def parse(self, args: Sequence[bytes], _old: bool, /) -> bool:
         arg = args[0].lower()

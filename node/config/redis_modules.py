@@ -124,5 +124,8 @@ def settings_of(
 
 
 def from_older_form(name: bytes, value: bytes) -> bytes:
-    """In a module's arguments and in FT.CONFIG, -1 results means no limit."""
+    """Converts a module setting's value to that of its directive.
+
+    In a module's arguments and in FT.CONFIG, -1 results means no limit.
+    """
     return b"%d" % (1 << 31) if value == b"-1" and name.endswith(b"-results") else value

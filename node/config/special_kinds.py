@@ -76,7 +76,10 @@ class SavePoints(Kind[tuple[SavePoint, ...]]):
 
 
 class BufferLimit(NamedTuple):
-    """A client is dropped above `hard_bytes`, or after `soft_seconds` above `soft_bytes`; 0 is no limit."""
+    """A limit on a client's output buffer.
+
+    A client is dropped above `hard_bytes`, or after `soft_seconds` above `soft_bytes`; 0 is no limit.
+    """
 
     hard_bytes: int
     soft_bytes: int
@@ -344,7 +347,7 @@ class Percentiles(Kind[tuple[float, ...]]):
 
 
 def _flags(args: Sequence[bytes], known: Sequence[str]) -> frozenset[str]:
-    """One or more of the `known` words, in any case. Raises ConfigError."""
+    """Parses one or more of the `known` words, in any case. Raises ConfigError."""
     flags = frozenset(arg.lower().decode("latin-1") for arg in args)
     if not flags or not flags <= set(known):
         raise ConfigError(f"argument(s) must be one of the following: {', '.join(known)}")

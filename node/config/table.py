@@ -742,7 +742,7 @@ CLUSTER_ALLOW_PUBSUBSHARD_WHEN_DOWN = yes_no(
 CLUSTER_REPLICA_VALIDITY_FACTOR = integer(
     "cluster-replica-validity-factor",
     10,
-    "How many node time-outs a replica may lag and still stand for election; 0: no limit.",
+    "How many node timeouts a replica may lag and still stand for election; 0: no limit.",
     alias="cluster-slave-validity-factor",
 )
 CLUSTER_MANUAL_FAILOVER_TIMEOUT = integer(

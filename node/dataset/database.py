@@ -197,7 +197,7 @@ class Database(Keyspace):
             self.slots[slot] = None
 
     def set_expiry(self, key: bytes, expire_at_ms: int) -> None:
-        """The key must exist."""
+        """Sets the expiry time of a key, which must exist."""
         self.expiries.set(key, expire_at_ms)
 
     # Key usage, for LRU and LFU

@@ -37,7 +37,10 @@ def known_to_older(argv: list[bytes]) -> list[bytes] | None:
 
 
 def may_be_new(data: bytes | memoryview) -> bool:
-    """False if older servers know all of these encoded commands. They may be cut before an argument."""
+    """Whether any of these encoded commands may be unknown to older servers.
+
+    They may be cut before an argument.
+    """
     return data[:1] in _NEW_TYPES or _NEW.search(data) is not None
 
 

@@ -12,7 +12,10 @@ from node.engine.core import lazyfree as engine
 
 
 class LazyFree:
-    """Only drops references to partitions, so a partition that is still held elsewhere stays intact."""
+    """Frees flushed databases in slices.
+
+    It only drops references, so a partition that is held elsewhere stays intact.
+    """
 
     def __init__(self) -> None:
         self._partitions: list[Sized] = []

@@ -21,7 +21,7 @@ class Collection(Protocol):
     """As TYPE answers: list, set, zset, hash, stream, array."""
 
     def encoding(self) -> bytes:
-        """As OBJECT ENCODING answers."""
+        """Returns the name that OBJECT ENCODING shows."""
 
     def copy(self) -> Collection:
         """An independent copy."""

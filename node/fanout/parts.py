@@ -62,7 +62,7 @@ class Wanted(NamedTuple):
     argument: Any = None
 
     def encode(self) -> bytes:
-        """Without an argument, earlier releases understand it."""
+        """Encodes the request. Without an argument, earlier releases understand it."""
         bitmap = None if self.imported is None else self.imported.bitmap()
         if self.argument is not None:
             return pack((bitmap, self.excluded, self.argument))
@@ -70,7 +70,7 @@ class Wanted(NamedTuple):
 
     @classmethod
     def decode(cls, data: bytes) -> Wanted:
-        """Raises CommandError."""
+        """Decodes a request. Raises CommandError."""
         if not data:
             return _OWN_SLOTS
         try:
@@ -88,7 +88,10 @@ _OWN_SLOTS = Wanted()
 
 
 class Part(NamedTuple):
-    """`migrating` has the ID of the node that a slot's keys go to. Without `slots` there is no content."""
+    """One node's part of the result.
+
+    `migrating` has the ID of the node that a slot's keys go to. Without `slots` there is no content.
+    """
 
     slots: SlotSet
     migrating: dict[int, str]
@@ -97,7 +100,7 @@ class Part(NamedTuple):
 
 
 class Shard(NamedTuple):
-    """This node as one that is asked for parts. The steps raise CommandError."""
+    """Computes this node's parts. The steps raise CommandError."""
 
     core: Core
     config: Config
@@ -148,7 +151,7 @@ class Shard(NamedTuple):
         return at_once(until(self._part(query, client, wanted, self._owned()), deadline_s))
 
     def _owned(self) -> SlotSet | None:
-        """None if the node serves no keys."""
+        """Returns this node's slots, or None if it serves no keys."""
         core = self.core
         serves = core.ok or self.config[directives.CLUSTER_ALLOW_READS_WHEN_DOWN]
         return (
@@ -390,7 +393,7 @@ class _Calls:
 
 
 async def delete_keys(proxy: Proxy, config: Config, client: Client, keys: Sequence[bytes]) -> None:
-    """By ordinary commands, which follow the keys while slots move. Raises CommandError."""
+    """Deletes keys by ordinary commands, which follow them while slots move. Raises CommandError."""
     courier, pool = Courier(config, proxy.topology, client), proxy.lend_pool(client)
     parcels = (Parcel(key_slot(key), pool.requests.encode(b"DEL", key)) for key in keys)
     try:

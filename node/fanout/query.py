@@ -55,23 +55,29 @@ class Shards(Protocol):
 
 
 class _Divided(Protocol):
-    """The methods raise CommandError. Other clients are served between their steps."""
+    """A query of which each shard computes a part.
+
+    The methods raise CommandError. Other clients are served between their steps.
+    """
 
     @property
     def timeout_ms(self) -> int:
-        """0: none."""
+        """The query's timeout; 0 for none."""
 
     @property
     def allows_partial(self) -> bool:
         """Whether a part that is missing or late is left out. If not, it is an error."""
 
     def part(self, client: Client, scope: Scope) -> Steps[Any]:
-        """This node's part, which must survive msgpack."""
+        """Computes this node's part, which msgpack must be able to encode."""
 
 
 class OneRound(_Divided, Protocol):
     def reply(self, client: Client, parts: list[Any], is_partial: bool) -> Steps[bytes]:
-        """From the parts of all nodes. One node may have several, and a partial answer may have none."""
+        """Builds the reply from the parts of all nodes.
+
+        One node may have several, and a partial answer may have none.
+        """
 
 
 class SeveralRounds(_Divided, Protocol):
@@ -89,11 +95,11 @@ def deadline_of(query: Query) -> float:
 
 class Budget(Protocol):
     def charge(self, size_bytes: int) -> None:
-        """Raises CommandError."""
+        """Counts memory toward the query's limit. Raises CommandError above it."""
 
 
 class QueryMemory(Protocol):
-    """See `node.search.budget`."""
+    """Gives each query a memory budget: see `node.search.budget`."""
 
     def budget(self, client: Client | None = None) -> Budget: ...
 
@@ -106,10 +112,10 @@ class Definitions(Protocol):
         """Whether a change is on its way, so that a query must catch up first."""
 
     def version_for(self, argv: list[bytes]) -> bytes | None:
-        """Of those that a request uses; None if it uses none."""
+        """Returns the version of the definitions that a request uses; None if it uses none."""
 
     def indexed(self, argv: list[bytes]) -> Steps[None]:
-        """Until the request need not wait for keys to be indexed."""
+        """Waits until the keys that the request needs are indexed."""
 
     async def catch_up(self) -> None:
         """Makes the copies equal."""

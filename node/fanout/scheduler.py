@@ -22,7 +22,10 @@ SLICE_S = 0.001
 
 
 class Scheduler:
-    """One per node. `is_alone` says whether a callback of the event loop may read keys."""
+    """Runs the slices of queries between turns.
+
+    `is_alone` says whether a callback of the event loop may read keys.
+    """
 
     def __init__(self, context: NodeContext, *, is_alone: Callable[[], bool]) -> None:
         self.clients = context.clients

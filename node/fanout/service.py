@@ -57,7 +57,10 @@ _IN_UNIT = b"ERR '%b' asks every shard of the cluster, so it cannot run in a tra
 
 
 class SpanningQueries:
-    """One per node. `core` is None outside a cluster. `proxy` gets a nursery, in case it has to start one."""
+    """Answers queries over all keys.
+
+    `core` is None outside a cluster. `proxy` gets a nursery, in case it has to start one.
+    """
 
     def __init__(
         self,
@@ -135,7 +138,10 @@ class SpanningQueries:
         return reply
 
     def _gather(self, job: Job, client: Client, argv: list[bytes], parse: Parse) -> Steps[bytes]:
-        """An error may be due to a definition that a node lacks, so it counts only after catching up."""
+        """Runs the query on all shards.
+
+        An error may be due to a definition that a node lacks, so it counts only after catching up.
+        """
         definitions, declared, attempt = self._definitions, self._declared(argv), 0
         if definitions.may_be_stale and definitions.version_for(declared):
             yield from job.wait_for(definitions.catch_up)
@@ -160,7 +166,7 @@ class SpanningQueries:
             attempt += 1
 
     def when_current(self, client: Client, reply: Callable[[], bytes]) -> bytes | Block:
-        """For a command that reads only definitions."""
+        """Answers a command that reads only definitions, once they are up to date."""
 
         async def later() -> bytes:
             await self._definitions.catch_up()
@@ -213,7 +219,7 @@ class SpanningQueries:
         return b""
 
     def block(self, client: Client, work: Callable[[], Awaitable[bytes]]) -> Block:
-        """`work` gives the reply, or raises CommandError."""
+        """Blocks the client until `work` returns the reply or raises CommandError."""
         scope = trio.CancelScope()
         block = Block(QUERYING, None, lambda: b"", scope.cancel, may_time_out=False)
 

@@ -27,7 +27,7 @@ _QUOTED = frozenset(b"\\\"'\n\r\t\a\b \x0b\x0c")
 
 
 class FileType(Enum):
-    """The value is the manifest's letter."""
+    """The type of an AOF file, by its letter in the manifest."""
 
     BASE = b"b"
     HISTORY = b"h"
@@ -55,7 +55,7 @@ class AofFile:
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
-    """`increments` are in the order of their commands."""
+    """The files of a multi-part AOF. `increments` are in the order of their commands."""
 
     base: AofFile | None = None
     increments: tuple[AofFile, ...] = ()
@@ -74,7 +74,10 @@ class Manifest:
         return b"".join(file.line() for file in self.all_files)
 
     def with_base(self, stem: str, suffix: str) -> tuple[Manifest, AofFile]:
-        """After a rewrite: a new base; the old one is history. `suffix` is `rdb` or `aof`."""
+        """Returns the manifest with a new base, and that base; the old one becomes history.
+
+        `suffix` is `rdb` or `aof`.
+        """
         sequence = self._next_sequence(FileType.BASE, ".base.")
         base = AofFile(f"{stem}.{sequence}.base.{suffix}", sequence, FileType.BASE)
         old = () if self.base is None else (replace(self.base, type=FileType.HISTORY),)
@@ -87,7 +90,7 @@ class Manifest:
         return replace(self, increments=(*self.increments, increment)), increment
 
     def with_rewritten(self, keep: int) -> Manifest:
-        """After a rewrite: all increments but the last `keep` are history."""
+        """Returns the manifest with all increments but the last `keep` marked as history."""
         count = len(self.increments) - keep
         old = tuple(replace(file, type=FileType.HISTORY) for file in reversed(self.increments[:count]))
         return replace(self, increments=self.increments[count:], history=(*old, *self.history))
@@ -106,7 +109,7 @@ class Manifest:
 
 
 def parse(data: bytes) -> Manifest:
-    """Raises ManifestError with Redis's reasons and the number of the line."""
+    """Parses a manifest. Raises ManifestError with Redis's reasons and the number of the line."""
     if not data:
         raise ManifestError("Found an empty AOF manifest")
     base: AofFile | None = None

@@ -130,7 +130,7 @@ class Scanner:
             raise AofFormatError(self.offset + at, f"the size of {what} is not a number")
 
     def _batch(self) -> Batch | None:
-        """None if the next command is incomplete. Raises AofFormatError."""
+        """Returns the next complete commands, or None. Raises AofFormatError."""
         batch = Batch(self.offset, self._framer.take_commands())
         if not batch.data and self._framer.is_damaged:
             self.check_rest()

@@ -83,7 +83,7 @@ class Cron:
                 self._sleep.deadline = min(self._sleep.deadline, self._next_round_s)
 
     def turn_ended(self, ack_count: int) -> None:
-        """A turn is activity, unless it served only acknowledgements, which idle replicas send too."""
+        """Counts a turn as activity, unless it served only acknowledgements, which idle replicas send too."""
         acks, others = self._served
         self._served = ack_count, self._stats.commands_processed - ack_count
         if ack_count == acks or self._served[1] != others:

@@ -37,8 +37,10 @@ class ShutdownError(Exception):
 
 
 class ShutdownOptions(NamedTuple):
-    """`save` None: as configured. `now`: wait for no replica. `force`: exit even if saving fails. `safe`: do
-    not shut down a primary that its cluster needs. `failover`: have a replica of such a primary take over at
+    """The options of SHUTDOWN.
+
+    `save` None: as configured. `now`: wait for no replica. `force`: exit even if saving fails. `safe`: do not
+    shut down a primary that its cluster needs. `failover`: have a replica of such a primary take over at
     once.
     """
 
@@ -127,7 +129,10 @@ class Lifecycle:
                 return
 
     def save_last(self, wanted: bool | None) -> None:
-        """Before the process ends: `wanted` as in ShutdownOptions.save. Raises ShutdownError."""
+        """Saves the data before the process ends; `wanted` is as in `ShutdownOptions.save`.
+
+        Raises ShutdownError.
+        """
         if self._loading.active or self._as_sentinel:
             return  # while loading, the file has more data than memory; a sentinel has no file
         if self._aof.is_starting:

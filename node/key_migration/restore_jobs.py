@@ -51,7 +51,7 @@ class _Load:
 
 
 class Loads:
-    """One per node."""
+    """Builds the values of large RESTORE payloads in slices."""
 
     def __init__(self, context: NodeContext) -> None:
         self._config = context.config

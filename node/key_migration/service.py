@@ -86,7 +86,7 @@ class _Job:
 
 
 class Moving:
-    """One per node. `in_cluster` sends keys as RESTORE-ASKING."""
+    """Runs MIGRATE. `in_cluster` sends keys as RESTORE-ASKING."""
 
     def __init__(
         self,
@@ -172,7 +172,7 @@ class Moving:
                 raise
 
     async def _send_all(self, job: _Job, target: Target) -> None:
-        """Raises WriteFailed, ReadFailed."""
+        """Sends the job's keys to the target. Raises WriteFailed, ReadFailed."""
         if not await self._introduce(job, target):
             return
         replace = job.order.replace
@@ -219,7 +219,7 @@ class Moving:
         return key in db.field_expiries.at or isinstance(self._peek(db, key), Stream)
 
     def _peek(self, db: Database, key: bytes) -> Value | None:
-        """No command is running, so an expiry that this finds must be propagated here."""
+        """Looks up a key. No command is running, so an expiry that this finds must be propagated here."""
         value = db.peek(key, db.key_slot(key), self._clock.update())
         if self._changes:
             self._apply_removed()

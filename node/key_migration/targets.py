@@ -58,7 +58,7 @@ def field_expiry_of(hello: Reply) -> FieldExpiry:
 
 
 class Target:
-    """One connection. The given time-out applies to each single wait, for a send or for a reply."""
+    """One connection. The given timeout applies to each single wait, for a send or for a reply."""
 
     def __init__(self, address: Address, client: Client) -> None:
         self.address = address
@@ -68,7 +68,7 @@ class Target:
         self._client = client
 
     async def send(self, pieces: Iterable[bytes], timeout_s: float) -> None:
-        """Raises WriteFailed."""
+        """Sends encoded requests. Raises WriteFailed."""
         try:
             await self._client.send(pieces, timeout_s)
         except LinkError as error:

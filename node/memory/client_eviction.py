@@ -17,7 +17,7 @@ from node.net.streams import note_over_limit
 
 
 class ClientEviction:
-    """One per node; `tick` is called every 100 ms."""
+    """Enforces maxmemory-clients; `tick` is called every 100 ms."""
 
     def __init__(self, context: NodeContext) -> None:
         self._config = context.config
@@ -26,7 +26,10 @@ class ClientEviction:
         self._clients = context.clients
 
     def _limit_bytes(self) -> int:
-        """0 means no limit. A percentage refers to maxmemory, and gives no limit if that is not set."""
+        """Returns maxmemory-clients in bytes; 0 means no limit.
+
+        A percentage refers to maxmemory, and gives no limit if that is not set.
+        """
         limit = self._config[MAXMEMORY_CLIENTS]
         return limit if limit >= 0 else self._config[MAXMEMORY] * -limit // 100
 

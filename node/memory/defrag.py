@@ -38,7 +38,7 @@ _CATCH_UP_S = 0.02  # pauses are shortened to make up for slices that were up to
 
 
 class Defrag:
-    """One per node."""
+    """Decides when active defragmentation runs, and for how long."""
 
     def __init__(self, context: NodeContext, *, watch: MemoryWatch, forks: Forks) -> None:
         self._config = context.config
@@ -115,11 +115,17 @@ class Defrag:
             self._is_purging = False
 
     def _waste(self) -> int:
-        """Buffers that are allocated but not yet touched lower the first figure; the second is exact."""
+        """Measures fragmentation.
+
+        Buffers that are allocated but not yet touched lower the first figure; the second is exact.
+        """
         return max(self._watch.wasted_bytes(), slack_bytes())
 
     def _recent_waste(self) -> int:
-        """While little is wasted and the use is steady, the system is asked only now and then."""
+        """Returns the bytes lost to fragmentation.
+
+        While little is wasted and the use is steady, the system is asked only now and then.
+        """
         used_bytes, now_s = self._watch.used_bytes(), time.monotonic()
         used_then, until_s, wasted_bytes = self._measured
         is_small = wasted_bytes < self._config[directives.ACTIVE_DEFRAG_IGNORE_BYTES]
@@ -189,7 +195,7 @@ class Defrag:
         stats.defrag_key_misses += walk.key_misses
 
     def _trim_on(self, slice_us: int) -> bool:
-        """True if more is left."""
+        """Trims the heap for one slice. Returns whether work is left."""
         if self._trim is None:
             if time.monotonic() < self._next_trim_s:
                 return False

@@ -63,7 +63,10 @@ _WAIT_BYTES = 64 << 10  # of growth, before a node that may not evict asks again
 
 
 class Queries(Protocol):
-    """See `node.search.budget`. `released_bytes` grows as queries free memory, and eviction resets it."""
+    """The memory that queries hold: see `node.search.budget`.
+
+    `released_bytes` grows as queries free memory, and eviction resets it.
+    """
 
     released_bytes: int
 
@@ -71,7 +74,7 @@ class Queries(Protocol):
 
 
 class Eviction:
-    """One per node. `apply_removed` applies removals, as after expiry."""
+    """Enforces maxmemory. `apply_removed` applies removals, as after expiry."""
 
     def __init__(
         self,
@@ -131,7 +134,7 @@ class Eviction:
         self.start_afresh()
 
     def start_afresh(self) -> None:
-        """To be called when `is_allowed` may have changed."""
+        """Checks memory again, after `is_allowed` may have changed."""
         self._server_state.set(StateFlag.OUT_OF_MEMORY, False)
         self._server_state.memory_alarm_bytes = -_LIMIT_BYTES_MAX  # so the next command calls `relieve`
         if self._limit_bytes:
@@ -196,7 +199,10 @@ class Eviction:
     # Evicting
 
     def is_allowed(self) -> bool:
-        """False while the data must not change, and on a replica with replica-ignore-maxmemory."""
+        """Whether keys may be evicted.
+
+        False while the data must not change, and on a replica with replica-ignore-maxmemory.
+        """
         if not self._replication.is_primary and self._config[directives.REPLICA_IGNORE_MAXMEMORY]:
             return False
         state = self._server_state
@@ -234,7 +240,7 @@ class Eviction:
             self._go_on_soon()
 
     def _free(self, not_counted_bytes: int) -> bool:
-        """False if more memory is needed and there is nothing left to free."""
+        """Frees memory. Returns False if more is needed and nothing is left to free."""
         if not self._lazyfree.is_idle and self._lazyfree.work(LAZYFREE_S):  # this may be enough
             self._go_on_soon()
             return True

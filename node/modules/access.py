@@ -143,7 +143,7 @@ class ModuleDatabase(LegacyDatabase):
         del self._collections[key]
 
     def set_deadline(self, key: bytes, deadline_ms: int) -> None:
-        """Raises KeyError if the key is missing."""
+        """Sets a key's expiry time. Raises KeyError if the key is missing."""
         self._set_deadline(key, deadline_ms)
 
     def clear_deadline(self, key: bytes) -> bool:

@@ -81,7 +81,7 @@ _workbench = cache(_Workbench)
 
 
 def random_keys(db: Database, count: int) -> list[bytes]:
-    """With repetitions, and including expired keys; none if the database is empty."""
+    """Returns random keys, which may repeat or be expired; none if the database is empty."""
     call, reader = Client(0, [db], db.changes, bytearray()), hiredis.Reader()
     for _ in range(count):
         reader.feed(_workbench().specs[b"RANDOMKEY"].handler(call, [b"RANDOMKEY"]))
@@ -143,7 +143,7 @@ class Collection:
         return 0 if value is None else len(value)
 
     def encoding(self) -> bytes:
-        """As OBJECT ENCODING answers."""
+        """Returns the name that OBJECT ENCODING shows."""
         value = self.value
         return self._EMPTY_ENCODING if value is None else bytes(value.encoding())
 

@@ -70,7 +70,7 @@ class Deadlines:
         return {key: self[key] for key in self}
 
     def set(self, key: bytes, deadline_ms: int) -> None:
-        """Raises KeyError if the key is missing."""
+        """Sets a key's expiry time. Raises KeyError if the key is missing."""
         WRITES.demand_permission()
         if key not in (self._db.slots[self._db.key_slot(key)] or ()):
             raise KeyError(key)

@@ -48,7 +48,7 @@ class Source(NamedTuple):
     python: ModuleType
 
     def hook(self, name: str) -> Callable[..., object] | None:
-        """`on_load` or `on_unload`, if there is one. Raises ModuleError."""
+        """Returns the module's `on_load` or `on_unload`, if it has one. Raises ModuleError."""
         found = getattr(self.python, name, None)
         if found is not None and not callable(found):
             raise ModuleError(f"{name} is not a function")

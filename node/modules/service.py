@@ -72,7 +72,10 @@ def _shown(path: bytes) -> str:
 
 
 class Modules:
-    """One per node. `bind` must be called first. `units` returns the dispatcher, which is created later."""
+    """Loads and unloads modules, and runs their commands.
+
+    `bind` must be called first. `units` returns the dispatcher, which is created later.
+    """
 
     def __init__(self, context: NodeContext, *, acl: Acl, units: Callable[[], Dispatcher]) -> None:
         self._config = context.config
@@ -197,7 +200,7 @@ class Modules:
     # Unloading
 
     def unload(self, name: bytes) -> None:
-        """Raises ModuleError."""
+        """Unloads a module. Raises ModuleError."""
         module = self.by_name.get(name)
         if module is None:
             raise ModuleError("no such module with that name")

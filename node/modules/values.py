@@ -98,7 +98,7 @@ class Hash(Collection):
         return next(iter(self.sample(rng, 1, now_ms)), None)
 
     def random_pairs(self, rng: Random, count: int, now_ms: int = 0) -> list[Pair]:
-        """`count` pairs, with repetitions."""
+        """Returns `count` random pairs, which may repeat."""
         return self.sample(rng, -count, now_ms)
 
     def sample(self, rng: Random, count: int, now_ms: int = 0) -> list[Pair]:
@@ -190,11 +190,11 @@ class List(Collection):
         return int(self._change(limits, name, *items)) if items else len(self)
 
     def pop_left(self, limits: Limits) -> bytes:
-        """Raises IndexError if the list is empty."""
+        """Removes and returns the first element. Raises IndexError if the list is empty."""
         return self.pop_left_many(1, limits)[0]
 
     def pop_right(self, limits: Limits) -> bytes:
-        """Raises IndexError if the list is empty."""
+        """Removes and returns the last element. Raises IndexError if the list is empty."""
         return self.pop_right_many(1, limits)[0]
 
     def pop_left_many(self, count: int, limits: Limits) -> list[bytes]:
@@ -264,11 +264,11 @@ class Set(Collection):
         return sorted(map(int, self.members())) if self.encoding() == b"intset" else None
 
     def random_member(self, rng: Random) -> bytes:
-        """Raises IndexError if the set is empty."""
+        """Returns a random member. Raises IndexError if the set is empty."""
         return self.sample(rng, 1)[0]
 
     def random_members(self, rng: Random, count: int) -> list[bytes]:
-        """`count` members, with repetitions."""
+        """Returns `count` random members, which may repeat."""
         return self.sample(rng, -count)
 
     def sample(self, rng: Random, count: int) -> list[bytes]:
@@ -287,7 +287,7 @@ class Set(Collection):
         return bool(self._change(None, b"SREM", member))
 
     def pop(self, rng: Random) -> bytes:
-        """Raises IndexError if the set is empty."""
+        """Removes and returns a random member. Raises IndexError if the set is empty."""
         return self.pop_many(rng, 1)[0]
 
     def pop_many(self, rng: Random, count: int) -> list[bytes]:
@@ -295,7 +295,7 @@ class Set(Collection):
 
 
 class ScoreRange(NamedTuple):
-    """An open end is excluded."""
+    """A range of scores. An open end is excluded."""
 
     low: float
     high: float
@@ -304,7 +304,7 @@ class ScoreRange(NamedTuple):
 
 
 class LexRange(NamedTuple):
-    """None means no bound. An open end is excluded."""
+    """A lexicographical range of members. None means no bound. An open end is excluded."""
 
     low: bytes | None
     high: bytes | None
@@ -382,11 +382,11 @@ class Zset(Collection):
         return int(following), _entries(flat)
 
     def random_entry(self, rng: Random) -> Entry:
-        """Raises IndexError if the set is empty."""
+        """Returns a random entry. Raises IndexError if the set is empty."""
         return self.sample(rng, 1)[0]
 
     def random_entries(self, rng: Random, count: int) -> list[Entry]:
-        """`count` entries, with repetitions."""
+        """Returns `count` random entries, which may repeat."""
         return self.sample(rng, -count)
 
     def sample(self, rng: Random, count: int) -> list[Entry]:
@@ -403,7 +403,10 @@ class Zset(Collection):
         return bool(self._change(None, b"ZREM", member))
 
     def pop(self, *, least: bool) -> Entry:
-        """Raises IndexError if the set is empty."""
+        """Removes and returns the entry with the lowest or highest score.
+
+        Raises IndexError if the set is empty.
+        """
         return _entries(self._change(None, b"ZPOPMIN" if least else b"ZPOPMAX"))[0]
 
     def remove_slice(self, start: int, stop: int, *, reverse: bool = False) -> list[Entry]:
@@ -471,18 +474,18 @@ class Stream(Collection):
         return next((entry.id for entry in self.entries(count=1, reverse=True)), MIN_ID)
 
     def append(self, id: int, items: list[bytes], text_bytes: int, limits: Limits) -> None:
-        """`items` are fields and values in turn. `text_bytes` is a size hint."""
+        """Appends an entry. `items` are fields and values in turn. `text_bytes` is a size hint."""
         self._change(limits, b"XADD", format_id(id), *items)
 
     def remove(self, id: int) -> bool:
         return bool(self._change(None, b"XDEL", format_id(id)))
 
     def trim_to_length(self, length: int, *, limit: int = 0, whole_nodes: bool = False) -> int:
-        """As XTRIM MAXLEN; `whole_nodes` is its `~`, which `limit` needs."""
+        """Trims like XTRIM MAXLEN; `whole_nodes` is its `~`, which `limit` needs."""
         return self._trim(b"MAXLEN", length, limit, whole_nodes)
 
     def trim_below(self, id: int, *, limit: int = 0, whole_nodes: bool = False) -> int:
-        """As XTRIM MINID."""
+        """Trims like XTRIM MINID."""
         return self._trim(b"MINID", format_id(id), limit, whole_nodes)
 
     def _trim(self, strategy: bytes, threshold: bytes | int, limit: int, whole_nodes: bool) -> int:
@@ -581,7 +584,7 @@ class Opaque(Collection):
         return bytes(self._value.type_name)
 
     def check(self) -> None:
-        """Its invariants are not visible from here."""
+        """Does nothing, since the value's invariants are not visible from here."""
 
 
 BY_TYPE_NAME = {kind.type_name: kind for kind in (Hash, List, Set, Zset, Stream, Array, Vectors)}

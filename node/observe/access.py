@@ -60,7 +60,7 @@ class Accesses:
     # Snapshots
 
     def follow_child(self, is_running: bool) -> None:
-        """As in Redis, reads are not recorded while a child runs: the kernel would copy each key's page."""
+        """Stops recording reads while a child runs, as Redis does: the kernel would copy each key's page."""
         self.uses.ignores_reads = is_running
 
     def usage(self) -> Callable[[int], tuple[int | None, int | None]] | None:

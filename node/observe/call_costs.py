@@ -23,8 +23,10 @@ OnLarge = Callable[[Client, Command, list[bytes], int, int], None]
 
 
 class CallCosts:
-    """One per node. Requests from `request_bytes` and replies from `reply_bytes` up are large. `costs` holds
-    the costs per key; it is None while keys are not tracked.
+    """Decides which costs of calls are recorded.
+
+    Requests from `request_bytes` and replies from `reply_bytes` up are large. `costs` holds the costs per
+    key; it is None while keys are not tracked.
     """
 
     def __init__(self, config: Config, on_large: OnLarge) -> None:
@@ -42,7 +44,7 @@ class CallCosts:
             changed()
 
     def track(self, costs: KeyCosts | None) -> None:
-        """From now on, every call with keys is timed individually and reported to `costs`."""
+        """Starts timing every call with keys, and reporting it to `costs`."""
         self.costs = costs
         self._follow()
 

@@ -62,7 +62,7 @@ class Buffers:
 
 
 class ClientsSurvey:
-    """`clients` is a live view of all clients."""
+    """Sums up the buffers of all clients. `clients` is a live view of all clients."""
 
     def __init__(self, clients: Mapping[int, Client], clock: Clock) -> None:
         self.by_id = clients

@@ -26,7 +26,10 @@ from node.registry.spec import Flag
 
 
 class LoggedCall(NamedTuple):
-    """`at_us` is Unix time; `cost` is in microseconds or bytes, depending on the log; `argv` is shortened."""
+    """An entry of a command log.
+
+    `at_us` is Unix time; `cost` is in microseconds or bytes, depending on the log; `argv` is shortened.
+    """
 
     id: int
     at_us: int
@@ -131,7 +134,7 @@ class CommandLog:
 
 
 def shortened(argv: list[bytes], args_max: int, arg_bytes_max: int) -> list[bytes]:
-    """At most `args_max` arguments; if some are cut, the last one says how many."""
+    """Shortens a request to `args_max` arguments; if some are cut, the last one says how many."""
     if len(argv) <= args_max:
         return [_short(arg, arg_bytes_max) for arg in argv]
     kept = [_short(arg, arg_bytes_max) for arg in argv[: args_max - 1]]
@@ -139,7 +142,7 @@ def shortened(argv: list[bytes], args_max: int, arg_bytes_max: int) -> list[byte
 
 
 def _short(arg: bytes, bytes_max: int) -> bytes:
-    """`arg` may be a view of the request."""
+    """Copies and truncates an argument, which may be a view of the request."""
     if len(arg) <= bytes_max:
         return bytes(arg)
     return b"%b... (%d more bytes)" % (arg[:bytes_max], len(arg) - bytes_max)

@@ -14,7 +14,7 @@ _ESCAPES = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n"})
 
 
 def gauge(name: str, help_text: str, value: object) -> str:
-    """`help_text` is the metric's help text, one sentence."""
+    """Formats a gauge; `help_text` is one sentence."""
     return f"# HELP {name} {help_text}\n# TYPE {name} gauge\n{name} {value}\n"
 
 

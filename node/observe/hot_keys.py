@@ -64,7 +64,10 @@ def _cpu_ms() -> tuple[int, int]:
 
 
 class HotKeys:
-    """One per node. `last` is the current or most recent tracking client; None if there is none."""
+    """Tracks the most expensive keys for HOTKEYS.
+
+    `last` is the current or most recent tracking client; None if there is none.
+    """
 
     def __init__(self, clock: Clock, timers: Timers, call_costs: CallCosts) -> None:
         self._clock = clock
@@ -78,7 +81,7 @@ class HotKeys:
         return self.last is not None and self.last.until_ms is None
 
     def start(self, wanted: Wanted) -> None:
-        """Tracking must be off."""
+        """Starts tracking, which must be off."""
         now_ms = self._clock.steady_ms
         self.last = Tracked(wanted, now_ms, self._clock.now_ms)
         self._call_costs.track(self.last.costs)
@@ -86,7 +89,7 @@ class HotKeys:
             self._end = self._timers.at(now_ms + wanted.duration_ms, self.stop)
 
     def stop(self) -> None:
-        """Tracking must be on."""
+        """Stops tracking, which must be on."""
         assert self.last is not None
         self.last.end(self._clock.steady_ms)
         self._call_costs.track(None)
@@ -99,7 +102,7 @@ class HotKeys:
         return until_ms - tracked.since_ms
 
     def forget(self) -> None:
-        """Tracking must be off."""
+        """Discards the results. Tracking must be off."""
         self.last = None
 
     def info(self) -> Fields:

@@ -11,7 +11,10 @@ from node.config.table import CLUSTER_ENABLED
 
 
 class Identity:
-    """`run_id` is new on every start. `is_replica` returns the node's role."""
+    """How the node identifies itself.
+
+    `run_id` is new on every start. `is_replica` returns the node's role.
+    """
 
     def __init__(self, config: Config, is_replica: Callable[[], bool], *, as_sentinel: bool = False) -> None:
         self.mode = "sentinel" if as_sentinel else "cluster" if config[CLUSTER_ENABLED] else "standalone"

@@ -28,7 +28,7 @@ def log_internal_error(log: Log, error: BaseException, circumstances: str) -> No
 
 
 class InternalErrors:
-    """One per node. `die` ends the process at once.
+    """Logs and counts unexpected exceptions. `die` ends the process at once.
 
     A MemoryError is not a bug, so both methods raise it again: the node then saves and exits (node.app.run).
     """

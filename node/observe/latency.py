@@ -29,7 +29,7 @@ _GRAPH_ROWS = 4
 
 
 class Spike(NamedTuple):
-    """`at_s` is Unix time."""
+    """A latency spike. `at_s` is Unix time."""
 
     at_s: int
     took_ms: int

@@ -162,7 +162,7 @@ class MemoryWatch:
         return self._program.private_bytes + self._scripts_bytes()
 
     def used_bytes(self) -> int:
-        """Without measuring: Python's small objects are those of the last measurement."""
+        """Estimates the memory in use, with Python's small objects as last measured."""
         return self._objects_bytes + memory.counted_bytes() - self._program.used_bytes
 
     def wasted_bytes(self) -> int:

@@ -61,7 +61,7 @@ class MemoryReport:
 
 
 def _findings(figures: Figures, clients: int, replicas: int) -> Iterable[str]:
-    """`clients` and `replicas` are counts."""
+    """Yields the advice of MEMORY DOCTOR. `clients` and `replicas` are counts."""
     if figures.peak > figures.used * _PEAK_RATIO:
         yield (
             " * Peak: memory use was once far higher than it is now. The allocators may keep freed memory "

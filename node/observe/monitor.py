@@ -23,7 +23,7 @@ class Monitors:
         self.clients.append(client)
 
     def remove(self, client: Client) -> None:
-        """Also safe for a client that does not monitor or has closed."""
+        """Ends a client's MONITOR. Also safe for a client that does not monitor or has closed."""
         if client.monitors:
             client.monitors = False
             self.clients.remove(client)

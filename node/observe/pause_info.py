@@ -15,7 +15,10 @@ _REASONS = {
 
 
 class PauseInfo:
-    """If there are several pauses, reports the strictest one, and among equals the longest."""
+    """Provides the pause fields of INFO.
+
+    If there are several pauses, reports the strictest one, and among equals the longest.
+    """
 
     def __init__(self, clients: Clients, clock: Clock) -> None:
         self._clients = clients

@@ -21,7 +21,10 @@ REDIRECTS = (b"MOVED", b"ASK")  # errors that a single server does not have
 
 
 class Share:
-    """`stats_id` changes whenever the counters start again from zero."""
+    """This node's share of the figures that a proxy port reports.
+
+    `stats_id` changes whenever the counters start again from zero.
+    """
 
     def __init__(self, identity: Identity, stats: Stats, table: Table, clients: ClientTable) -> None:
         self._identity = identity

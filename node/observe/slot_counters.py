@@ -22,7 +22,10 @@ COUNTED = {
 
 
 class SlotCounters:
-    """One per node. `totals` has an array per metric, indexed by slot; it is None while counting is off."""
+    """Counts the costs of each slot.
+
+    `totals` has an array per metric, indexed by slot; it is None while counting is off.
+    """
 
     def __init__(self) -> None:
         self.on_change: list[Callable[[], None]] = []

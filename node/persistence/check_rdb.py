@@ -74,7 +74,7 @@ class _Check:
         self._expired = 0
 
     def read(self, pieces: Iterator[bytes]) -> None:
-        """Raises RdbError."""
+        """Reads and checks the file. Raises RdbError."""
         reader = self._reader
         for piece in pieces:
             self._take(reader.feed(piece))

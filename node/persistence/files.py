@@ -100,7 +100,7 @@ def keep_aside(path: str) -> str:
 
 
 def sync_directory(path: str) -> None:
-    """Raises OSError."""
+    """Syncs a directory's entries to disk. Raises OSError."""
     descriptor = os.open(path or ".", os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         os.fsync(descriptor)

@@ -39,7 +39,10 @@ class Pace:
 
 
 class Loading:
-    """One per node. The `on_progress` callbacks run on each `progress`, for work that cannot wait so long."""
+    """Tracks the loading of a data set.
+
+    The `on_progress` callbacks run on each `progress`, for work that cannot wait so long.
+    """
 
     def __init__(self, server_state: ServerState) -> None:
         self._server_state = server_state
@@ -63,7 +66,7 @@ class Loading:
         self._server_state.set(StateFlag.LOADING, True)
 
     def ready(self) -> None:
-        """Startup is complete: clients are served from now on."""
+        """Ends the startup: clients are served from now on."""
         self._starting = False
         self._server_state.set(StateFlag.LOADING, False)
 

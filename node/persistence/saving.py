@@ -63,8 +63,10 @@ _NO_CHILD = [
 
 
 class Saving:
-    """One per node. `position` returns the position of the replication stream, or None if there is no
-    history. `die` exits the process immediately.
+    """Saves snapshots to disk.
+
+    `position` returns the position of the replication stream, or None if there is no history. `die` exits the
+    process immediately.
     """
 
     def __init__(

@@ -64,10 +64,13 @@ class Keyless(Protocol):
     def saved_records(
         self, writer: RdbWriter, when: int, reader: FieldExpiry, is_sync: bool
     ) -> Iterator[bytes]:
-        """`when` is BEFORE_KEYS or AFTER_KEYS. `is_sync`: the snapshot goes to a replica."""
+        """Yields its RDB records.
+
+        `when` is BEFORE_KEYS or AFTER_KEYS. `is_sync`: the snapshot goes to a replica.
+        """
 
     def saved_commands(self) -> list[list[bytes]]:
-        """For an AOF without a snapshot."""
+        """Returns the commands that recreate its data, for an AOF without a snapshot."""
 
 
 class Snapshots:

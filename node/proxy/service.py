@@ -77,7 +77,7 @@ class Proxy:
         load_handlers()
 
     def adopt(self, server: ServerDeps, client: Client) -> None:
-        """For a new client of a proxy port."""
+        """Gives a new client of a proxy port its session."""
         client.proxy = session = Session(client, self._deps)
         session.server = server
         self._sessions.add(session)

@@ -16,7 +16,10 @@ _ENDED = "ended"
 
 
 class Ledger:
-    """Entries are removed only by starting a new `generation`, which replaces all older ledgers."""
+    """Cluster-wide counters that never decrease.
+
+    Only a new `generation`, which replaces all older ones, removes entries.
+    """
 
     def __init__(self, generation: int = 0) -> None:
         self.generation = generation

@@ -30,7 +30,10 @@ class Absence(Enum):
 
 
 class SharedPort:
-    """`absence` and `is_unable` are as of the last `update`. A node never leaves a port of its own."""
+    """Decides when this node leaves a shared proxy port.
+
+    `absence` and `is_unable` are as of the last `update`. A node never leaves a port of its own.
+    """
 
     def __init__(self, context: NodeContext, *, faults: Faults, core: Core) -> None:
         self._config = context.config
@@ -46,7 +49,10 @@ class SharedPort:
         context.config.on_change_of((directives.BIND,), self.release)
 
     def update(self, *, is_leaving: bool) -> None:
-        """`is_leaving` if the node shuts down or has no cluster."""
+        """Decides again whether to stay on the port.
+
+        `is_leaving` if the node shuts down or has no cluster.
+        """
         config = self._config
         if not (self._port and config[directives.CLUSTER_PROXY_REUSE_PORT] and config[directives.BIND]):
             return
@@ -88,7 +94,7 @@ class SharedPort:
         return True
 
     def _bind(self, *options: int) -> socket.socket:
-        """Raises OSError."""
+        """Returns a bound UDP socket. Raises OSError."""
         host = self._config[directives.BIND][0].lstrip("-")
         bound = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_DGRAM)
         try:

@@ -45,7 +45,7 @@ class _Greeting:
 
 
 class SharedState:
-    """One per node, from its first note on if it has no proxy port."""
+    """Keeps the state that all nodes share. A node without a proxy port creates it at the first note."""
 
     def __init__(self, context: NodeContext, *, cluster: Cluster) -> None:
         self._config = context.config
@@ -152,7 +152,7 @@ class SharedState:
         }
 
     def _peers(self) -> list[Member]:
-        """Redis and Valkey send no `run`."""
+        """Returns the reachable Shoal nodes. Redis and Valkey send no `run`."""
         return [each for each in self._cluster.core.state.others() if each.run and not each.unreachable]
 
     def _send(self, members: Iterable[Member], note: dict[str, Any]) -> None:
@@ -160,7 +160,10 @@ class SharedState:
         self._cluster.order(lambda core, now_ms: core.send_note(members, payload, now_ms, PROXY_NOTES))
 
     def received(self, sender: str, payload: bytes) -> None:
-        """The bus is also read in the middle of a long script, where no directive may change."""
+        """Applies or queues a message from another node.
+
+        The bus is also read in the middle of a long script, where no directive may change.
+        """
         if payload.startswith(b'{"generation"'):  # only counters
             self._take(sender, payload)
         else:

@@ -19,8 +19,9 @@ Runner = Callable[..., Any]
 
 
 def all_flags(command: Command) -> int:
-    """With MOVABLEKEYS if (first, last, step) cannot describe all keys, due to keywords, counts or a
-    function.
+    """Returns a command's flags.
+
+    With MOVABLEKEYS if (first, last, step) cannot describe all keys, due to keywords, counts or a function.
     """
     is_movable = command.spec.find_keys is not None or any(map(_is_movable, command.spec.keys))
     return command.flags | (Flag.MOVABLEKEYS if is_movable else 0)
@@ -161,7 +162,10 @@ def freeze(declared: Iterable[CommandSpec], services: Mapping[type, object]) -> 
 
 
 def bound_command(spec: CommandSpec, services: Mapping[type, object]) -> Command:
-    """A Python handler gets its services as first arguments; a server handler finds them in the command."""
+    """Binds a declaration to the services that it needs.
+
+    A Python handler gets its services as first arguments; a server handler finds them in the command.
+    """
     try:
         needed = [services[need] for need in spec.needs]
     except KeyError as missing:

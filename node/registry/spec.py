@@ -59,7 +59,7 @@ _NAMES = {
 
 
 def flag_names(flags: int) -> list[bytes]:
-    """As COMMAND INFO has them."""
+    """Returns the names of the flags for COMMAND INFO."""
     return [name for flag, name in _NAMES.items() if flags & flag]
 
 

@@ -31,7 +31,9 @@ _CLOSING = {"<": ">", "(": ")", "[": "]"}
 
 
 class Argument(NamedTuple):
-    """`kind` is the type as COMMAND DOCS names it; `parts` are the members of a block or the branches of a
+    """An argument in a command's syntax.
+
+    `kind` is the type as COMMAND DOCS names it; `parts` are the members of a block or the branches of a
     choice (oneof). `key_spec` is an index into the command's key specifications, -1 if this is not a key.
     """
 
@@ -61,7 +63,7 @@ class Argument(NamedTuple):
 
 
 def parse(text: str) -> tuple[Argument, ...]:
-    """Raises ValueError if `text` is not valid in the notation."""
+    """Parses a command's syntax. Raises ValueError if `text` is not valid in the notation."""
     reader = _Reader(_WORDS.findall(text))
     return tuple(reader.items(""))
 

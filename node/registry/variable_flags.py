@@ -18,7 +18,7 @@ def flags_of_request(name: bytes, argv: list[bytes], declared: KeyFlag) -> KeyFl
 
 
 def _bitfield_writes(argv: list[bytes]) -> bool:
-    """Also True for a malformed request, to be safe."""
+    """Whether a BITFIELD request writes. Also True for a malformed request, to be safe."""
     at = 2
     while at < len(argv):
         size = _READS_OF_BITFIELD.get(argv[at].upper())

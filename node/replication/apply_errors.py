@@ -35,7 +35,10 @@ class StreamError(Exception):
 
 
 class Refusals:
-    """`die` ends the process at once, with the reason."""
+    """Handles the primary's commands that fail on this replica.
+
+    `die` ends the process at once, with the reason.
+    """
 
     def __init__(self, context: NodeContext, *, die: Callable[[str], None]) -> None:
         self._config = context.config

@@ -33,13 +33,15 @@ from node.replication.stream import Stream
 from node.resp.encode import error
 
 LATE_MS = 20
-"""A time-out noticed later than this is not a replica's fault: we stalled, and its ACK may be unread."""
+"""A timeout noticed later than this is not a replica's fault: we stalled, and its ACK may be unread."""
 GRACE_POLL_MS = 100
 
 
 class Confirmation(ReplyQueue):
-    """One per node. `makes_stream` returns whether the node is a primary. `recheck` is called when
-    replicas turn out to be behind, and must call `update`. `file` must be set to the `AofWriter`.
+    """Holds replies until enough replicas have acknowledged the writes.
+
+    `makes_stream` returns whether the node is a primary. `recheck` is called when replicas turn out to be
+    behind, and must call `update`. `file` must be set to the `AofWriter`.
 
     `wanted` replicas must have a write before it is answered, 0 while the mode is off; `required` is the
     same, or 0 while degraded.
@@ -95,7 +97,9 @@ class Confirmation(ReplyQueue):
     # Replies
 
     def cannot_confirm(self, replies: HeldReplies) -> None:
-        """For the replies of a turn in which the mode was turned off, or this node stopped leading."""
+        """Releases or rejects the replies of a turn in which the mode was turned off, or this node stopped
+        leading.
+        """
         if self._makes_stream() and self.leads:
             replies.release()
         else:
@@ -111,7 +115,10 @@ class Confirmation(ReplyQueue):
         return self._config[directives.MIN_REPLICAS_ACKNOWLEDGE_TIMEOUT]
 
     def watch_time(self) -> None:
-        """The timer may fire early, for replies that have left the queue since, but never late."""
+        """Sets the timer for the oldest held reply.
+
+        The timer may fire early, for replies that have left the queue since, but never late.
+        """
         if self.oldest_ms is not None:
             due_ms = max(self.oldest_ms + self._timeout_ms, self._not_before_ms)
             if self.timer is None or self.timer.at_ms > due_ms:
@@ -160,7 +167,7 @@ class Confirmation(ReplyQueue):
     # The mode
 
     def update(self) -> None:
-        """To be called when replicas come, go or acknowledge, when the role changes, and after CONFIG SET."""
+        """Updates the mode when replicas come, go or acknowledge, the role changes, or after CONFIG SET."""
         wanted = self.wanted = (
             self._config[directives.MIN_REPLICAS_TO_ACKNOWLEDGE] if self._makes_stream() else 0
         )

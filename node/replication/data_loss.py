@@ -1,6 +1,6 @@
 """Protects a replica's data from a primary that has lost its own.
 
-If a supervisor restarts a primary without persistence before the fail-over happens, the primary comes back
+If a supervisor restarts a primary without persistence before the failover happens, the primary comes back
 empty. Its replicas would copy that, and all data would be lost although they had it. So a replica inspects
 the result of a full sync before it replaces its own data. It keeps its own data if
 

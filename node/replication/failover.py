@@ -1,7 +1,7 @@
 """FAILOVER: a primary swaps roles with one of its replicas, without losing data.
 
     NONE ──FAILOVER──▶ WAITING ──a replica has all──▶ ASKING ──it accepts──▶ NONE, as its replica
-                          │ time-out, ABORT              │ it refuses, ABORT
+                          │ timeout, ABORT              │ it refuses, ABORT
                           ▼                              ▼
                        NONE, as before                NONE, primary again
 
@@ -9,7 +9,7 @@ WAITING: clients' writes are paused and the node sends nothing of its own, so th
 replicas are asked once for their offsets. The target is the named replica, or else the first that
 acknowledges our offset. ASKING: we follow the target, and our `PSYNC … FAILOVER` tells it to become a
 primary; it agrees only if its replication id is ours. An unreachable target is retried until ABORT. With
-FORCE, the named replica is asked when the time-out expires, although it may lack some writes.
+FORCE, the named replica is asked when the timeout expires, although it may lack some writes.
 
 Writes are paused from start to end. Afterwards they run, or are refused because this node is now a replica.
 
@@ -34,7 +34,7 @@ _REASON = "failover command"
 
 
 class FailoverState(Enum):
-    """The value is shown in INFO replication."""
+    """The state of FAILOVER, as INFO replication shows it."""
 
     NONE = "no-failover"
     WAITING = "waiting-for-sync"
@@ -42,7 +42,7 @@ class FailoverState(Enum):
 
 
 class FailoverOptions(NamedTuple):
-    """`target` is host and port of a replica, None for any."""
+    """The options of FAILOVER. `target` is host and port of a replica, None for any."""
 
     target: tuple[str, int] | None = None
     timeout_ms: int | None = None
@@ -50,7 +50,7 @@ class FailoverOptions(NamedTuple):
 
 
 class Roles(Protocol):
-    """What a fail-over does to the node's role."""
+    """What a failover does to the node's role."""
 
     @property
     def is_primary(self) -> bool: ...
@@ -60,7 +60,7 @@ class Roles(Protocol):
 
 
 class Failover:
-    """One per node; at most one fail-over is in progress."""
+    """Runs FAILOVER, at most one at a time."""
 
     def __init__(self, context: NodeContext, *, stream: Stream, primary: Primary, roles: Roles) -> None:
         self._config = context.config
@@ -87,7 +87,7 @@ class Failover:
     # Commands
 
     def start(self, options: FailoverOptions) -> None:
-        """Pauses writes and returns; the fail-over continues in the background. Raises CommandError."""
+        """Pauses writes and returns; the failover continues in the background. Raises CommandError."""
         if self.active:
             raise CommandError(b"ERR FAILOVER already in progress.")
         if not self._roles.is_primary:
@@ -141,7 +141,7 @@ class Failover:
         self._hold()
 
     def accepted(self) -> None:
-        """The target is a primary now, and we are its replica."""
+        """Completes the failover: the target is a primary now, and we are its replica."""
         assert self._target is not None
         self._config.store(directives.REPLICAOF, self._target)
         self._end()
@@ -151,7 +151,7 @@ class Failover:
         self._give_up("Failover target rejected psync request")
 
     def _recheck(self) -> None:
-        """In WAITING: proceeds with the fail-over if a target has caught up and all writes are confirmed."""
+        """In WAITING: proceeds with the failover if a target has caught up and all writes are confirmed."""
         if self.state is not FailoverState.WAITING or self._primary.confirmation.is_pending:
             return
         self._primary.flush()

@@ -63,7 +63,7 @@ HELD_S = 1.0  # a link that lasted this long counts as stable
 
 
 class LinkState(Enum):
-    """The value is shown by ROLE."""
+    """The state of the link to the primary, as ROLE shows it."""
 
     NONE = "none"
     CONNECT = "connect"
@@ -83,10 +83,12 @@ class Handover(Protocol):
 
 
 class Follower:
-    """`primary` is the address to follow, or None. `on_link` is called when `is_up` changes, and
-    `on_replaced` when a snapshot has replaced the data. `on_new_history` is called when the replication id
-    changes, so that our own replicas must sync again. `dispatcher` returns the dispatcher, which is created
-    later. The cluster service sets `cluster`.
+    """Keeps a replica connected to its primary and in sync.
+
+    `primary` is the address to follow, or None. `on_link` is called when `is_up` changes, and `on_replaced`
+    when a snapshot has replaced the data. `on_new_history` is called when the replication id changes, so that
+    our own replicas must sync again. `dispatcher` returns the dispatcher, which is created later. The cluster
+    service sets `cluster`.
     """
 
     def __init__(
@@ -499,7 +501,7 @@ class Follower:
         raise TimedOut(connection.peer, f"MASTER timeout: no data nor PING received for {timeout_s:g} s")
 
     def hold(self, *, held: bool) -> None:
-        """While held, there is no connection to the primary."""
+        """Suspends or resumes the connection to the primary."""
         if held != self._released.is_set():
             return
         if held:

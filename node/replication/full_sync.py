@@ -55,7 +55,10 @@ class Way(Enum):
 
 
 def way_of(config: Config, held_keys: int, *, careful: bool) -> Way:
-    """With `careful`, the old data stays until the new data has been loaded."""
+    """Chooses how to load the snapshot.
+
+    With `careful`, the old data stays until the new data has been loaded.
+    """
     mode = config[directives.REPL_DISKLESS_LOAD]
     if mode == "swapdb" or careful:
         return Way.BESIDE

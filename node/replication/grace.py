@@ -23,7 +23,10 @@ _REASON = "waiting_for_replicas"
 
 
 class GracePeriod:
-    """`on_change` is called when a period is announced or expires, and must call `update`."""
+    """Pauses writes during planned work, while the primary is short of replicas.
+
+    `on_change` is called when a period is announced or expires, and must call `update`.
+    """
 
     def __init__(self, context: NodeContext, *, on_change: Callable[[], None]) -> None:
         self._clock = context.clock

@@ -112,7 +112,7 @@ def _of_replicas(replicas: Replicas, now_ms: int) -> Iterator[tuple[str, str]]:
 
 
 def _of_confirmation(primary: Primary) -> Fields:
-    """Only while min-replicas-to-acknowledge is set."""
+    """Returns the fields that are shown while min-replicas-to-acknowledge is set."""
     confirmation = primary.confirmation
     short = "degraded" if not confirmation.refuses else "waiting" if primary.grace.is_pausing else "refusing"
     return [

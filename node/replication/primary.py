@@ -36,7 +36,9 @@ Spawn = Callable[[Callable[[], Awaitable[None]]], bool]
 
 
 class Primary(Sender):
-    """`makes_stream` returns whether the stream is produced here (a primary) or relayed (a replica).
+    """Sends each replica a snapshot and then the stream.
+
+    `makes_stream` returns whether the stream is produced here (a primary) or relayed (a replica).
 
     `expected` returns how many replicas this node should have, or None if unknown (outside a cluster).
     `is_importing` returns whether a snapshot taken now would lack a slot import's keys. `selected_db`
@@ -166,7 +168,7 @@ class Primary(Sender):
         return held
 
     def full(self, client: Client, acknowledges: bool) -> None:
-        """The replica gets a snapshot, now or when its turn comes."""
+        """Starts a full sync, now or when the replica's turn comes."""
         self._stats.sync_full += 1
         replica = self.replicas.of(client)
         replica.acknowledges = acknowledges
@@ -257,7 +259,10 @@ class Primary(Sender):
         self.finish(replica, starts_on_ack=False)
 
     def _fits_output(self, size: int) -> bool:
-        """An inline snapshot is queued at once, so it must fit the output limit; a transfer is paced."""
+        """Whether a snapshot is small enough to be sent inline.
+
+        An inline snapshot is queued at once, so it must fit the output limit; a transfer is paced.
+        """
         hard_bytes = replica_output_limit(self._config).hard_bytes
         return not hard_bytes or size < hard_bytes
 
@@ -291,7 +296,7 @@ class Primary(Sender):
             replica.client.send(b"+FULLRESYNC %b %d\r\n" % (stream.replid, stream.offset))
 
     def finish(self, replica: Replica, starts_on_ack: bool) -> None:
-        """The replica has been sent all of its snapshot."""
+        """Completes a full sync, once all of the snapshot has been sent."""
         if replica.snapshot_only:
             replica.state = State.SNAPSHOT_ONLY
             self._log.notice(
@@ -329,7 +334,7 @@ class Primary(Sender):
         self.update_state()
 
     def closed(self, client: Client) -> None:
-        """A client is gone."""
+        """Removes the replica of a closed connection, if it had one."""
         replica = self.replicas.remove(client)
         if replica is None:
             return
@@ -360,7 +365,7 @@ class Primary(Sender):
     # Time
 
     def every_second(self) -> None:
-        """Sends pings, checks time-outs, expires the backlog, and starts snapshots that are due."""
+        """Sends pings, checks timeouts, expires the backlog, and starts snapshots that are due."""
         now_ms = self._clock.steady_ms
         self._drop_silent(now_ms)
         self._ping(now_ms)

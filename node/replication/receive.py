@@ -31,7 +31,10 @@ OpenSink = Callable[[int], Sink]
 
 
 class Receiver:
-    """Progress is in `bytes_read` and `total_bytes` (0 while the length is not known)."""
+    """Receives a snapshot into a sink.
+
+    Progress is in `bytes_read` and `total_bytes` (0 while the length is not known).
+    """
 
     def __init__(
         self, read: Callable[[], Awaitable[bytes]], connection: BufferedStream, open_sink: OpenSink, log: Log

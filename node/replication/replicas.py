@@ -29,7 +29,7 @@ _HAS_FIELD_EXPIRY_SINCE = (9, 0, 0)
 
 
 class State(Enum):
-    """The value is shown in INFO replication."""
+    """A replica's state, as INFO replication shows it."""
 
     GREETING = "none"  # has sent REPLCONF, but not yet asked for the stream
     WAITING = "wait_bgsave"
@@ -39,7 +39,9 @@ class State(Enum):
 
 
 class Replica(Link):
-    """`ack_offset` is the last acknowledged offset and `ack_ms` its Unix time. `synced_offset` is the offset
+    """A replica as its primary sees it.
+
+    `ack_offset` is the last acknowledged offset and `ack_ms` its Unix time. `synced_offset` is the offset
     that the replica has on disk, or -1 if it has no append-only file.
 
     A tool such as an import `is_observer`. It can never take over, so its acknowledgements confirm nothing.
@@ -147,14 +149,14 @@ class Replica(Link):
         return now_ms - self._soft_since_ms > limit.soft_seconds * 1000
 
     def leave(self) -> None:
-        """The connection is gone."""
+        """Marks the replica as disconnected, and drops its buffered stream."""
         self.gone = True
         self._held.clear()
         self._held_bytes = 0
         self.changed.set()
 
     async def drained(self, timeout_s: float) -> bool:
-        """Waits until the socket has accepted all output, or the replica is gone; False on a time-out."""
+        """Waits until the socket has accepted all output, or the replica is gone; False on a timeout."""
         if self.gone or not self.client.output_bytes():
             return True
         self.changed = trio.Event()
@@ -197,7 +199,7 @@ class Replicas(Links):
         return replica if replica.state is not State.GREETING else None
 
     def online(self) -> list[Replica]:
-        """Without observers."""
+        """Returns the online replicas, except observers."""
         return [r for r in self if r.state is State.ONLINE and not r.is_observer]
 
     def waiting(self) -> list[Replica]:

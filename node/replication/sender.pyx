@@ -112,7 +112,7 @@ cdef class ReplyQueue(Holder):
 
 cdef class Sender(Writer):
     """See node.replication.primary.Primary. While `offset_held_until_ms` is ahead, nothing is added to the stream:
-    a fail-over compares offsets. `has_too_few` says that writes are refused for lack of replicas.
+    a failover compares offsets. `has_too_few` says that writes are refused for lack of replicas.
     """
 
     def __init__(self, Links replicas not None, Stream stream not None, Clock clock not None, Counters stats not None):

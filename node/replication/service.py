@@ -47,8 +47,10 @@ Task = Callable[[], Awaitable[None]]
 
 
 class Replication:
-    """One per node. `sinks` is the list from `node.dispatch.propagation`. `is_importing` returns whether a
-    slot import has staged keys. `dispatcher` returns the dispatcher, which is created later.
+    """Manages the node's role, its primary and its replicas.
+
+    `sinks` is the list from `node.dispatch.propagation`. `is_importing` returns whether a slot import has
+    staged keys. `dispatcher` returns the dispatcher, which is created later.
 
     Services register callbacks in `on_role_change`, `on_link_client` (a new client represents the primary)
     and `on_data_replaced` (the data set was replaced, so every key may have changed).
@@ -331,7 +333,7 @@ class Replication:
         self._log.notice(f"MASTER MODE enabled (failover request from '{asker}')")
 
     def withhold(self, *, withheld: bool) -> None:
-        """While withheld, existing replicas are disconnected and new ones are refused."""
+        """Sets whether replicas are refused; existing ones are then disconnected."""
         if withheld and not self._withheld:
             self.primary.drop_replicas()
         self._withheld = withheld
@@ -426,7 +428,7 @@ class Replication:
             callback()
 
     def choose_expiry(self) -> None:
-        """To be called when `keys_expire` or the import mode may have changed."""
+        """Updates the expiry policy, after `keys_expire` or the import mode may have changed."""
         self._policy.would_expire, self._policy.is_replica = self.keys_expire, not self.is_primary
         self._policy.expires = self.keys_expire and not self._policy.imports
 

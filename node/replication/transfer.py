@@ -99,7 +99,7 @@ class Transfer:
                 await child.kill()
 
     async def _to_sockets(self, child: SnapshotChild) -> bool:
-        """True when the child has ended by itself."""
+        """Streams the snapshot to the replicas. Returns whether the child has ended by itself."""
         mark = secrets.token_hex(20).encode()
         await self._send(b"$EOF:%b\r\n" % mark)
         while piece := await child.read():

@@ -122,7 +122,10 @@ class Client:
         return self._stream
 
     async def call(self, *args: Argument, timeout_s: float | None = None) -> Reply:
-        """One command's reply. Raises ReplyError for an error reply, ConnectionLost, TimedOut."""
+        """Sends a command and returns its reply.
+
+        Raises ReplyError for an error reply, ConnectionLost, TimedOut.
+        """
         [reply] = await self.pipeline([args], timeout_s=timeout_s)
         if isinstance(reply, ReplyError):
             raise reply

@@ -60,7 +60,10 @@ def status(text: bytes) -> bytes:
 
 
 def error(text: bytes) -> bytes:
-    """`text` starts with its code. Line breaks would end the reply early, so they become spaces."""
+    """Encodes an error.
+
+    `text` starts with its code. Line breaks would end the reply early, so they become spaces.
+    """
     return b"-" + text.replace(b"\r", b" ").replace(b"\n", b" ") + b"\r\n"
 
 

@@ -50,7 +50,7 @@ class TimedOut(LinkError):  # noqa: N818
 
 
 def reason_of(error: OSError) -> str:
-    """`connection refused` and the like: the system's phrase in lower case, without its number."""
+    """Returns the system's message in lower case and without its number, such as `connection refused`."""
     if isinstance(error, socket.gaierror):
         return "no such host"
     if isinstance(error, ssl.SSLCertVerificationError):
@@ -72,7 +72,7 @@ class BufferedStream:
         self.peer = peer
 
     async def send(self, data: bytes) -> None:
-        """Raises ConnectionLost."""
+        """Sends all of `data`. Raises ConnectionLost."""
         try:
             await self._stream.send_all(data)
         except (trio.BrokenResourceError, trio.ClosedResourceError) as error:
@@ -94,7 +94,7 @@ class BufferedStream:
         return line.removesuffix(b"\r")
 
     async def read_some(self, limit_bytes: int = RECEIVE_BYTES) -> bytes:
-        """At least one and at most `limit_bytes` bytes: those buffered, else the next to come.
+        """Reads 1 to `limit_bytes` bytes: those buffered, or else the next to arrive.
 
         Raises ConnectionLost at the end of the stream.
         """
@@ -163,8 +163,9 @@ async def connect(
     local_host: str | None = None,
     tls: TlsClient | None = None,
 ) -> BufferedStream:
-    """A TCP connection, without Nagle's delay; over TLS with `tls`. A `host` with a slash is the path of a
-    unix socket, which is never over TLS.
+    """Opens a TCP connection without Nagle's delay; over TLS with `tls`.
+
+    A `host` with a slash is the path of a unix socket, which is never over TLS.
 
     `local_host` is the address to connect from. Raises ConnectError.
     """
@@ -215,7 +216,7 @@ def _is_address(family: int, host: str) -> bool:
 
 
 async def _secured(plain: trio.SocketStream, host: str, tls: TlsClient) -> trio.abc.Stream:
-    """Raises trio.BrokenResourceError."""
+    """Performs the TLS handshake. Raises trio.BrokenResourceError."""
     stream = trio.SSLStream(
         plain, tls.context, server_hostname=tls.server_name or host, https_compatible=True
     )

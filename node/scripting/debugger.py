@@ -72,8 +72,10 @@ class _Debugged:
 
 
 class Debugger:
-    """One per node. `wanted` are the clients whose next script is debugged. `is_moving_slot` returns whether
-    a slot is changing hands.
+    """Runs scripts under SCRIPT DEBUG.
+
+    `wanted` are the clients whose next script is debugged. `is_moving_slot` returns whether a slot is
+    changing hands.
     """
 
     def __init__(
@@ -247,5 +249,5 @@ class Debugger:
 
 
 def _end() -> NoReturn:
-    """The node has closed the link."""
+    """Exits the child, after the node has closed the link."""
     os._exit(0)

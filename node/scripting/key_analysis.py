@@ -38,7 +38,7 @@ _BEFORE_STATEMENT = frozenset((b"", b")", b"]", b"}", b"...", b"do", b"else", b"
 
 
 def keeps_to_declared_keys(text: bytes, resolve: Callable[[list[bytes]], Command | None]) -> bool:
-    """`text` has compiled without an error."""
+    """Whether a script can touch only its declared keys. `text` must have compiled."""
     if len(text) > _TEXT_BYTES_MAX:
         return False
     script = _Tokens(text)
@@ -46,8 +46,10 @@ def keeps_to_declared_keys(text: bytes, resolve: Callable[[list[bytes]], Command
 
 
 def may_use_result(text: bytes, command: bytes) -> bool:
-    """False if each call is a statement or names another command. `text` has compiled, and `command` is in
-    lower case.
+    """Whether a script may use a command's reply.
+
+    False if each call is a statement or names another command. `text` has compiled, and `command` is in lower
+    case.
     """
     return _Tokens(text).may_use_result(command)
 

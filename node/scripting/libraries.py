@@ -33,8 +33,10 @@ class Function:
 
 
 class Library(Source):
-    """`number` identifies the library in the interpreter. `hidden_global` is a global that it used while
-    loading but should not have, or empty.
+    """A loaded function library.
+
+    `number` identifies the library in the interpreter. `hidden_global` is a global that it used while loading
+    but should not have, or empty.
     """
 
     __slots__ = ("functions", "hidden_global", "name", "number")
@@ -57,7 +59,7 @@ class FunctionLibraries:
         self.functions: dict[bytes, Function] = {}  # by name in lower case
 
     def load(self, text: bytes, replace: bool, *, known: bool = False) -> Library:
-        """Raises CommandError, ScriptMemoryError."""
+        """Loads a library. Raises CommandError, ScriptMemoryError."""
         return self.join([text], replace, known=known)[0]
 
     def join(
@@ -134,7 +136,7 @@ class FunctionLibraries:
         return library
 
     def delete(self, name: bytes) -> None:
-        """Raises CommandError."""
+        """Deletes a library. Raises CommandError."""
         library = self.by_name.pop(name, None)
         if library is None:
             raise CommandError(b"ERR Library not found")

@@ -15,7 +15,7 @@ from node.base.tokens import split_args
 
 
 class ScriptFlag(IntFlag):
-    """In the order in which FUNCTION LIST reports them."""
+    """The flags of a script, in the order of FUNCTION LIST."""
 
     NO_WRITES = 1
     ALLOW_OOM = 2

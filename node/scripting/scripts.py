@@ -46,7 +46,7 @@ class Script(Source):
 
 
 class Scripts:
-    """One per node."""
+    """Caches scripts by their SHA-1."""
 
     __slots__ = ("_passing", "by_name", "by_text", "evicted", "last", "text_bytes")
 
@@ -91,7 +91,10 @@ class Scripts:
         self._passing.pop(script.name, None)
 
     def of_name(self, name: bytes, interpreter: Interpreter) -> Script:
-        """Raises CommandError, ScriptMemoryError."""
+        """Returns the script with this SHA-1, compiled for the interpreter.
+
+        Raises CommandError, ScriptMemoryError.
+        """
         script = self.by_name.get(name) or self.by_name.get(name.lower())
         if script is None:
             raise CommandError(NOSCRIPT)
@@ -104,7 +107,7 @@ class Scripts:
         script.interpreter = interpreter
 
     def copy_to(self, script: Script, interpreter: Interpreter) -> None:
-        """Raises CommandError, ScriptMemoryError."""
+        """Compiles a script in another interpreter too. Raises CommandError, ScriptMemoryError."""
         _compile(script, shebang(script.text)[1], interpreter)
         script.copies = {interpreter, *(each for each in script.copies if not each.broken)}
 

@@ -37,7 +37,7 @@ from node.scripting.supervision import Runs
 
 
 class Scripting(Evaluation):
-    """One per node."""
+    """Runs the node's scripts and functions."""
 
     def __init__(
         self,
@@ -64,7 +64,7 @@ class Scripting(Evaluation):
         self.debugged = self.debugger.wanted
 
     def _new_interpreter(self) -> Interpreter:
-        """Raises CommandError."""
+        """Creates a Lua state. Raises CommandError."""
         return Interpreter(self.runs, self.runs, sha1hex, _knows_flags)
 
     @property
@@ -215,7 +215,7 @@ class Scripting(Evaluation):
             self._warn_of(self.libraries.by_name[name])
 
     def function_counts(self) -> tuple[int, int]:
-        """Libraries, and functions in them."""
+        """Returns the numbers of libraries and of functions."""
         libraries = self.loaded
         return (len(libraries.by_name), len(libraries.functions)) if libraries is not None else (0, 0)
 

@@ -81,7 +81,10 @@ class Runs(ScriptCalls):
 
     @property
     def running(self) -> Run | None:
-        """For a thread that runs alone: a run of any thread, preferably a slow one that can be killed."""
+        """Returns a run of any thread, preferably a slow one that can be killed.
+
+        The caller must run alone.
+        """
         main = self._main or self
         runs = [each.current for each in (main, *main.of_workers) if each.current is not None]
         return min(runs, key=lambda run: (not run.is_slow, run.end is not None, run.wrote), default=None)

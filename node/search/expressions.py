@@ -56,7 +56,7 @@ _Instruction = bytes | _Constant | _Call  # bytes: the name of a property
 
 
 class Expression:
-    """`names` are the properties that it uses, in the order of their first use."""
+    """A compiled expression. `names` are the properties that it uses, in the order of their first use."""
 
     def __init__(self, program: list[_Instruction]) -> None:
         self._program = program
@@ -65,7 +65,10 @@ class Expression:
     def evaluate(
         self, columns: Mapping[bytes, Column], rows: int, hold: Callable[[int], object] = checked
     ) -> Steps[Column]:
-        """`hold` gets the size of the intermediate results. Raises CommandError beyond the limits."""
+        """Evaluates the expression for all rows.
+
+        `hold` gets the size of the intermediate results. Raises CommandError beyond the limits.
+        """
         stack: list[Column] = []
         sizes_bytes: dict[int, int] = {}  # of the results on the stack, by their places
         for instruction in self._program:
@@ -83,7 +86,7 @@ class Expression:
         return stack[0]
 
     def holds(self, values: Mapping[bytes, bytes | float | None]) -> bool:
-        """For one document. False if it cannot be evaluated."""
+        """Whether the expression is true for one document. False if it cannot be evaluated."""
         try:
             return bool(at_once(self.evaluate({name: [values.get(name)] for name in self.names}, 1))[0])
         except CommandError:
@@ -91,14 +94,14 @@ class Expression:
 
 
 def parse_expression(text: bytes, params: Mapping[bytes, bytes]) -> Expression:
-    """Raises CommandError."""
+    """Compiles an expression. Raises CommandError."""
     if len(text) > EXPRESSION_BYTES_MAX:
         raise CommandError(b"The expression is longer than %d bytes" % EXPRESSION_BYTES_MAX)
     return Expression(_Parser(text, params).parse())
 
 
 class _Parser:
-    """By precedence climbing."""
+    """Parses an expression by precedence climbing."""
 
     def __init__(self, text: bytes, params: Mapping[bytes, bytes]) -> None:
         self._tokens = _TOKEN.finditer(text)

@@ -51,7 +51,7 @@ def number_of(value: Value) -> float | None:
 
 
 def checked(size_bytes: int) -> int:
-    """Raises CommandError."""
+    """Returns the size, or raises CommandError if it exceeds the memory limit."""
     if size_bytes > MEMORY_BYTES_MAX:
         raise CommandError(b"The aggregation needs more than %d MB of memory" % (MEMORY_BYTES_MAX >> 20))
     return size_bytes
@@ -89,8 +89,10 @@ def texts(column: Column) -> Column:
 
 
 class Function(NamedTuple):
-    """`compute` takes one row's arguments. `kinds` has a letter for each: `n` is a number, `t` is text,
-    `v` is any value but null, and `*` is anything. The last `optional` ones may be left out.
+    """A function or operator of expressions.
+
+    `compute` takes one row's arguments. `kinds` has a letter for each: `n` is a number, `t` is text, `v` is
+    any value but null, and `*` is anything. The last `optional` ones may be left out.
     """
 
     compute: Callable[..., Value]
@@ -98,7 +100,7 @@ class Function(NamedTuple):
     optional: int = 0
 
     def __call__(self, arguments: list[Column]) -> Column:
-        """Raises CommandError for a result beyond the limits."""
+        """Applies the function to each row. Raises CommandError for a result beyond the limits."""
         columns = [
             numbers(column) if kind == "n" else texts(column) if kind == "t" else column
             for kind, column in zip(self.kinds, arguments, strict=False)
@@ -207,7 +209,10 @@ def _start_of_month(seconds: float) -> float:
 
 
 def _distance_m(*places: Value) -> float:
-    """Each of the two points is two numbers, or the text `longitude,latitude`."""
+    """Returns the distance between two points.
+
+    Each of the two points is two numbers, or the text `longitude,latitude`.
+    """
     degrees: list[Any] = []
     for place in places:
         degrees += place.replace(b",", b" ", 1).split(None, 2) if isinstance(place, bytes) else [place]

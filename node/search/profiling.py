@@ -49,7 +49,10 @@ class ProfileQuery:
         self._parsing_ms = _since(self._start_s)
 
     def part(self, client: Client, scope: Scope) -> Steps[tuple[Any, Profile]]:
-        """The time is that of the query's own steps, without the clients that are served between them."""
+        """Computes this node's part and its profile.
+
+        The time is that of the query's own steps, without the clients that are served between them.
+        """
         traces, busy_ms = self._query.trace(), 0.0
         with closing(self._query.part(client, scope)) as steps:
             while True:

@@ -39,7 +39,7 @@ _NOT_READABLE = b"NOPERM User does not have the required permissions to query th
 
 
 class Search:
-    """One per node. Indexes cover database 0. `dictionaries` are for FT.SPELLCHECK.
+    """Keeps the node's indexes. Indexes cover database 0. `dictionaries` are for FT.SPELLCHECK.
 
     `catalog` decides which indexes and dictionaries exist. `exchange` is None outside a cluster.
     """
@@ -87,7 +87,7 @@ class Search:
         return self._clock.update()
 
     def version_for(self, argv: list[bytes]) -> bytes | None:
-        """For `node.fanout.query.Definitions`, like the next two."""
+        """Returns the version of the definitions that a request uses; None if it uses none."""
         if argv[0][:3].upper() != b"FT.":
             return None
         return b"" if self.catalog is None else self.catalog.version_of(argv[1])
@@ -109,7 +109,7 @@ class Search:
     def saved_records(
         self, writer: RdbWriter, when: int, reader: FieldExpiry, is_sync: bool
     ) -> Iterator[bytes]:
-        """For `node.persistence.snapshot.Keyless`, like `saved_commands`."""
+        """Yields the RDB records of the definitions and vector graphs."""
         if self.catalog is not None:
             from node.search.catalog.files import saved_records
 
@@ -121,7 +121,7 @@ class Search:
         return [[b"FT._MERGE", self.catalog.dump()]] if self.catalog else []
 
     def losses_of(self, record: Aux | ModuleAux) -> Iterator[str]:
-        """For `node.persistence.rdb_loader.Losses`."""
+        """Describes what cannot be loaded from a module's record."""
         from node.search.catalog.files import losses_of
 
         return losses_of(record)
@@ -134,7 +134,10 @@ class Search:
             take_records(self, records, log)
 
     def flushed(self, client: Client) -> None:
-        """Database 0 is emptied. In a cluster the definitions stay until every shard has been flushed."""
+        """Handles a flush of database 0.
+
+        In a cluster the definitions stay until every shard has been flushed.
+        """
         if self.exchange is None:
             if self.catalog is not None:
                 self.catalog.merge([self.catalog.removed(each, 0) for each in self.catalog.present()])
@@ -157,11 +160,11 @@ class Search:
         return Deletions(self._timers)
 
     def named(self, name: bytes) -> Index | None:
-        """By its name or an alias."""
+        """Looks up an index by its name or an alias."""
         return self._by_name.get(name)
 
     def find(self, client: Client, command: bytes, name: bytes) -> Index:
-        """For a command that reads documents, all of which the client must be allowed to read.
+        """Looks up an index, and checks that the client may read all of its documents.
 
         `command` is its declared name, which ACL rules use: a request may spell it differently.
         """
@@ -266,7 +269,10 @@ class Search:
             index.rescan(slots)
 
     def _busy(self) -> list[Index]:
-        """While a file is loaded, keys arrive without a signal. So a scan waits for its end."""
+        """Returns the indexes that have background work.
+
+        While a file is loaded, keys arrive without a signal. So a scan waits for its end.
+        """
         if StateFlag.LOADING in self._state:
             return []
         indexes = self.indexes.values()

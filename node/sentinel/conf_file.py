@@ -20,7 +20,10 @@ NO_FILE = "Sentinel needs config file on disk to save state. Exiting..."
 
 
 class ConfFile:
-    """Raises ConfigFileError at construction for invalid lines, or when there is no writable file."""
+    """Reads and rewrites sentinel.conf.
+
+    Raises ConfigFileError at construction for invalid lines, or when there is no writable file.
+    """
 
     def __init__(self, config: Config, lines: Sequence[Line], rng: Random, now_ms: int) -> None:
         self._config = config

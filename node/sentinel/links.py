@@ -1,7 +1,7 @@
 """The core's links on sockets. A server gets three connections: for commands, for publishing hellos, and for
 subscribing to them. Another sentinel gets one.
 
-A server with paused writes (CLIENT PAUSE, a coordinated fail-over) blocks a PUBLISH and everything after it
+A server with paused writes (CLIENT PAUSE, a coordinated failover) blocks a PUBLISH and everything after it
 on that connection. A PING stuck there would make the server look down.
 
 This module turns the core's effects into requests, using each primary's user, password and renamed commands,

@@ -48,7 +48,10 @@ CRASHED = 99
 
 
 class Sentinels:
-    """One per process in sentinel mode. Construction raises ConfigFileError for an unusable file."""
+    """Drives the sentinel's core and carries out its effects.
+
+    Construction raises ConfigFileError for an unusable file.
+    """
 
     def __init__(
         self, context: NodeContext, *, pubsub: PubSub, tls: Tls, lines: Sequence[Line], rng: Random
@@ -196,14 +199,17 @@ class Sentinels:
         self.carry_out()
 
     def heard_hello(self, text: bytes) -> None:
-        """A hello arrived on a server's channel, or was published to us."""
+        """Handles a hello that arrived on a server's channel or was published to us."""
         hello = self._hellos.get(text) or self._read_hello(text)
         if hello is not None and hello.run_id != self.run_id:
             self.core.hello(hello, self._clock.update_steady())
             self.carry_out()
 
     def _read_hello(self, text: bytes) -> Hello | None:
-        """None for an invalid hello, or while a name in it is unresolved; the next comes in two seconds."""
+        """Parses a hello and resolves its names.
+
+        None for an invalid hello, or while a name in it is unresolved; the next comes in two seconds.
+        """
         hello = Hello.parse(text.decode("utf-8", "replace"))
         if hello is None:
             return None

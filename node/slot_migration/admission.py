@@ -19,7 +19,7 @@ POLL_S = 0.02
 
 
 class Admission:
-    """One per node in cluster mode. `is_cleaning_up` returns whether a failed import is being deleted."""
+    """Decides when an import may start. `is_cleaning_up` returns whether a failed import is being deleted."""
 
     def __init__(
         self, context: NodeContext, *, primary: Primary, aof: Aof, is_cleaning_up: Callable[[], bool]

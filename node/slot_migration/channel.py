@@ -37,7 +37,7 @@ class Channel:
         self._changed = trio.Event()
 
     def _open(self) -> Client:
-        """Raises ConnectionLost."""
+        """Returns the channel's client. Raises ConnectionLost."""
         if self._client is None:
             raise ConnectionLost(self._peer, "closed the connection")
         return self._client
@@ -51,8 +51,10 @@ class Channel:
         return heard
 
     async def send(self, data: bytes) -> None:
-        """Raises ConnectionLost if the connection was gone before. A target may close it as soon as it has
-        read the snapshot's end, which is no failure.
+        """Sends data to the peer.
+
+        Raises ConnectionLost if the connection was gone before. A target may close it as soon as it has read
+        the snapshot's end, which is no failure.
         """
         transport = self._open()
         transport.send(data)
@@ -64,7 +66,7 @@ class Channel:
             await changed.wait()
 
     def lost(self) -> None:
-        """The connection is gone."""
+        """Marks the connection as lost, and wakes whoever waits for it."""
         self._client = None
         self._wake()
 

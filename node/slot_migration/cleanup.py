@@ -22,7 +22,10 @@ Lifted = list[tuple[Database, Partition]]
 
 
 class SlotCleanup:
-    """`propagate` comes from node.dispatch.propagation; `wanted` is set when there is work."""
+    """Deletes the keys of slots that other nodes now own.
+
+    `propagate` comes from node.dispatch.propagation; `wanted` is set when there is work.
+    """
 
     def __init__(self, databases: list[Database], propagate: Callable[[int, list[bytes]], None]) -> None:
         self._databases = databases

@@ -25,7 +25,7 @@ reads wait too. The possible outcomes:
   can no longer use the grant. If the slots are ours, the migration has failed and writes resume.
 - The target does not answer: it died, or there is a partition. If it took the slots, it announces that to
   every node it reaches, and we learn of it from its claim or an UPDATE. Otherwise we wait for three things.
-  The cluster's majority must have marked it as failed. Twice the node time-out must have passed: its replica
+  The cluster's majority must have marked it as failed. Twice the node timeout must have passed: its replica
   got FINISH before the target took the slots, and may be elected and claim them. And a majority must have
   answered us, none knowing of a newer owner. Then no node acknowledges writes in the target's place, and a
   target alone behind a partition never started to (`node.slot_migration.importing`). We resume, with a claim
@@ -95,7 +95,10 @@ class Failed(Exception):  # noqa: N818  the name says what happened
 
 
 async def send_in_time(link: Link, data: bytes, timeout_s: float) -> None:
-    """Raises Failed if the other end stops reading but keeps the connection open. Raises LinkError."""
+    """Sends data with a timeout.
+
+    Raises Failed if the other end stops reading but keeps the connection open. Raises LinkError.
+    """
     with trio.move_on_after(timeout_s):
         return await link.send(data)
     raise Failed("Timed out writing to the other node")
@@ -204,7 +207,7 @@ class Export:
             self._queue_up(data)
 
     def lacks(self, name: bytes) -> None:
-        """A change cannot be sent, because the target lacks its command."""
+        """Fails the export, because the target lacks the command of a change."""
         self.end(State.FAILED, f"The target does not have the command {name.decode('utf-8', 'replace')}")
 
     def _queue_up(self, data: bytes) -> None:
@@ -389,7 +392,10 @@ class Export:
             self._count_sent(len(data))
 
     def _record_sent(self) -> None:
-        """A Valkey target does not report what it has applied, so a full socket is the only sign of lag."""
+        """Counts sent changes as applied if the target is not Shoal.
+
+        A Valkey target does not report what it has applied, so a full socket is the only sign of lag.
+        """
         if not self._peer_is_ours:
             self._throttle.applied(self._throttle.fed_bytes - self._queued_bytes)
 
@@ -407,7 +413,7 @@ class Export:
                 self._heard(args[2].upper(), args[3:])
 
     async def _watch_target(self, _link: Link) -> None:
-        """Every second: sends our keep-alive, and checks the target for a time-out."""
+        """Every second: sends our keep-alive, and checks the target for a timeout."""
         while not self.job.ended:
             await trio.sleep(1)
             if self.job.state is State.GRANTED or self.job.ended:
@@ -418,7 +424,7 @@ class Export:
                 self._give_sign()
 
     def _record_contact(self) -> None:
-        """Restarts the target's time-out. The job's own time is Unix time, which is only shown."""
+        """Restarts the target's timeout. The job's own time is Unix time, which is only shown."""
         self._contact_ms, self.job.acked_ms = self._node.now_ms(), self.job.clock()
 
     def _give_sign(self) -> None:
@@ -466,7 +472,7 @@ class Export:
             self._grant(FOREIGN_GRANT_MS, b"FAILOVER-GRANTED")
 
     def _grant(self, good_ms: float, *args: bytes) -> None:
-        """From here on the target may have taken the slots."""
+        """Allows the target to take over the slots. From here on the target may have taken the slots."""
         self._node.hold(self.job.slots, reads=True)
         self._granted_ms = self._node.now_ms()
         self._good_ms = good_ms
@@ -557,7 +563,7 @@ class Export:
         self._node.release(self.job.slots)
 
     async def _granted(self) -> None:
-        """After the grant: waits for the target's claim, its refusal, or a time-out."""
+        """After the grant: waits for the target's claim, its refusal, or a timeout."""
         wait_s = (self._good_ms + self._node.max_pause_ms()) / 1000
         await self._until(lambda: self.job.state is not State.GRANTED, wait_s)
         if self.job.state is State.GRANTED:

@@ -21,7 +21,10 @@ from node.slot_migration.cleanup import SlotCleanup
 
 
 class Departures:
-    """`slots` is the last announcement that this node has sent or received."""
+    """Keeps replicas informed of the slots that their primary exports.
+
+    `slots` is the last announcement that this node has sent or received.
+    """
 
     def __init__(self, cluster: Cluster, replication: Replication, cleanup: SlotCleanup) -> None:
         self._cluster = cluster

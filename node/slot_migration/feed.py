@@ -52,7 +52,10 @@ class Taker:
 
 
 class Feed:
-    """`sinks` is the list from node.dispatch.propagation; `table` returns the command table."""
+    """Passes the changes to migrating slots to their exports.
+
+    `sinks` is the list from node.dispatch.propagation; `table` returns the command table.
+    """
 
     def __init__(
         self, sinks: list[Sink | SinkFunction], table: Callable[[], Table], databases: list[Database]

@@ -43,7 +43,7 @@ class FlushWatch:
             self._watchers.append(self._recheck)
 
     def end(self) -> None:
-        """Must not be called while the watchers are being called."""
+        """Stops watching. Must not be called while the watchers are being called."""
         if self._recheck in self._watchers:
             self._watchers.remove(self._recheck)
 

@@ -22,7 +22,7 @@ from node.slot_migration.target import Target
 
 @dataclass
 class Order:
-    """`job` is the latest attempt."""
+    """An import requested by CLUSTER MIGRATION. `job` is the latest attempt."""
 
     slots: SlotSet
     job: Job

@@ -185,7 +185,7 @@ class Import:
             self._client.close()
 
     def link_lost(self) -> None:
-        """The connection is gone."""
+        """Fails the import after its connection was lost."""
         self._client = None
         self.fail(
             "Connection lost to source. Check CLUSTER GETSLOTMIGRATIONS on the source node for more"
@@ -224,7 +224,7 @@ class Import:
                 self.fail("This node is handing over slots itself")
 
     def _decline(self) -> None:
-        """We have not used the grant, and will not."""
+        """Tells the source that we have not used the grant, and will not."""
         self.job.move(State.WAITING_FOR_PAUSED)
         self._say(b"DECLINED", self._round)
 

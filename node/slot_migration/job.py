@@ -19,7 +19,7 @@ Clock = Callable[[], int]
 
 
 class State(Enum):
-    """The value is shown by GETSLOTMIGRATIONS."""
+    """A migration's state, as GETSLOTMIGRATIONS shows it."""
 
     # an import, which may start in the first states of an export
     WAIT_ACK = "waiting-for-ack"
@@ -52,22 +52,23 @@ ENDED = frozenset((State.SUCCESS, State.CANCELLED, State.FAILED))
 
 
 def new_name() -> bytes:
-    """40 random hexadecimal digits."""
+    """Returns a name for a migration: 40 random hexadecimal digits."""
     return secrets.token_hex(20).encode()
 
 
 def ranges_text(slots: SlotSet) -> str:
-    """`0-5 7-7`: ranges as this protocol writes them, with two numbers even for one slot."""
+    """Formats slots as `0-5 7-7`, with two numbers even for one slot."""
     return " ".join(f"{first}-{last}" for first, last in slots.ranges())
 
 
 @dataclass(eq=False)
 class Job:
-    """Times are Unix milliseconds. `pause_ms` is how long the source paused writes in the hand-over (None
-    before that). `pauses` counts all pauses, and `longest_pause_ms` is the longest abandoned one. `keys`
-    counts the snapshot's keys (for an import: the keys received), `sent_bytes` the bytes sent over the link.
-    `cow_bytes` is the snapshot child's copy-on-write memory at its end (0 for an inline snapshot, and for an
-    import).
+    """A migration as operators see it.
+
+    Times are Unix milliseconds. `pause_ms` is how long the source paused writes in the hand-over (None before
+    that). `pauses` counts all pauses, and `longest_pause_ms` is the longest abandoned one. `keys` counts the
+    snapshot's keys (for an import: the keys received), `sent_bytes` the bytes sent over the link. `cow_bytes`
+    is the snapshot child's copy-on-write memory at its end (0 for an inline snapshot, and for an import).
 
     Without `source` and `target`, the job is a replica's record of its primary's import.
     """

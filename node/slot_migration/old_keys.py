@@ -38,8 +38,10 @@ _FOR_NOW = ("LOADING", "CLUSTERDOWN", "MASTERDOWN", "TRYAGAIN", "MOVED", "ASK", 
 
 
 class OldKeys:
-    """`written_s` is when the loaded snapshot was made, or when the append-only file was last written; 0 if
-    that is unknown.
+    """Handles loaded keys of slots that this node no longer owns.
+
+    `written_s` is when the loaded snapshot was made, or when the append-only file was last written; 0 if that
+    is unknown.
     """
 
     def __init__(
@@ -98,7 +100,10 @@ class OldKeys:
                     self._keep(owner, slots & self.slots)
 
     async def _compare(self, client: Client, owner: Member, slots: SlotSet) -> None:
-        """Raises LinkError, ReplyError; slots that were compared before the error stay done."""
+        """Compares the old keys of slots with their owner's.
+
+        Raises LinkError, ReplyError; slots that were compared before the error stay done.
+        """
         is_complete = await self._runs_since(client)
         kept = SlotSet()
         for slot in slots:

@@ -13,7 +13,7 @@ def owned(slots: SlotSet, owner: SlotSet) -> bool:
 
 
 def check_can_start(cluster: Cluster) -> None:
-    """For both ends of a migration. Raises CommandError."""
+    """Checks that this node may start an export or an import. Raises CommandError."""
     state = cluster.core.state
     if not state.me.is_primary:
         raise CommandError(b"ERR Slot migration can only be used on primary nodes.")

@@ -61,7 +61,7 @@ class Peers:
         return member.port_of(second=settings.replicates_by_second_port), self._tls.to_primary()
 
     async def connect(self, member: Member, timeout_s: float = TIMEOUT_S) -> Client:
-        """Raises LinkError, or ReplyError when the password is refused."""
+        """Connects and logs in to a member. Raises LinkError, or ReplyError when the password is refused."""
         port, tls = self.way_to(member)
         local_host = self.local_address()
         client = await Client.connect(member.ip, port, timeout_s=timeout_s, local_host=local_host, tls=tls)

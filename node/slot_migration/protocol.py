@@ -60,7 +60,7 @@ def establish_args(job: Job) -> list[bytes]:
 
 
 def leaving_args(slots: SlotSet) -> list[bytes]:
-    """See `node.slot_migration.exported_slots`."""
+    """Builds the LEAVING message: see `node.slot_migration.exported_slots`."""
     return [*_PREFIX, b"LEAVING", *_bounds(slots)]
 
 
@@ -75,7 +75,7 @@ def finish_args(job: Job, *, success: bool) -> list[bytes]:
 
 
 def slot_argument(text: bytes) -> int:
-    """Raises CommandError."""
+    """Parses a slot number. Raises CommandError."""
     slot = parse_integer(text)
     if slot is None or not 0 <= slot < SLOT_COUNT:
         raise CommandError(b"ERR Invalid or out of range slot")
@@ -122,7 +122,7 @@ class Establish(NamedTuple):
 
 
 def read_establish(args: Sequence[bytes], check: Callable[[int], None]) -> Establish:
-    """Raises CommandError."""
+    """Parses the arguments of ESTABLISH. Raises CommandError."""
     source = name = None
     slots = None
     at = 3
@@ -156,7 +156,7 @@ class Task(NamedTuple):
 
 
 def read_task(text: bytes) -> Task:
-    """`name:source:target:import|migrate:state:0-5 7 …`. Raises CommandError."""
+    """Parses `name:source:target:import|migrate:state:0-5 7 …`. Raises CommandError."""
     name, *fields = text.decode("latin-1").split(":")
     try:
         source, _, operation, state, ranges = fields[:5]
@@ -176,7 +176,7 @@ class Finish(NamedTuple):
 
 
 def read_finish(args: Sequence[bytes]) -> Finish:
-    """Raises CommandError."""
+    """Parses the arguments of FINISH. Raises CommandError."""
     given: dict[bytes, bytes] = {}
     for at in range(3, len(args), 2):
         option = args[at].upper()

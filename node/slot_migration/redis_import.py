@@ -255,7 +255,7 @@ class Pull(Import):
             super()._heard(arg, rest)
 
     def tick(self, silence_max_ms: int) -> None:
-        """Does nothing: each wait for the source has its own time-out."""
+        """Does nothing: each wait for the source has its own timeout."""
 
     # The end
 

@@ -58,7 +58,10 @@ SLICE_S = 0.002
 
 
 class Migrations:
-    """One per node in cluster mode. `table` returns the command table, which is created later."""
+    """Coordinates the node's atomic slot migrations.
+
+    `table` returns the command table, which is created later.
+    """
 
     def __init__(
         self,
@@ -252,7 +255,10 @@ class Migrations:
     # Events
 
     def routes_changed(self) -> None:
-        """Slot ownership has changed. Runs as one of the core's effects, so it must not call `order`."""
+        """Handles a change of slot ownership.
+
+        Runs as one of the core's effects, so it must not call `order`.
+        """
         self.source.routes_changed()
         self.target.routes_changed()
         if self._slot_cleanup.count:
@@ -264,7 +270,7 @@ class Migrations:
             self._log.notice(f"Deleting {dropped} keys of slots that other nodes own now ({slots})")
 
     def role_changed(self) -> None:
-        """This node has become a replica or a primary."""
+        """Updates the migrations after this node has become a replica or a primary."""
         if self._replication.is_primary:
             self.tracking.promoted()
             self.slots_lost(self._cluster.core.inherit_exports(self.departures.slots))
@@ -277,7 +283,7 @@ class Migrations:
             self.tracking.add(incoming.job, incoming.job.source, incoming.staging)
 
     def data_replaced(self) -> None:
-        """A full sync has replaced the data."""
+        """Drops the state that a full sync has made obsolete."""
         self.tracking.data_replaced()
         self.departures.slots = SlotSet()
         self._slot_cleanup.drop()

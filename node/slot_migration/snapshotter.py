@@ -34,7 +34,7 @@ class ForkedSnapshot:
     """A child that writes the snapshot. `cow_bytes` is its copy-on-write cost, once it has ended."""
 
     def __init__(self, fork: Fork, pieces: Iterator[bytes]) -> None:
-        """Raises OSError."""
+        """Forks the child. Raises OSError."""
         self._shared = mmap.mmap(-1, _COW.size)  # shared with the child, whose pipe carries only the keys
         self.child = fork(self._with_cow_report(pieces))
 
@@ -77,7 +77,7 @@ class Pieces:
 
 
 class Snapshotter:
-    """One snapshot is made at a time."""
+    """Makes the snapshots of exports, one at a time."""
 
     def __init__(self, context: NodeContext, *, feed: Feed, peers: Peers, snapshots: Snapshots) -> None:
         self._log = context.log

@@ -44,7 +44,7 @@ _FAILOVER_POLL_S = 0.01
 
 
 class Source:
-    """One per node in cluster mode. `start` starts a task. `on_change` follows an export's start and end."""
+    """Manages the node's exports. `start` starts a task. `on_change` follows an export's start and end."""
 
     def __init__(
         self,
@@ -142,7 +142,7 @@ class Source:
         export.add_second(Channel(client, self._loop.end_turn))
 
     def client_closed(self, client: Client) -> None:
-        """A client is gone."""
+        """Notifies the exports that used a closed connection."""
         self._introduced.pop(client.id, None)
         if client.intercept is None:
             return
@@ -186,7 +186,7 @@ class Source:
     # Events
 
     def routes_changed(self) -> None:
-        """Slot ownership has changed."""
+        """Updates the exports after a change of slot ownership."""
         state = self._cluster.core.state
         for export in list(self._exports.values()):
             slots, target = export.job.slots, state.members.get(export.job.target)
@@ -196,7 +196,7 @@ class Source:
                 export.end(State.FAILED, "Slots are no longer owned by myself")
 
     def demoted(self) -> None:
-        """This node has become a replica."""
+        """Ends all exports, because this node has become a replica."""
         self._end_all("A failover occurred during slot export")
 
     def _end_all(self, why: str) -> None:
@@ -310,7 +310,10 @@ class Source:
             grant()
 
     def grants_changed(self) -> None:
-        """The set of granted exports has changed. Our config epoch must not change while any is granted."""
+        """Reports the slots of the granted exports to the cluster.
+
+        Our config epoch must not change while any is granted.
+        """
         slots = SlotSet()
         for export in self.granted():
             slots |= export.job.slots

@@ -33,7 +33,7 @@ _ENDED = {State.SUCCESS: "completed", State.CANCELLED: "canceled", State.FAILED:
 
 
 def slots_text(job: Job) -> str:
-    """`0-5 7`."""
+    """Formats the job's slots as `0-5 7`."""
     return " ".join(f"{first}-{last}" if first != last else f"{first}" for first, last in job.slots.ranges())
 
 

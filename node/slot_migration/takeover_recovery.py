@@ -30,7 +30,7 @@ RETRY_S = 0.2
 
 
 class Succession:
-    """`start` starts a task."""
+    """Completes a takeover that the death of our former primary interrupted. `start` starts a task."""
 
     def __init__(
         self, log: Log, cluster: Cluster, peers: Peers, start: Callable[[Callable[[], Awaitable[None]]], None]
@@ -54,7 +54,7 @@ class Succession:
         self._log.warning(f"Not claiming imported slots {job.slots}: {source.label} does not answer")
 
     async def _try_to_resolve(self, job: Job, source: Member) -> bool:
-        """False if the source has to be asked again."""
+        """Asks the source whether it has handed over the slots. Returns False if it must be asked again."""
         state, epoch = self._cluster.core.state, source.config_epoch
         ours = await self._handed_over(job, source)
         # A source that resumes takes a new epoch. We must not take one while we hand over slots ourselves.

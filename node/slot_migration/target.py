@@ -38,7 +38,7 @@ FINISH_AT_ONCE_KEYS = 20_000
 
 
 class Target:
-    """One per node in cluster mode. It also publishes and deletes what a replica has staged.
+    """Manages the node's imports. It also publishes and deletes what a replica has staged.
 
     `start` starts a task, `table` returns the command table, and `new_client` makes a client without a
     connection.
@@ -260,7 +260,7 @@ class Target:
     # Events
 
     def routes_changed(self) -> None:
-        """Slot ownership has changed."""
+        """Updates the imports after a change of slot ownership."""
         members = self._cluster.core.state.members
         for incoming in list(self._imports.values()):
             job, source = incoming.job, members.get(incoming.job.source)
@@ -270,8 +270,9 @@ class Target:
                 incoming.fail("Slots are no longer owned by source node")
 
     def demoted(self) -> list[Import]:
-        """This node has become a replica. Returns the open imports: the new primary may know them from our
-        stream, and will report how they end.
+        """Closes all imports, because this node has become a replica.
+
+        Returns the open imports: the new primary may know them from our stream, and will report how they end.
         """
         pending = []
         for incoming in list(self._imports.values()):
@@ -299,14 +300,14 @@ class Target:
                 incoming.cut_off()
 
     def client_closed(self, client: Client) -> None:
-        """A client is gone."""
+        """Fails the import that used a closed connection."""
         if client.intercept is not None:
             for incoming in list(self._imports.values()):
                 if incoming.is_of(client):
                     incoming.link_lost()
 
     def every_second(self) -> None:
-        """Sends keep-alives and checks time-outs."""
+        """Sends keep-alives and checks timeouts."""
         silence_max_ms = self._config[directives.REPL_TIMEOUT] * 1000
         for incoming in list(self._imports.values()):
             incoming.tick(silence_max_ms)
@@ -368,14 +369,17 @@ class Target:
         when_acknowledged_by(max(sum(each.acknowledges for each in replicas.online()), confirmation.required))
 
     def clean_up(self, incoming: Import) -> None:
-        """An import has failed."""
+        """Cleans up after a failed import."""
         if incoming in self._postponed:
             self._end_failed(incoming.job)
         else:
             self.delete(incoming.job, incoming.staging)
 
     def take_over(self, incoming: Import, above_epoch: int) -> bool:
-        """The grant has come: see node.slot_migration.importing. False when it cannot be used now."""
+        """Takes over the slots after the grant: see node.slot_migration.importing.
+
+        False when it cannot be used now.
+        """
         job = incoming.job
         if self.prevent_failover:
             return True

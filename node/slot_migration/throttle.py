@@ -9,7 +9,7 @@ The target applies no changes until it has loaded the snapshot. Meanwhile writes
 output buffer limit for replicas. Beyond that, they slow down as the backlog approaches the limit.
 
 A wait ends after WAIT_MAX_S, whatever the target does. Every waiting client then runs the requests that the
-node has read from it, so none starves. The export's time-outs and the buffer limit deal with a hung target.
+node has read from it, so none starves. The export's timeouts and the buffer limit deal with a hung target.
 """
 
 from __future__ import annotations
@@ -27,7 +27,10 @@ FILL_S = 10.0  # during the snapshot, writers get the rate that would fill the r
 
 
 class Throttle:
-    """One per export. `hold` makes writes wait, and `release` runs those that have waited."""
+    """Slows the writes to one export's slots.
+
+    `hold` makes writes wait, and `release` runs those that have waited.
+    """
 
     def __init__(
         self, hold: Callable[[], None], release: Callable[[], None], limit: Callable[[], BufferLimit]
@@ -54,7 +57,7 @@ class Throttle:
             self._hold_if_in_debt()
 
     def applied(self, offset: int) -> None:
-        """The target has applied the first `offset` bytes of the changes."""
+        """Records that the target has applied the first `offset` bytes of the changes."""
         if offset <= self._applied_bytes:
             return
         self._debt_bytes -= (offset - self._applied_bytes) / 2

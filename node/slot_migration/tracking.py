@@ -161,7 +161,7 @@ class Tracking:
     # Events
 
     def promoted(self) -> None:
-        """This node has become a primary."""
+        """Resolves the tracked imports, after this node has become a primary."""
         state = self._cluster.core.state
         for tracked in self._take_all():
             job = tracked.job
@@ -176,8 +176,9 @@ class Tracking:
                 self._succession.inherit(job, tracked.source, tracked.ended_s)
 
     def restarted(self) -> None:
-        """This node has just started as a primary. Imports that its AOF leaves open were interrupted when the
-        previous process ended.
+        """Resolves open imports after a start as a primary.
+
+        Imports that its AOF leaves open were interrupted when the previous process ended.
         """
         self.resolve_open()
         if self.is_staging:
@@ -214,6 +215,6 @@ class Tracking:
         return tracked
 
     def data_replaced(self) -> None:
-        """A full sync has replaced the data, so the staged keys are obsolete."""
+        """Drops the staged keys, which a full sync has made obsolete."""
         for tracked in self._open_ones():
             self._end(tracked, success=False, why="Full resynchronization occurred")

@@ -20,7 +20,10 @@ _CERTIFICATE = re.compile("-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE---
 
 
 class Certificate(NamedTuple):
-    """`serial` is hexadecimal, as OpenSSL prints it; `expires_s` is Unix time."""
+    """The identity and expiry of a certificate.
+
+    `serial` is hexadecimal, as OpenSSL prints it; `expires_s` is Unix time.
+    """
 
     serial: str
     expires_s: float

@@ -85,7 +85,10 @@ class Contexts(NamedTuple):
 
 
 class Tls:
-    """One per node. `contexts` is None while no directive asks for TLS."""
+    """Keeps the node's TLS contexts in step with its directives.
+
+    `contexts` is None while no directive asks for TLS.
+    """
 
     def __init__(self, config: Config, log: Log) -> None:
         self._config = config
@@ -110,7 +113,7 @@ class Tls:
         )
 
     def _follow(self) -> None:
-        """After CONFIG SET. Raises ConfigError, with nothing changed."""
+        """Applies the directives after CONFIG SET. Raises ConfigError, with nothing changed."""
         try:
             self.configure()
         except TlsError as wrong:
@@ -175,7 +178,7 @@ class Tls:
         return TlsSocket.over(plain, self.contexts.clients, server_side=True)
 
     def for_bus(self, plain: socket.socket, *, opened: bool) -> TlsSocket | None:
-        """A bus link, `opened` by us or accepted; None when the bus is plain."""
+        """Wraps a bus link, `opened` by us or accepted, in TLS; None if the bus is plain."""
         contexts = self.contexts
         if contexts is None or not self._config[directives.TLS_CLUSTER]:
             return None
@@ -183,11 +186,11 @@ class Tls:
         return TlsSocket.over(plain, context, server_side=not opened)
 
     def to_primary(self) -> TlsClient | None:
-        """For connections of replication and of atomic slot migration; None when they are plain."""
+        """Returns the TLS settings for replication and atomic slot migration; None without TLS."""
         return self._outgoing(directives.TLS_REPLICATION)
 
     def to_node(self) -> TlsClient | None:
-        """For MIGRATE's connections; None when they are plain."""
+        """Returns the TLS settings for MIGRATE; None without TLS."""
         return self._outgoing(directives.TLS_CLUSTER)
 
     def _outgoing(self, directive: Directive[bool]) -> TlsClient | None:
@@ -205,7 +208,7 @@ def _state_of(path: str) -> object:
 
 
 def make_contexts(config: Config) -> Contexts:
-    """Raises TlsError."""
+    """Builds the OpenSSL contexts from the directives. Raises TlsError."""
     certificate, key = config[directives.TLS_CERT_FILE], config[directives.TLS_KEY_FILE]
     password = config[directives.TLS_KEY_FILE_PASS]
     if not certificate:

@@ -37,7 +37,10 @@ class Link:
         return self in _open
 
     def ask(self, method: str, *args: object) -> Any:
-        """Raises Error. An interruption closes the link, since the reply would be taken for the next one."""
+        """Calls a method of the supervisor.
+
+        Raises Error. An interruption closes the link, since the reply would be taken for the next one.
+        """
         request = pickle.dumps((method, args))
         try:
             with self._lock, self._socket.makefile("rb") as replies:
@@ -70,7 +73,7 @@ class Link:
 
 
 def _disown_all() -> None:
-    """A forked child must neither stop the nodes nor keep them alive."""
+    """Disowns all links in a forked child, which must neither stop the nodes nor keep them alive."""
     for link in list(_open):
         link.disown()
 

@@ -39,7 +39,10 @@ class NodeOptions:
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """`nodes` has an entry for each process, which overrides `common`. `port` is that of the first."""
+    """The options of a setup.
+
+    `nodes` has an entry for each process, which overrides `common`. `port` is that of the first.
+    """
 
     common: NodeOptions
     nodes: tuple[NodeOptions, ...]

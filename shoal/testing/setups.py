@@ -130,7 +130,7 @@ class Server:
 
     @property
     def address(self) -> str:
-        """`127.0.0.1:PORT`"""
+        """The server's address, as `127.0.0.1:PORT`."""
         return f"{self.host}:{self.port}"
 
     @property
@@ -152,7 +152,10 @@ class Server:
 
     @property
     def url(self) -> str:
-        """`redis://127.0.0.1:PORT`, or `rediss://` with TLS. It includes the password, if there is one."""
+        """The URL for clients: `redis://127.0.0.1:PORT`, or `rediss://` with TLS.
+
+        It includes the password, if there is one.
+        """
         return str(self._do("url"))
 
     @property

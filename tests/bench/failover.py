@@ -143,7 +143,7 @@ def one_try(ports: list[int], directory: str) -> tuple[float, float]:
                 worst = max(worst, time.monotonic() - last_ok[shard] - PERIOD_S)
                 last_ok[shard] = time.monotonic()
         if now_s - killed_s > 60:
-            raise SystemExit("bench: no fail-over within a minute")
+            raise SystemExit("bench: no failover within a minute")
         time.sleep(PERIOD_S)
     took_s = time.monotonic() - killed_s
     for shard in shards[1:]:

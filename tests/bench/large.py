@@ -2,7 +2,7 @@
 
     python tests/bench/large.py [--real 6 120 250] [--peer 6 120] [--mixed 120] [--simulated 120 250 1000]
 
-Each option takes sizes; without options, these are run. Half of the nodes are replicas, and the node time-out
+Each option takes sizes; without options, these are run. Half of the nodes are replicas, and the node timeout
 is 15 s. Real nodes are processes on this machine, created by `ctl`: Shoal (--real), the peer (--peer), or
 half of each (--mixed). The primaries are killed with SIGKILL. They count as replaced when their replicas are
 primaries and every node says cluster_state:ok.
@@ -38,7 +38,7 @@ PATIENCE_S = 180
 SETTLE_S = 8
 """After a create, all PONG times are equally fresh; PINGs have their usual rate only once those are old."""
 REAL_SETTLE_S = 20
-"""A node time-out after the join, Valkey sends MEET to each node that has not used its link since."""
+"""A node timeout after the join, Valkey sends MEET to each node that has not used its link since."""
 MANUAL_FAILOVERS = 9
 REBALANCED_MAX = 120
 """More nodes leave two cores little time for anything but their heartbeats."""
@@ -270,7 +270,7 @@ def main() -> None:
     simulated = kinds.pop("simulated")
     if any(kinds.values()):
         print(
-            "| servers | nodes | create | idle CPU | memory | status | check | manual fail-over | rebalance |"
+            "| servers | nodes | create | idle CPU | memory | status | check | manual failover | rebalance |"
             " killed | replaced in |"
         )
         print("|---" * 11 + "|")

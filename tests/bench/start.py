@@ -4,7 +4,7 @@
 
 Everything is CPU time, which a busy machine changes less than the time that passes: of one node until its
 port accepts a connection; of `ctl cluster create`, and of its nodes until all is well; of each node of a
-cluster that nobody uses, with a node time-out of 3 s.
+cluster that nobody uses, with a node timeout of 3 s.
 """
 
 from __future__ import annotations

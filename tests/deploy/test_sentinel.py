@@ -1,4 +1,4 @@
-"""deploy/sentinel/compose.yml and the units for sentinels: what they start outlives a fail-over."""
+"""deploy/sentinel/compose.yml and the units for sentinels: what they start outlives a failover."""
 
 from __future__ import annotations
 

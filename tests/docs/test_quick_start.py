@@ -23,7 +23,7 @@ def test_every_line_works_as_typed(
     tmp_path: Path,
     free_port: Callable[[], int],
 ) -> None:
-    """The fail-over is awaited instead of the second that it usually needs."""
+    """The failover is awaited instead of the second that it usually needs."""
     script = typed("docs/quick-start.md", "One primary with sentinels")
     for line, run in (("sleep 1 ", f"{REPLACED} "), ("ctl sentinel create ", "ctl sentinel create $PORTS ")):
         assert script.count(line) == 1

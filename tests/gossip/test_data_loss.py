@@ -57,7 +57,7 @@ def test_a_replica_that_takes_over_ends_the_wait(cluster: InstantCluster) -> Non
 
 
 def test_the_wait_is_bounded(cluster: InstantCluster) -> None:
-    """Five seconds, or two node time-outs if these are longer."""
+    """Five seconds, or two node timeouts if these are longer."""
     for node_timeout_ms, limit_ms in ((1_000, 5_000), (4_000, 8_000)):
         here = InstantCluster()
         a, *_ = here.cluster(3, replicas=1, settings=SETTINGS.replace(node_timeout_ms=node_timeout_ms))

@@ -19,7 +19,7 @@ def report(reporter: Resident, about: Resident, flag: int = NodeFlag.PFAIL) -> P
 
 
 def test_every_member_is_pinged_within_half_the_node_timeout(cluster: InstantCluster) -> None:
-    """Every node makes sure to ping every other node not heard from for more than half the node time-out."""
+    """Every node makes sure to ping every other node not heard from for more than half the node timeout."""
     nodes = cluster.cluster(3)
     for _ in range(20):
         cluster.run(137)
@@ -57,7 +57,7 @@ def test_a_round_of_heartbeats_has_an_end(cluster: InstantCluster) -> None:
 
 
 def test_one_member_a_second_is_pinged(cluster: InstantCluster) -> None:
-    """With a long time-out, what is left is one PING each second."""
+    """With a long timeout, what is left is one PING each second."""
     nodes = cluster.cluster(3, settings=SETTINGS.replace(node_timeout_ms=60_000))
     before = [len(node.sent(Ping)) for node in nodes]
     cluster.run(10_000)
@@ -70,7 +70,7 @@ def test_one_member_a_second_is_pinged(cluster: InstantCluster) -> None:
 
 
 def test_silence_for_the_node_timeout_is_pfail(cluster: InstantCluster) -> None:
-    """A node is flagged PFAIL when it is not reachable for more than the node time-out."""
+    """A node is flagged PFAIL when it is not reachable for more than the node timeout."""
     a, b, _ = cluster.cluster(3, settings=NO_REFUSALS)
     cluster.cut((a, b))
     cluster.run(900)
@@ -121,7 +121,7 @@ def test_a_report_without_own_suspicion_is_not_enough(cluster: InstantCluster) -
 
 
 def test_reports_expire_after_twice_the_node_timeout(cluster: InstantCluster) -> None:
-    """Failure reports have a validity of twice the node time-out."""
+    """Failure reports have a validity of twice the node timeout."""
     a, b, c = cluster.cluster(3)
     cluster.say(b, a, report(b, c))
     cluster.cut((a, b))
@@ -184,7 +184,7 @@ def test_a_failed_replica_is_cleared_at_once(cluster: InstantCluster) -> None:
 
 
 def test_a_failed_primary_with_slots_is_cleared_after_twice_the_timeout(cluster: InstantCluster) -> None:
-    """A primary that does not serve is cleared when, after N times the time-out, there is no promotion."""
+    """A primary that does not serve is cleared when, after N times the timeout, there is no promotion."""
     a, b, c, d = cluster.cluster(4)
     cluster.kill(d)
     cluster.until(lambda: not c.core.ok, SETTINGS.node_timeout_ms)
@@ -205,7 +205,7 @@ def test_a_failed_primary_that_serves_is_cleared_when_it_answers(cluster: Instan
 
 
 def test_a_link_that_went_dead_is_opened_again(cluster: InstantCluster) -> None:
-    """No data for half the node time-out on a link that old: the connection may be the problem."""
+    """No data for half the node timeout on a link that old: the connection may be the problem."""
     a, b, _ = cluster.cluster(3)
     cluster.run(3_000)
     link = a.sees(b).link
@@ -262,7 +262,7 @@ def test_a_time_in_the_future_is_not_believed(cluster: InstantCluster) -> None:
 
 
 def test_two_refusals_make_a_member_suspect_at_once(cluster: InstantCluster) -> None:
-    """A host that refuses connections is up, and the process is dead: no need for the node time-out."""
+    """A host that refuses connections is up, and the process is dead: no need for the node timeout."""
     a, b, c = cluster.cluster(3, settings=SETTINGS.replace(node_timeout_ms=15_000))
     cluster.kill(c)
     took_ms = cluster.until(lambda: a.sees(c).unreachable, 1_000)

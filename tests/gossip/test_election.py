@@ -128,7 +128,7 @@ def test_no_vote_in_an_old_epoch(cluster: InstantCluster, quiet: list[Resident])
 def test_no_vote_while_the_primary_is_well_unless_forced(
     cluster: InstantCluster, quiet: list[Resident]
 ) -> None:
-    """A vote needs the primary flagged FAIL, or FORCE_ACK: a manual fail-over."""
+    """A vote needs the primary flagged FAIL, or FORCE_ACK: a manual failover."""
     _a, b, _, replica_of_a = quiet[:4]
     assert not ask(cluster, replica_of_a, b, 10)
     assert b.logged("its master is up")
@@ -316,7 +316,7 @@ def test_a_replica_that_never_synced_is_not_a_candidate(cluster: InstantCluster)
 def test_a_replica_with_stale_data_is_not_a_candidate(
     cluster: InstantCluster, age_ms: int, factor: int, stands: bool
 ) -> None:
-    """Validity: cut off for at most node time-out * factor + the ping period (+ the time-out to notice)."""
+    """Validity: cut off for at most node timeout * factor + the ping period (+ the timeout to notice)."""
     a, _, _, replica = cluster.cluster(3, 1, SETTINGS.replace(replica_validity_factor=factor))[:4]
     replica.host.age_ms = age_ms
     cluster.kill(a)
@@ -364,7 +364,7 @@ def test_a_sibling_with_all_writes_takes_over_instead(cluster: InstantCluster) -
 
 
 def test_a_minority_elects_nobody_and_the_attempt_is_repeated(cluster: InstantCluster) -> None:
-    """Votes are waited for for max(2 * time-out, 2 s); the next try follows after twice that."""
+    """Votes are waited for for max(2 * timeout, 2 s); the next try follows after twice that."""
     nodes = cluster.cluster(5, 1)
     a, _b, c, d, e, replica = nodes[:6]
     cluster.cut(*((replica, voter) for voter in (c, d, e)))

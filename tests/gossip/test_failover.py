@@ -1,4 +1,4 @@
-"""What follows an election, and the manual fail-over (the page of CLUSTER FAILOVER)."""
+"""What follows an election, and the manual failover (the page of CLUSTER FAILOVER)."""
 
 from __future__ import annotations
 
@@ -74,13 +74,13 @@ def test_the_old_primary_comes_back_as_a_replica(cluster: InstantCluster) -> Non
 
 
 def test_an_isolated_primary_stops_serving(cluster: InstantCluster) -> None:
-    """In a minority partition a primary stops accepting writes within the node time-out."""
+    """In a minority partition a primary stops accepting writes within the node timeout."""
     a, *_ = cluster.cluster(3, 1)
     cluster.isolate(a)
     assert cluster.until(lambda: not a.core.ok, 5_000) <= 2 * SETTINGS.node_timeout_ms
 
 
-# --- manual fail-over ----------------------------------------------------------------------------------
+# --- manual failover ----------------------------------------------------------------------------------
 
 
 def start_failover(

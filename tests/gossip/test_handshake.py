@@ -31,7 +31,7 @@ def test_a_third_node_is_known_by_gossip(cluster: InstantCluster) -> None:
 
 
 def test_a_handshake_without_answer_ends_after_the_node_timeout(cluster: InstantCluster) -> None:
-    """A node in handshake lives for the node time-out, at least a second."""
+    """A node in handshake lives for the node timeout, at least a second."""
     a = cluster.add(SETTINGS.replace(node_timeout_ms=500))
     cluster.order(a, a.core.meet, "127.0.0.1", 9, 10_009)
     cluster.run(990)

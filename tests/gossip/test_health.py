@@ -103,7 +103,7 @@ def test_a_partitioned_primary_stops_before_its_successor_serves() -> None:
         cluster.partition([[1]])
         cut_ms = cluster.agenda.now_ms
         while not (cluster.core(4).state.me.is_primary and cluster.core(4).ok):
-            assert cluster.agenda.now_ms < cut_ms + 2 * timeout_ms, f"seed {seed}: no fail-over"
+            assert cluster.agenda.now_ms < cut_ms + 2 * timeout_ms, f"seed {seed}: no failover"
             cluster.advance(5)
             if cluster.agenda.now_ms > cut_ms + timeout_ms + LATE_MS:
                 assert not cluster.core(1).ok, f"seed {seed}"
@@ -111,7 +111,7 @@ def test_a_partitioned_primary_stops_before_its_successor_serves() -> None:
 
 
 def test_back_from_a_minority_a_primary_waits_before_it_serves(cluster: InstantCluster) -> None:
-    """The node time-out, between 0.5 and 5 seconds, for news of a fail-over to arrive."""
+    """The node timeout, between 0.5 and 5 seconds, for news of a failover to arrive."""
     a, _b, _c = cluster.cluster(3)
     cluster.isolate(a)
     cluster.until(lambda: a.core.down is Down.MINORITY, 2_500)

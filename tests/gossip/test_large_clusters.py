@@ -156,7 +156,7 @@ def test_gossip_saves_most_pings(large: Cluster) -> None:
 
 
 def test_a_starved_node_does_not_ping_more(large: Cluster) -> None:
-    """It has not read its links for half the time-out, so every member seems due."""
+    """It has not read its links for half the timeout, so every member seems due."""
     core = large.core(NODES)
     before = core.sent[MessageType.PING]
     for after_ms in range(TIMEOUT_MS // 2, TIMEOUT_MS // 2 + 900, 10):
@@ -179,14 +179,14 @@ def test_a_node_does_not_ping_more_when_the_others_are_starved(large: Cluster) -
 
 
 def test_primaries_stay_in_touch_with_a_majority() -> None:
-    """With a short time-out, the PINGs that gossip leaves reach too few of the primaries."""
+    """With a short timeout, the PINGs that gossip leaves reach too few of the primaries."""
     cluster = Cluster(1, 100, Settings(node_timeout_ms=6_000))
     cluster.form(replicas=0)
     cluster.advance(3_000)
     assert not cluster.advance_until(lambda: not all(core.ok for core in cluster.cores()), 10_000)
 
 
-# --- manual fail-overs -------------------------------------------------------------------------------------
+# --- manual failovers -------------------------------------------------------------------------------------
 
 
 def fail_over(cluster: Cluster, number: int, within_ms: int) -> None:

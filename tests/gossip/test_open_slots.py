@@ -1,4 +1,4 @@
-"""A fail-over on one side of a slot that is half moved: what the successor knows, and what the other side
+"""A failover on one side of a slot that is half moved: what the successor knows, and what the other side
 makes of it. Valkey 8's rules; `gossip.claims`, `gossip.admin`.
 """
 

@@ -37,7 +37,7 @@ def test_a_gap_of_exactly_the_node_timeout_is_not_a_pause(cluster: InstantCluste
 
 
 def test_an_idle_core_is_not_taken_for_a_stopped_one(cluster: InstantCluster) -> None:
-    """There is always a deadline well within the node time-out."""
+    """There is always a deadline well within the node timeout."""
     for timeout_ms in (100, 1_000, 60_000):
         alone = InstantCluster().add(SETTINGS.replace(node_timeout_ms=timeout_ms))
         for _ in range(50):

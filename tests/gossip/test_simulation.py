@@ -133,7 +133,7 @@ def test_many_random_faults(seed: int) -> None:
 
 @pytest.mark.slow
 def test_two_hundred_nodes_replace_five_primaries() -> None:
-    """Five machines of a hundred shards lose power at once; soon after the time-out all is served."""
+    """Five machines of a hundred shards lose power at once; soon after the timeout all is served."""
     cluster = Cluster(1, 200, Settings(node_timeout_ms=10_000))
     cluster.form(replicas=1)
     cluster.advance(8_000)
@@ -292,7 +292,7 @@ def test_checker_detects_a_cluster_that_has_not_converged(
 
 @pytest.mark.parametrize("number", [1, 2, 4], ids=["old-primary", "voter", "replica"])
 def test_a_crash_between_any_two_effects_of_a_failover_does_no_harm(number: int) -> None:
-    """The node dies before its first, second, … effect of a manual fail-over; all recovers each time."""
+    """The node dies before its first, second, … effect of a manual failover; all recovers each time."""
     for effects_before in range(300):
         cluster = formed()
         struck = strike_after(cluster, number, effects_before)
@@ -302,7 +302,7 @@ def test_a_crash_between_any_two_effects_of_a_failover_does_no_harm(number: int)
             assert effects_before > 10
             return
         assert cluster.settle(60_000) is None, f"crash before effect {effects_before}"
-    pytest.fail("the fail-over never ended")
+    pytest.fail("the failover never ended")
 
 
 def strike_after(cluster: Cluster, number: int, effects_before: int) -> Callable[[], bool]:

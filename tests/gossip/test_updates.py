@@ -162,7 +162,7 @@ def steps_down(former: Resident, primary_id: str, **changes: object) -> Header:
 
 
 def test_a_primary_that_follows_its_replica_hands_over_its_slots(cluster: InstantCluster) -> None:
-    """A fail-over inside a shard is believed from the old primary too, without a gap for clients."""
+    """A failover inside a shard is believed from the old primary too, without a gap for clients."""
     a, b, _c, replica = cluster.cluster(3, 1)[:4]
     slots = a.me.slots
     cluster.say(a, b, Ping(steps_down(a, replica.id, config_epoch=9), MessageType.PONG))

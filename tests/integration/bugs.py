@@ -71,7 +71,7 @@ def hold_nodes_conf(_call: Call, _argv: list[bytes]) -> bytes:
 
 @command(b"BUG.WAIT", arity=2, flags=BLOCKING, **ABOUT)
 def wait(call: Call, argv: list[bytes]) -> Block:
-    """Blocks, and fails at the time-out or (CANCEL) when the wait ends in any way."""
+    """Blocks, and fails at the timeout or (CANCEL) when the wait ends in any way."""
     if argv[1] == b"CANCEL":
         return Block(b"bug", None, lambda: OK, _fail)
     return Block(b"bug", call.now_ms + 1, _fail, lambda: None)

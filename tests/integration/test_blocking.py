@@ -1,4 +1,4 @@
-"""Clients that wait, on real sockets: time-outs, requests behind the one that waits, connections that end,
+"""Clients that wait, on real sockets: timeouts, requests behind the one that waits, connections that end,
 and slots that move away.
 """
 

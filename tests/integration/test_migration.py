@@ -652,5 +652,5 @@ def test_what_ends_a_migration_and_what_is_refused(make_cluster: Callable[..., C
     replica.redis.execute_command("CLUSTER FAILOVER")
     source.reaches("failed")
     target.reaches("failed")
-    wait_until(lambda: replica.slots() == 8192, "a fail-over ends it, and loses nothing")
+    wait_until(lambda: replica.slots() == 8192, "a failover ends it, and loses nothing")
     assert replica.redis.get(moving_keys(1)[0]) == "v"

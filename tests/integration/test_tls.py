@@ -331,7 +331,7 @@ class TestReplication:
 
 
 CLUSTER = ("--cluster-enabled", "yes", "--cluster-node-timeout", "600000")
-"""No node fails here. The time-out also ends a handshake, and a primary's service among slow peers."""
+"""No node fails here. The timeout also ends a handshake, and a primary's service among slow peers."""
 OVER_TLS = ("--tls-cluster", "yes", "--tls-replication", "yes")
 
 

@@ -22,7 +22,7 @@ REDIS = (
     "redis-8/redis-server",
     *("--stream-idmp-duration", "86400"),  # as on the node
     *("--locale-collate", "C"),
-    *("--hz", "500"),  # it notices a time-out only this often in a second
+    *("--hz", "500"),  # it notices a timeout only this often in a second
     *("--vset-force-single-threaded-execution", "yes"),  # with threads, VADD does not count its attributes
 )
 
@@ -40,7 +40,7 @@ def fail(seed: int, turns: list[Any], failure: object, failure_of: Callable[[lis
     can_shrink = not isinstance(failure, TimeoutError) and failure_of(turns)  # each try would take a minute
     kept = shrink(turns, failure_of) if can_shrink else []
     lines = [f"client {turn.client}: {shown(request)}" for turn in kept for request in turn.step]
-    last = (kept and failure_of(kept)) or f"{failure}\n(not shrunk: it is a time-out, or did not come again)"
+    last = (kept and failure_of(kept)) or f"{failure}\n(not shrunk: it is a timeout, or did not come again)"
     logs = getattr(failure, "__notes__", ())
     pytest.fail("\n".join([f"SHOAL_SEED={seed} fails:", *lines[-60:], str(last), *logs]), pytrace=False)
 

@@ -1,4 +1,4 @@
-"""SENTINEL subcommands that configure monitoring or force a fail-over. Error texts are Redis 7.0's."""
+"""SENTINEL subcommands that configure monitoring or force a failover. Error texts are Redis 7.0's."""
 
 from __future__ import annotations
 
@@ -98,7 +98,7 @@ def remove(sentinels: Sentinels, _client: Client, argv: list[bytes]) -> bytes:
 
 @subcommand(b"RESET", arity=3, since="2.8.4", complexity="O(N) where N is the number of monitored masters")
 def reset(sentinels: Sentinels, _client: Client, argv: list[bytes]) -> bytes:
-    """Forgets the replicas, the sentinels and the fail-over of all masters whose name matches."""
+    """Forgets the replicas, the sentinels and the failover of all masters whose name matches."""
     names = [name for name in sentinels.core.state.masters if glob_matches(argv[2], bytes_of(name))]
     with sentinels.order() as now_ms:
         sentinels.core.reset(names, now_ms)
@@ -107,7 +107,7 @@ def reset(sentinels: Sentinels, _client: Client, argv: list[bytes]) -> bytes:
 
 @subcommand(b"FAILOVER", arity=3, since="2.8.4")
 def failover(sentinels: Sentinels, _client: Client, argv: list[bytes]) -> bytes:
-    """Forces a fail-over, even if the master is healthy."""
+    """Forces a failover, even if the master is healthy."""
     with sentinels.order() as now_ms:
         sentinels.core.failover(text_of(argv[2]), now_ms)
     return OK
@@ -182,7 +182,10 @@ def config(sentinels: Sentinels, directives: Config, client: Client, argv: list[
 
 
 def _is_certificate_file(name: bytes) -> bool:
-    """Sentinels have no CONFIG SET, so SENTINEL CONFIG SET takes these directives. Redis's does not."""
+    """Whether a directive names a TLS file.
+
+    Sentinels have no CONFIG SET, so SENTINEL CONFIG SET takes these directives. Redis's does not.
+    """
     return name.lower() in _CERTIFICATE_FILES
 
 
@@ -208,7 +211,7 @@ def _set_globals(sentinels: Sentinels, args: list[str]) -> None:
 
 @subcommand(b"DEBUG", arity=-2, since="7.0.0", complexity="O(N) where N is the number of parameters")
 def debug(sentinels: Sentinels, client: Client, argv: list[bytes]) -> bytes:
-    """Reads or changes the periods and time-outs of this sentinel, in milliseconds."""
+    """Reads or changes the periods and timeouts of this sentinel, in milliseconds."""
     periods = sentinels.core.state.periods
     names = {field.name.replace("_", "-").encode(): field.name for field in fields(Periods)}
     if len(argv) == 2:
@@ -236,7 +239,7 @@ def debug(sentinels: Sentinels, client: Client, argv: list[bytes]) -> bytes:
 
 @subcommand(b"SIMULATE-FAILURE", arity=-3, since="3.2.0")
 def simulate_failure(sentinels: Sentinels, _client: Client, argv: list[bytes]) -> bytes:
-    """Makes this sentinel crash during the next fail-over that it leads."""
+    """Makes this sentinel crash during the next failover that it leads."""
     kinds = {failure.name.lower().replace("_", "-").encode(): failure for failure in Failure if failure.name}
     wanted = NO_FAILURE
     for arg in argv[2:]:
@@ -286,9 +289,9 @@ _HELP = (
     "CONFIG SET <setting> <value> [<setting> <value> ...]",
     "    Change settings of this sentinel, or its certificate files (tls-cert-file, ...).",
     "DEBUG [<period> <milliseconds> ...]",
-    "    Return or change periods and time-outs.",
+    "    Return or change periods and timeouts.",
     "FAILOVER <master-name>",
-    "    Force a fail-over to one of the replicas, even if the master is healthy.",
+    "    Force a failover to one of the replicas, even if the master is healthy.",
     "FLUSHCONFIG",
     "    Write the configuration file again.",
     "GET-MASTER-ADDR-BY-NAME <master-name>",
@@ -318,5 +321,5 @@ _HELP = (
     "SET <master-name> <option> <value> [<option> <value> ...]",
     "    Change the configuration of this master.",
     "SIMULATE-FAILURE [CRASH-AFTER-ELECTION] [CRASH-AFTER-PROMOTION] [HELP]",
-    "    Crash during the next fail-over that this sentinel leads.",
+    "    Crash during the next failover that this sentinel leads.",
 )

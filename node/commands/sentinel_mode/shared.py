@@ -31,7 +31,7 @@ def subcommand(
 
 
 def find_master(sentinels: Sentinels, name: bytes) -> Master:
-    """Raises CommandError."""
+    """Returns the monitored primary with this name. Raises CommandError."""
     master = sentinels.core.state.masters.get(text_of(name))
     if master is None:
         raise CommandError(_NO_SUCH_MASTER)

@@ -35,7 +35,10 @@ def declare(
     since: str = "1.0.0",
     route: Route | None = None,
 ) -> None:
-    """`since` is a version of Redis's module. Without `keys`, the first argument is the key."""
+    """Declares a JSON command.
+
+    `since` is a version of Redis's module. Without `keys`, the first argument is the key.
+    """
     first = key(1, RO | ACCESS if flags == READONLY else RW | ACCESS | UPDATE)
     compiled(
         handler, b"JSON." + name, summary, arity=arity, group="module", since=since, route=route,

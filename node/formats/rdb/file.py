@@ -271,7 +271,7 @@ class RdbWriter:
         return self._take()
 
     def module_aux(self, name: bytes, version: int, when: int, items: Iterable[int | float | bytes]) -> bytes:
-        """A server without that module refuses the file."""
+        """Encodes a module's auxiliary record. A server without that module refuses the file."""
         self._writer.out.append(OP_MODULE_AUX)
         foreign.write_module_aux(self._writer, name, version, when, items)
         return self._take()

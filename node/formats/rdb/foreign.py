@@ -129,7 +129,7 @@ def pass_over_module_data(reader: Reader) -> None:
 
 
 def read_module_aux(reader: Reader) -> ModuleAux:
-    """Raises RdbError."""
+    """Reads a module's auxiliary record. Raises RdbError."""
     module_id = reader.read_length()
     if reader.read_length() != _UINT:
         raise reader.error("module auxiliary data without a valid 'when' field")
@@ -143,7 +143,7 @@ def read_module_aux(reader: Reader) -> ModuleAux:
 def write_module_aux(
     writer: Writer, name: bytes, version: int, when: int, items: Iterable[int | float | bytes]
 ) -> None:
-    """`when` is BEFORE_KEYS or AFTER_KEYS."""
+    """Writes a module's auxiliary record. `when` is BEFORE_KEYS or AFTER_KEYS."""
     letters = sum(_NAME_LETTERS.index(chr(letter)) << 6 * at for at, letter in enumerate(reversed(name)))
     writer.write_length(letters << _VERSION_BITS | version)
     for item in (when, *items):

@@ -23,7 +23,7 @@ MIN_LENGTH = 21
 
 
 def compress(data: bytes) -> bytes | None:
-    """`data` compressed, or None when that would not save at least 4 bytes (never for fewer than 21)."""
+    """Compresses `data`; None if it has fewer than 21 bytes, or would shrink by fewer than 4."""
     return compiled.compress(data)
 
 

@@ -63,7 +63,10 @@ _SHOWN_BYTES = 64
 
 
 class Index(NamedTuple):
-    """`arguments` follow the name in FT.CREATE. `synonyms` has the groups of each term."""
+    """The definition of an index in a file.
+
+    `arguments` follow the name in FT.CREATE. `synonyms` has the groups of each term.
+    """
 
     name: bytes
     arguments: Argv
@@ -73,7 +76,10 @@ class Index(NamedTuple):
 
 @dataclass
 class Definitions:
-    """`losses` are clauses about what cannot be read. `notes` are sentences about what was converted."""
+    """The search definitions in a file.
+
+    `losses` are clauses about what cannot be read. `notes` are sentences about what was converted.
+    """
 
     indexes: list[Index] = field(default_factory=list)
     dictionaries: dict[bytes, Argv] = field(default_factory=dict)

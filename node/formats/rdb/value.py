@@ -218,7 +218,10 @@ def read_type(reader: Reader, dialect: Dialect) -> int:
 
 
 def has_checksum(payload: bytes) -> bool:
-    """Redis 8 writes zeros instead of a checksum in the payloads that its nodes send each other."""
+    """Whether a DUMP payload has a checksum.
+
+    Redis 8 writes zeros instead of a checksum in the payloads that its nodes send each other.
+    """
     return payload[-8:] != bytes(8)
 
 

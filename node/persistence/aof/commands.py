@@ -79,7 +79,7 @@ def slot_commands(
 
 
 def _keys(partition: Partition, expiries: KeyExpiries, reader: FieldExpiry) -> Iterator[tuple[bytes, int]]:
-    """Most types come straight from their records."""
+    """Yields the commands that recreate a partition's keys. Most types come straight from their records."""
     compiled = KeyCommands(partition)
     while compiled.goes_on:
         data, count, key = compiled.step(_PIECE_BYTES)

@@ -26,8 +26,10 @@ _TEMPORARY_BASE = "temp-rewriteaof-bg-"
 
 
 class AofDirectory:
-    """`path` is the directory and `stem` the prefix of all file names. `parent` is where Redis before 7.0
-    kept its AOF (a single file named `stem`).
+    """The directory of a multi-part AOF.
+
+    `path` is the directory and `stem` the prefix of all file names. `parent` is where Redis before 7.0 kept
+    its AOF (a single file named `stem`).
     """
 
     def __init__(self, parent: str, name: str, stem: str, notice: Notice) -> None:

@@ -230,7 +230,7 @@ class Replay:
         )
 
     def log_left_out(self, rdb: RdbLoader, path: str) -> None:
-        """Raises AofError."""
+        """Logs what was skipped in an RDB base. Raises AofError."""
         try:
             log_left_out(rdb, path, self._log)
         except LoadError as failed:

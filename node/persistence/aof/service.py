@@ -35,7 +35,7 @@ CHILD_KIND = "aof"
 
 
 class Aof:
-    """One per node. `is_importing` returns whether a slot import has staged keys."""
+    """Manages the append-only file. `is_importing` returns whether a slot import has staged keys."""
 
     reload: Callable[[], None]  # DEBUG LOADAOF; it needs the whole node, so node.app.wire_aof sets it
 

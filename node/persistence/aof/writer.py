@@ -120,7 +120,7 @@ class AofWriter(AofBuffer):
     # Writing
 
     def cannot_persist(self) -> None:
-        """A replica exits or warns: it can neither refuse its primary's writes nor persist them."""
+        """Exits or warns on a replica, which can neither refuse its primary's writes nor persist them."""
         if not self._is_replica():
             return
         if not self._config[directives.REPLICA_IGNORE_DISK_WRITE_ERRORS]:
@@ -153,7 +153,10 @@ class AofWriter(AofBuffer):
         return False
 
     def write_failed(self, errno: int, written: int) -> None:
-        """`written` bytes of the write are in the file anyway, and could not be removed."""
+        """Handles a failed write.
+
+        `written` bytes of the write are in the file anyway, and could not be removed.
+        """
         now_s, failed = time.monotonic(), os.strerror(errno)
         if now_s - self._error_logged_s >= ERROR_LOG_PERIOD_S:
             self._error_logged_s = now_s

@@ -39,7 +39,10 @@ _DAY_S = 86400
 
 @serves(b"INFO", in_transaction=True)
 def _serve(session: Session, cmd: Command, argv: list[bytes]) -> Plan:
-    """A transaction cannot wait for other nodes. So its INFO is gathered now, and queued with the result."""
+    """Plans INFO.
+
+    A transaction cannot wait for other nodes. So its INFO is gathered now, and queued with the result.
+    """
     work = work_of(_info, session, cmd, argv)
     if not session.client.in_transaction:
         return work, False
@@ -173,7 +176,7 @@ class Gathering:
         return info_fields.parse(self._own_text(name))[name]
 
     def _combined(self, name: str) -> Section:
-        """The fields are those that Shoal has."""
+        """Combines a section of all nodes, keeping only the fields that Shoal has."""
         sections, names = [], {}
         for answer, report in self._reports:
             if name in report:
@@ -209,7 +212,7 @@ class Gathering:
         }
 
     def _replication(self) -> Section:
-        """It names no replicas, since libraries would connect to them."""
+        """Builds the replication section. It names no replicas, since libraries would connect to them."""
         combined = self._combined("replication").items()
         fields = {name: value for name, value in combined if not _OF_ONE_SHARD.fullmatch(name)}
         offset = self._shared.ledger.totals[OFFSET]

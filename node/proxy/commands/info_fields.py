@@ -87,7 +87,7 @@ def _rule(name: str) -> Rule:
 
 
 def _parts(value: str) -> Iterable[tuple[str, str]]:
-    """Of a value such as `keys=3,expires=1`."""
+    """Splits a value such as `keys=3,expires=1` into pairs."""
     return [part.partition("=")[::2] for part in value.split(",")]
 
 
@@ -140,7 +140,7 @@ def _fields(sections: list[Section], names: Iterable[str], totals: Mapping[str, 
 
 
 def _apply(rule: Rule, values: list[str]) -> str:
-    """Of texts it returns one that needs attention."""
+    """Combines numbers by the rule. Among texts, it picks one that needs attention."""
     decimals = len(values[0].partition(".")[2])
     try:
         return f"{rule(list(map(float, values))):.{decimals}f}"

@@ -130,7 +130,7 @@ class _Sweep:
         return parts
 
     async def _ask(self, node: Address, imported: list[bytes]) -> _Part:
-        """Also raises NoLinkError."""
+        """Runs the request at one node. Also raises NoLinkError."""
         cluster, requests = self._cluster, self._requests
         link = await cluster.courier.reach(cluster.pool, node, self._patience)
         if link is None or isinstance(link, bytes):

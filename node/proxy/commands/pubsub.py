@@ -27,7 +27,10 @@ async def _numsub(cluster: Cluster, argv: list[bytes]) -> bytes:
 
 @gathers(b"PUBSUB|NUMPAT")
 async def _numpat(cluster: Cluster, argv: list[bytes]) -> bytes:
-    """A native link gets the patterns in place of their number."""
+    """Counts the subscribed patterns of all nodes.
+
+    A native link gets the patterns in place of their number.
+    """
     replies = checked(await cluster.try_everyone(argv))
     patterns = {name for reply in replies if reply.startswith(b"*") for name in elements(reply)}
     counts = [len(patterns), *[int(reply[1:]) for reply in replies if reply.startswith(b":")]]

@@ -61,7 +61,7 @@ async def _step(cluster: Cluster, cursor: bytes, options: list[bytes]) -> tuple[
 
 
 def _reversed(order: int) -> int:
-    """A small table uses only the highest bits of the order."""
+    """Reverses the bits of a position. A small table uses only the highest bits of the order."""
     return int(f"{order % (1 << _ORDER_BITS):0{_ORDER_BITS}b}"[::-1], 2)
 
 

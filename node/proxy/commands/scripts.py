@@ -55,7 +55,10 @@ async def _restore_libraries(cluster: Cluster, argv: list[bytes]) -> bytes:
 
 
 async def _add_libraries(cluster: Cluster, argv: list[bytes], replacing: list[bytes]) -> bytes:
-    """One shard decides whether the request succeeds, so that of two clients only one adds a library."""
+    """Adds function libraries on all shards.
+
+    One shard decides whether the request succeeds, so that of two clients only one adds a library.
+    """
     reply = await _at_first_shard(cluster, argv)
     try:
         await change_every_shard(cluster, replacing)
@@ -96,7 +99,10 @@ async def _stats(cluster: Cluster, argv: list[bytes]) -> bytes:
 
 
 def _despite_busy_node(gather: Gather, session: Session, cmd: Command, argv: list[bytes]) -> Plan:
-    """No task runs during a script. So if this node is or becomes busy, it answers for itself."""
+    """Plans a command that must work while a script is running.
+
+    No task runs during a script. So if this node is or becomes busy, it answers for itself.
+    """
     if session.server.runs.is_busy:
         return None, True
     scope, on_busy = trio.CancelScope(), session.server.runs.on_busy

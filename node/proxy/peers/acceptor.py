@@ -38,12 +38,18 @@ _PROOF_BYTES = 32
 
 
 def challenge_prefix(node_id: str) -> bytes:
-    """A challenge names its node, so that no node can pass on another's as its own."""
+    """Returns the prefix of a node's challenges.
+
+    A challenge names its node, so that no node can pass on another's as its own.
+    """
     return b"%b %b " % (LINKS, node_id.encode())
 
 
 class Acceptor:
-    """Every node has one, also without a proxy port. `admission` must be set before the first request."""
+    """Accepts trunks and links from other nodes.
+
+    Every node has one, also without a proxy port. `admission` must be set before the first request.
+    """
 
     admission: Admission
 

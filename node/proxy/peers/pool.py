@@ -47,7 +47,10 @@ _REFUSALS: dict[int, bytes] = {
 
 
 class NoLinkError(Exception):
-    """`reply` is the node's error if it has refused the login, and None if it could not be reached."""
+    """A link could not be opened.
+
+    `reply` is the node's error if it has refused the login, and None if it could not be reached.
+    """
 
     def __init__(self, reply: bytes | None = None) -> None:
         super().__init__(reply)
@@ -62,7 +65,7 @@ class PoolLink(Link):
     is_native = False  # the other node knows it as a link, and takes Shoal's internal requests on it
 
     async def call(self, requests: bytes, reply_count: int) -> list[bytes] | None:
-        """None if the link is lost before the last reply."""
+        """Sends requests and returns their replies; None if the link is lost before the last one."""
         if self.closing:
             return None if self.refusal is None else [self.refusal] * reply_count
         answered, outcome = trio.Event(), []
@@ -289,7 +292,10 @@ class Listener(NamedTuple):
 
 
 class Pool(NumberedLinks):
-    """`links` are those that are ready. Given its `client`, `ready_for` opens native links by itself."""
+    """A client's links, at most one to each node.
+
+    `links` are those that are ready. Given its `client`, `ready_for` opens native links by itself.
+    """
 
     def __init__(
         self, links: Links, login: Login, listener: Listener | None = None, client: Client | None = None
@@ -324,7 +330,10 @@ class Pool(NumberedLinks):
         return None  # the requests of a closing link must come back first
 
     async def link_to(self, node: Address, client: Client) -> PoolLink:
-        """Raises NoLinkError. Callers that come while a link is being opened share the outcome."""
+        """Returns the link to a node, and opens it if necessary.
+
+        Raises NoLinkError. Callers that come while a link is being opened share the outcome.
+        """
         while (link := self._ready_to(node, client)) is None:
             if self.is_closed:
                 raise NoLinkError

@@ -29,7 +29,10 @@ _ABORTED = b"-EXECABORT Transaction discarded because of previous errors"
 
 
 class Refusal(NamedTuple):
-    """`node` is the host and port that a redirect names for `slot`; `asks` if it holds for one request."""
+    """A node's reply that it has not run a request.
+
+    `node` is the host and port that a redirect names for `slot`; `asks` if it holds for one request.
+    """
 
     reply: bytes
     node: tuple[str, int] | None = None
@@ -52,7 +55,10 @@ def aborted_by(error: bytes) -> bytes:
 
 
 def refusal_in(reply: bytes, slot: int | None = None) -> Refusal | None:
-    """`slot` is the request's. It may be left out if no script can have run."""
+    """Parses a reply as a refusal, if it is one.
+
+    `slot` is the request's. It may be left out if no script can have run.
+    """
     if not reply.startswith(b"-"):
         return None
     if (found := _REDIRECT.fullmatch(reply)) and slot in (None, int(found[2])):

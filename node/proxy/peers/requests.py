@@ -30,7 +30,10 @@ class Requests:
         )
 
     def name(self, declared_name: bytes) -> bytes:
-        """A disabled command gets a name that makes the other node's "unknown command" error say why."""
+        """Returns a command's name after rename-command.
+
+        A disabled command gets a name that makes the other node's "unknown command" error say why.
+        """
         return self._table.current_name(declared_name) or declared_name + DISABLED
 
     def encode(self, declared_name: bytes, *args: bytes) -> bytes:

@@ -42,7 +42,10 @@ class Parcel(NamedTuple):
 
 
 class Receipt(NamedTuple):
-    """`link` has given the reply; None if the reply is the proxy's own error."""
+    """The final reply to a request.
+
+    `link` has given the reply; None if the reply is the proxy's own error.
+    """
 
     reply: bytes
     link: PoolLink | None = None
@@ -68,7 +71,10 @@ class Courier:
         self.is_stopped = False
 
     async def deliver(self, pool: Pool, parcel: Parcel, refusal: Refusal | None = None) -> Receipt:
-        """`refusal` is the answer to an earlier attempt."""
+        """Sends a request until the owner of its slot takes it, or the time is up.
+
+        `refusal` is the answer to an earlier attempt.
+        """
         patience, redirects = self.patience(), 0
         while True:
             named = self._named_by(refusal, parcel)
@@ -101,7 +107,7 @@ class Courier:
         return max(self._config[directives.CLUSTER_PROXY_TIMEOUT] // LEASES_PER_TIMEOUT, LEASE_MS_MIN)
 
     def patience(self) -> Patience:
-        """For a new request."""
+        """Returns the retry budget for a new request."""
         has_given_up = trio.current_time() < self._gave_up_s + GIVEN_UP_S
         left_s = 0 if has_given_up else self._config[directives.CLUSTER_PROXY_TIMEOUT] / 1000
         return Patience(left_s, self._topology.changed)
@@ -135,7 +141,10 @@ class Courier:
             return None if failed.reply is None else self._refused_login(failed.reply)
 
     def _refused_login(self, reply: bytes) -> bytes:
-        """Without its user, or on a plain link its password, the client has to log in anew."""
+        """Handles a login that another node has refused.
+
+        Without its user, or on a plain link its password, the client has to log in anew.
+        """
         if reply.startswith(_LOGIN_REFUSED):
             self._client.close_after_reply()
         return reply

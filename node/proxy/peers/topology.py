@@ -15,7 +15,10 @@ SELF: Address = ("", 0)
 
 
 class Topology(Owners):
-    """`changed` is set at the next change of the cluster, and then replaced."""
+    """The addresses of the nodes, and of each slot's owner.
+
+    `changed` is set at the next change of the cluster, and then replaced.
+    """
 
     def __init__(self, core: Core, faults: Faults) -> None:
         self._core = core
@@ -32,7 +35,7 @@ class Topology(Owners):
         self.changed = trio.Event()
 
     def owner(self, slot: int) -> Address | None:
-        """None if the slot has no owner that can be reached."""
+        """Returns the address of the slot's owner; None if it has no reachable owner."""
         if self._numbered_version != self.version:
             self._number_owners()
         return self._addresses[self.number_of(slot)]
@@ -61,7 +64,7 @@ class Topology(Owners):
         return SlotSet.joined(member.slots for member in self._core.state.voters())
 
     def shard_slots(self) -> list[int]:
-        """One slot of each shard. Requests for it find the shard's primary, also after a fail-over."""
+        """One slot of each shard. Requests for it find the shard's primary, also after a failover."""
         return [member.slots.last() for member in self._core.state.voters()]
 
     def shard_slots_among(self, slots: SlotSet) -> list[int]:
@@ -70,7 +73,7 @@ class Topology(Owners):
         return [part.last() for part in (*parts, slots - SlotSet.joined(parts)) if part]
 
     def primaries(self) -> list[Address]:
-        """Those with slots that can be reached."""
+        """Returns the reachable primaries that have slots."""
         return self._addresses_of(list(self._core.state.voters()))
 
     def others(self, *, with_replicas: bool) -> list[Address]:
@@ -85,7 +88,7 @@ class Topology(Owners):
         return [address for address in map(self._address_of, members) if address is not None]
 
     def address_of_node(self, node_id: str) -> Address | None:
-        """None if it cannot be reached."""
+        """Returns a node's address; None if it is unreachable."""
         member = self._core.state.members.get(node_id)
         return None if member is None else self._address_of(member)
 

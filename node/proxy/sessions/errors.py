@@ -11,7 +11,10 @@ _SHOWN_BYTES = 64
 
 
 def refused(command: Command) -> CommandError:
-    """Clients that probe for a cluster get the answer of a single server."""
+    """Returns the error for a command that a proxy port does not serve.
+
+    Clients that probe for a cluster get the answer of a single server.
+    """
     if command.spec.lacks_route:
         return CommandError(
             b"ERR '%b' has no keys, so a proxy port cannot tell where to run it. "
@@ -34,7 +37,10 @@ def refused_in_transaction(command: Command) -> CommandError:
 
 
 def across_slots(keys: list[bytes], *, needs_directive: bool) -> CommandError:
-    """For keys of several slots. `needs_directive`: cluster-proxy-transactions would allow the request."""
+    """Returns the error for keys in different slots.
+
+    `needs_directive`: cluster-proxy-transactions would allow the request.
+    """
     other = next((key for key in keys if key_slot(key) != key_slot(keys[0])), None)
     if other is None:
         return CommandError(b"CROSSSLOT The request needs two databases, which are in different slots")

@@ -28,12 +28,12 @@ class Cluster(NamedTuple):
     has_transactions: bool = False  # across shards
 
     async def ask_slots(self, requests: dict[int, list[bytes]]) -> list[bytes]:
-        """Raises PartFailedError."""
+        """Sends each request to the owner of its slot. Raises PartFailedError."""
         parcels = [Parcel(slot, command(argv), self.is_write) for slot, argv in requests.items()]
         return checked(await self.courier.deliver_all(self.pool, parcels))
 
     async def ask_shards(self, argv: list[bytes]) -> list[bytes]:
-        """Raises PartFailedError."""
+        """Sends a request to every shard. Raises PartFailedError."""
         return await self.ask_slots(dict.fromkeys(self.topology.shard_slots() or [0], argv))
 
     async def try_everyone(self, argv: list[bytes]) -> list[bytes]:
@@ -75,7 +75,7 @@ def union_of(replies: list[bytes]) -> bytes:
 
 
 def least_of(replies: list[bytes]) -> bytes:
-    """Of numbers, or of each number in arrays."""
+    """Returns the minimum of integer replies, element by element if they are arrays."""
     if replies[0].startswith(b":"):
         return min(replies, key=_number)
     return array([min(numbers, key=_number) for numbers in zip(*map(elements, replies), strict=True)])

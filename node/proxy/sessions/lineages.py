@@ -15,7 +15,7 @@ from gossip.state import ClusterState
 
 
 class Transfer(NamedTuple):
-    """Slots have come to `lineage`. Their `bitmap` is made once for all listeners."""
+    """A move of slots to `lineage`. Their `bitmap` is made once for all listeners."""
 
     slots: SlotSet
     bitmap: bytes
@@ -36,7 +36,10 @@ class _Holding(NamedTuple):
 
 
 def lineage_of(member: Member) -> int | None:
-    """None unless we have heard from it as a primary. Redis and Valkey get one for each bus link."""
+    """Returns a member's lineage; None unless we have heard from it as a primary.
+
+    Redis and Valkey get one for each bus link.
+    """
     if not member.is_primary or member.lineage is None:
         return None
     return member.lineage or (None if member.link is None else -member.link.id)
@@ -99,6 +102,6 @@ class Lineages:
         return not slots - SlotSet.joined(m.slots for m in self._state.voters() if _is_current(m))
 
     def primary_with(self, lineage: int) -> Member | None:
-        """None if it has been replaced, or does not answer."""
+        """Returns the primary with this lineage; None if it has been replaced or does not answer."""
         members = self._state.members.values()
         return next((m for m in members if lineage_of(m) == lineage and _is_current(m)), None)

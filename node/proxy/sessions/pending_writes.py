@@ -40,7 +40,7 @@ class PendingWrites(WrittenSlots):
         self._lineages.listeners.discard(self._transferred)
 
     def add_importer(self, slot: int, primary: Member) -> None:
-        """For a write that was redirected from the slot's owner."""
+        """Records a write that the slot's owner redirected to `primary`."""
         if (lineage := lineage_of(primary)) is not None:
             self._may_be_lost |= self._imported.setdefault(slot, lineage) != lineage
 
@@ -60,7 +60,9 @@ class PendingWrites(WrittenSlots):
                 self._waiting.cancel()
 
     async def wait(self, patience_s: float, db_slot: int, cluster: Cluster, argv: list[bytes]) -> bytes:
-        """A failure is repeated until the client writes again. Raises PartFailedError.
+        """Serves WAIT or WAITAOF.
+
+        A failure is repeated until the client writes again. Raises PartFailedError.
 
         Without any write, the shards of the client's database count. `db_slot` is negative if it is sharded.
         """
@@ -79,7 +81,10 @@ class PendingWrites(WrittenSlots):
     async def _confirm(
         self, patience_s: float, db_slot: int, cluster: Cluster, argv: list[bytes]
     ) -> bytes | None:
-        """None if a write may have been lost. Asks again if one has moved to another shard meanwhile."""
+        """Asks the shards that were written to; None if a write may have been lost.
+
+        Asks again if one has moved to another shard meanwhile.
+        """
         while True:
             self._has_moved = False
             slots = cluster.topology.shard_slots_among(self._slots() | self._earlier)
@@ -109,7 +114,10 @@ class PendingWrites(WrittenSlots):
         return [self._lineages.primary_with(lineage) for lineage in set(self._imported.values())]
 
     async def _have_survived(self, patience_s: float) -> bool:
-        """A new primary may answer before the cluster bus has brought its lineage."""
+        """Waits for the lineages of the written slots, and returns whether the writes have survived.
+
+        A new primary may answer before the cluster bus has brought its lineage.
+        """
         end_s = trio.current_time() + patience_s
         while not self._lineages.are_current(self._slots()):
             if trio.current_time() >= end_s:

@@ -57,7 +57,10 @@ def _is_relayed(kind: Kind, name: bytes) -> bool:
 
 
 class Relays:
-    """A client has a relay for each user as whom it has subscribed, because subscriptions outlast AUTH."""
+    """The relays of one client.
+
+    A client has a relay for each user as whom it has subscribed, because subscriptions outlast AUTH.
+    """
 
     __slots__ = ("_by_user", "_client", "_deps")
 

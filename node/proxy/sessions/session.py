@@ -154,7 +154,10 @@ class Session(BaseSession):
             self.written.add_importer(slot, importer)
 
     def _unknown(self, request: Forwarded) -> bytes:
-        """Job queues wait in blocking commands. They survive a lost connection, but not an error."""
+        """Handles a request whose outcome is unknown.
+
+        Job queues wait in blocking commands. They survive a lost connection, but not an error.
+        """
         if request.blocks:
             self.client.close("the connection to another node was lost during a blocking command")
         return UNKNOWN
@@ -241,7 +244,7 @@ def _keys_of(cmd: Command, argv: list[bytes]) -> list[bytes]:
 
 
 def _final_reply(request: Forwarded) -> bytes | None:
-    """None if the request has to be repeated."""
+    """Returns the request's reply, or None if it has to be repeated."""
     if request.replies == []:
         return None
     if request.replies is None:
@@ -251,7 +254,10 @@ def _final_reply(request: Forwarded) -> bytes | None:
 
 
 def _with_overtaken(requests: list[Forwarded], replies: list[bytes | None]) -> list[bytes | None]:
-    """A request is not repeated after a later one for its key that has run, or may have, if either writes."""
+    """Fills in an error for each request that a later one has overtaken.
+
+    A request is not repeated after a later one for its key that has run, or may have, if either writes.
+    """
     later: dict[int, dict[int, bool]] = {}  # by slot and key: whether one of them writes
     final = list(replies)
     for at in reversed(range(len(requests))):

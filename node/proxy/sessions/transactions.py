@@ -43,7 +43,7 @@ class Watch:
 
 
 def spans_slots(session: BaseSession) -> bool:
-    """Whether the client's transactions may."""
+    """Whether the client's transactions may span slots."""
     return session.deps.config[directives.CLUSTER_PROXY_TRANSACTIONS] and session.requests.can_reserve
 
 

@@ -76,7 +76,7 @@ class PipelineQuery:
 
 
 class Totals:
-    """Of the last GROUPBY, or else of the documents: how many there were, and how many got to a LIMIT."""
+    """Counts the groups of the last GROUPBY, or else the documents: all, and those that reached a LIMIT."""
 
     def __init__(self, found: int) -> None:
         self.found = found

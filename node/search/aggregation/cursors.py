@@ -67,7 +67,7 @@ class Cursor:
     timer: Timer | None = None
 
     def extend(self, items: list[bytes]) -> None:
-        """Raises CommandError."""
+        """Appends items, and charges for their memory. Raises CommandError."""
         self.charge.add(sum(map(len, items)) + VALUE_BYTES * len(items))
         self.items += items
 
@@ -86,7 +86,7 @@ class Cursors:
 
     @property
     def limit(self) -> int:
-        """For each index."""
+        """The maximum number of cursors per index."""
         return self._config[directives.SEARCH_INDEX_CURSOR_LIMIT]
 
     def keep(self, cursor: Cursor) -> int:

@@ -26,7 +26,9 @@ _STEP_WORK, _GROUP_WORK = 2048, 16  # in rows
 
 
 class Groups:
-    """`keys` has the input and the output column of each property, and `reducers` go by their output columns.
+    """The GROUPBY stage.
+
+    `keys` has the input and the output column of each property, and `reducers` go by their output columns.
 
     A group's key is a tuple of values, or the value if there is only one.
     """

@@ -89,7 +89,10 @@ def _expect(args: Arguments, keyword: bytes) -> bytes:
 
 
 class HybridQuery(PipelineQuery):
-    """Raises CommandError. Pairs of things are for the text query and the vector query, in this order."""
+    """An FT.HYBRID request.
+
+    Raises CommandError. Pairs of things are for the text query and the vector query, in this order.
+    """
 
     def __init__(self, search: Search, client: Client, argv: list[bytes]) -> None:
         super().__init__(search, client, b"FT.HYBRID", argv[1])

@@ -45,7 +45,10 @@ Reduction = tuple[bytes, list[bytes], bytes | None]  # function, arguments, alia
 
 @dataclass
 class Section:
-    """`bounds` are the start and the end of its LIMIT; None if it ends with a GROUPBY."""
+    """A part of a pipeline, up to a stage that needs all rows.
+
+    `bounds` are the start and the end of its LIMIT; None if it ends with a GROUPBY.
+    """
 
     stages: list[Stage]
     collector: Callable[[Budget], Collector]
@@ -56,7 +59,7 @@ class Section:
         return cls(stages, partial(Limit, start, end, needed=needed), (start, end))
 
     def run(self, tables: Iterable[Table], budget: Budget) -> Steps[tuple[Collector, int]]:
-        """Also returns how many rows the collector got."""
+        """Runs the stages. Returns the collector, and how many rows it got."""
         collector, rows = self.collector(budget), 0
         for table in tables:
             for stage in self.stages:
@@ -132,7 +135,7 @@ class Request:
             _at_most(COLUMNS_MAX, len(self.loads), b"properties")
 
     def _take_sort(self, args: Arguments) -> None:
-        """A LIMIT right before it applies after it: clients send the two in either order."""
+        """Parses SORTBY. A LIMIT right before it applies after it: clients send the two in either order."""
         order = _order(args.counted(b"SORTBY"))
         steps: list[Callable[[Plan], None]] = [lambda plan: plan.sort(order)]
         if args.skips(b"MAX") and (end := args.integer(b"MAX")):
@@ -172,7 +175,10 @@ def _order(words: list[bytes]) -> Order:
 
 
 class Plan:
-    """The methods add to the pipeline, and raise CommandError. `sources` read the columns of documents."""
+    """Builds a pipeline.
+
+    The methods add to the pipeline, and raise CommandError. `sources` read the columns of documents.
+    """
 
     def __init__(self, schema: Schema, params: Mapping[bytes, bytes]) -> None:
         self.sections: list[Section] = []
@@ -264,7 +270,7 @@ class Plan:
         return self._new_source(partial(first_values, name))
 
     def apply(self, text: bytes, name: bytes | None) -> None:
-        """Without a name, it filters."""
+        """Adds an APPLY stage, or without a name a FILTER."""
         expression = parse_expression(text, self._params)
         inputs = {each: self._column(each) for each in expression.names}
         target = None if name is None else self.define(name, self._new_column())
@@ -323,7 +329,7 @@ class Plan:
         return self.read(source) if field is not None and field.kind is Kind.NUMERIC else text, text
 
     def _column(self, name: bytes) -> int:
-        """A field of the schema is loaded by its first use."""
+        """Returns the column of a property. A field of the schema is loaded by its first use."""
         name = name.removeprefix(b"@")
         if name not in self._known:
             is_special = name in (KEY, SCORE)

@@ -32,7 +32,7 @@ class Reducer(Protocol):
     def start(self) -> Any: ...
 
     def summarize(self, columns: Columns, /) -> list[Any]:
-        """There is at least one column."""
+        """Summarizes some rows of a group, given as at least one column."""
 
     def add(self, state: Any, summary: list[Any]) -> int:
         """Returns by about how many bytes the state has grown."""
@@ -41,7 +41,7 @@ class Reducer(Protocol):
 
 
 def scalars(values: Iterable[Value]) -> Column:
-    """Lists are replaced by their items, and nulls are left out."""
+    """Flattens lists into their items, and leaves out nulls."""
     found: Column = []
     for value in values:
         if isinstance(value, list | dict):
@@ -94,7 +94,10 @@ def _deviation(*moments: list[float]) -> float:
 
 @dataclass
 class Statistic:
-    """The state is a few lists of numbers: `terms_of` gives them, and `shortened` keeps each one short."""
+    """A reducer that computes a statistic.
+
+    The state is a few lists of numbers: `terms_of` gives them, and `shortened` keeps each one short.
+    """
 
     inputs: tuple[int]
     terms_of: Callable[[list[float]], list[list[float]]]
@@ -158,7 +161,7 @@ class Count:
 
 @dataclass
 class Quantile:
-    """By nearest rank."""
+    """Computes a quantile by nearest rank."""
 
     inputs: tuple[int]
     fraction: float

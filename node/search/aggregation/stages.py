@@ -34,7 +34,10 @@ class Collector(Protocol):
     def add(self, table: Table) -> Steps[None]: ...
 
     def export(self, unread: Iterable[int], charge: Charge, /) -> Steps[Any]:
-        """`unread` are columns of the documents, which only this node can read. `charge` gets the size."""
+        """Exports the collected rows for another node.
+
+        `unread` are columns of the documents, which only this node can read. `charge` gets the size.
+        """
 
     def merge(self, part: Any) -> Steps[None]:
         """Empties `part`."""
@@ -44,7 +47,7 @@ class Collector(Protocol):
 
 @dataclass
 class Apply:
-    """Without a `target`, it is a FILTER."""
+    """The APPLY stage, or without a `target` FILTER."""
 
     expression: Expression
     inputs: dict[bytes, int]
@@ -65,7 +68,7 @@ class Apply:
 
 @dataclass
 class Sort:
-    """Only computes ranks. `by` has columns, each with whether it is descending."""
+    """The SORTBY stage, which only computes ranks. `by` has columns, each with whether it is descending."""
 
     by: list[tuple[int, bool]]
     target: int = RANK

@@ -157,7 +157,10 @@ class Catalog:
     # New entries
 
     def made(self, key: Key, value: Sequence[bytes], now_ms: int, salt: bytes = b"") -> Entry:
-        """`salt` tells apart the indexes that two nodes create in the same millisecond."""
+        """Builds the entry for a new definition.
+
+        `salt` tells apart the indexes that two nodes create in the same millisecond.
+        """
         at_ms = self._next_ms(now_ms)
         identity = _hash((key, value, at_ms, salt)) if key[0] == INDEX else b""
         return Entry(key, at_ms, identity, False, at_ms, tuple(value))
@@ -176,7 +179,7 @@ class Catalog:
         return [self._entries[key] for key in _values_of(schema)]
 
     def check_room(self, entries: Sequence[Entry]) -> None:
-        """Raises CommandError."""
+        """Raises CommandError if the entries would exceed the catalog's limit."""
         added = sum(not entry.is_removed and self.get(*entry.key) is None for entry in entries)
         if added and self._present_count + added > ENTRIES_MAX:
             raise CommandError(
@@ -209,7 +212,7 @@ class Catalog:
         )
 
     def add_words(self, dictionary: bytes, words: Iterable[bytes]) -> None:
-        """Like `add`."""
+        """Adds words to a dictionary, like `add`."""
         self.merge(Entry((WORD, dictionary, word), 1, b"", False, 1, ()) for word in words)
 
     def clear(self) -> None:

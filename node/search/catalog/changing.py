@@ -94,7 +94,7 @@ class Change:
         return Editor(self._search, now_ms).edit(self._name, self._argv)
 
     def _check_access(self) -> None:
-        """To every index that the request changes, also one that only loses an alias."""
+        """Checks the client's access to every index that the request changes, even by removing an alias."""
         search, client, argv = self._search, self._client, self._argv
         if self._name in _INDEX_AT:
             for name in filter(search.named, argv[_INDEX_AT[self._name]]):
@@ -132,7 +132,10 @@ class Change:
         return edit.reply
 
     def _replay(self) -> bytes:
-        """For the AOF, a primary, or a slot migration. The change may have come over the bus already."""
+        """Applies a change from the AOF, a primary or a slot migration.
+
+        The change may have come over the bus already.
+        """
         search, client, argv = self._search, self._client, self._argv
         for command in ordinary_commands(argv if self._name == b"FT._MERGE" else [self._name, *argv[1:]]):
             try:

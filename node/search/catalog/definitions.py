@@ -53,7 +53,9 @@ _GRAPH_COUNTS = {
 
 
 def parse_definition(name: bytes, arguments: list[bytes]) -> tuple[Schema, bool]:
-    """From what follows the name in FT.CREATE. Also returns whether existing keys are to be indexed.
+    """Parses the arguments that follow the name in FT.CREATE.
+
+    Also returns whether existing keys are to be indexed.
 
     The schema has no identity yet.
     """
@@ -188,7 +190,7 @@ def _field(schema: Schema, args: Arguments) -> Field:
 
 
 def _take_field_option(kind: Kind, args: Arguments, found: dict[str, Any]) -> bool:
-    """False if the next argument starts another field."""
+    """Parses one option of a field. Returns False if the next argument starts another field."""
     keyword = args.keyword()
     following = args.argv[args.at].upper() if args else b""
     if following == b"AS" or (following in _KINDS and keyword not in FIELD_FLAGS):

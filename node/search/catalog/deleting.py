@@ -38,7 +38,10 @@ class _Batch(NamedTuple):
 
 @dataclass
 class Progress:
-    """Of one request. A batch grows by what other clients have added, so the deletion always ends."""
+    """The progress of one FT.DROPINDEX DD.
+
+    A batch grows by what other clients have added, so the deletion always ends.
+    """
 
     identity: bytes  # of the index
     keys: Sequence[bytes] = ()  # to delete now
@@ -47,7 +50,7 @@ class Progress:
     position: int = 0
 
     def batch_size(self, index: Index) -> int:
-        """Raises CommandError."""
+        """Returns the size of the next batch. Raises CommandError."""
         if self.identity != index.schema.identity:
             raise CommandError(b"The index was replaced while its documents were being deleted")
         return max(BATCH_KEYS // (_GRAPH_COST * len(index.vectors) or 1), 1) + self.added
@@ -60,7 +63,7 @@ class Progress:
 
 
 class Deletions:
-    """One per node outside a cluster."""
+    """Deletes the documents of indexes on a standalone node."""
 
     def __init__(self, timers: Timers) -> None:
         self._timers = timers

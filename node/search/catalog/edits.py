@@ -27,7 +27,7 @@ class Edit(NamedTuple):
 
 
 class Editor:
-    """Its methods take a request and change nothing. For `now_ms`, see `Catalog`."""
+    """Translates requests into edits of the catalog, without applying them. For `now_ms`, see `Catalog`."""
 
     def __init__(self, search: Search, now_ms: int) -> None:
         self._search = search
@@ -35,7 +35,7 @@ class Editor:
         self._now_ms = now_ms
 
     def edit(self, name: bytes, argv: list[bytes]) -> Edit:
-        """`name` is the command's declared one."""
+        """Returns the edit for a request. `name` is the command's declared one."""
         edit = COMMANDS[name](self, argv)
         self._catalog.check_room(edit.entries)
         return edit
@@ -134,7 +134,7 @@ COMMANDS: dict[bytes, Callable[[Editor, list[bytes]], Edit]] = {
 
 
 def schema_named(search: Search, name: bytes) -> Schema:
-    """By its name or an alias."""
+    """Looks up a schema by its index's name or an alias."""
     index = search.named(name)
     if index is None:
         raise CommandError(b"Unknown index name")
@@ -142,7 +142,10 @@ def schema_named(search: Search, name: bytes) -> Schema:
 
 
 def _checked_arguments(schema: Schema) -> list[bytes]:
-    """They are longer than the client's, and must be within the limits too."""
+    """Returns the canonical arguments of a schema.
+
+    They are longer than the client's, and must be within the limits too.
+    """
     arguments = arguments_of(schema)
     parse_definition(schema.name, arguments)
     return arguments

@@ -67,7 +67,7 @@ class _Flush(NamedTuple):
 
 
 class Exchange:
-    """One per node of a cluster, from the first definition or message on."""
+    """Keeps the catalogs of all nodes equal. It is created at the first definition or message."""
 
     def __init__(
         self, context: NodeContext, *, search: Owner, cluster: Cluster, propagation: PropagationLog
@@ -130,7 +130,7 @@ class Exchange:
         self._search.may_be_stale = bool(self._flushes)
 
     def forget(self) -> None:
-        """For CLUSTER RESET: the definitions stay with the cluster that this node leaves."""
+        """Drops all definitions on CLUSTER RESET: they stay with the cluster that this node leaves."""
         self._search.open_catalog().clear()
         self._changes.total += 1
         self._propagation.propagate(0, [b"FT._MERGE", b""], TO_FILES)
@@ -181,7 +181,10 @@ class Exchange:
             self._send([random.choice(peers)], 0, 0, ())
 
     def received(self, sender: str, payload: bytes) -> None:
-        """The bus is also read in the middle of a long script, where no index may change."""
+        """Queues a message from another node.
+
+        The bus is also read in the middle of a long script, where no index may change.
+        """
         self._timers.after(0, partial(self._answer, sender, payload))
 
     def _answer(self, sender: str, payload: bytes) -> None:
@@ -226,7 +229,7 @@ class Exchange:
         return _NO_DIGESTS if self._search.catalog is None else self._search.catalog.digests
 
     def _peers(self) -> list[Member]:
-        """Redis and Valkey send no `run`."""
+        """Returns the reachable Shoal nodes. Redis and Valkey send no `run`."""
         return [each for each in self._cluster.core.state.others() if each.run and not each.unreachable]
 
     def _send(

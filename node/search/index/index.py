@@ -46,7 +46,7 @@ _ALL_SLOTS = b"\1" * SLOT_COUNT
 
 
 class Index:
-    """The structures are by the names of their fields. All TEXT fields share `words`."""
+    """A search index on one node, with its structures by field name. All TEXT fields share `words`."""
 
     def __init__(self, schema: Schema, database: Database, clock: Clock) -> None:
         self.schema = schema
@@ -138,7 +138,7 @@ class Index:
         return (yield from count_in_scope(view, Everything(view)))
 
     def wait_for(self, names: list[bytes]) -> Steps[None]:
-        """Until these fields are indexed, which a query reads or sorts by."""
+        """Waits until these fields are indexed, for a query that reads or sorts by them."""
         while not self._added.isdisjoint(names):
             self._scan_some()
             yield
@@ -227,7 +227,7 @@ class Index:
                     yield field.name, piece
 
     def load_graph(self, name: bytes, piece: bytes) -> None:
-        """For an index that is still empty. Raises ValueError."""
+        """Loads a piece of a saved vector graph into an index that is still empty. Raises ValueError."""
         if name not in self.vectors:
             raise ValueError("the index has no such vector field")
         self.vectors[name].load(piece)
@@ -257,7 +257,7 @@ class Index:
         return self.documents.needs_purge() and self._clock.steady_ms >= self._purge_from_ms
 
     def work(self) -> None:
-        """One step."""
+        """Does one step of background work."""
         if self.is_dropped:
             self._scan = self._upkeep = None
             stores: list[Terms | Numbers | Vectors | SortKeys | Documents] = [*self._terms()]

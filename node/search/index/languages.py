@@ -15,7 +15,7 @@ _NAMES = ["", *LANGUAGES]
 
 
 def language_named(name: bytes) -> str:
-    """Raises CommandError."""
+    """Validates and normalizes the name of a language. Raises CommandError."""
     language = name.lower().decode("latin-1")
     if language == "chinese":
         raise CommandError(b"Chinese text is not supported: separate its words with spaces before storing it")

@@ -10,7 +10,10 @@ from node.search.index.schema import KEY, Schema
 
 
 class Rules:
-    """No prefix starts with another. `decide` takes the values of `inputs`, and is not asked without any."""
+    """Decides which keys an index covers.
+
+    No prefix starts with another. `decide` takes the values of `inputs`, and is not asked without any.
+    """
 
     def __init__(self, schema: Schema) -> None:
         prefixes: list[bytes] = []
@@ -29,7 +32,10 @@ class Rules:
         self.inputs = [Source(identifiers.get(name, name), schema.is_json) for name in self._names]
 
     def decide(self, key: bytes, texts: list[bytes | None]) -> tuple[float, int] | None:
-        """None if the filter rejects the key. A score or language that is invalid counts as missing."""
+        """Returns a key's score and language; None if the filter rejects it.
+
+        A score or language that is invalid counts as missing.
+        """
         schema, values = self._schema, dict(zip(self._names, texts, strict=True))
         if self._filter is not None and not self._filter.holds(values | {KEY: key}):
             return None

@@ -40,7 +40,10 @@ class VectorOptions:
 
 @dataclass(frozen=True)
 class Field:
-    """`identifier` is a hash's field or a JSON path, and `name` is what queries call it."""
+    """A field of a schema.
+
+    `identifier` is a hash's field or a JSON path, and `name` is what queries call it.
+    """
 
     identifier: bytes
     name: bytes
@@ -62,7 +65,10 @@ class Field:
 
 @dataclass(frozen=True)
 class Schema:
-    """`identity` differs between two indexes that had the same name, and is the same on all nodes."""
+    """The definition of an index.
+
+    `identity` differs between two indexes that had the same name, and is the same on all nodes.
+    """
 
     name: bytes
     identity: bytes
@@ -87,7 +93,7 @@ class Schema:
 
     @cached_property
     def trees(self) -> dict[object, tuple[Any, dict[bytes, bytes]]]:
-        """Of recent queries, each with the parameters that are in it: see `parser.parse_query`."""
+        """Caches the trees of recent queries, each with its parameters: see `parser.parse_query`."""
         return {}
 
     @cached_property

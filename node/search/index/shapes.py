@@ -33,14 +33,14 @@ _OUTSIDE, _ON, _INSIDE = range(3)
 
 @dataclass(frozen=True, slots=True)
 class Geometry:
-    """The interior is to the left of each edge. A point is one edge without length."""
+    """A point or a polygon. The interior is to the left of each edge. A point is one edge without length."""
 
     edges: tuple[Edge, ...]
     box: Edge  # lowest x and y, highest x and y
 
 
 def parse_geometry(wkt: bytes) -> Geometry:
-    """Raises CommandError."""
+    """Parses WKT. Raises CommandError."""
     if len(wkt) > _BYTES_MAX or wkt.count(b",") >= POINTS_MAX:
         raise _invalid(b"the limits are %d points and %d bytes" % (POINTS_MAX, _BYTES_MAX))
     if found := _POINT.fullmatch(wkt):
@@ -63,7 +63,10 @@ def parse_geometry(wkt: bytes) -> Geometry:
 
 
 def geometries_in(text: bytes, is_json: bool) -> Iterator[Geometry]:
-    """Of a stored value: WKT, or a JSON array of a path's matches. A write may have made it invalid."""
+    """Yields the shapes of a stored value: WKT, or a JSON array of a path's matches.
+
+    A write may have made it invalid.
+    """
     matches = json.loads(text.decode("latin-1")) if is_json else [text.decode("latin-1")]
     for match in matches:
         for wkt in match if isinstance(match, list) else [match]:
@@ -100,7 +103,7 @@ def _side(edge: Edge, x: float, y: float) -> float:
 
 
 def _edges_near(shape: Geometry, edge: Edge) -> list[Edge]:
-    """Those whose bounding boxes meet that of `edge`."""
+    """Returns the edges whose bounding boxes overlap that of `edge`."""
     (left, right), (low, high) = sorted(edge[::2]), sorted(edge[1::2])
     return [
         (x1, y1, x2, y2)
@@ -123,7 +126,7 @@ def _place(x: float, y: float, shape: Geometry) -> int:
 
 
 def _meets(one: Edge, other: Edge) -> bool:
-    """For edges whose bounding boxes meet."""
+    """Whether two edges intersect, given that their bounding boxes overlap."""
     return _straddles(one, other) <= 0 and _straddles(other, one) <= 0
 
 

@@ -28,12 +28,12 @@ def unescaped(text: bytes) -> bytes:
 
 
 def escaped(text: bytes) -> bytes:
-    """For `pattern_of`, which then takes it literally."""
+    """Escapes wildcards, so that `pattern_of` takes the text literally."""
     return text.replace(b"\\", rb"\\").replace(b"*", rb"\*").replace(b"?", rb"\?").replace(b"[", rb"\[")
 
 
 def pattern_of(text: bytes, wildcards: bytes, fields: frozenset[bytes] | None = None) -> Pattern:
-    """`text` has its escapes. `wildcards` is `*` or `*?`."""
+    """Builds a wildcard clause. `text` has its escapes. `wildcards` is `*` or `*?`."""
     chars = text.decode("latin-1").replace(r"\\", "\u0100")  # no byte, so each backslash left is an escape
     for plain in "[" if b"?" in wildcards else "[?":
         chars = chars.replace("\\" + plain, plain).replace(plain, "\\" + plain)

@@ -19,7 +19,7 @@ _LINES_PER_STEP = 64
 
 
 def explain(schema: Schema, config: Config, argv: list[bytes]) -> Steps[bytes]:
-    """Raises CommandError."""
+    """Returns the text of FT.EXPLAIN. Raises CommandError."""
     options, args = Options(config), Arguments(argv, 3)
     while args:
         # Clients send the arguments of FT.SEARCH, most of which do not bear on the tree.

@@ -20,7 +20,10 @@ _START = itemgetter(1)
 
 
 class Highlighter:
-    """The class attributes are the defaults. An empty set of fields stands for all TEXT fields."""
+    """Implements HIGHLIGHT and SUMMARIZE.
+
+    The class attributes are the defaults. An empty set of fields stands for all TEXT fields.
+    """
 
     _highlighted: frozenset[bytes] | None = None
     _summarized: frozenset[bytes] | None = None
@@ -47,7 +50,10 @@ class Highlighter:
                 return
 
     def apply(self, schema: Schema, terms: Collection[bytes], pairs: list[bytes]) -> list[bytes]:
-        """`pairs` has names and values in turn, and `terms` the folded words that matched."""
+        """Highlights and summarizes a document's fields.
+
+        `pairs` has names and values in turn, and `terms` the folded words that matched.
+        """
         result = pairs.copy()
         for at in range(0, len(pairs), 2):
             name, text = pairs[at : at + 2]

@@ -92,7 +92,10 @@ def _view_for(index: Index, root: tree.Node, scope: Scope) -> Steps[View]:
 
 
 class Matcher:
-    """The iterator of a clause may leave out documents that do not match all of `among`."""
+    """Builds the iterators for a query's tree.
+
+    The iterator of a clause may leave out documents that do not match all of `among`.
+    """
 
     def __init__(
         self,
@@ -301,7 +304,7 @@ class Matcher:
         return matches
 
     def _shapes(self, node: tree.Shape, among: list[Matches]) -> Steps[Matches]:
-        """Shapes have no index."""
+        """Matches shapes, which have no index."""
         source, is_json = self._index.sources[node.field.name], self._index.schema.is_json
         candidates, found = (yield from self._collect(among)), Hits()
         for at in range(len(candidates)):
@@ -316,7 +319,10 @@ class Matcher:
         return Listed(found)
 
     def _text(self, node: Text) -> Steps[Matches]:
-        """A word's frequency and rarity are those in all fields, even if it must be in some."""
+        """Builds the iterator for a text clause.
+
+        A word's frequency and rarity are those in all fields, even if it must be in some.
+        """
         index, view, children = self._index, self._view, []
         placed = self._terms[id(node)] = []
         for group in (yield from groups_of(index, self._options, node, self._budget)):

@@ -26,7 +26,10 @@ _PATIENCE = 4  # times the expected steps, before a search of the graph gives up
 def nearest(
     vectors: Vectors, view: View, node: tree.Nearest, vector: bytes, among: Hits | None
 ) -> Steps[Hits]:
-    """`among` is renewed; None: all documents in the view's scope."""
+    """Finds the nearest neighbours of a vector.
+
+    `among` is renewed; None: all documents in the view's scope.
+    """
     options, point = node.field.vector, vectors.point(vector)
     assert options is not None
     if among is not None:
@@ -44,7 +47,10 @@ def nearest(
 def within(
     vectors: Vectors, view: View, node: tree.VectorRange, vector: bytes, among: Hits | None
 ) -> Steps[Hits]:
-    """The graph is searched ever wider, until half of what is found is beyond the radius and its epsilon."""
+    """Finds the vectors within a radius.
+
+    The graph is searched ever wider, until half of what is found is beyond the radius and its epsilon.
+    """
     options, point = node.field.vector, vectors.point(vector)
     assert options is not None
     reach = node.radius + abs(node.radius) * (options.epsilon if node.epsilon is None else node.epsilon)
@@ -66,7 +72,7 @@ def _explore(
     count: int,
     kept: int,
 ) -> Hits | None:
-    """None where the graph is of no use."""
+    """Searches the HNSW graph; None if the graph is of no use for this query."""
     candidates = len(vectors) if among is None else len(among)
     if options.algorithm != b"HNSW" or kept > _KEPT_MAX or not candidates:
         return None
@@ -79,7 +85,7 @@ def _explore(
 def _measure(
     vectors: Vectors, view: View, among: Hits | None, point: bytes, count: int, radius: float
 ) -> Steps[Hits]:
-    """It has the `count` nearest within the radius, and maybe more."""
+    """Searches by brute force. The result has at least the `count` nearest within the radius."""
     size = _STEP_BYTES // max(len(point), 256)
     more = found = vectors.measure(view, among, 0, size, point, count, radius)
     for start in range(size, view.end if among is None else len(among), size):

@@ -17,7 +17,7 @@ _DIALECTS = {b"1": 1, b"2": 2, b"3": 3, b"4": 4}
 
 
 class Options:
-    """The class attributes are the defaults."""
+    """The options that all queries share. The class attributes are the defaults."""
 
     params: dict[bytes, bytes] = {}
     names_dialect = False

@@ -134,7 +134,7 @@ def rank_of(value: Any) -> bytes:
 
 
 def ranks_of(column: list[Any], is_descending: bool) -> list[bytes]:
-    """Null is last in both directions."""
+    """Returns the ranks by which values are sorted. Null is last in both directions."""
     if is_descending:
         return [b"\xff" if value is None else rank_of(value).translate(_INVERTED) for value in column]
     return list(map(rank_of, column))

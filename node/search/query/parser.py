@@ -100,7 +100,7 @@ _DOLLAR, _STAR, _HYPHEN, _BACKSLASH = b"$*-\\"
 
 
 def parse_query(text: bytes, schema: Schema, options: Options) -> Node:
-    """Raises CommandError."""
+    """Parses a query into its tree. Raises CommandError."""
     if len(text) > QUERY_BYTES_MAX:
         raise _too_long()
     if text.isalnum():
@@ -115,7 +115,7 @@ def parse_query(text: bytes, schema: Schema, options: Options) -> Node:
 
 
 def _with_parameters(text: bytes, schema: Schema, options: Options) -> Node:
-    """A kept tree is used again if the parameters in it have the same values."""
+    """Parses a query, or reuses a cached tree whose parameters have the same values."""
     settings = options.dialect, options.names_dialect, options.has_stop_words, options.in_fields
     key = text, settings, options.affix_min, *options.params
     kept: tuple[Node, dict[bytes, bytes]] | None = schema.trees.get(key)
@@ -142,7 +142,10 @@ def _joined(kind: type[And] | type[Or], nodes: list[Node | None]) -> Node | None
 
 
 class _Parser:
-    """`token` is the next one, which has not been consumed, and `kind` the name of its group."""
+    """Parses a query by recursive descent.
+
+    `token` is the next one, which has not been consumed, and `kind` the name of its group.
+    """
 
     def __init__(self, text: bytes, schema: Schema, options: Options) -> None:
         self.text, self.schema, self.options = text, schema, options
@@ -190,11 +193,14 @@ class _Parser:
             raise CommandError(b"Query has too many clauses: the limit is %d" % CLAUSES_MAX)
 
     def _is_parameter(self, word: bytes) -> bool:
-        """In dialect 1 a dollar sign is punctuation, unless the parameter exists."""
+        """Whether a word refers to a parameter.
+
+        In dialect 1 a dollar sign is punctuation, unless the parameter exists.
+        """
         return word[:1] == b"$" and (not self.is_old or word[1:] in self.options.params)
 
     def _parameter(self, word: bytes) -> bytes:
-        """Its name."""
+        """Returns the name of the parameter that a word refers to."""
         if word[1:] not in self.options.params:
             raise CommandError(b"No such parameter `%b`" % shown(word[1:]))
         return word[1:]
@@ -204,7 +210,7 @@ class _Parser:
         return self._parameter(word)
 
     def _value(self, word: bytes) -> bytes:
-        """Of a parameter, or else the word itself."""
+        """Returns a parameter's value, or else the word itself."""
         if word[0] != _DOLLAR:
             return unescaped(word)
         name = self._parameter(word)
@@ -215,7 +221,7 @@ class _Parser:
         return value
 
     def _number(self, word: bytes) -> bytes:
-        """A parameter may follow `(` and a sign."""
+        """Substitutes the parameter in a number, where it may follow `(` and a sign."""
         if _DOLLAR not in word:
             return word
         before, dollar, name = word.partition(b"$")
@@ -223,7 +229,7 @@ class _Parser:
         return number.replace(b"--", b"+").replace(b"+-", b"-").replace(b"-+", b"-").replace(b"++", b"+")
 
     def _field(self, name: bytes, at: int, *kinds: Kind) -> Field | None:
-        """None if nothing can match."""
+        """Looks up a field; None if nothing can match."""
         field = self.schema.by_name.get(name) or self.schema.by_name.get(unescaped(name))
         if field is not None and field.kind in kinds:
             return field if field.is_indexed else None
@@ -425,7 +431,10 @@ class _Parser:
         return b"".join(pieces), is_pattern
 
     def _hyphenated(self, text: bytes, at: int) -> bytes:
-        """Redis reads `ab-1` as the word `ab` and the number `-1`, and refuses `ab-c`."""
+        """Applies Redis's rules for hyphens.
+
+        Redis reads `ab-1` as the word `ab` and the number `-1`, and refuses `ab-c`.
+        """
         if not self.options.names_dialect or _HYPHEN not in _ESCAPE.sub(b"_", text):
             return text
         if b"-" in _ESCAPE_OR_HYPHEN.findall(text):

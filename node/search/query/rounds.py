@@ -47,7 +47,7 @@ class Round(NamedTuple):
 
     @classmethod
     def of(cls, scope: Scope) -> Round:
-        """Raises CommandError."""
+        """Validates and decodes the scope's argument. Raises CommandError."""
         match scope.argument:
             case None:
                 return _PLAIN

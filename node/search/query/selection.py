@@ -24,7 +24,9 @@ Value = bytes | float | None
 
 
 class Selection:
-    """Matches are those of one instant. A document is a number, which only its selection understands.
+    """The documents that a query matched at one instant.
+
+    A document is a number, which only its selection understands.
 
     Text is read from the keys when it is asked for. It is missing for a key that was removed meanwhile.
     `distances` has those of vector clauses by their names, and `terms` the indexed words that were looked up.
@@ -112,7 +114,9 @@ class Selection:
         return source.texts(self.view, docs, self._lists_matches, self.budget.check)
 
     def values(self, docs: list[int], name: bytes) -> list[Value]:
-        """For sorting and expressions: numbers are floats, and SORTABLE text is folded unless it is UNF.
+        """Returns a field's values for sorting and expressions.
+
+        Numbers are floats, and SORTABLE text is folded unless it is UNF.
 
         `name` may also be KEY, SCORE or that of a distance.
         """

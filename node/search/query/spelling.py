@@ -69,7 +69,10 @@ class TagValuesQuery(_TermsQuery):
 
 
 class SpellCheckQuery(_TermsQuery):
-    """A part is the number of documents, and for each word the similar terms with their documents."""
+    """An FT.SPELLCHECK request.
+
+    A part is the number of documents, and for each word the similar terms with their documents.
+    """
 
     def __init__(self, search: Search, client: Client, argv: list[bytes]) -> None:
         super().__init__(search, client, b"FT.SPELLCHECK", argv[1])

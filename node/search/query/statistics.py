@@ -6,7 +6,9 @@ from typing import NamedTuple
 
 
 class Statistics(NamedTuple):
-    """Of one node's scope, or the sums for all nodes. It survives msgpack as a list.
+    """The statistics that scores depend on, for one node or summed over all.
+
+    It survives msgpack as a list.
 
     `frequencies` has the number of documents with each term of a query, under a label that is the same on
     all nodes. `highest` is the score that BM25STD.NORM divides by; None: the highest on this node.

@@ -25,7 +25,10 @@ _TYPES: dict[type, bytes] = {
 
 @dataclass(slots=True)
 class Clause:
-    """A scored term also has its `frequencies`, and the number of documents `having` it."""
+    """A traced clause of a query.
+
+    A scored term also has its `frequencies`, and the number of documents `having` it.
+    """
 
     kind: bytes
     text: bytes

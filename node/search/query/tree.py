@@ -97,7 +97,10 @@ class Missing(Node):
 
 @dataclass(slots=True)
 class VectorRange(Node):
-    """The vector is the value of `parameter`; its size is checked when the query runs."""
+    """Matches the vectors within a radius.
+
+    The vector is the value of `parameter`; its size is checked when the query runs.
+    """
 
     field: Field
     parameter: bytes
@@ -121,7 +124,10 @@ class Nearest(Node):
 
 @dataclass(slots=True)
 class And(Node):
-    """An exact phrase has verbatim words, in order and without slop. None: as the query's options say."""
+    """Matches what all its children match.
+
+    An exact phrase has verbatim words, in order and without slop. None: as the query's options say.
+    """
 
     children: list[Node]
     slop: int | None = None

@@ -34,7 +34,10 @@ def groups_of(index: Index, options: Options, node: Text, budget: Budget) -> Ste
 
 
 def _groups_of_word(index: Index, options: Options, node: tree.Word) -> Iterator[Group]:
-    """As in Redis, the weight of a word does not apply to its other forms."""
+    """Yields the groups of terms that a word expands to.
+
+    As in Redis, the weight of a word does not apply to its other forms.
+    """
     schema = index.schema
     if node.is_phonetic and not any(
         field.is_phonetic and (node.fields is None or field.name in node.fields) for field in schema.fields

@@ -28,7 +28,7 @@ class Condition:
 
 
 async def condition_of(fleet: Fleet, server: Address) -> Condition:
-    """Raises LinkError, ReplyError."""
+    """Reads the state of a server that `empty` does not restore. Raises LinkError, ReplyError."""
     text = await fleet.call(server, "INFO", "server", "replication")
     replies = await fleet.pipeline(server, _SETTINGS)  # a server may lack some of these commands
     settings: list[Reply] = [reply for reply in replies if not isinstance(reply, ReplyError)]
@@ -38,7 +38,10 @@ async def condition_of(fleet: Fleet, server: Address) -> Condition:
 
 
 async def empty(fleet: Fleet, server: Address, condition: Condition) -> None:
-    """For a primary, this returns when its replicas are empty too. Raises LinkError, ReplyError."""
+    """Empties a server.
+
+    For a primary, this returns when its replicas are empty too. Raises LinkError, ReplyError.
+    """
     of_primary = (("FLUSHALL",), ("FUNCTION", "FLUSH"), ("WAIT", condition.replicas, 0))
     commands = [*(of_primary if condition.is_primary else ()), *_OF_ALL]
     _, *replies = await fleet.pipeline(server, [("DEBUG", "CLOCK-OFFSET", 0), *commands])  # only Shoal has it

@@ -1,4 +1,4 @@
-"""A cluster: who owns which slot, partitions, fail-overs and resharding."""
+"""A cluster: who owns which slot, partitions, failovers and resharding."""
 
 from __future__ import annotations
 
@@ -37,7 +37,10 @@ _PEERS = ("redis-server", "valkey-server")
 
 
 class ClusterRig(Rig):
-    """The nodes' ports are followed by the proxy port, if any, and by spare ones for more nodes."""
+    """Runs a cluster.
+
+    The nodes' ports are followed by the proxy port, if any, and by spare ones for more nodes.
+    """
 
     def __init__(self, directory: Path) -> None:
         super().__init__(directory)
@@ -228,7 +231,7 @@ def _owners(snapshot: ClusterSnapshot) -> list[Member]:
 
 
 def _owner(snapshot: ClusterSnapshot, slot: int) -> Member:
-    """During a fail-over two nodes may claim the slot; the higher config epoch wins."""
+    """During a failover two nodes may claim the slot; the higher config epoch wins."""
     claimants = [member for member in snapshot.primaries if slot in member.line.slots]
     if not claimants:
         raise CtlError(f"slot {slot} has no owner")

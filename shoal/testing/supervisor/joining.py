@@ -95,7 +95,7 @@ def unsettled(snapshot: ClusterSnapshot) -> str | None:
 
 
 async def _meet(fleet: Fleet, new: NodeView, members: Sequence[NodeView]) -> None:
-    """A replica refuses MEET while it is loading, and ctl's runner retries it then."""
+    """Sends CLUSTER MEET. A replica refuses MEET while it is loading, and ctl's runner retries it then."""
     pairs = (pair for member in members for pair in ((new, member), (member, new)))
     meets = tuple(Send(one.address, meet_command(other)) for one, other in pairs)
     await run(Plan("join", (Stage("meet", meets),)), fleet, ignore, timeout_s=TIMEOUT_S)

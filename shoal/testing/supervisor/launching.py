@@ -14,7 +14,7 @@ from shoal.testing.forks import Fork
 
 
 def launch(servers: Iterator[socket.socket], arguments: Sequence[str], log: Path) -> Process:
-    """For `ctl.execute.local.cluster.fork_own`; it uses the next of `servers`. Raises OSError."""
+    """Starts a node for ctl, as a fork of the next of `servers`. Raises OSError."""
     with open(log, "ab", opener=partial(os.open, mode=0o640)) as output:
         pid = Fork(next(servers), arguments, [output.fileno()] * 2, os.getcwd()).pid
     return Process(pid, birth_of(pid) or "")

@@ -55,7 +55,7 @@ def ignore(_event: object) -> None:
 
 
 class Rig(ABC):
-    """`directory` is for ctl's record and the nodes' files."""
+    """Runs the processes of one setup. `directory` is for ctl's record and the nodes' files."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory

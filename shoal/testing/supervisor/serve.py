@@ -63,7 +63,10 @@ def _stop_reading(test: socket.socket) -> None:
 
 
 async def _answer(rig: Rig, test: socket.socket, method: str, args: tuple[object, ...]) -> object:
-    """The test sends nothing while it waits, so a readable socket means that it has gone."""
+    """Answers one request.
+
+    The test sends nothing while it waits, so a readable socket means that it has gone.
+    """
     reply: object = Error("the nodes were stopped")
 
     async def cancel_when_gone(scope: trio.CancelScope) -> None:

@@ -27,7 +27,7 @@ class StandaloneRig(Rig):
         await self._start_again([port])
 
     async def _topology(self, _fleet: Fleet) -> None:
-        """A single server has none."""
+        """Returns None: a single server has no topology."""
 
     async def settle(self, timeout_s: float) -> None:
         record = self._record()

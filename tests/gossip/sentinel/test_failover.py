@@ -1,4 +1,4 @@
-"""A fail-over step by step: who takes over, who follows, and what happens when somebody dies in its midst."""
+"""A failover step by step: who takes over, who follows, and what happens when somebody dies in its midst."""
 
 from __future__ import annotations
 

@@ -173,7 +173,7 @@ def test_a_planned_fail_over_in_the_durable_mode_logs_no_refusal(start_cluster):
     assert "writes are refused" not in cluster.nodes[3].log
 
 
-@pytest.mark.parametrize("change", ["move", "fail-over"])
+@pytest.mark.parametrize("change", ["move", "failover"])
 def test_blocked_clients_keep_waiting_at_the_new_owner(start_cluster, change):
     cluster = start_cluster()
     waiters = [cluster.connect(number) for number in range(4)]

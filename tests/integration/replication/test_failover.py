@@ -54,7 +54,7 @@ def test_siblings_follow_through_a_failover(lab: Any) -> None:
 
 
 def test_a_failover_that_cannot_be_is_abandoned(lab: Any) -> None:
-    """A replica that is behind and does not catch up: writes go on after the time-out, or after ABORT."""
+    """A replica that is behind and does not catch up: writes go on after the timeout, or after ABORT."""
     primary, replica, proxy = lab.pair("shoal→shoal")
     proxy.stall()
     primary.call("SET", "k", "x" * 1000)

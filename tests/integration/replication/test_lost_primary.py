@@ -22,7 +22,7 @@ def test_in_a_cluster_the_replica_takes_over() -> None:
         digest = owner.call("DEBUG", "DIGEST")
         wait_until(lambda: replica.call("DEBUG", "DIGEST") == digest, "the replica has the data")
         for other in others:
-            other.pause()  # or a refused connection is evidence enough for a fail-over
+            other.pause()  # or a refused connection is evidence enough for a failover
         owner.kill()
         owner.restart()
         for other in others:

@@ -18,7 +18,7 @@ def master_of(sentinel):
 
 class TestManners:
     def test_a_user_a_password_and_other_names_of_commands(self, site):
-        """Every order of a fail-over is spoken in them."""
+        """Every order of a failover is spoken in them."""
         site.quorum = 1
         file = site.directory / "servers.conf"
         file.write_text(

@@ -108,10 +108,10 @@ async def test_a_forced_one_does_not_wait_for_the_first_file(services, lifecycle
     assert trio.current_time() == pytest.approx(0, abs=0.01)
 
 
-@pytest.mark.parametrize("how", ["now", "no time-out", "failure"])
+@pytest.mark.parametrize("how", ["now", "no timeout", "failure"])
 async def test_it_does_not_wait_when_it_is_not_to(services, lifecycle, autojump_clock, how):
     services.lagging = ["127.0.0.1:7"]
-    if how == "no time-out":
+    if how == "no timeout":
         services.config.store(SHUTDOWN_TIMEOUT, 0)
     if how == "failure":
         lifecycle.request_shutdown("the disk is full", exit_status=1)

@@ -204,7 +204,7 @@ async def test_a_silent_target_is_abandoned_after_the_time_out(
     client.raw(*MOVE, "k", 0, 70)
     assert await _settled(client) == b"-IOERR error or timeout reading to target instance\r\n"
     assert 0.07 <= trio.current_time() - start_s < 0.3
-    assert target.attempts == 1, "a time-out is not tried again"
+    assert target.attempts == 1, "a timeout is not tried again"
     assert client.call("GET", "k") == b"v"
 
 

@@ -47,7 +47,7 @@ async def test_one_that_is_used_is_not_given_to_another(connections: Targets) ->
 
 
 async def test_a_cut_off_peer_gets_no_more_messages(connections: Targets) -> None:
-    """Whoever waits for its answer fails at once, and not by time-out; others go on."""
+    """Whoever waits for its answer fails at once, and not by timeout; others go on."""
     used, idle, other = [await connections.take(at, 1) for at in (HERE, HERE, THERE)]
     connections.give_back(idle)
     failures: list[WriteFailed] = []

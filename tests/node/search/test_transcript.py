@@ -44,7 +44,7 @@ def test_the_transcript(client: Any, advance: Callable[[int], None], protocol: i
 
     pair = b"*1\r\n*2\r\n" if protocol == 2 else b"%1\r\n"
     deliberate = DELIBERATE | {
-        # A time-out is an error instead of a silently partial result, so it comes later.
+        # A timeout is an error instead of a silently partial result, so it comes later.
         "FT.CONFIG GET TIMEOUT": pair + b"+TIMEOUT\r\n$5\r\n10000\r\n",
         "FT.CONFIG GET ON_TIMEOUT": pair + b"+ON_TIMEOUT\r\n$4\r\nfail\r\n",
         "FT.SPELLCHECK i ketle": SPELLING[protocol],

@@ -115,7 +115,7 @@ def test_the_slots_are_asked_for_when_the_replicas_have_all_or_time_is_over(targ
     target.fake.waiting[0]()
     assert target.client.transport.sent.endswith(b"REQUEST-FAILOVER\r\n$1\r\n1\r\n")
     target.client.transport.sent = b""
-    target.fake.waiting[0]()  # once more, by the time-out
+    target.fake.waiting[0]()  # once more, by the timeout
     assert target.client.transport.sent == b""
 
 

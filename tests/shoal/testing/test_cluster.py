@@ -34,7 +34,7 @@ def read(cluster: Cluster) -> object:
 
 @pytest.fixture(scope="module")
 def shared(free_run: Callable[[int], int]) -> Iterator[Cluster]:
-    """A busy machine causes no fail-over in it."""
+    """A busy machine causes no failover in it."""
     with Cluster(port=free_run(7), proxy=True, config={"cluster-node-timeout": 15_000}) as cluster:
         yield cluster
 

@@ -205,7 +205,7 @@ def _write(node: Node, pipelines: list[bytes]) -> None:
 
 
 def _visit(node: Node, visits: list[bytes]) -> None:
-    """A few visits overlap. Each begins with a time-out, which spreads them over the run."""
+    """A few visits overlap. Each begins with a timeout, which spreads them over the run."""
     staying: list[socket.socket] = []
     try:
         for requests in visits:

@@ -124,7 +124,7 @@ class Generator:
         return [[b"MULTI"], *queued, [b"DISCARD" if values.random() < 0.05 else b"EXEC"]]
 
     def request(self, title: str, *, may_block: bool = False) -> Request:
-        """A well-formed request of one command (`xgroup|create`). With `may_block`, its time-out is long."""
+        """A well-formed request of one command (`xgroup|create`). With `may_block`, its timeout is long."""
         command, values = self._commands[title], self._values
         values.family = command.group.encode() if command.group in FAMILIES else values.pick(values.families)
         values.may_block = may_block

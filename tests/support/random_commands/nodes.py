@@ -20,7 +20,7 @@ CONFIG = {
     "appendfsync": "no", "repl-timeout": 3600, "replica-refuse-empty-primary": "no",
     "stream-idmp-duration": 86_400, "busy-reply-threshold": 3_600_000, "cluster-node-timeout": 3_600_000,
 }  # fmt: skip
-"""No time-out ends anything, however loaded the machine is."""
+"""No timeout ends anything, however loaded the machine is."""
 _ERROR_COUNTERS = ("internal_errors", "unexpected_error_replies")
 
 

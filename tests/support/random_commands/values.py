@@ -72,7 +72,7 @@ class Values:
         self.deterministic = deterministic
         self.family = b"string"
         self.families = [self.family]
-        self.may_block = False  # whether a time-out may be long: blocking commands do not wait in MULTI
+        self.may_block = False  # whether a timeout may be long: blocking commands do not wait in MULTI
         self.burst = 0  # how often the request's next repeatable argument is repeated; 0: a few times
         self.count = 1  # what the request's `numkeys` or the like announced
         self.first_client_id = 1

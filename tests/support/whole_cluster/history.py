@@ -1,6 +1,6 @@
 """What clients did to one key, and whether a single copy of it could have answered so.
 
-An operation begins when it is first sent and ends with its reply. One without a sure reply (a time-out, a
+An operation begins when it is first sent and ends with its reply. One without a sure reply (a timeout, a
 lost connection, UNCONFIRMED) never ends: it may take effect at any time after its begin, or not at all.
 
 Three kinds of keys, each of whose replies say what was there before:
