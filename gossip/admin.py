@@ -11,16 +11,16 @@ from __future__ import annotations
 from collections.abc import Iterable
 from enum import Enum
 
-from gossip.context import Context, Duty
+from gossip.context import Context, TimedTask
 from gossip.effects import FlushAll, LogLevel, OldKeysFound
 from gossip.election import Candidate
 from gossip.epochs import Epochs
 from gossip.errors import ClusterError
-from gossip.failover import ManualFailover, Roles
+from gossip.failover import ManualFailover, RoleChanges
 from gossip.handshake import Handshake
 from gossip.member import Member
 from gossip.messages import NodeId
-from gossip.sender import Speaker
+from gossip.sender import Sender
 from gossip.slots import SlotSet
 from gossip.state import random_node_id
 
@@ -54,15 +54,15 @@ class Admin:
         self,
         ctx: Context,
         *,
-        speaker: Speaker,
+        outgoing: Sender,
         handshake: Handshake,
         epochs: Epochs,
-        roles: Roles,
+        roles: RoleChanges,
         manual: ManualFailover,
         candidate: Candidate,
     ) -> None:
         self._ctx = ctx
-        self._speaker = speaker
+        self._outgoing = outgoing
         self._handshake = handshake
         self._epochs = epochs
         self._roles = roles
@@ -281,7 +281,7 @@ class Admin:
                 True  # our replicas cannot take over with a claim older than the slot's last claim
             )
         if announce_at_once:
-            self._speaker.broadcast_pong()
+            self._outgoing.broadcast_pong()
         else:
             self._taken = True
 
@@ -295,7 +295,7 @@ class Admin:
         if self.concluded:
             self.concluded = False
             self._row_ms = now_ms
-            self._ctx.timers.at(Duty.SLOTS, now_ms + self._pause_ms)
+            self._ctx.timers.at(TimedTask.SLOTS, now_ms + self._pause_ms)
 
     def conclude(self) -> None:
         """If the batch of slot commands has ended, apply its consequences and announce our new slots."""
@@ -303,7 +303,7 @@ class Admin:
         if self.concluded:
             return
         if self._ctx.now_ms < due_ms:
-            self._ctx.timers.at(Duty.SLOTS, due_ms)
+            self._ctx.timers.at(TimedTask.SLOTS, due_ms)
         else:
             self.conclude_now()
 
@@ -313,7 +313,7 @@ class Admin:
         self._ctx.recheck()
         if self._taken:
             self._taken = False
-            self._speaker.broadcast_pong()
+            self._outgoing.broadcast_pong()
 
     def adopt_keys(self, slots: SlotSet) -> None:
         """Make the configuration agree with the keys loaded at start.

@@ -47,12 +47,12 @@ from __future__ import annotations
 from gossip.context import Context
 from gossip.effects import LogLevel, OldKeysFound, SlotsLost
 from gossip.epochs import Epochs
-from gossip.failover import Roles
+from gossip.failover import RoleChanges
 from gossip.health import Health
 from gossip.lost_claims import LostClaims
 from gossip.member import NO_SLOTS, Member, same_shard
 from gossip.messages import Header, Update
-from gossip.sender import Speaker
+from gossip.sender import Sender
 from gossip.slots import SlotSet
 from gossip.split_shard import SplitShard
 
@@ -60,13 +60,13 @@ DEFENCES_MAX = 32
 """A source that outbids us so often in a row defends the slot too: an operator has forced it back there."""
 
 
-class Claims:
+class SlotClaims:
     def __init__(
         self,
         ctx: Context,
         *,
-        speaker: Speaker,
-        roles: Roles,
+        outgoing: Sender,
+        roles: RoleChanges,
         epochs: Epochs,
         health: Health,
         lost_claims: LostClaims,
@@ -75,7 +75,7 @@ class Claims:
         self._ctx = ctx
         self._lost_claims = lost_claims
         self._split_shard = split_shard
-        self._speaker = speaker
+        self._outgoing = outgoing
         self._roles = roles
         self._epochs = epochs
         self._health = health
@@ -181,7 +181,7 @@ class Claims:
                     f" about {owner.node_id}"
                 )
                 self._ctx.log(LogLevel.VERBOSE, text)
-                self._speaker.update(sender.link, owner)
+                self._outgoing.update(sender.link, owner)
 
     def updated(self, message: Update) -> None:
         """Handle an UPDATE, which corrects our view of a node."""
@@ -286,7 +286,7 @@ class Claims:
         ctx.log(LogLevel.NOTICE, text)
         if self._epochs.bump():
             self._defences += 1
-            self._speaker.broadcast_pong()
+            self._outgoing.broadcast_pong()
         return kept
 
     def take_back(self) -> None:
@@ -309,7 +309,7 @@ class Claims:
                 self._epochs.bump()
                 ctx.save(fsync=True)
                 ctx.recheck()
-                self._speaker.broadcast_pong()
+                self._outgoing.broadcast_pong()
 
     def _reserved(self, claimer: Member) -> SlotSet:
         """The slots that we are importing from a shard other than the claimer's."""

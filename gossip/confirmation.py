@@ -4,8 +4,8 @@ A process can stop for a long time without noticing: SIGSTOP, a suspended laptop
 resumes, requests wait in its sockets and its own tables still say that it is the primary. But after a pause
 longer than the node timeout a replica may have been elected, and every write the old primary acknowledges
 would be lost. Redis and Valkey acknowledge those writes. Here, when the core sees a gap in its own time
-longer than the node timeout, a primary stops being ok (`Down.PAUSED`) before any socket is served. The same
-holds at start for a primary that loads slots from its file (`Down.REJOINING`).
+longer than the node timeout, a primary stops being ok (`DownReason.PAUSED`) before any socket is served. The
+same holds at start for a primary that loads slots from its file (`DownReason.REJOINING`).
 
 The primary then sends a PING to every voting primary, and serves again when a majority, itself included, has
 answered. The rules for an answer:
@@ -19,31 +19,32 @@ answered. The rules for an answer:
 If a majority has not voted up to some epoch, no majority can have elected our replica in that epoch. If we
 were replaced, the new primary's claim, or an UPDATE from any node, makes us its replica in the meantime.
 
-The gap is no evidence against other nodes either: their pending timeouts are extended (`Detector.shift`).
+The gap is no evidence against other nodes either: their pending timeouts are extended
+(`FailureDetector.shift`).
 """
 
 from __future__ import annotations
 
-from gossip.context import Context, Duty
+from gossip.context import Context, TimedTask
 from gossip.effects import LogLevel
 from gossip.gossip_section import UNREACHABLE
 from gossip.member import Link, LinkId, Member
 from gossip.messages import NodeId, Ping
-from gossip.sender import Speaker
+from gossip.sender import Sender
 
 ASK_AGAIN_MS = 100
 ASK_AGAIN_MS_PER_PEER = 5
 
 
-class Confirmation:
+class RejoinConfirmation:
     """Keeps a primary that was away from serving until a majority has confirmed it.
 
     `active` while we wait to be confirmed; `paused` distinguishes a pause from a start.
     """
 
-    def __init__(self, ctx: Context, speaker: Speaker) -> None:
+    def __init__(self, ctx: Context, outgoing: Sender) -> None:
         self._ctx = ctx
-        self._speaker = speaker
+        self._outgoing = outgoing
         self.active = False
         self.paused = False
         self._epoch_before = 0
@@ -68,7 +69,7 @@ class Confirmation:
             if voter.link is not None:
                 self._stale_pongs[voter.link.id] = voter.link.unanswered
         self._asked_ms = ctx.now_ms
-        self._speaker.ping_all(ctx.state.voters())
+        self._outgoing.ping_all(ctx.state.voters())
         ctx.recheck()
 
     def answered(self, member: Member, link: Link, pong: Ping) -> None:
@@ -82,7 +83,7 @@ class Confirmation:
             return
         if any(entry.node == ctx.me.node_id and entry.flags & UNREACHABLE for entry in pong.gossip):
             self._doubted[member.node_id] = member
-            ctx.timers.by(Duty.CONFIRM, ctx.now_ms + ASK_AGAIN_MS)
+            ctx.timers.by(TimedTask.CONFIRM, ctx.now_ms + ASK_AGAIN_MS)
             return
         self._doubted.pop(member.node_id, None)
         if member.votes:
@@ -105,7 +106,7 @@ class Confirmation:
             if count < ctx.state.quorum:
                 return
             if ctx.now_ms < self._hold_until_ms:
-                ctx.timers.by(Duty.CONFIRM, self._hold_until_ms)
+                ctx.timers.by(TimedTask.CONFIRM, self._hold_until_ms)
                 return
             if self.paused:
                 ctx.log(LogLevel.NOTICE, "Confirmed by a majority of masters after the pause.")
@@ -118,7 +119,7 @@ class Confirmation:
         pause_ms = max(len(self._doubted) * ASK_AGAIN_MS_PER_PEER, ASK_AGAIN_MS)
         if ctx.now_ms >= self._asked_ms + pause_ms:
             self._asked_ms = ctx.now_ms
-            self._speaker.ping_all(
+            self._outgoing.ping_all(
                 [each for each in self._doubted.values() if each.link and not each.link.unanswered]
             )
-        ctx.timers.by(Duty.CONFIRM, self._asked_ms + pause_ms)
+        ctx.timers.by(TimedTask.CONFIRM, self._asked_ms + pause_ms)

@@ -33,10 +33,10 @@ from gossip.effects import (
 )
 from gossip.member import Link, LinkId, Member, same_shard
 from gossip.messages import MessageType, NodeId, Ping, Position
-from gossip.pacing import Pace
+from gossip.pacing import BusPacer
 from gossip.settings import Host, Settings
 from gossip.state import ClusterState
-from gossip.timers import Timers
+from gossip.timers import DeadlineHeap
 
 SMALL_MEMBERS_MAX = 30
 SAVE_MS_PER_MEMBER = 20
@@ -44,7 +44,7 @@ SAVE_MS_PER_MEMBER = 20
 SAVE_MS_MAX = 5_000
 
 
-class Duty(Enum):
+class TimedTask(Enum):
     """The core's own timed tasks, besides the checks of individual members."""
 
     __hash__ = object.__hash__  # Enum's hash is a Python function, and the timers call it constantly
@@ -100,15 +100,15 @@ class Context:
     ok: bool = False
     served_ms: int = 0  # when we were last a primary in state ok; 0: never. While ok, read it as now.
     manual: ManualFailoverState = field(default_factory=ManualFailoverState)
-    timers: Timers[Member | Duty] = field(default_factory=Timers)
-    pace: Pace = field(default_factory=Pace)
+    timers: DeadlineHeap[Member | TimedTask] = field(default_factory=DeadlineHeap)
+    pace: BusPacer = field(default_factory=BusPacer)
     links: dict[LinkId, Link] = field(default_factory=dict)
     suspected: dict[NodeId, Member] = field(default_factory=dict)
     sent: Counter[MessageType] = field(default_factory=Counter)
     received: Counter[MessageType] = field(default_factory=Counter)
     local: list[Local] = field(default_factory=list)
     network: list[Network] = field(default_factory=list)
-    greetings: dict[tuple[MessageType, int], Ping] = field(default_factory=dict)  # see `Speaker.greet`
+    greetings: dict[tuple[MessageType, int], Ping] = field(default_factory=dict)  # see `Sender.greet`
     gathers_until_ms: int = 0  # see `gossip.introductions`
     routes_changed: bool = False
     save_wanted: bool = False
@@ -163,7 +163,7 @@ class Context:
             self.unsaved, self.save_by_ms = True, self.now_ms + SAVE_MS_MAX
         self.fsync_wanted |= fsync
         self.version += 1
-        self.timers.at(Duty.SAVE, min(self.now_ms + wait_ms, self.save_by_ms))
+        self.timers.at(TimedTask.SAVE, min(self.now_ms + wait_ms, self.save_by_ms))
 
     def save_late(self) -> None:
         """Save the news that has waited. No message depends on it, so the sync may follow later."""
@@ -197,7 +197,7 @@ class Context:
         if self.save_wanted or (self.slots_changed and self.unsaved):
             batch.append(Persist(self.fsync_wanted))
             self.save_wanted = self.fsync_wanted = self.unsaved = False
-            self.timers.cancel(Duty.SAVE)
+            self.timers.cancel(TimedTask.SAVE)
         elif self.slots_changed:
             batch.append(PersistSlots(tuple(chain.from_iterable(self.slots_changed))))
         if self.epochs_changed:

@@ -19,7 +19,7 @@ A Persist finishes before the next effect starts. After any wait, call `woke_up`
 
 The parts are modules that each open with their theory: heartbeats, detector and presence (liveness),
 handshake and introductions (membership and addresses), copies (duplicate ids), reception and gossip_section
-(incoming messages), speaker (outgoing messages), claims (slot ownership), epochs, election, failover,
+(incoming messages), outgoing (outgoing messages), claims (slot ownership), epochs, election, failover,
 replica_migration, succession (a primary that comes back as another process), confirmation, data_loss and
 health (whether we may serve), admin (commands). They share a `Context` and do not know the core.
 
@@ -33,32 +33,32 @@ from collections.abc import Callable, Iterable
 from random import Random
 
 from gossip.admin import Admin, FailoverMode, SlotAction
-from gossip.claims import Claims
-from gossip.confirmation import Confirmation
-from gossip.context import Context, Duty
+from gossip.claims import SlotClaims
+from gossip.confirmation import RejoinConfirmation
+from gossip.context import Context, TimedTask
 from gossip.data_loss import DataLoss
-from gossip.detector import Detector
-from gossip.duplicate_ids import Copies
+from gossip.detector import FailureDetector
+from gossip.duplicate_ids import DuplicateIds
 from gossip.effects import Effect, LogLevel
 from gossip.election import Candidate, Voter
 from gossip.enrolment import Enrolment
 from gossip.epochs import Epochs
-from gossip.failover import ManualFailover, Roles
+from gossip.failover import ManualFailover, RoleChanges
 from gossip.gossip_section import GossipSection
-from gossip.handover import Handover, Question
+from gossip.handover import QuorumQuery, SlotHandover
 from gossip.handshake import Handshake
-from gossip.health import Down, Health
+from gossip.health import DownReason, Health
 from gossip.heartbeats import PERIOD_MS, Heartbeats
 from gossip.introductions import Introductions
-from gossip.links import Links
+from gossip.links import BusLinks
 from gossip.lost_claims import LostClaims
 from gossip.member import Link, LinkId, Member, lineage_from
 from gossip.messages import NOTES, Header, Message, MessageType, Module, NodeFlag, NodeId, Publish
 from gossip.nodes_conf import record_of
-from gossip.presence import Presence
-from gossip.reception import Reception
+from gossip.presence import LivenessCheck
+from gossip.reception import Receiver
 from gossip.replica_migration import ReplicaMigration
-from gossip.sender import Speaker
+from gossip.sender import Sender
 from gossip.settings import Host, Settings
 from gossip.slots import SlotSet
 from gossip.split_shard import SplitShard
@@ -100,25 +100,25 @@ class Core:
         ctx = self._ctx = Context(state, settings, host, rng, now_ms, run)
         self.state = state
         state.me.lineage = lineage_from(run)
-        self._speaker = Speaker(ctx)
-        self._links = Links(ctx)
+        self._outgoing = Sender(ctx)
+        self._links = BusLinks(ctx)
         self._epochs = Epochs(ctx)
-        self._detector = Detector(ctx, self._speaker, self._links)
+        self._detector = FailureDetector(ctx, self._outgoing, self._links)
         first_ms = now_ms + rng.randrange(PERIOD_MS)  # nodes that start together do not ping together
-        heartbeats = self._heartbeats = Heartbeats(ctx, self._speaker, first_ms)
-        ctx.timers.at(Duty.REPLICA_MIGRATION, first_ms)  # in step, so that the node wakes once for both
-        self._introductions = Introductions(ctx, self._speaker)
-        self._copies = Copies(ctx, self._speaker, self._links)
+        heartbeats = self._heartbeats = Heartbeats(ctx, self._outgoing, first_ms)
+        ctx.timers.at(TimedTask.REPLICA_MIGRATION, first_ms)  # in step, so that the node wakes once for both
+        self._introductions = Introductions(ctx, self._outgoing)
+        self._copies = DuplicateIds(ctx, self._outgoing, self._links)
         self._handshake = Handshake(ctx, self._links, self._copies)
-        self._manual = ManualFailover(ctx, self._speaker)
-        self._enrolment = Enrolment(ctx, self._speaker)
-        self._roles = Roles(ctx, self._speaker, self._manual, self._enrolment)
-        presence = Presence(ctx)
-        self._voter = Voter(ctx, self._speaker, presence)
-        self._candidate = Candidate(ctx, self._speaker, self._epochs, self._roles, presence)
-        self._succession = Succession(ctx, self._speaker, self._candidate)
+        self._manual = ManualFailover(ctx, self._outgoing)
+        self._enrolment = Enrolment(ctx, self._outgoing)
+        self._roles = RoleChanges(ctx, self._outgoing, self._manual, self._enrolment)
+        presence = LivenessCheck(ctx)
+        self._voter = Voter(ctx, self._outgoing, presence)
+        self._candidate = Candidate(ctx, self._outgoing, self._epochs, self._roles, presence)
+        self._succession = Succession(ctx, self._outgoing, self._candidate)
         self._migration = ReplicaMigration(ctx, self._roles)
-        self._confirmation = Confirmation(ctx, self._speaker)
+        self._confirmation = RejoinConfirmation(ctx, self._outgoing)
         self._data_loss = DataLoss(ctx)
         self._health = Health(
             ctx,
@@ -130,35 +130,35 @@ class Core:
         )
         self._lost_claims = LostClaims(
             ctx,
-            speaker=self._speaker,
+            outgoing=self._outgoing,
             roles=self._roles,
             epochs=self._epochs,
             health=self._health,
             data_loss=self._data_loss,
         )
-        self._split_shard = SplitShard(ctx, self._speaker, self._health, self._lost_claims)
-        self._claims = Claims(
+        self._split_shard = SplitShard(ctx, self._outgoing, self._health, self._lost_claims)
+        self._claims = SlotClaims(
             ctx,
-            speaker=self._speaker,
+            outgoing=self._outgoing,
             roles=self._roles,
             epochs=self._epochs,
             health=self._health,
             lost_claims=self._lost_claims,
             split_shard=self._split_shard,
         )
-        self._handover = Handover(ctx, self._speaker, self._epochs)
+        self._handover = SlotHandover(ctx, self._outgoing, self._epochs)
         self._admin = Admin(
             ctx,
-            speaker=self._speaker,
+            outgoing=self._outgoing,
             handshake=self._handshake,
             epochs=self._epochs,
             roles=self._roles,
             manual=self._manual,
             candidate=self._candidate,
         )
-        self._reception = Reception(
+        self._reception = Receiver(
             ctx=ctx,
-            speaker=self._speaker,
+            outgoing=self._outgoing,
             links=self._links,
             epochs=self._epochs,
             detector=self._detector,
@@ -176,23 +176,23 @@ class Core:
             claims=self._claims,
             handover=self._handover,
         )
-        self._duties: dict[Duty, Callable[[], None]] = {
-            Duty.ALIVE: self._stay_awake,
-            Duty.HEARTBEAT: self._beat,
-            Duty.CONNECT: self._links.greet,
-            Duty.INTRODUCE: self._introductions.proceed,
-            Duty.ANNOUNCE: self._speaker.broadcast_pong,
-            Duty.VERDICT: self._detector.announce,
-            Duty.SAVE: ctx.save_late,
-            Duty.HEALTH: self._recheck,
-            Duty.QUORUM: self._health.watch_quorum,
-            Duty.CONFIRM: self._confirmation.proceed,
-            Duty.SLOTS: self._admin.conclude,
-            Duty.ELECTION: self._candidate.proceed,
-            Duty.VOTE: self._voter.proceed,
-            Duty.MANUAL_FAILOVER: self._manual.proceed,
-            Duty.REPLICA_MIGRATION: self._migration.check,
-            Duty.DISPUTE: self._copies.proceed,
+        self._duties: dict[TimedTask, Callable[[], None]] = {
+            TimedTask.ALIVE: self._stay_awake,
+            TimedTask.HEARTBEAT: self._beat,
+            TimedTask.CONNECT: self._links.greet,
+            TimedTask.INTRODUCE: self._introductions.proceed,
+            TimedTask.ANNOUNCE: self._outgoing.broadcast_pong,
+            TimedTask.VERDICT: self._detector.announce,
+            TimedTask.SAVE: ctx.save_late,
+            TimedTask.HEALTH: self._recheck,
+            TimedTask.QUORUM: self._health.watch_quorum,
+            TimedTask.CONFIRM: self._confirmation.proceed,
+            TimedTask.SLOTS: self._admin.conclude,
+            TimedTask.ELECTION: self._candidate.proceed,
+            TimedTask.VOTE: self._voter.proceed,
+            TimedTask.MANUAL_FAILOVER: self._manual.proceed,
+            TimedTask.REPLICA_MIGRATION: self._migration.check,
+            TimedTask.DISPUTE: self._copies.proceed,
         }
         self._frame = _Input(ctx, self._apply_consequences)
         self._start()
@@ -275,7 +275,7 @@ class Core:
 
     def _stay_awake(self) -> None:
         period_ms = max(self._ctx.settings.node_timeout_ms // ALIVE_FRACTION, 10)
-        self._ctx.timers.at(Duty.ALIVE, self._ctx.now_ms + period_ms)
+        self._ctx.timers.at(TimedTask.ALIVE, self._ctx.now_ms + period_ms)
 
     # time
 
@@ -297,7 +297,7 @@ class Core:
         self._pass_time(now_ms)
         ctx = self._ctx
         while (key := ctx.timers.pop(ctx.now_ms)) is not None:
-            if isinstance(key, Duty):
+            if isinstance(key, TimedTask):
                 self._duties[key]()
             elif key.handshake and self._handshake.expired(key):
                 self._handshake.forget(key)
@@ -336,7 +336,7 @@ class Core:
             member.refused_since_ms = 0
             member.own_flags = 0  # a different server may be running there now
             kind = MessageType.MEET if member.wants_meet else MessageType.PING
-            self._speaker.greet(link, kind)
+            self._outgoing.greet(link, kind)
             member.wants_meet = False
 
     def link_failed(self, link_id: LinkId, now_ms: int, *, refused: bool) -> None:
@@ -393,7 +393,7 @@ class Core:
 
     def header(self) -> Header:
         """Our header, for peers that take no light messages."""
-        return self._speaker.header()
+        return self._outgoing.header()
 
     # the operator
 
@@ -494,14 +494,14 @@ class Core:
         with self._input(now_ms):
             self._handover.keep()
 
-    def ask_majority(self, on_settled: Callable[[], None], now_ms: int) -> Question:
+    def ask_majority(self, on_settled: Callable[[], None], now_ms: int) -> QuorumQuery:
         """Calls `on_settled` once a majority of primaries has seen our claims and answered, which may never
         happen (`gossip.handover`). The callback must not issue commands to the core.
         """
         with self._input(now_ms):
             return self._handover.ask(on_settled)
 
-    def forget_question(self, question: Question, now_ms: int) -> None:
+    def forget_question(self, question: QuorumQuery, now_ms: int) -> None:
         """Cancel a question from `ask_majority`."""
         with self._input(now_ms):
             self._handover.forget(question)
@@ -538,7 +538,7 @@ class Core:
         with self._input(now_ms) as ctx:
             if bumped := self._epochs.bump():
                 # The next node to take slots from us needs a greater epoch, so it must know ours.
-                self._speaker.broadcast_pong()
+                self._outgoing.broadcast_pong()
             return bumped, ctx.me.config_epoch
 
     def save_config(self, now_ms: int) -> None:
@@ -590,17 +590,17 @@ class Core:
         with self._input(now_ms):
             note = Module(None, topic, 0, payload)
             for member in members:
-                self._speaker.send(member.link if member.run else member.inbound_link, note)
+                self._outgoing.send(member.link if member.run else member.inbound_link, note)
 
     def _pass_on(self, members: Iterable[Member], channel: bytes, payload: bytes, *, sharded: bool) -> None:
         light = full = None
         for member in members:
             if member.own_flags & NodeFlag.LIGHT_PUBLISH_SUPPORTED:
                 light = light or Publish(None, channel, payload, sharded)
-                self._speaker.send(member.link, light)
+                self._outgoing.send(member.link, light)
             else:
-                full = full or Publish(self._speaker.header(), channel, payload, sharded)
-                self._speaker.send(member.link, full)
+                full = full or Publish(self._outgoing.header(), channel, payload, sharded)
+                self._outgoing.send(member.link, full)
 
     @property
     def settings(self) -> Settings:
@@ -616,11 +616,11 @@ class Core:
         self._announce()
         # In a large cluster, heartbeats take minutes to reach all nodes.
         if record_of(self.state, ctx.me) != before:
-            self._speaker.broadcast_pong()
+            self._outgoing.broadcast_pong()
         for member in self.state.members.values():
             if not member.myself:
                 ctx.timers.by(member, ctx.now_ms)
-        ctx.timers.by(Duty.HEARTBEAT, ctx.now_ms)
+        ctx.timers.by(TimedTask.HEARTBEAT, ctx.now_ms)
         self._stay_awake()
         ctx.save()
         ctx.recheck()
@@ -677,7 +677,7 @@ class Core:
         return self._ctx.ok
 
     @property
-    def down(self) -> Down:
+    def down(self) -> DownReason:
         """Why the cluster state is not ok."""
         return self._health.down
 
@@ -701,7 +701,7 @@ class Core:
         """Ask for a heartbeat that `knows_history` lacks."""
         with self._input(now_ms) as ctx:
             if ctx.me.primary is not None:
-                self._speaker.ping(ctx.me.primary.link)
+                self._outgoing.ping(ctx.me.primary.link)
 
     @property
     def may_confirm(self) -> bool:
@@ -710,7 +710,7 @@ class Core:
         return primary is not None and not primary.failed and (self._enrolment.done or not is_asked)
 
     @property
-    def copies(self) -> Copies:
+    def copies(self) -> DuplicateIds:
         """Whether this node is a copy of another, and which copies of members were refused."""
         return self._copies
 

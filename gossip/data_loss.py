@@ -15,7 +15,7 @@ A primary never waits here if it restarts with data, has no replicas, or has alr
 
 from __future__ import annotations
 
-from gossip.context import Context, Duty
+from gossip.context import Context, TimedTask
 from gossip.effects import LogLevel
 
 LIMIT_TIMEOUTS = 2
@@ -67,7 +67,7 @@ class DataLoss:
             ctx.log(LogLevel.WARNING, text)
             self._end()
             return False
-        ctx.timers.by(Duty.HEALTH, min(ctx.now_ms + LOOK_PERIOD_MS, self._until_ms))
+        ctx.timers.by(TimedTask.HEALTH, min(ctx.now_ms + LOOK_PERIOD_MS, self._until_ms))
         return True
 
     def _end(self) -> None:

@@ -33,22 +33,22 @@ Source: the Redis cluster specification, "Failure detection" and "Heartbeat and 
 
 from __future__ import annotations
 
-from gossip.context import Context, Duty
+from gossip.context import Context, TimedTask
 from gossip.effects import LogLevel
-from gossip.links import Links
+from gossip.links import BusLinks
 from gossip.member import Member, same_shard
 from gossip.messages import Fail
-from gossip.sender import Speaker, open_links
+from gossip.sender import Sender, open_links
 
 REPORT_VALIDITY_TIMEOUTS = 2
 UNDO_TIMEOUTS = 2
 VERDICT_MS_PER_MEMBER = 20
 
 
-class Detector:
-    def __init__(self, ctx: Context, speaker: Speaker, links: Links) -> None:
+class FailureDetector:
+    def __init__(self, ctx: Context, outgoing: Sender, links: BusLinks) -> None:
         self._ctx = ctx
-        self._speaker = speaker
+        self._outgoing = outgoing
         self._links = links
         self._verdicts: dict[Member, int] = {}  # those that nobody has broadcast, and when we will
 
@@ -98,7 +98,9 @@ class Detector:
         self.judge(member)
         # A report about one member would hide that we reach no majority, and our reports then do not count.
         if ctx.me.votes and member.votes and not ctx.state.is_alone_without(ctx.suspected.values()):
-            self._speaker.tell(open_links(each for each in member.replicas if not each.unreachable), [member])
+            self._outgoing.tell(
+                open_links(each for each in member.replicas if not each.unreachable), [member]
+            )
 
     def refused(self, member: Member) -> None:
         """The member's host says that nothing listens on its bus port."""
@@ -120,7 +122,7 @@ class Detector:
         member.ping_sent_ms = member.refused_since_ms = 0
         member.reached = True
         ctx.timers.cancel(member)
-        ctx.timers.by(Duty.HEARTBEAT, ctx.now_ms + ctx.settings.heartbeat_ms + 1)
+        ctx.timers.by(TimedTask.HEARTBEAT, ctx.now_ms + ctx.settings.heartbeat_ms + 1)
         self._verdicts.pop(member, None)
         if member.pfail:
             self._trust(member)
@@ -168,26 +170,26 @@ class Detector:
             return
         ctx.log(LogLevel.NOTICE, f"Marking node {member.label} as failing (quorum reached).")
         self.mark_failed(member)
-        verdict = Fail(self._speaker.header(), member.node_id)
+        verdict = Fail(self._outgoing.header(), member.node_id)
         if same_shard(member, ctx.me):
-            self._speaker.broadcast(verdict)
+            self._outgoing.broadcast(verdict)
             return
         for link in open_links([member.primary] if member.primary else member.replicas):
-            self._speaker.send(link, verdict)
+            self._outgoing.send(link, verdict)
         wait_ms = min(len(ctx.state.members) * VERDICT_MS_PER_MEMBER, ctx.settings.heartbeat_ms)
         self._verdicts[member] = ctx.now_ms + ctx.rng.randint(0, wait_ms)
-        ctx.timers.by(Duty.VERDICT, self._verdicts[member])
+        ctx.timers.by(TimedTask.VERDICT, self._verdicts[member])
 
     def announce(self) -> None:
         """Broadcast the verdicts that have waited long enough."""
         ctx = self._ctx
         for member, due_ms in list(self._verdicts.items()):
             if due_ms > ctx.now_ms:
-                ctx.timers.by(Duty.VERDICT, due_ms)
+                ctx.timers.by(TimedTask.VERDICT, due_ms)
                 continue
             del self._verdicts[member]
             if member.failed and member.node_id in ctx.state.members:
-                self._speaker.broadcast(Fail(self._speaker.header(), member.node_id))
+                self._outgoing.broadcast(Fail(self._outgoing.header(), member.node_id))
 
     def told(self, about: Member, sender: Member) -> None:
         """A FAIL message came."""
@@ -202,7 +204,7 @@ class Detector:
         ctx = self._ctx
         since_ms = max(about.failed_ms, about.ping_sent_ms, about.data_received_ms)
         if about.ping_sent_ms and ctx.now_ms - since_ms > ctx.settings.heartbeat_ms:
-            self._speaker.send(member.link, Fail(self._speaker.header(), about.node_id))
+            self._outgoing.send(member.link, Fail(self._outgoing.header(), about.node_id))
 
     def mark_failed(self, member: Member) -> None:
         """Apply the majority's verdict, reached here or received from another node."""

@@ -35,13 +35,13 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from gossip.context import Context, Duty
+from gossip.context import Context, TimedTask
 from gossip.effects import LogLevel
 from gossip.errors import ClusterError
-from gossip.links import Links
+from gossip.links import BusLinks
 from gossip.member import Link, Member
 from gossip.messages import GossipEntry, Header, MessageType, NodeFlag, NodeId, Ping
-from gossip.sender import NO_EXTENSIONS, Speaker, gossip_entries
+from gossip.sender import NO_EXTENSIONS, Sender, gossip_entries
 
 ASK_AGAIN_MS = 500
 HOME_MS = 600_000
@@ -55,7 +55,7 @@ Endpoint = tuple[str, int]
 """IP address and bus port."""
 
 
-class Sighting(NamedTuple):
+class RefusedDuplicate(NamedTuple):
     """A refused copy of `node`; `port` is its first client port."""
 
     node: NodeId
@@ -64,21 +64,21 @@ class Sighting(NamedTuple):
     heard_ms: int
 
 
-class Copies:
+class DuplicateIds:
     """Detects two processes with the same node ID.
 
     `disputed`: we may not act as a member. `is_copy`: we never will. `original` is the address of the node
     with our id, while it is alive. `may_feed`: replicas may receive our data.
     """
 
-    def __init__(self, ctx: Context, speaker: Speaker, links: Links) -> None:
+    def __init__(self, ctx: Context, outgoing: Sender, links: BusLinks) -> None:
         self._ctx = ctx
-        self._speaker = speaker
+        self._outgoing = outgoing
         self._links = links
         self._begun_ms = ctx.now_ms
         self._rivals: dict[NodeId, int] = {}  # the last refused run id, by the node id it claimed
         self._homes: dict[NodeId, tuple[Endpoint, int]] = {}  # where members may come back to, and until when
-        self._seen: dict[tuple[NodeId, str, int], Sighting] = {}
+        self._seen: dict[tuple[NodeId, str, int], RefusedDuplicate] = {}
         self._since_ms: dict[NodeId, int] = {}  # when each member first reported the original alive
         self._witnesses: set[NodeId] = set()  # have reported it for longer than a dead node can seem alive
         self.refusals: dict[NodeId, GossipEntry] = {}  # by refusing member: its gossip entry for our id
@@ -128,7 +128,7 @@ class Copies:
         if header.run:
             self._keep_home(member)  # now, because gossip may move the member before we accept the newcomer
         if member.ping_sent_ms == 0:
-            self._speaker.ping(member.link)  # detects a silent death sooner
+            self._outgoing.ping(member.link)  # detects a silent death sooner
         return True
 
     def _has_never_come(self, member: Member, endpoint: Endpoint) -> bool:
@@ -161,7 +161,7 @@ class Copies:
         (entry,) = gossip_entries([member])
         heard_s = self._ctx.now_ms // 1000 if lives else 0
         entry = entry._replace(flags=entry.flags | NodeFlag.MYSELF, pong_received_s=heard_s)
-        self._speaker.send(link, Ping(self._speaker.header(), MessageType.PONG, (entry,), NO_EXTENSIONS))
+        self._outgoing.send(link, Ping(self._outgoing.header(), MessageType.PONG, (entry,), NO_EXTENSIONS))
 
     def note(self, member: Member, ip: str, port: int) -> None:
         """Record and log a copy for the operator."""
@@ -177,9 +177,9 @@ class Copies:
             ctx.log(LogLevel.WARNING, text)
             while len(self._seen) >= SEEN_MAX:
                 del self._seen[next(iter(self._seen))]
-        self._seen[key] = Sighting(*key, ctx.now_ms)
+        self._seen[key] = RefusedDuplicate(*key, ctx.now_ms)
 
-    def seen(self, now_ms: int) -> list[Sighting]:
+    def seen(self, now_ms: int) -> list[RefusedDuplicate]:
         """Copies that were refused in the last hour."""
         return [each for each in self._seen.values() if now_ms - each.heard_ms < SEEN_MS]
 
@@ -221,7 +221,7 @@ class Copies:
         if self.original and len(self._witnesses) > admitting:
             self._stand_aside()
         elif self.refusals:
-            ctx.timers.by(Duty.DISPUTE, ctx.now_ms + ASK_AGAIN_MS)
+            ctx.timers.by(TimedTask.DISPUTE, ctx.now_ms + ASK_AGAIN_MS)
 
     def _describe(self) -> str:
         if not self.disputed:
@@ -243,8 +243,8 @@ class Copies:
         for node_id in self.refusals:
             member = ctx.state.members.get(node_id)
             if member is not None and member.link is not None and not member.link.unanswered:
-                self._speaker.ping(member.link)
-        ctx.timers.at(Duty.DISPUTE, ctx.now_ms + ASK_AGAIN_MS)
+                self._outgoing.ping(member.link)
+        ctx.timers.at(TimedTask.DISPUTE, ctx.now_ms + ASK_AGAIN_MS)
 
     def _stand_aside(self) -> None:
         ctx = self._ctx

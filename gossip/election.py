@@ -70,14 +70,14 @@ from dataclasses import dataclass, field
 from operator import attrgetter
 
 from gossip.completeness import is_complete
-from gossip.context import Context, Duty
+from gossip.context import Context, TimedTask
 from gossip.effects import LogLevel
 from gossip.epochs import Epochs
-from gossip.failover import Roles
+from gossip.failover import RoleChanges
 from gossip.member import LinkId, Member
 from gossip.messages import REPLICAS_MAX, AuthAck, AuthRequest, Fail, Header, MessageFlag, NodeId
-from gossip.presence import Presence
-from gossip.sender import Speaker, open_links
+from gossip.presence import LivenessCheck
+from gossip.sender import Sender, open_links
 from gossip.settings import StreamState
 
 RANK_DELAY_MS = 500
@@ -102,9 +102,9 @@ def _is_manual(request: Header) -> bool:
 
 
 class Voter:
-    def __init__(self, ctx: Context, speaker: Speaker, presence: Presence) -> None:
+    def __init__(self, ctx: Context, outgoing: Sender, presence: LivenessCheck) -> None:
         self._ctx = ctx
-        self._speaker = speaker
+        self._outgoing = outgoing
         self._presence = presence
         self._postponed: tuple[Member, Header] | None = None
 
@@ -119,7 +119,7 @@ class Voter:
         elif self._is_needless(candidate, header):
             ctx.log(LogLevel.NOTICE, f"Failover auth for {candidate.label} postponed: its master responds")
             self._postponed = candidate, header
-            ctx.timers.by(Duty.VOTE, ctx.now_ms + LOOK_PERIOD_MS)
+            ctx.timers.by(TimedTask.VOTE, ctx.now_ms + LOOK_PERIOD_MS)
         else:
             self._vote(candidate)
 
@@ -131,7 +131,7 @@ class Voter:
         if not self._ctx.me.votes or self._refusal(candidate, header):
             self._postponed = None
         elif self._is_needless(candidate, header):
-            self._ctx.timers.by(Duty.VOTE, self._ctx.now_ms + LOOK_PERIOD_MS)
+            self._ctx.timers.by(TimedTask.VOTE, self._ctx.now_ms + LOOK_PERIOD_MS)
         else:
             self._vote(candidate)
 
@@ -151,7 +151,7 @@ class Voter:
         candidate.primary.voted_for = candidate.node_id
         candidate.primary.voted_epoch = ctx.state.current_epoch
         ctx.save_epochs()
-        self._speaker.send(candidate.link, AuthAck(self._speaker.header()))
+        self._outgoing.send(candidate.link, AuthAck(self._outgoing.header()))
         text = f"Failover auth granted to {candidate.label} for epoch {ctx.state.current_epoch}"
         ctx.log(LogLevel.NOTICE, text)
 
@@ -186,7 +186,7 @@ class Voter:
 
 
 @dataclass(slots=True)
-class Attempt:
+class ElectionAttempt:
     """One attempt to replace `primary`.
 
     `awaited` lists the siblings whose offsets are pending. From `ready_ms` on we wait only for our turn, not
@@ -214,14 +214,14 @@ class Attempt:
 
 class Candidate:
     def __init__(
-        self, ctx: Context, speaker: Speaker, epochs: Epochs, roles: Roles, presence: Presence
+        self, ctx: Context, outgoing: Sender, epochs: Epochs, roles: RoleChanges, presence: LivenessCheck
     ) -> None:
         self._ctx = ctx
         self._presence = presence
-        self._speaker = speaker
+        self._outgoing = outgoing
         self._epochs = epochs
         self._roles = roles
-        self._attempt: Attempt | None = None
+        self._attempt: ElectionAttempt | None = None
         self._last_request = (0, "")  # the latest election: its epoch, and the id of the primary to replace
         self._last_request_ms = 0
         self._hindrance = ""
@@ -231,7 +231,7 @@ class Candidate:
         """Forget the current attempt; the next one need not wait for it."""
         self._attempt = None
         self._hindrance = ""
-        self._ctx.timers.cancel(Duty.ELECTION)
+        self._ctx.timers.cancel(TimedTask.ELECTION)
 
     def voted(self, voter: Member, header: Header) -> None:
         """An AUTH ACK came."""
@@ -255,7 +255,7 @@ class Candidate:
         is_recent = self._ctx.now_ms - self._last_request_ms < self._ctx.settings.node_timeout_ms
         return self._last_request if is_recent else (0, "")
 
-    def _collided(self, attempt: Attempt) -> None:
+    def _collided(self, attempt: ElectionAttempt) -> None:
         if not attempt.ready_ms:
             attempt.ready_ms = self._ctx.now_ms + (self._shard_ms << len(attempt.votes))
 
@@ -270,7 +270,7 @@ class Candidate:
             return
         if not ctx.me.contests and (unfit := self._unfit(manual=manual)):
             self._hindered(unfit)
-            ctx.timers.by(Duty.ELECTION, ctx.now_ms + RECHECK_MS)
+            ctx.timers.by(TimedTask.ELECTION, ctx.now_ms + RECHECK_MS)
             return
         attempt = self._attempt
         if attempt is not None and (
@@ -291,8 +291,8 @@ class Candidate:
         ctx = self._ctx
         self._hindered("Master is flagged as failing, but may still be alive.")
         if not primary.ping_sent_ms and ctx.now_ms - primary.pong_received_ms >= LOOK_PERIOD_MS:
-            self._speaker.ping(primary.link)
-        ctx.timers.by(Duty.ELECTION, ctx.now_ms + LOOK_PERIOD_MS)
+            self._outgoing.ping(primary.link)
+        ctx.timers.by(TimedTask.ELECTION, ctx.now_ms + LOOK_PERIOD_MS)
 
     def _called_for(self, primary: Member, *, manual: bool) -> bool:
         ctx = self._ctx
@@ -362,9 +362,9 @@ class Candidate:
 
     # the steps of an attempt
 
-    def _begin(self, primary: Member, *, manual: bool) -> Attempt:
+    def _begin(self, primary: Member, *, manual: bool) -> ElectionAttempt:
         ctx = self._ctx
-        attempt = Attempt(primary, ctx.now_ms)
+        attempt = ElectionAttempt(primary, ctx.now_ms)
         if ctx.me.contests:
             ctx.log(LogLevel.WARNING, "The master was restarted or copied, and may lack data that is here.")
         if not manual:
@@ -373,14 +373,14 @@ class Candidate:
             ]
         for sibling in attempt.awaited:
             sibling.offset_ms = 0
-            self._speaker.ping(sibling.link)
+            self._outgoing.ping(sibling.link)
         if attempt.awaited:
             attempt.ready_ms += OFFSETS_WAIT_MS
         else:
             self._schedule(attempt, manual=manual)
         return attempt
 
-    def _may_lack_writes(self, attempt: Attempt) -> bool:
+    def _may_lack_writes(self, attempt: ElectionAttempt) -> bool:
         """Whether we may be missing a confirmed write: see `gossip.completeness`.
 
         If so, asks again the siblings that have no PING pending. An answer that is not ahead of us stands for
@@ -401,8 +401,8 @@ class Candidate:
         for sibling, link in at_rest:
             if link.id in recent and ctx.position().covers(sibling.position):
                 continue
-            self._speaker.send(link, Fail(self._speaker.header(), attempt.primary.node_id))
-            self._speaker.ping(link)
+            self._outgoing.send(link, Fail(self._outgoing.header(), attempt.primary.node_id))
+            self._outgoing.ping(link)
             attempt.informed[link.id] = ctx.now_ms
         return True
 
@@ -414,7 +414,7 @@ class Candidate:
             if not (sibling.unreachable or sibling.no_failover)
         ]
 
-    def _schedule(self, attempt: Attempt, *, manual: bool) -> None:
+    def _schedule(self, attempt: ElectionAttempt, *, manual: bool) -> None:
         ctx = self._ctx
         attempt.awaited.clear()
         attempt.rank = 0 if manual else self._rank()
@@ -425,7 +425,7 @@ class Candidate:
             f" (rank #{attempt.rank}, offset {ctx.host.offset()}).",
         )
 
-    def _turn_ms(self, attempt: Attempt, *, manual: bool) -> int:
+    def _turn_ms(self, attempt: ElectionAttempt, *, manual: bool) -> int:
         """When to ask for votes, unless another election begins or ends first."""
         if manual or attempt.awaited:
             return attempt.ready_ms
@@ -458,7 +458,7 @@ class Candidate:
             rank += len(rivals) + 1
         return rank
 
-    def _advance(self, attempt: Attempt, *, manual: bool) -> None:
+    def _advance(self, attempt: ElectionAttempt, *, manual: bool) -> None:
         ctx = self._ctx
         if attempt.epoch:
             self._count_votes(attempt, manual=manual)
@@ -471,15 +471,15 @@ class Candidate:
             self._demote(attempt)
         if ctx.now_ms < (turn_ms := self._turn_ms(attempt, manual=manual)):
             self._hindered("Waiting the delay before I can start a new failover.")
-            ctx.timers.by(Duty.ELECTION, turn_ms)
+            ctx.timers.by(TimedTask.ELECTION, turn_ms)
         elif not manual and self._may_lack_writes(attempt):
             self._hindered("Other replicas may have confirmed writes that this replica lacks.")
-            ctx.timers.by(Duty.ELECTION, ctx.now_ms + LOOK_PERIOD_MS)
+            ctx.timers.by(TimedTask.ELECTION, ctx.now_ms + LOOK_PERIOD_MS)
         else:
             attempt.asked_ms = ctx.now_ms
             self._ask(attempt, manual=manual)
 
-    def _count_votes(self, attempt: Attempt, *, manual: bool) -> None:
+    def _count_votes(self, attempt: ElectionAttempt, *, manual: bool) -> None:
         ctx = self._ctx
         end_ms = attempt.asked_ms + self._timeout_ms + 1
         if ctx.state.current_epoch > attempt.epoch or ctx.me.contests:
@@ -487,17 +487,17 @@ class Candidate:
         again_ms = self._turn_ms(attempt, manual=manual) if attempt.ready_ms else end_ms
         if ctx.now_ms >= end_ms:
             self._hindered("Failover attempt expired.")
-            ctx.timers.by(Duty.ELECTION, end_ms + self._timeout_ms)
+            ctx.timers.by(TimedTask.ELECTION, end_ms + self._timeout_ms)
         elif attempt.most_votes()[0] >= ctx.state.quorum:
             self._win(attempt.most_votes()[1])
         elif ctx.now_ms >= again_ms:
             self._ask(attempt, manual=manual)
         else:
             self._hindered("Waiting for votes, but majority still not reached.")
-            ctx.timers.by(Duty.ELECTION, min(again_ms, end_ms))
+            ctx.timers.by(TimedTask.ELECTION, min(again_ms, end_ms))
             self._ask_spare(attempt)
 
-    def _demote(self, attempt: Attempt) -> None:
+    def _demote(self, attempt: ElectionAttempt) -> None:
         """Lengthen our wait if a sibling has turned out to be ahead of us."""
         rank = self._rank()
         if rank > attempt.rank:
@@ -506,7 +506,7 @@ class Candidate:
             text = f"Replica rank updated to #{rank}, added {added_ms} milliseconds of delay."
             self._ctx.log(LogLevel.NOTICE, text)
 
-    def _ask(self, attempt: Attempt, *, manual: bool) -> None:
+    def _ask(self, attempt: ElectionAttempt, *, manual: bool) -> None:
         ctx = self._ctx
         attempt.epoch = self._epochs.next_for_election()
         attempt.votes[attempt.epoch] = set()
@@ -519,11 +519,11 @@ class Candidate:
         spare = set(attempt.spare)
         links = open_links(each for each in audience if each not in spare)
         if attempt.primary.failed:
-            self._speaker.send_all(links, Fail(self._speaker.header(), attempt.primary.node_id))
-        header = self._speaker.header(MessageFlag.FORCE_ACK if manual or ctx.me.contests else 0)
+            self._outgoing.send_all(links, Fail(self._outgoing.header(), attempt.primary.node_id))
+        header = self._outgoing.header(MessageFlag.FORCE_ACK if manual or ctx.me.contests else 0)
         attempt.request = AuthRequest(header._replace(doubts=ctx.me.contests and not manual))
-        self._speaker.send_all(links, attempt.request)
-        ctx.timers.by(Duty.ELECTION, attempt.asked_ms + self._timeout_ms + 1)
+        self._outgoing.send_all(links, attempt.request)
+        ctx.timers.by(TimedTask.ELECTION, attempt.asked_ms + self._timeout_ms + 1)
         self._ask_spare(attempt)
 
     def _spare_voters(self) -> list[Member]:
@@ -533,13 +533,13 @@ class Candidate:
         likely.sort(key=attrgetter("data_received_ms"), reverse=True)
         return likely[state.quorum + SPARE_VOTERS :]
 
-    def _ask_spare(self, attempt: Attempt) -> None:
+    def _ask_spare(self, attempt: ElectionAttempt) -> None:
         if not attempt.spare or attempt.request is None:
             return
         if self._ctx.now_ms < attempt.asked_ms + SPARE_MS:
-            self._ctx.timers.by(Duty.ELECTION, attempt.asked_ms + SPARE_MS)
+            self._ctx.timers.by(TimedTask.ELECTION, attempt.asked_ms + SPARE_MS)
         else:
-            self._speaker.send_all(open_links(attempt.spare), attempt.request)
+            self._outgoing.send_all(open_links(attempt.spare), attempt.request)
             attempt.spare = []
 
     def _audience(self) -> list[Member]:

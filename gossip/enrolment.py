@@ -15,15 +15,15 @@ from __future__ import annotations
 from gossip.context import Context
 from gossip.member import Link, LinkId, Member
 from gossip.messages import NodeId
-from gossip.sender import Speaker
+from gossip.sender import Sender
 
 
 class Enrolment:
     """Makes a replica known to the primaries. `done` once a majority knows us as our primary's replica."""
 
-    def __init__(self, ctx: Context, speaker: Speaker) -> None:
+    def __init__(self, ctx: Context, outgoing: Sender) -> None:
         self._ctx = ctx
-        self._speaker = speaker
+        self._outgoing = outgoing
         self._known_to: set[NodeId] = set()
         self._stale_pongs: dict[LinkId, int] = {}
         self.done = False
@@ -35,7 +35,7 @@ class Enrolment:
         links = [voter.link for voter in self._ctx.state.voters() if voter.link is not None]
         self._stale_pongs = {link.id: link.unanswered for link in links}
         if self._ctx.settings.must_acknowledge:  # else the next heartbeats will do
-            self._speaker.ping_all(self._ctx.state.voters())
+            self._outgoing.ping_all(self._ctx.state.voters())
 
     def answered(self, member: Member, link: Link) -> None:
         """A PONG came on our own link."""

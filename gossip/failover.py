@@ -30,12 +30,12 @@ Source: the page of CLUSTER FAILOVER.
 
 from __future__ import annotations
 
-from gossip.context import Context, Duty, ManualFailoverState
+from gossip.context import Context, ManualFailoverState, TimedTask
 from gossip.effects import BecomePrimary, FollowPrimary, LogLevel, PauseWrites, ResumeWrites
 from gossip.enrolment import Enrolment
 from gossip.member import Link, Member, lineage_from
 from gossip.messages import Header, ManualFailoverStart
-from gossip.sender import Speaker
+from gossip.sender import Sender
 from gossip.settings import StreamState
 
 PAUSE_TIMEOUTS = 2
@@ -44,12 +44,12 @@ ASK_PERIOD_MS = 1_000
 CATCH_UP_POLL_MS = 10
 
 
-class Roles:
+class RoleChanges:
     """The transitions of our own role."""
 
-    def __init__(self, ctx: Context, speaker: Speaker, manual: ManualFailover, enrolment: Enrolment) -> None:
+    def __init__(self, ctx: Context, outgoing: Sender, manual: ManualFailover, enrolment: Enrolment) -> None:
         self._ctx = ctx
-        self._speaker = speaker
+        self._outgoing = outgoing
         self._manual = manual
         self._enrolment = enrolment
         self._followed: tuple[str, str, int] | None = None
@@ -74,7 +74,7 @@ class Roles:
         self._manual.reset()
         ctx.save(fsync=True)
         ctx.recheck()
-        self._speaker.announce_role(is_paused=is_paused)
+        self._outgoing.announce_role(is_paused=is_paused)
         self._enrolment.begin()
 
     def refresh(self) -> None:
@@ -112,7 +112,7 @@ class Roles:
         if ctx.manual.may_ask and ctx.manual.primary_lineage:
             ctx.me.lineage = ctx.manual.primary_lineage
         ctx.state.assign(old.slots, ctx.me)
-        self._speaker.announce_role(is_paused=is_agreed)
+        self._outgoing.announce_role(is_paused=is_agreed)
         self._manual.reset()
 
     def step_up(self, *, expects_replicas: bool = False) -> None:
@@ -129,9 +129,9 @@ class Roles:
 class ManualFailover:
     """A failover by agreement with the primary; the state is `Context.manual`."""
 
-    def __init__(self, ctx: Context, speaker: Speaker) -> None:
+    def __init__(self, ctx: Context, outgoing: Sender) -> None:
         self._ctx = ctx
-        self._speaker = speaker
+        self._outgoing = outgoing
 
     def reset(self) -> None:
         """End any manual failover in progress."""
@@ -139,7 +139,7 @@ class ManualFailover:
         if ctx.manual.paused:
             ctx.local.append(ResumeWrites())
         ctx.manual = ManualFailoverState()
-        ctx.timers.cancel(Duty.MANUAL_FAILOVER)
+        ctx.timers.cancel(TimedTask.MANUAL_FAILOVER)
 
     # the replica's side
 
@@ -150,9 +150,9 @@ class ManualFailover:
         ctx.manual.end_ms = ctx.now_ms + ctx.settings.manual_failover_timeout_ms
         ctx.manual.may_ask = may_ask
         if may_ask:
-            ctx.timers.at(Duty.MANUAL_FAILOVER, ctx.manual.end_ms + 1)
+            ctx.timers.at(TimedTask.MANUAL_FAILOVER, ctx.manual.end_ms + 1)
         else:
-            ctx.timers.at(Duty.MANUAL_FAILOVER, self._ask_primary())
+            ctx.timers.at(TimedTask.MANUAL_FAILOVER, self._ask_primary())
 
     def _ask_primary(self) -> int:
         """Sends MFSTART, and repeats it until answered, because a primary ignores a replica that it does not
@@ -164,7 +164,7 @@ class ManualFailover:
         if ctx.now_ms >= ctx.manual.asked_ms + ASK_PERIOD_MS:
             ctx.manual.asked_ms = ctx.now_ms
             if ctx.me.primary is not None:
-                self._speaker.send(ctx.me.primary.link, ManualFailoverStart(self._speaker.header()))
+                self._outgoing.send(ctx.me.primary.link, ManualFailoverStart(self._outgoing.header()))
         return ctx.manual.asked_ms + ASK_PERIOD_MS
 
     def observe(self, sender: Member, header: Header) -> None:
@@ -191,8 +191,8 @@ class ManualFailover:
         ctx.manual.paused, ctx.manual.replica = True, replica
         ctx.local.append(PauseWrites(ctx.now_ms + PAUSE_TIMEOUTS * ctx.settings.manual_failover_timeout_ms))
         ctx.log(LogLevel.NOTICE, f"Manual failover requested by replica {replica.label}.")
-        self._speaker.ping(link)
-        ctx.timers.at(Duty.MANUAL_FAILOVER, self._next_ping_ms())
+        self._outgoing.ping(link)
+        ctx.timers.at(TimedTask.MANUAL_FAILOVER, self._next_ping_ms())
 
     def _next_ping_ms(self) -> int:
         ctx = self._ctx
@@ -214,7 +214,7 @@ class ManualFailover:
         if manual.replica is None and not manual.may_ask and manual.primary_offset is None:
             next_ms = min(next_ms, self._ask_primary())
         elif manual.replica is not None:
-            self._speaker.ping(manual.replica.link)
+            self._outgoing.ping(manual.replica.link)
             next_ms = min(next_ms, self._next_ping_ms())
         elif not manual.may_ask and manual.primary_offset is not None:
             if ctx.host.offset() == manual.primary_offset:
@@ -223,4 +223,4 @@ class ManualFailover:
                 ctx.log(LogLevel.NOTICE, text)
             else:
                 next_ms = min(next_ms, ctx.now_ms + CATCH_UP_POLL_MS)
-        ctx.timers.at(Duty.MANUAL_FAILOVER, next_ms)
+        ctx.timers.at(TimedTask.MANUAL_FAILOVER, next_ms)

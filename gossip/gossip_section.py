@@ -21,7 +21,7 @@ Source: the Redis cluster specification, "Heartbeat packet content"; the page of
 from __future__ import annotations
 
 from gossip.context import Context
-from gossip.detector import Detector
+from gossip.detector import FailureDetector
 from gossip.handshake import Handshake
 from gossip.member import Member
 from gossip.messages import Extensions, NodeFlag, Ping
@@ -34,7 +34,7 @@ CLOCK_TOLERANCE_MS = 500
 
 
 class GossipSection:
-    def __init__(self, ctx: Context, detector: Detector, handshake: Handshake) -> None:
+    def __init__(self, ctx: Context, detector: FailureDetector, handshake: Handshake) -> None:
         self._ctx = ctx
         self._detector = detector
         self._handshake = handshake

@@ -33,7 +33,7 @@ from gossip.effects import LogLevel
 from gossip.epochs import Epochs
 from gossip.member import Link, LinkId, Member
 from gossip.messages import NodeId
-from gossip.sender import Speaker
+from gossip.sender import Sender
 from gossip.slots import SlotSet
 
 KEEP_STEPS = 16
@@ -41,7 +41,7 @@ KEEP_STEPS = 16
 ROUNDS = 2
 
 
-class Question:
+class QuorumQuery:
     """One question to all voters, `settled` once a majority, us included, has answered `ROUNDS` times."""
 
     def __init__(self, on_settled: Callable[[], None]) -> None:
@@ -51,12 +51,12 @@ class Question:
         self.due: dict[LinkId, int] = {}  # by link: the PONGs to skip before the one that answers our PING
 
 
-class Handover:
-    def __init__(self, ctx: Context, speaker: Speaker, epochs: Epochs) -> None:
+class SlotHandover:
+    def __init__(self, ctx: Context, outgoing: Sender, epochs: Epochs) -> None:
         self._ctx = ctx
-        self._speaker = speaker
+        self._outgoing = outgoing
         self._epochs = epochs
-        self._questions: list[Question] = []
+        self._questions: list[QuorumQuery] = []
 
     def begin(self, slots: SlotSet, target: NodeId) -> None:
         """Record that the keys of these slots are being sent to `target`."""
@@ -108,27 +108,27 @@ class Handover:
     def _announce(self) -> None:
         self._ctx.save(fsync=True)
         self._ctx.recheck()
-        self._speaker.broadcast_pong()
+        self._outgoing.broadcast_pong()
 
     # Confirmation by a majority
 
-    def ask(self, on_settled: Callable[[], None]) -> Question:
+    def ask(self, on_settled: Callable[[], None]) -> QuorumQuery:
         """Asks all voters; `on_settled` is called once, while an answer is being processed."""
-        question = Question(on_settled)
+        question = QuorumQuery(on_settled)
         self._questions.append(question)
         voters = self._ctx.state.voters()
         question.due = {voter.link.id: voter.link.unanswered for voter in voters if voter.link is not None}
-        self._speaker.ping_all(voters)
+        self._outgoing.ping_all(voters)
         self._look(question)
         return question
 
-    def forget(self, question: Question) -> None:
+    def forget(self, question: QuorumQuery) -> None:
         if question in self._questions:
             self._questions.remove(question)
 
-    def _ask(self, question: Question, link: Link) -> None:
+    def _ask(self, question: QuorumQuery, link: Link) -> None:
         question.due[link.id] = link.unanswered
-        self._speaker.ping(link, brief=True)
+        self._outgoing.ping(link, brief=True)
 
     def answered(self, member: Member, link: Link) -> None:
         """A PONG came on our own link."""
@@ -149,7 +149,7 @@ class Handover:
                 question.due[link.id] = 1 << 30  # nothing more is asked of it
                 self._look(question)
 
-    def _look(self, question: Question) -> None:
+    def _look(self, question: QuorumQuery) -> None:
         state = self._ctx.state
         count = sum(
             voter.myself or question.answers.get(voter.node_id, 0) >= ROUNDS for voter in state.voters()

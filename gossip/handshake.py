@@ -26,17 +26,17 @@ from __future__ import annotations
 from ipaddress import ip_address
 
 from gossip.context import Context
-from gossip.duplicate_ids import Copies
+from gossip.duplicate_ids import DuplicateIds
 from gossip.effects import LogLevel
 from gossip.errors import ClusterError
-from gossip.links import Links
+from gossip.links import BusLinks
 from gossip.member import Link, Member
 from gossip.messages import GossipEntry, Header, NodeFlag, NodeId
 from gossip.state import random_node_id
 
 
 class Handshake:
-    def __init__(self, ctx: Context, links: Links, copies: Copies) -> None:
+    def __init__(self, ctx: Context, links: BusLinks, copies: DuplicateIds) -> None:
         self._ctx = ctx
         self._links = links
         self._copies = copies

@@ -32,10 +32,10 @@ from __future__ import annotations
 from enum import Enum
 from operator import attrgetter
 
-from gossip.confirmation import Confirmation
-from gossip.context import Context, Duty
+from gossip.confirmation import RejoinConfirmation
+from gossip.context import Context, TimedTask
 from gossip.data_loss import DataLoss
-from gossip.duplicate_ids import Copies
+from gossip.duplicate_ids import DuplicateIds
 from gossip.effects import LogLevel
 from gossip.heartbeats import PERIOD_MS, Heartbeats
 from gossip.member import Member
@@ -55,7 +55,7 @@ REACH_OUT_AGAIN_MS = 100
 _has_failed = attrgetter("failed")
 
 
-class Down(Enum):
+class DownReason(Enum):
     """Why the cluster's state is not ok, for the log and for people."""
 
     NOT = "ok"
@@ -77,10 +77,10 @@ class Health:
         self,
         ctx: Context,
         *,
-        confirmation: Confirmation,
+        confirmation: RejoinConfirmation,
         data_loss: DataLoss,
         succession: Succession,
-        copies: Copies,
+        copies: DuplicateIds,
         heartbeats: Heartbeats,
     ) -> None:
         self._ctx = ctx
@@ -95,7 +95,7 @@ class Health:
         self._minority_ms: int | None = None
         self._quorum_due_ms = 0
         self._majority_ms = 0  # when we had last heard from a majority, as of `_is_minority`
-        self.down = Down.REJOINING if ctx.me.slots else Down.UNCOVERED
+        self.down = DownReason.REJOINING if ctx.me.slots else DownReason.UNCOVERED
 
     def update(self) -> None:
         """Re-evaluate the state; called when anything it depends on has changed or a delay has ended."""
@@ -106,31 +106,31 @@ class Health:
         if ctx.me.is_replica:
             # A promoted replica has been elected by a majority, so it need not wait.
             self._writable_ms, self._minority_ms = ctx.now_ms, None
-        if down is Down.NOT and not ctx.ok and ctx.me.is_primary:
+        if down is DownReason.NOT and not ctx.ok and ctx.me.is_primary:
             ready_ms = self._ready_ms()
             if ctx.now_ms < ready_ms:
-                ctx.timers.by(Duty.HEALTH, ready_ms)
-                down = Down.REJOINING
-        if down is Down.NOT and self._data_loss.holds():
-            down = Down.EMPTY
-        if down is Down.NOT and self._succession.holds():
-            down = Down.REJOINING
+                ctx.timers.by(TimedTask.HEALTH, ready_ms)
+                down = DownReason.REJOINING
+        if down is DownReason.NOT and self._data_loss.holds():
+            down = DownReason.EMPTY
+        if down is DownReason.NOT and self._succession.holds():
+            down = DownReason.REJOINING
         if down is not self.down:
             self.down = down
             ctx.routes_changed = True
-        ok = down is Down.NOT
+        ok = down is DownReason.NOT
         if ok != ctx.ok:
             if ctx.state.leaving and not ctx.served_ms:
                 # Migrations from before our start are over: slots not claimed by now stay here.
                 ctx.state.leaving.clear()
                 ctx.save()
-            if ctx.me.is_primary and down is not Down.PAUSED:
+            if ctx.me.is_primary and down is not DownReason.PAUSED:
                 ctx.served_ms = ctx.now_ms
             ctx.ok = ok
             level = LogLevel.NOTICE if ok else LogLevel.WARNING
             ctx.log(level, f"Cluster state changed: {'ok' if ok else 'fail'}")
 
-    def _judge(self) -> Down:
+    def _judge(self) -> DownReason:
         ctx = self._ctx
         in_minority = self._is_minority()
         confirming, self._was_confirming = self._was_confirming, self._confirmation.active
@@ -140,16 +140,16 @@ class Health:
         if self._copies.disputed:
             if self._copies.original:
                 self._minority_ms = ctx.now_ms  # we may have been replaced
-            return Down.DISPUTED
+            return DownReason.DISPUTED
         if self._confirmation.active:
-            return Down.PAUSED if self._confirmation.paused else Down.REJOINING
+            return DownReason.PAUSED if self._confirmation.paused else DownReason.REJOINING
         if in_minority:
-            return Down.MINORITY
+            return DownReason.MINORITY
         if ctx.settings.require_full_coverage and not self._is_covered():
-            return Down.UNCOVERED
+            return DownReason.UNCOVERED
         if not ctx.state.size:
-            return Down.UNCOVERED
-        return Down.NOT
+            return DownReason.UNCOVERED
+        return DownReason.NOT
 
     def rejoin(self) -> None:
         """Ask a majority before serving, since we turn out to be a primary with slots."""
@@ -207,7 +207,7 @@ class Health:
 
     def _look_again(self, due_ms: int) -> None:
         self._quorum_due_ms = max(due_ms, self._ctx.now_ms + 1)
-        self._ctx.timers.at(Duty.QUORUM, self._quorum_due_ms)
+        self._ctx.timers.at(TimedTask.QUORUM, self._quorum_due_ms)
 
     @property
     def _silence_ms(self) -> int:

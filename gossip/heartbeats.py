@@ -24,9 +24,9 @@ from collections.abc import Iterable, Iterator
 from itertools import islice
 from operator import attrgetter
 
-from gossip.context import Context, Duty
+from gossip.context import Context, TimedTask
 from gossip.member import Member
-from gossip.sender import ROUND_MEMBERS_MAX, Speaker
+from gossip.sender import ROUND_MEMBERS_MAX, Sender
 
 PERIOD_MS = 1_000
 ROUND_FRACTION = 4
@@ -38,12 +38,12 @@ LATE_MEMBERS_MAX = 2
 
 
 class Heartbeats:
-    def __init__(self, ctx: Context, speaker: Speaker, first_ms: int) -> None:
+    def __init__(self, ctx: Context, outgoing: Sender, first_ms: int) -> None:
         self._ctx = ctx
-        self._speaker = speaker
+        self._outgoing = outgoing
         self._period_ms = first_ms  # when the next period begins
         self._due_ms = first_ms
-        ctx.timers.at(Duty.HEARTBEAT, first_ms)
+        ctx.timers.at(TimedTask.HEARTBEAT, first_ms)
 
     def proceed(self) -> None:
         """Send one round of PINGs, and set the time of the next."""
@@ -57,17 +57,17 @@ class Heartbeats:
         due = [member for member in idle[:most] if member.pong_received_ms < old_ms]
         if ctx.now_ms >= self._period_ms:
             self._period_ms = ctx.now_ms + PERIOD_MS
-            self._speaker.announce_data()
+            self._outgoing.announce_data()
             due += islice((each for each in self._by_silence(members) if each not in due), 1)
         idle = [member for member in idle if member not in due]
-        self._speaker.ping_all(due)
+        self._outgoing.ping_all(due)
         next_ms = self._period_ms
         if idle and not is_late:
             next_ms = min(
                 next_ms, max(idle[0].pong_received_ms + heartbeat_ms + 1, ctx.now_ms + ROUND_PAUSE_MS)
             )
         self._due_ms = next_ms
-        ctx.timers.at(Duty.HEARTBEAT, next_ms)
+        ctx.timers.at(TimedTask.HEARTBEAT, next_ms)
 
     def _by_silence(self, members: list[Member]) -> Iterator[Member]:
         """The idle members, the longest silent first. In a large cluster a primary prefers primaries; the
@@ -86,7 +86,7 @@ class Heartbeats:
         ]
         missing = ctx.state.quorum - (ctx.state.size - len(silent))
         idle = list(_idle(silent))
-        self._speaker.ping_all(ctx.rng.sample(idle, max(min(missing, len(idle)), 0)), brief=ctx.is_large)
+        self._outgoing.ping_all(ctx.rng.sample(idle, max(min(missing, len(idle)), 0)), brief=ctx.is_large)
 
 
 def _idle(members: Iterable[Member]) -> Iterator[Member]:

@@ -14,9 +14,9 @@ These are ordinary heartbeats, which Redis and Valkey understand. If one is lost
 
 from __future__ import annotations
 
-from gossip.context import SMALL_MEMBERS_MAX, Context, Duty
+from gossip.context import SMALL_MEMBERS_MAX, Context, TimedTask
 from gossip.member import Link, Member
-from gossip.sender import Speaker, open_links
+from gossip.sender import Sender, open_links
 
 PAUSE_MS_PER_MEMBER = 2
 GATHER_MS_MAX = 1_000
@@ -24,9 +24,9 @@ LOOK_PERIOD_MS = 20
 
 
 class Introductions:
-    def __init__(self, ctx: Context, speaker: Speaker) -> None:
+    def __init__(self, ctx: Context, outgoing: Sender) -> None:
         self._ctx = ctx
-        self._speaker = speaker
+        self._outgoing = outgoing
         self._since_ms = 0  # the members from then on have not been introduced; 0: all have
 
     def expect(self) -> None:
@@ -45,14 +45,14 @@ class Introductions:
         count = sum(each.reached or each.handshake for each in ctx.state.members.values())
         if count > SMALL_MEMBERS_MAX:
             member.newcomer = True
-            ctx.timers.by(Duty.INTRODUCE, ctx.now_ms + count * PAUSE_MS_PER_MEMBER)
+            ctx.timers.by(TimedTask.INTRODUCE, ctx.now_ms + count * PAUSE_MS_PER_MEMBER)
 
     def welcome(self, link: Link, member: Member) -> bool:
         """Answer a newcomer's PING with all members; returns False if that has to wait."""
         if member.failed or self._ctx.is_gathering:
             return False
         member.newcomer = False
-        self._speaker.tell([link], [each for each in self._known() if each is not member])
+        self._outgoing.tell([link], [each for each in self._known() if each is not member])
         return True
 
     def proceed(self) -> None:
@@ -60,13 +60,13 @@ class Introductions:
         ctx, since_ms = self._ctx, self._since_ms
         recent = [each for each in ctx.state.members.values() if each.created_ms >= since_ms]
         if ctx.is_gathering and not all(each.myself or each.run is not None for each in recent):
-            ctx.timers.by(Duty.INTRODUCE, ctx.now_ms + LOOK_PERIOD_MS)
+            ctx.timers.by(TimedTask.INTRODUCE, ctx.now_ms + LOOK_PERIOD_MS)
             return
         self._since_ms = ctx.gathers_until_ms = 0
         known = self._known()
         newcomers = [each for each in known if each.created_ms >= since_ms]
-        self._speaker.tell(open_links(each for each in known if each.created_ms < since_ms), newcomers)
-        self._speaker.tell(open_links(each for each in newcomers if not each.failed), known)
+        self._outgoing.tell(open_links(each for each in known if each.created_ms < since_ms), newcomers)
+        self._outgoing.tell(open_links(each for each in newcomers if not each.failed), known)
 
     def _known(self) -> list[Member]:
         return [member for member in self._ctx.state.others() if not member.no_address]

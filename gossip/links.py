@@ -20,7 +20,7 @@ The core gives each link a number, and never reuses one.
 
 from __future__ import annotations
 
-from gossip.context import Context, Duty
+from gossip.context import Context, TimedTask
 from gossip.effects import CloseLink, LogLevel, OpenLink
 from gossip.member import Link, LinkId, Member, same_shard
 
@@ -31,7 +31,7 @@ ACCEPT_MS = 300
 DYING_MS = 2_000
 
 
-class Links:
+class BusLinks:
     def __init__(self, ctx: Context) -> None:
         self._ctx = ctx
         self._last_id = 0
@@ -46,7 +46,7 @@ class Links:
         elif not member.queued:
             member.queued = True
             self._queue.append(member)
-            self._ctx.timers.by(Duty.CONNECT, self._ctx.now_ms)
+            self._ctx.timers.by(TimedTask.CONNECT, self._ctx.now_ms)
 
     def greet(self) -> None:
         """End the turns that are over, and give the free ones to members that wait."""
@@ -58,7 +58,7 @@ class Links:
                 self._greetings[self._open(member)] = ctx.now_ms + ACCEPT_MS
             member.queued = False
         if queue:
-            ctx.timers.by(Duty.CONNECT, min(self._greetings.values()))
+            ctx.timers.by(TimedTask.CONNECT, min(self._greetings.values()))
 
     def _open(self, member: Member) -> Link:
         ctx = self._ctx
@@ -79,7 +79,7 @@ class Links:
     def greeted(self, link: Link) -> None:
         """Stop waiting for a link's first PONG, which has come or never will."""
         if self._greetings.pop(link, 0) and self._queue and len(self._greetings) <= GREETINGS_MAX // 2:
-            self._ctx.timers.by(Duty.CONNECT, self._ctx.now_ms)
+            self._ctx.timers.by(TimedTask.CONNECT, self._ctx.now_ms)
 
     def accept(self, peer_ip: str, local_ip: str) -> LinkId:
         link = self._new(inbound=True)

@@ -26,11 +26,11 @@ from gossip.context import Context
 from gossip.data_loss import DataLoss
 from gossip.effects import LogLevel
 from gossip.epochs import Epochs
-from gossip.failover import Roles
+from gossip.failover import RoleChanges
 from gossip.health import Health
 from gossip.member import NO_SLOTS, Link, Member
 from gossip.messages import MessageType, Ping, Update
-from gossip.sender import Speaker
+from gossip.sender import Sender
 from gossip.settings import StreamState
 from gossip.slots import SlotSet
 from gossip.state import slots_of
@@ -48,14 +48,14 @@ class LostClaims:
         self,
         ctx: Context,
         *,
-        speaker: Speaker,
-        roles: Roles,
+        outgoing: Sender,
+        roles: RoleChanges,
         epochs: Epochs,
         health: Health,
         data_loss: DataLoss,
     ) -> None:
         self._ctx = ctx
-        self._speaker = speaker
+        self._outgoing = outgoing
         self._roles = roles
         self._epochs = epochs
         self._health = health
@@ -79,8 +79,8 @@ class LostClaims:
         if last is None or last[0] != epoch:
             last = self._last_claims[sender.node_id] = epoch, sender.slots - self._ctx.state.unclaimed
         if ping.type is not MessageType.PONG:
-            self._speaker.send(
-                link, Update(self._speaker.header(), sender.node_id, epoch, last[1] & sender.slots)
+            self._outgoing.send(
+                link, Update(self._outgoing.header(), sender.node_id, epoch, last[1] & sender.slots)
             )
 
     def reminded(self, epoch: int, claimed: SlotSet) -> None:
@@ -114,7 +114,7 @@ class LostClaims:
         self._health.rejoin()
         ctx.save(fsync=True)
         ctx.recheck()
-        self._speaker.broadcast_pong()
+        self._outgoing.broadcast_pong()
 
     def take_what_is_left(self) -> None:
         """Take the slots whose keys are here, once nobody has claimed them for a node timeout."""
@@ -138,4 +138,4 @@ class LostClaims:
         self._epochs.bump()
         ctx.save(fsync=True)
         ctx.recheck()
-        self._speaker.broadcast_pong()
+        self._outgoing.broadcast_pong()

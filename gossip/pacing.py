@@ -23,7 +23,7 @@ SLOW_MS = 500
 PONGS_KEPT = 8
 
 
-class Pace:
+class BusPacer:
     def __init__(self) -> None:
         self._events_ms: dict[Member | None, int] = {}  # of the latest members, the oldest first
         self._until_ms = 0

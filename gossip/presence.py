@@ -23,7 +23,7 @@ from gossip.member import Member
 from gossip.settings import StreamState
 
 
-class Presence:
+class LivenessCheck:
     def __init__(self, ctx: Context) -> None:
         self._ctx = ctx
 

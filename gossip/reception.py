@@ -13,22 +13,22 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from gossip.claims import Claims
-from gossip.confirmation import Confirmation
+from gossip.claims import SlotClaims
+from gossip.confirmation import RejoinConfirmation
 from gossip.context import Context
-from gossip.detector import Detector
-from gossip.duplicate_ids import Copies, is_refusal
+from gossip.detector import FailureDetector
+from gossip.duplicate_ids import DuplicateIds, is_refusal
 from gossip.effects import Deliver, DeliverNote, LogLevel
 from gossip.election import Candidate, Voter
 from gossip.enrolment import Enrolment
 from gossip.epochs import Epochs
 from gossip.failover import ManualFailover
 from gossip.gossip_section import GossipSection
-from gossip.handover import Handover
+from gossip.handover import SlotHandover
 from gossip.handshake import Handshake
 from gossip.health import Health
 from gossip.introductions import Introductions
-from gossip.links import Links
+from gossip.links import BusLinks
 from gossip.lost_claims import LostClaims
 from gossip.member import Link, Member, lineage_from
 from gossip.messages import (
@@ -49,29 +49,29 @@ from gossip.messages import (
     Update,
     type_of,
 )
-from gossip.sender import Speaker
+from gossip.sender import Sender
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Reception:
+class Receiver:
     ctx: Context
-    speaker: Speaker
-    links: Links
+    outgoing: Sender
+    links: BusLinks
     epochs: Epochs
-    detector: Detector
+    detector: FailureDetector
     introductions: Introductions
-    copies: Copies
+    copies: DuplicateIds
     handshake: Handshake
     gossip_section: GossipSection
     manual: ManualFailover
     enrolment: Enrolment
     voter: Voter
     candidate: Candidate
-    confirmation: Confirmation
+    confirmation: RejoinConfirmation
     health: Health
     lost_claims: LostClaims
-    claims: Claims
-    handover: Handover
+    claims: SlotClaims
+    handover: SlotHandover
 
     def receive(self, link: Link, message: Message) -> None:
         ctx, header = self.ctx, message.header
@@ -133,7 +133,7 @@ class Reception:
         if header.run != self.ctx.run:
             self.copies.note(me, header.ip or link.peer_ip, header.port)
         if link.inbound and kind in (MessageType.PING, MessageType.MEET):
-            self.speaker.ping(link, MessageType.PONG)  # the other end learns that it has not found a member
+            self.outgoing.ping(link, MessageType.PONG)  # the other end learns that it has not found a member
         elif member is not None and member.handshake:
             self.handshake.forget(member)
         elif member is not None and member.link is link:
@@ -143,7 +143,7 @@ class Reception:
         if header.message_flags & MessageFlag.EXT_DATA:
             sender.extensions = True
         if header.flags != sender.own_flags:
-            self.speaker.learn_dialect(sender, header.flags)
+            self.outgoing.learn_dialect(sender, header.flags)
         self.epochs.observe(sender, header)
         sender.says_ok = header.state_ok
         if sender.run in (None, header.run):  # the process at its address
@@ -170,7 +170,7 @@ class Reception:
                 self.handshake.met(link, header)
                 self.introductions.expect()
             if not (sender and sender.newcomer and self.introductions.welcome(link, sender)):
-                self.speaker.answer(link, ping)
+                self.outgoing.answer(link, ping)
         if not link.inbound:
             member = link.member
             assert member is not None

@@ -13,9 +13,9 @@ Source: the Redis cluster specification, "Replica migration".
 
 from __future__ import annotations
 
-from gossip.context import Context, Duty
+from gossip.context import Context, TimedTask
 from gossip.effects import LogLevel
-from gossip.failover import Roles
+from gossip.failover import RoleChanges
 from gossip.member import Member
 
 DELAY_MS = 5_000
@@ -27,14 +27,14 @@ def working_replicas(primary: Member) -> int:
 
 
 class ReplicaMigration:
-    def __init__(self, ctx: Context, roles: Roles) -> None:
+    def __init__(self, ctx: Context, roles: RoleChanges) -> None:
         self._ctx = ctx
         self._roles = roles
 
     def check(self) -> None:
         """Look for orphans once a second while we are one of several replicas, and move if it is up to us."""
         ctx = self._ctx
-        ctx.timers.at(Duty.REPLICA_MIGRATION, ctx.now_ms + CHECK_PERIOD_MS)
+        ctx.timers.at(TimedTask.REPLICA_MIGRATION, ctx.now_ms + CHECK_PERIOD_MS)
         mine = ctx.me.primary
         if mine is None or len(mine.replicas) < 2 or not ctx.settings.allow_replica_migration:
             return

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from gossip.context import Context, Duty
+from gossip.context import Context, TimedTask
 from gossip.effects import Send
 from gossip.member import NOWHERE, Link, Member, same_shard
 from gossip.messages import (
@@ -59,7 +59,7 @@ def open_links(members: Iterable[Member]) -> list[Link]:
     return [member.link for member in members if member.link is not None and member.link.is_open]
 
 
-class Speaker:
+class Sender:
     def __init__(self, ctx: Context) -> None:
         self._ctx = ctx
         self._said_no_data_ms = 0
@@ -164,7 +164,7 @@ class Speaker:
         ctx = self._ctx
         if ctx.is_large and is_paused:
             self.tell(open_links(each for each in ctx.state.others() if same_shard(each, ctx.me)), [])
-            ctx.timers.by(Duty.ANNOUNCE, ctx.now_ms + SHARD_FIRST_MS)
+            ctx.timers.by(TimedTask.ANNOUNCE, ctx.now_ms + SHARD_FIRST_MS)
         else:
             self.broadcast_pong()
 

@@ -21,7 +21,7 @@ from gossip.effects import LogLevel, SlotsLost
 from gossip.health import Health
 from gossip.lost_claims import LostClaims
 from gossip.member import NO_SLOTS, same_shard
-from gossip.sender import Speaker
+from gossip.sender import Sender
 from gossip.slots import SlotSet
 from gossip.state import random_node_id, slots_of
 
@@ -35,9 +35,9 @@ class SplitShard:
     `lost` holds the slots that our successor has taken, until we have followed it or left its shard.
     """
 
-    def __init__(self, ctx: Context, speaker: Speaker, health: Health, lost_claims: LostClaims) -> None:
+    def __init__(self, ctx: Context, outgoing: Sender, health: Health, lost_claims: LostClaims) -> None:
         self._ctx = ctx
-        self._speaker = speaker
+        self._outgoing = outgoing
         self._health = health
         self._lost_claims = lost_claims
         self.lost = NO_SLOTS
@@ -68,4 +68,4 @@ class SplitShard:
             ctx.local.append(SlotsLost(stale))
         ctx.save(fsync=True)
         ctx.recheck()
-        self._speaker.broadcast_pong()
+        self._outgoing.broadcast_pong()

@@ -27,15 +27,15 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from gossip.context import Context, Duty
+from gossip.context import Context, TimedTask
 from gossip.data_loss import LOOK_PERIOD_MS
 from gossip.election import Candidate
 from gossip.member import Member
-from gossip.sender import Speaker
+from gossip.sender import Sender
 from gossip.settings import StreamState
 
 
-class Source(NamedTuple):
+class FollowedProcess(NamedTuple):
     """The process that a replica follows; `run` is None until it has answered."""
 
     primary: Member
@@ -47,11 +47,11 @@ class Source(NamedTuple):
 class Succession:
     """Maintains `unproven` and `doubts` of our own member."""
 
-    def __init__(self, ctx: Context, speaker: Speaker, candidate: Candidate) -> None:
+    def __init__(self, ctx: Context, outgoing: Sender, candidate: Candidate) -> None:
         self._ctx = ctx
-        self._speaker = speaker
+        self._outgoing = outgoing
         self._candidate = candidate
-        self._source: Source | None = None
+        self._source: FollowedProcess | None = None
         self._until_ms = 0  # how long we wait for replicas to answer
         ctx.me.unproven = ctx.me.votes or ctx.me.is_replica
 
@@ -73,7 +73,7 @@ class Succession:
         if primary is not None and self._source != (
             now := (primary, (primary.ip, primary.bus_port), primary.run, primary.position.history)
         ):
-            found = Source(*now)
+            found = FollowedProcess(*now)
             may_be_stale = primary.votes and (found.run is None or primary.unproven)
             doubts = may_be_stale and self._may_differ(found) and self._candidate.is_fit()
             if not doubts and (found.run is not None or not self._source or self._source[:2] != found[:2]):
@@ -81,9 +81,9 @@ class Succession:
         if doubts != ctx.me.doubts:
             ctx.me.doubts = doubts
             ctx.recheck()
-            self._speaker.ping(None if primary is None else primary.link)
+            self._outgoing.ping(None if primary is None else primary.link)
 
-    def _may_differ(self, found: Source) -> bool:
+    def _may_differ(self, found: FollowedProcess) -> bool:
         """Whether our data comes from a process of the same primary that may be another one."""
         ctx, source = self._ctx, self._source
         if source is None or source.primary is not found.primary:
@@ -116,6 +116,6 @@ class Succession:
             is_gone = replica.failed or replica.refused_ms > replica.data_received_ms
             is_awaited = replica.inbound_link is None and ctx.now_ms < self._until_ms
             if not is_gone and (is_awaited or (replica.doubts and not replica.pfail)):
-                ctx.timers.by(Duty.HEALTH, ctx.now_ms + LOOK_PERIOD_MS)
+                ctx.timers.by(TimedTask.HEALTH, ctx.now_ms + LOOK_PERIOD_MS)
                 return True
         return False

@@ -14,7 +14,7 @@ from typing import Generic, TypeVar
 K = TypeVar("K", bound=Hashable)
 
 
-class Timers(Generic[K]):
+class DeadlineHeap(Generic[K]):
     """Deadlines in Unix milliseconds by key."""
 
     def __init__(self) -> None:

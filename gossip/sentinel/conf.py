@@ -13,8 +13,8 @@ from dataclasses import dataclass
 from random import Random
 
 from gossip.sentinel.messages import is_master_name, is_run_id
-from gossip.sentinel.model import Address, Master, Peer, Replica, Role, State
-from gossip.sentinel.settings import Globals, MasterSettings
+from gossip.sentinel.model import Address, Master, Peer, Replica, Role, SentinelState
+from gossip.sentinel.settings import GlobalSettings, MasterSettings
 
 Args = Sequence[str]
 Resolve = Callable[[str], Address | None]
@@ -38,21 +38,23 @@ class ConfError(Exception):
         self.line = line
 
 
-class Refusal(Exception):  # noqa: N818
+class InvalidValue(Exception):  # noqa: N818
     """An invalid value; the message says why."""
 
 
 @dataclass(frozen=True, slots=True)
-class Outside:
+class Environment:
     """What the reader needs to know about the machine."""
 
     resolve: Callable[[str, bool], Address | None]  # takes a host, and whether names may be resolved
     is_program: Callable[[str], bool]
 
 
-def read(lines: Sequence[Args], outside: Outside, rng: Random, now_ms: int) -> tuple[State, Globals]:
+def read(
+    lines: Sequence[Args], outside: Environment, rng: Random, now_ms: int
+) -> tuple[SentinelState, GlobalSettings]:
     """Parse the `sentinel` lines of sentinel.conf. Raises ConfError."""
-    reader = _Reader(outside, State.fresh(rng), now_ms)
+    reader = _Reader(outside, SentinelState.fresh(rng), now_ms)
     for turn in (_GLOBAL, _FIRST, None):
         for number, args in enumerate(lines):
             name = args[0].lower()
@@ -60,42 +62,42 @@ def read(lines: Sequence[Args], outside: Outside, rng: Random, now_ms: int) -> t
                 continue
             try:
                 reader.take(name, args[1:])
-            except Refusal as refused:
+            except InvalidValue as refused:
                 raise ConfError(str(refused), number) from None
     return reader.state, reader.settings
 
 
 class _Reader:
-    def __init__(self, outside: Outside, state: State, now_ms: int) -> None:
+    def __init__(self, outside: Environment, state: SentinelState, now_ms: int) -> None:
         self.state = state
-        self.settings = Globals()
+        self.settings = GlobalSettings()
         self._outside = outside
         self._now_ms = now_ms
 
     def take(self, name: str, args: Args) -> None:
         known = _LINES.get(name)
         if known is None or len(args) != known[0]:
-            raise Refusal(UNRECOGNIZED)
+            raise InvalidValue(UNRECOGNIZED)
         known[1](self, *args)
 
     def master(self, name: str) -> Master:
         master = self.state.masters.get(name)
         if master is None:
-            raise Refusal(NO_SUCH_MASTER)
+            raise InvalidValue(NO_SUCH_MASTER)
         return master
 
     def address(self, host: str, port: str, what: str) -> Address:
         number = number_of(port, 1, 65535, f"Invalid port of the {what}: '{port}'")
         found = self._outside.resolve(host, self.settings.resolve_hostnames)
         if found is None:
-            raise Refusal(f"Wrong hostname or port for {what}.")
+            raise InvalidValue(f"Wrong hostname or port for {what}.")
         return Address(found.ip, number, found.hostname)
 
     # lines about the sentinel itself
 
     def myid(self, run_id: str) -> None:
         if not is_run_id(run_id):
-            raise Refusal("Malformed Sentinel id in myid option.")
+            raise InvalidValue("Malformed Sentinel id in myid option.")
         self.state.run_id = run_id
 
     def current_epoch(self, epoch: str) -> None:
@@ -108,14 +110,14 @@ class _Reader:
 
     def monitor(self, name: str, host: str, port: str, quorum: str) -> None:
         if not is_master_name(name):
-            raise Refusal("A master's name must not contain commas, spaces or control characters.")
+            raise InvalidValue("A master's name must not contain commas, spaces or control characters.")
         votes = number_of(quorum, 1, _INT_MAX, "Quorum must be 1 or greater.")
         number = number_of(port, 1, 65535, "Invalid port number")
         if name in self.state.masters:
-            raise Refusal("Duplicate master name.")
+            raise InvalidValue("Duplicate master name.")
         found = self._outside.resolve(host, self.settings.resolve_hostnames)
         if found is None:
-            raise Refusal("Can't resolve instance hostname.")
+            raise InvalidValue("Can't resolve instance hostname.")
         settings = MasterSettings(quorum=votes)
         link = self.state.new_link(found_at := Address(found.ip, number, found.hostname), self._now_ms)
         master = Master(name, name, found_at, link, settings=settings)
@@ -140,7 +142,7 @@ class _Reader:
         master = self.master(name)
         address = self.address(host, port, "replica")
         if address in master.replicas:
-            raise Refusal("Duplicate hostname and port for replica.")
+            raise InvalidValue("Duplicate hostname and port for replica.")
         if address == master.address:
             return
         link = self.state.new_link(address, self._now_ms)
@@ -151,10 +153,10 @@ class _Reader:
     def known_sentinel(self, name: str, host: str, port: str, run_id: str) -> None:
         master = self.master(name)
         if not is_run_id(run_id):
-            raise Refusal(f"Malformed run id of a sentinel: '{run_id}'")
+            raise InvalidValue(f"Malformed run id of a sentinel: '{run_id}'")
         address = self.address(host, port, "sentinel")
         if run_id in master.peers:
-            raise Refusal("Duplicate runid for sentinel.")
+            raise InvalidValue("Duplicate runid for sentinel.")
         if run_id == self.state.run_id:
             return
         links = [link for link in self.state.links.values() if link.to_sentinel and link.address == address]
@@ -166,12 +168,12 @@ class _Reader:
     def rename_command(self, name: str, command: str, new_name: str) -> None:
         renamed = self.master(name).settings.renamed_commands
         if command.upper() in renamed:
-            raise Refusal("Same command renamed multiple times with rename-command.")
+            raise InvalidValue("Same command renamed multiple times with rename-command.")
         renamed[command.upper()] = new_name
 
 
-def set_global(settings: Globals, name: str, value: str) -> None:
-    """Applies a line about the sentinel itself, or SENTINEL CONFIG SET. Raises Refusal."""
+def set_global(settings: GlobalSettings, name: str, value: str) -> None:
+    """Applies a line about the sentinel itself, or SENTINEL CONFIG SET. Raises InvalidValue."""
     if name == "announce-port":
         settings.announce_port = number_of(value, 0, 65535, f"Invalid announce-port: '{value}'")
     elif name in _SWITCHES:
@@ -180,7 +182,7 @@ def set_global(settings: Globals, name: str, value: str) -> None:
         setattr(settings, name.replace("-", "_"), value)
 
 
-def value_of(settings: Globals, name: str) -> str:
+def value_of(settings: GlobalSettings, name: str) -> str:
     """The setting's value as written in the file."""
     value = getattr(settings, _SWITCHES.get(name, name.replace("-", "_")))
     return ("yes" if value else "no") if isinstance(value, bool) else str(value)
@@ -204,7 +206,7 @@ def set_option(
     elif option in ("notification-script", "client-reconfig-script"):
         if value and not is_program(value):
             what = "Notification" if option == "notification-script" else "Client reconfiguration"
-            raise Refusal(f"{what} script seems non existing or non executable.")
+            raise InvalidValue(f"{what} script seems non existing or non executable.")
         setattr(settings, option.replace("-", "_"), value)
     elif option in ("auth-user", "auth-pass"):
         setattr(settings, option.replace("-", "_"), value)
@@ -215,14 +217,14 @@ def set_option(
 
 def yes_no(name: str, value: str) -> bool:
     if value.lower() not in ("yes", "no"):
-        raise Refusal(f"Please specify yes or no for the {name} option.")
+        raise InvalidValue(f"Please specify yes or no for the {name} option.")
     return value.lower() == "yes"
 
 
 def number_of(text: str, low: int, high: int, refusal: str) -> int:
     digits = text.removeprefix("-")
     if not (digits.isascii() and digits.isdigit() and len(digits) < 21 and low <= int(text) <= high):
-        raise Refusal(refusal)
+        raise InvalidValue(refusal)
     return int(text)
 
 
@@ -273,13 +275,13 @@ _GLOBAL = frozenset((*_OF_ITSELF, "myid"))
 _FIRST = frozenset(("monitor",))
 
 
-def written(state: State, settings: Globals) -> Iterator[tuple[str, ...]]:
+def written(state: SentinelState, settings: GlobalSettings) -> Iterator[tuple[str, ...]]:
     """The lines that a sentinel needs to resume after a restart."""
     yield "myid", state.run_id
     for master in state.masters.values():
         yield from _of_master(master, settings)
     yield "current-epoch", str(state.current_epoch)
-    defaults = Globals()
+    defaults = GlobalSettings()
     for name in _OF_ITSELF:
         attribute = _SWITCHES.get(name, name.replace("-", "_"))
         value = getattr(settings, attribute)
@@ -287,7 +289,7 @@ def written(state: State, settings: Globals) -> Iterator[tuple[str, ...]]:
             yield name, value_of(settings, name)
 
 
-def _of_master(master: Master, settings: Globals) -> Iterator[tuple[str, ...]]:
+def _of_master(master: Master, settings: GlobalSettings) -> Iterator[tuple[str, ...]]:
     name, own, defaults = master.name, master.settings, MasterSettings()
 
     def host(address: Address) -> str:

@@ -10,19 +10,19 @@ from dataclasses import dataclass, field
 from random import Random
 
 from gossip.sentinel.effects import Effect, Event, Level, Local, Log, Network, Persist
-from gossip.sentinel.model import Address, Instance, Link, Master, State
-from gossip.sentinel.settings import Globals
-from gossip.timers import Timers
+from gossip.sentinel.model import Address, Instance, InstanceLink, Master, SentinelState
+from gossip.sentinel.settings import GlobalSettings
+from gossip.timers import DeadlineHeap
 
 
 @dataclass(slots=True)
-class Context:
-    state: State
-    settings: Globals
+class SentinelContext:
+    state: SentinelState
+    settings: GlobalSettings
     rng: Random
     now_ms: int
     tilt_ms: int = 0  # when TILT started; 0: not in TILT
-    timers: Timers[Link | Master] = field(default_factory=Timers)
+    timers: DeadlineHeap[InstanceLink | Master] = field(default_factory=DeadlineHeap)
     local: list[Local] = field(default_factory=list)
     network: list[Network] = field(default_factory=list)
     save_wanted: bool = False
@@ -36,7 +36,7 @@ class Context:
         """Request a save soon, for information that commits us to nothing."""
         self.news_wanted = True
 
-    def look_at(self, what: Link | Master) -> None:
+    def look_at(self, what: InstanceLink | Master) -> None:
         """Schedule an immediate check of a link or primary."""
         self.timers.by(what, self.now_ms)
 

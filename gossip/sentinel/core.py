@@ -16,8 +16,8 @@ Times are milliseconds on a clock that does not jump. Call `drain` after each in
 question only after its effects have been carried out, Persist first.
 
 The parts each open with their theory: links (connections, and what a refused one means), detector (SDOWN,
-ODOWN, TILT), discovery (replicas, sentinels and the current primary), election, choice, failover, shepherd
-(misconfigured replicas), operator.
+ODOWN, TILT), discovery (replicas, sentinels and the current primary), election, choice, failover,
+reconfigurer (misconfigured replicas), operator.
 """
 
 from __future__ import annotations
@@ -26,42 +26,42 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from random import Random
 
-from gossip.sentinel.context import Context
-from gossip.sentinel.detector import Detector
+from gossip.sentinel.context import SentinelContext
+from gossip.sentinel.detector import DownDetector
 from gossip.sentinel.discovery import Discovery
 from gossip.sentinel.effects import Effect
 from gossip.sentinel.election import Election, majority
 from gossip.sentinel.failover import Failovers
-from gossip.sentinel.info import Report
-from gossip.sentinel.links import Links
-from gossip.sentinel.messages import Answer, Hello, Question
-from gossip.sentinel.model import Address, Instance, Link, LinkId, Master, State
-from gossip.sentinel.operator import Operator
-from gossip.sentinel.reconfiguration import Shepherd
-from gossip.sentinel.settings import Globals, MasterSettings
+from gossip.sentinel.info import InfoReport
+from gossip.sentinel.links import InstanceLinks
+from gossip.sentinel.messages import Hello, IsDownReply, IsDownRequest
+from gossip.sentinel.model import Address, Instance, InstanceLink, LinkId, Master, SentinelState
+from gossip.sentinel.operator import SentinelAdmin
+from gossip.sentinel.reconfiguration import ReplicaReconfigurer
+from gossip.sentinel.settings import GlobalSettings, MasterSettings
 
 
 class Sentinel:
     """One sentinel. `state` is for reading; only the core changes it."""
 
-    def __init__(self, settings: Globals, state: State, rng: Random, now_ms: int) -> None:
+    def __init__(self, settings: GlobalSettings, state: SentinelState, rng: Random, now_ms: int) -> None:
         """Start up with the `state` loaded from the file."""
-        ctx = self._ctx = Context(state, settings, rng, now_ms)
+        ctx = self._ctx = SentinelContext(state, settings, rng, now_ms)
         self.state = state
         self.settings = settings
-        self._links = Links(ctx)
-        self._detector = Detector(ctx)
+        self._links = InstanceLinks(ctx)
+        self._detector = DownDetector(ctx)
         self._discovery = Discovery(ctx, self._links)
         self._election = Election(ctx)
         self._failovers = Failovers(ctx, self._links, self._discovery, self._election)
-        self._shepherd = Shepherd(ctx, self._links)
-        self._operator = Operator(ctx, self._links, self._discovery, self._failovers)
+        self._reconfigurer = ReplicaReconfigurer(ctx, self._links)
+        self._operator = SentinelAdmin(ctx, self._links, self._discovery, self._failovers)
         self._operator.begin()
 
     # the wrapper around every input; frequent inputs inline it, since it costs as much as they do
 
     @contextmanager
-    def _input(self, now_ms: int) -> Iterator[Context]:
+    def _input(self, now_ms: int) -> Iterator[SentinelContext]:
         self._detector.pass_time(now_ms)
         yield self._ctx
         self._run_due()
@@ -70,7 +70,7 @@ class Sentinel:
         """Do whatever is due, until nothing is."""
         ctx = self._ctx
         while (what := ctx.timers.pop(ctx.now_ms)) is not None:
-            if isinstance(what, Link):
+            if isinstance(what, InstanceLink):
                 self._links.look(what)
                 if what.id in ctx.state.links:
                     self._detector.judge(what)
@@ -78,7 +78,7 @@ class Sentinel:
                 self._detector.ask_others(what)
                 self._detector.weigh(what)
                 self._failovers.look(what)
-                self._shepherd.look(what)
+                self._reconfigurer.look(what)
 
     # inputs
 
@@ -125,7 +125,7 @@ class Sentinel:
             self._detector.judge(link)
         self._run_due()
 
-    def informed(self, link_id: LinkId, report: Report | None, now_ms: int) -> None:
+    def informed(self, link_id: LinkId, report: InfoReport | None, now_ms: int) -> None:
         """The reply to INFO; None if it was not a valid one."""
         with self._input(now_ms) as ctx:
             link = ctx.state.links.get(link_id)
@@ -145,13 +145,13 @@ class Sentinel:
         self._discovery.hello(hello)
         self._run_due()
 
-    def asked(self, question: Question, now_ms: int) -> Answer:
+    def asked(self, question: IsDownRequest, now_ms: int) -> IsDownReply:
         """Another sentinel asks about a primary, and perhaps for our vote."""
         with self._input(now_ms):
             return self._election.asked(question)
 
     def heard_answer(
-        self, link_id: LinkId, master_name: str, question: Question, answer: Answer, now_ms: int
+        self, link_id: LinkId, master_name: str, question: IsDownRequest, answer: IsDownReply, now_ms: int
     ) -> None:
         """Another sentinel's reply to `question`."""
         with self._input(now_ms) as ctx:

@@ -17,23 +17,23 @@ Source: https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/
 
 from __future__ import annotations
 
-from gossip.sentinel.context import Context
+from gossip.sentinel.context import SentinelContext
 from gossip.sentinel.effects import AskOther, KillScript, Level
-from gossip.sentinel.messages import Question
-from gossip.sentinel.model import NOBODY, Instance, Link, Master, Replica, Role
+from gossip.sentinel.messages import IsDownRequest
+from gossip.sentinel.model import NOBODY, Instance, InstanceLink, Master, Replica, Role
 
 REPORT_VALID_PERIODS = 5
 _FIRST_ASK_MS = 30
 _NEVER_MS = 1 << 62
 
 
-class Detector:
-    def __init__(self, ctx: Context) -> None:
+class DownDetector:
+    def __init__(self, ctx: SentinelContext) -> None:
         self._ctx = ctx
 
     # in our own view
 
-    def judge(self, link: Link) -> None:
+    def judge(self, link: InstanceLink) -> None:
         """Check whether the instances on a link are down, and schedule the next check."""
         ctx = self._ctx
         if ctx.tilt_ms:
@@ -97,7 +97,7 @@ class Detector:
                         AskOther(
                             peer.link.id,
                             master.name,
-                            Question(master.address, ctx.state.current_epoch, NOBODY),
+                            IsDownRequest(master.address, ctx.state.current_epoch, NOBODY),
                         )
                     )
             wait_ms = min(_FIRST_ASK_MS << min(master.asks, 8), ctx.state.periods.ask_period)

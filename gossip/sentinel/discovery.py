@@ -7,22 +7,22 @@ with another run id at the same address, replaces the old entry.
 
 from __future__ import annotations
 
-from gossip.sentinel.context import Context
+from gossip.sentinel.context import SentinelContext
 from gossip.sentinel.effects import Level, ReconfigureClients
-from gossip.sentinel.info import Report
-from gossip.sentinel.links import Links
+from gossip.sentinel.info import InfoReport
+from gossip.sentinel.links import InstanceLinks
 from gossip.sentinel.messages import Hello
 from gossip.sentinel.model import Address, Instance, Master, Peer, Reconfiguration, Replica, Role
 
 
 class Discovery:
-    def __init__(self, ctx: Context, links: Links) -> None:
+    def __init__(self, ctx: SentinelContext, links: InstanceLinks) -> None:
         self._ctx = ctx
         self._links = links
 
     # what a server says of itself
 
-    def informed(self, user: Instance, report: Report) -> None:
+    def informed(self, user: Instance, report: InfoReport) -> None:
         """Apply the INFO of a primary or replica."""
         ctx = self._ctx
         master = ctx.master_of(user)
@@ -42,7 +42,7 @@ class Discovery:
             for address in report.replicas:
                 self.add_replica(master, address)
 
-    def _role_changed(self, user: Instance, report: Report) -> None:
+    def _role_changed(self, user: Instance, report: InfoReport) -> None:
         ctx = self._ctx
         if user.role_reported is not report.role:
             type = "+role-change" if report.role is user.role else "-role-change"
@@ -50,7 +50,7 @@ class Discovery:
         user.role_reported = report.role
         user.role_reported_ms = ctx.now_ms
 
-    def _learn_replica(self, replica: Replica, report: Report) -> None:
+    def _learn_replica(self, replica: Replica, report: InfoReport) -> None:
         if report.role is Role.MASTER:
             replica.link_up = False
             return

@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import Enum
 
-from gossip.sentinel.messages import Hello, Question
+from gossip.sentinel.messages import Hello, IsDownRequest
 from gossip.sentinel.model import Address, LinkId
 
 
@@ -103,7 +103,7 @@ class AskOther:
 
     link: LinkId
     master: str
-    question: Question
+    question: IsDownRequest
 
 
 @dataclass(frozen=True, slots=True)

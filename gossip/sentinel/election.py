@@ -19,9 +19,9 @@ Source: https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/,
 
 from __future__ import annotations
 
-from gossip.sentinel.context import Context
+from gossip.sentinel.context import SentinelContext
 from gossip.sentinel.effects import AskOther, Level
-from gossip.sentinel.messages import Answer, Question
+from gossip.sentinel.messages import IsDownReply, IsDownRequest
 from gossip.sentinel.model import NOBODY, Failover, Master, Peer, RunId
 
 TURN_MS = 40
@@ -29,7 +29,7 @@ _JITTER_MS = 10
 
 
 class Election:
-    def __init__(self, ctx: Context) -> None:
+    def __init__(self, ctx: SentinelContext) -> None:
         self._ctx = ctx
         self._started_ms = ctx.now_ms
         self._heard: set[RunId] = set()
@@ -75,18 +75,18 @@ class Election:
         master.waits_for = leader
         master.not_before_ms = ctx.now_ms + min(periods.election_timeout, 2 * settings.failover_timeout_ms)
 
-    def asked(self, question: Question) -> Answer:
+    def asked(self, question: IsDownRequest) -> IsDownReply:
         """Another sentinel's SENTINEL IS-MASTER-DOWN-BY-ADDR."""
         ctx = self._ctx
         master = next((each for each in ctx.state.masters.values() if each.address == question.master), None)
         if master is None:
-            return Answer(is_down=False)
+            return IsDownReply(is_down=False)
         is_down = master.is_down and not ctx.tilt_ms
         if question.candidate == NOBODY:
-            return Answer(is_down)
+            return IsDownReply(is_down)
         self.heard_from(question.candidate, question.epoch)
         self.vote(master, question.epoch, question.candidate)
-        return Answer(is_down, master.leader, master.leader_epoch)
+        return IsDownReply(is_down, master.leader, master.leader_epoch)
 
     # standing
 
@@ -103,12 +103,12 @@ class Election:
         """Vote for ourselves and ask the others."""
         ctx = self._ctx
         self.vote(master, failover.epoch, ctx.state.run_id)
-        question = Question(master.address, failover.epoch, ctx.state.run_id)
+        question = IsDownRequest(master.address, failover.epoch, ctx.state.run_id)
         for peer in master.peers.values():
             if peer.link.is_open:
                 ctx.network.append(AskOther(peer.link.id, master.name, question))
 
-    def heard(self, peer: Peer, question: Question, answer: Answer) -> None:
+    def heard(self, peer: Peer, question: IsDownRequest, answer: IsDownReply) -> None:
         """Record another sentinel's view of the primary, and its vote."""
         if question.candidate != NOBODY:
             peer.answered_epoch = question.epoch

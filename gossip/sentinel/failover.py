@@ -18,12 +18,21 @@ If no majority can be reached, the operator's command is enough.
 
 from __future__ import annotations
 
-from gossip.sentinel.context import Context
+from gossip.sentinel.context import SentinelContext
 from gossip.sentinel.discovery import Discovery
 from gossip.sentinel.effects import Crash, Follow, HandOver, Level
 from gossip.sentinel.election import Election
-from gossip.sentinel.links import Links
-from gossip.sentinel.model import Failover, Failure, Instance, Master, Reconfiguration, Replica, Role, Step
+from gossip.sentinel.links import InstanceLinks
+from gossip.sentinel.model import (
+    Failover,
+    FailoverStep,
+    Instance,
+    Master,
+    Reconfiguration,
+    Replica,
+    Role,
+    SimulatedFailure,
+)
 from gossip.sentinel.replica_selection import choose
 
 ELECTION_MS = 1_000
@@ -37,7 +46,9 @@ _EPOCHS_APART = 1_000
 
 
 class Failovers:
-    def __init__(self, ctx: Context, links: Links, discovery: Discovery, election: Election) -> None:
+    def __init__(
+        self, ctx: SentinelContext, links: InstanceLinks, discovery: Discovery, election: Election
+    ) -> None:
         self._ctx = ctx
         self._links = links
         self._discovery = discovery
@@ -53,15 +64,15 @@ class Failovers:
         while (failover := master.failover) is not None and failover.step is not before:
             before = failover.step
             match before:
-                case Step.WAIT_START:
+                case FailoverStep.WAIT_START:
                     self._await_votes(master, failover)
-                case Step.SELECT_SLAVE:
+                case FailoverStep.SELECT_SLAVE:
                     self._select(master, failover)
-                case Step.SEND_SLAVEOF_NOONE:
+                case FailoverStep.SEND_SLAVEOF_NOONE:
                     self._promote(master, failover)
-                case Step.WAIT_PROMOTION:
+                case FailoverStep.WAIT_PROMOTION:
                     self._await_promotion(master, failover)
-                case Step.RECONF_SLAVES:
+                case FailoverStep.RECONF_SLAVES:
                     self._reconfigure(master, failover)
 
     # the beginning
@@ -126,9 +137,9 @@ class Failovers:
         master.attempts = 0
         master.led_epoch = failover.epoch
         ctx.event(Level.WARNING, "+elected-leader", master)
-        if Failure.CRASH_AFTER_ELECTION in ctx.state.simulated:
+        if SimulatedFailure.CRASH_AFTER_ELECTION in ctx.state.simulated:
             ctx.local.append(Crash("after its election"))
-        self._go_to(master, failover, Step.SELECT_SLAVE)
+        self._go_to(master, failover, FailoverStep.SELECT_SLAVE)
 
     # the new primary
 
@@ -149,7 +160,7 @@ class Failovers:
         master.lacks_replica = False
         ctx.event(Level.WARNING, "+selected-slave", replica)
         failover.promoted = replica
-        self._go_to(master, failover, Step.SEND_SLAVEOF_NOONE, replica)
+        self._go_to(master, failover, FailoverStep.SEND_SLAVEOF_NOONE, replica)
 
     def _are_offsets_awaited(self, master: Master) -> bool:
         """Whether a live replica has yet to report its offset since the primary went down."""
@@ -171,7 +182,7 @@ class Failovers:
         else:
             ctx.network.append(Follow(replica.link.id, None))
         self._links.ask_info(replica.link)
-        self._go_to(master, failover, Step.WAIT_PROMOTION, replica)
+        self._go_to(master, failover, FailoverStep.WAIT_PROMOTION, replica)
 
     def handed_over(self, master: Master, refusal: str) -> None:
         """The primary's reply to FAILOVER; `refusal` is "" if it accepted."""
@@ -211,9 +222,9 @@ class Failovers:
         master.config_epoch = failover.epoch
         ctx.save()
         ctx.event(Level.WARNING, "+promoted-slave", replica)
-        if Failure.CRASH_AFTER_PROMOTION in ctx.state.simulated:
+        if SimulatedFailure.CRASH_AFTER_PROMOTION in ctx.state.simulated:
             ctx.local.append(Crash("after the promotion"))
-        self._go_to(master, failover, Step.RECONF_SLAVES)
+        self._go_to(master, failover, FailoverStep.RECONF_SLAVES)
         was_well = failover.handing_over
         self._discovery.switch(master, replica.address, leads=True)
         if not was_well:
@@ -289,7 +300,9 @@ class Failovers:
 
     # steps
 
-    def _go_to(self, master: Master, failover: Failover, step: Step, about: Instance | None = None) -> None:
+    def _go_to(
+        self, master: Master, failover: Failover, step: FailoverStep, about: Instance | None = None
+    ) -> None:
         ctx = self._ctx
         failover.step = step
         failover.changed_ms = ctx.now_ms

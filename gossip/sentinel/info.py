@@ -11,7 +11,7 @@ _REPLICA = re.compile(r"slave\d+")
 
 
 @dataclass(frozen=True, slots=True)
-class Report:
+class InfoReport:
     """The fields of a server's INFO that a sentinel needs.
 
     For a replica, `master` is its primary, and `link_down_ms` is how long its link has been down.
@@ -28,7 +28,7 @@ class Report:
     announced: bool = True
 
 
-def parse_info(text: str) -> Report | None:
+def parse_info(text: str) -> InfoReport | None:
     """Parse a server's INFO; None if the text has no role."""
     fields: dict[str, str] = {}
     replicas = []
@@ -46,7 +46,7 @@ def parse_info(text: str) -> Report | None:
     if role not in ("master", "slave"):
         return None
     host, port = fields.get("master_host", ""), _int(fields, "master_port", 0)
-    return Report(
+    return InfoReport(
         run_id=fields.get("run_id", ""),
         role=Role(role),
         replicas=tuple(replicas),

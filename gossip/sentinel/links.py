@@ -4,15 +4,15 @@ A link has one deadline in the core's timers, for its next task. Everything due 
 an idle primary costs a handful of wake-ups a second.
 
 A refused connection is evidence. If an instance has answered before, and its host refuses two connections at
-least `EVIDENCE_MS` apart, the process is dead. `Link.dead` shows that long before a timeout would.
+least `EVIDENCE_MS` apart, the process is dead. `InstanceLink.dead` shows that long before a timeout would.
 """
 
 from __future__ import annotations
 
-from gossip.sentinel.context import Context
+from gossip.sentinel.context import SentinelContext
 from gossip.sentinel.effects import AskInfo, Close, Level, Open, PublishHello, SendPing
 from gossip.sentinel.messages import Hello
-from gossip.sentinel.model import Address, Instance, Link, Master, Replica, Step
+from gossip.sentinel.model import Address, FailoverStep, Instance, InstanceLink, Master, Replica
 
 EVIDENCE_MS = 100
 CONNECT_MS = 2_000
@@ -26,13 +26,13 @@ _OFFSETS_INFO_MS = 250
 _PROMOTION_INFO_MS = 20
 
 
-class Links:
-    def __init__(self, ctx: Context) -> None:
+class InstanceLinks:
+    def __init__(self, ctx: SentinelContext) -> None:
         self._ctx = ctx
 
     # what is due
 
-    def look(self, link: Link) -> None:
+    def look(self, link: InstanceLink) -> None:
         """Do what is due on a link, and set its next deadline."""
         ctx = self._ctx
         if link.id not in ctx.state.links:
@@ -59,7 +59,7 @@ class Links:
                 break
         ctx.timers.by(link, next_ms)
 
-    def _wait_for_connection(self, link: Link) -> None:
+    def _wait_for_connection(self, link: InstanceLink) -> None:
         """Time out the connection attempt, because a host that is gone never answers."""
         ctx = self._ctx
         due_ms = link.opened_ms + CONNECT_MS
@@ -69,13 +69,13 @@ class Links:
         ctx.network.append(Close(link.id))
         self.failed(link, refused=False)
 
-    def _open(self, link: Link) -> None:
+    def _open(self, link: InstanceLink) -> None:
         link.is_opening = True
         link.opened_ms = self._ctx.now_ms
         master_name = link.users[0].master_name
         self._ctx.network.append(Open(link.id, link.address, master_name, link.to_sentinel))
 
-    def _ping(self, link: Link, given_ms: int) -> int:
+    def _ping(self, link: InstanceLink, given_ms: int) -> int:
         """Sends one PING at a time, because a hung server would eventually answer them all."""
         ctx = self._ctx
         period_ms = self._ping_period_ms(link, given_ms)
@@ -88,21 +88,21 @@ class Links:
             ctx.network.append(SendPing(link.id))
         return link.ping_ms + period_ms
 
-    def _ping_period_ms(self, link: Link, given_ms: int) -> int:
+    def _ping_period_ms(self, link: InstanceLink, given_ms: int) -> int:
         """Sets how precisely the start of a silence is known; for primaries, a fraction of the timeout."""
         shortest_ms = min(self._ctx.state.periods.ping_period, given_ms)
         if isinstance(link.users[0], Master):
             return min(shortest_ms, max(_PING_PERIOD_MIN_MS, given_ms // _PINGS_IN_DOWN_AFTER))
         return shortest_ms
 
-    def _given_ms(self, link: Link) -> int:
+    def _given_ms(self, link: InstanceLink) -> int:
         """The shortest `down-after-milliseconds` among the link's users."""
         masters, users = self._ctx.state.masters, link.users
         if len(users) == 1:
             return masters[users[0].master_name].settings.down_after_ms
         return min(masters[user.master_name].settings.down_after_ms for user in users)
 
-    def _ask_info(self, link: Link) -> int:
+    def _ask_info(self, link: InstanceLink) -> int:
         ctx = self._ctx
         period_ms = self._info_period_ms(link.users[0])
         if link.info_pending:
@@ -111,7 +111,7 @@ class Links:
             self.ask_info(link)
         return link.info_ms + period_ms
 
-    def ask_info(self, link: Link) -> None:
+    def ask_info(self, link: InstanceLink) -> None:
         """Ask for INFO now, however recently it was last asked for."""
         if link.is_open and not link.info_pending:
             link.info_pending = True
@@ -124,14 +124,14 @@ class Links:
         failover = master.failover
         period_ms = self._ctx.state.periods.info_period
         if failover is not None:
-            if failover.step is Step.WAIT_PROMOTION:
+            if failover.step is FailoverStep.WAIT_PROMOTION:
                 return _PROMOTION_INFO_MS if user is failover.promoted else _BUSY_INFO_MS
             return min(period_ms, _OFFSETS_INFO_MS)
         if isinstance(user, Replica) and (master.is_down or user.strayed_ms or not user.link_up):
             return min(period_ms, _BUSY_INFO_MS)
         return period_ms
 
-    def _publish(self, link: Link) -> int:
+    def _publish(self, link: InstanceLink) -> int:
         period_ms = self._ctx.state.periods.publish_period
         if link.to_sentinel:
             period_ms *= _SELDOM  # it hears us on the servers' channels as well
@@ -139,7 +139,7 @@ class Links:
             self.publish(link)
         return link.hello_ms + period_ms
 
-    def publish(self, link: Link) -> None:
+    def publish(self, link: InstanceLink) -> None:
         """Publish a hello with our identity and the address of each primary on this link."""
         ctx = self._ctx
         if not link.is_open:
@@ -166,7 +166,7 @@ class Links:
         for instance in master.instances():
             self.publish(instance.link)
 
-    def _reconnect(self, link: Link, given_ms: int) -> int:
+    def _reconnect(self, link: InstanceLink, given_ms: int) -> int:
         """Reopen a silent connection, which may be half-open."""
         ctx = self._ctx
         due_ms = max(
@@ -182,25 +182,25 @@ class Links:
 
     # connection events
 
-    def opened(self, link: Link) -> None:
+    def opened(self, link: InstanceLink) -> None:
         link.is_opening, link.is_open = False, True
         link.opened_ms = self._ctx.now_ms
         link.refused_ms = link.failures = 0
         link.ping_ms = link.info_ms = link.hello_ms = 0
         self._ctx.look_at(link)
 
-    def closed(self, link: Link) -> None:
+    def closed(self, link: InstanceLink) -> None:
         """Reconnect at once: the process may be alive and have only disconnected us."""
         self._ended(link)
         link.retry_ms = self._ctx.now_ms
         self._ctx.look_at(link)
 
-    def _ended(self, link: Link) -> None:
+    def _ended(self, link: InstanceLink) -> None:
         link.is_open = link.is_opening = False
         link.ping_pending = link.info_pending = False
         link.silent_ms = link.silent_ms or self._ctx.now_ms
 
-    def failed(self, link: Link, *, refused: bool) -> None:
+    def failed(self, link: InstanceLink, *, refused: bool) -> None:
         """Record a failed attempt to connect."""
         ctx = self._ctx
         self._ended(link)
@@ -215,7 +215,7 @@ class Links:
         link.retry_ms = ctx.now_ms + wait_ms
         ctx.timers.by(link, link.retry_ms)
 
-    def answered(self, link: Link, reply: str) -> None:
+    def answered(self, link: InstanceLink, reply: str) -> None:
         """A PING was answered. Valid replies are PONG (serving), LOADING (serving soon) and MASTERDOWN
         (waiting for its primary). Any other means that the instance is up but unusable.
         """
@@ -234,7 +234,7 @@ class Links:
             if complaint:
                 self._ctx.log(Level.WARNING, f"{link.address} replies to PING with an error: {complaint}")
 
-    def renew(self, link: Link) -> None:
+    def renew(self, link: InstanceLink) -> None:
         """Reconnect, to apply new credentials or command names."""
         if link.is_open or link.is_opening:
             self._ctx.network.append(Close(link.id))
@@ -242,7 +242,7 @@ class Links:
 
     # the instances that use them
 
-    def use(self, link: Link, user: Instance) -> None:
+    def use(self, link: InstanceLink, user: Instance) -> None:
         link.users.append(user)
         self._ctx.look_at(link)
 
@@ -252,7 +252,7 @@ class Links:
         if not link.users:
             self.drop(link)
 
-    def drop(self, link: Link) -> None:
+    def drop(self, link: InstanceLink) -> None:
         if self._ctx.state.links.pop(link.id, None) is not None:
             self._ctx.timers.cancel(link)
             self._ctx.network.append(Close(link.id))

@@ -1,7 +1,8 @@
 """What sentinels say to each other.
 
 `Hello` is published every two seconds on `__sentinel__:hello` at each monitored server, and to each sentinel.
-It identifies the sender, and gives a primary's name, address and config epoch. `Question` and `Answer`
+It identifies the sender, and gives a primary's name, address and config epoch. `IsDownRequest` and
+`IsDownReply`
 
 Source: https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/
 """
@@ -74,7 +75,7 @@ def _number(text: str) -> int | None:
 
 
 @dataclass(frozen=True, slots=True)
-class Question:
+class IsDownRequest:
     """SENTINEL IS-MASTER-DOWN-BY-ADDR.
 
     `candidate` wants to lead the failover in `epoch`; it is NOBODY when no vote is requested.
@@ -86,7 +87,7 @@ class Question:
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class IsDownReply:
     """The reply to SENTINEL IS-MASTER-DOWN-BY-ADDR.
 
     `leader` has the answering sentinel's vote in `leader_epoch`; NOBODY when no vote was requested.

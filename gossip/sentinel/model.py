@@ -43,7 +43,7 @@ class Role(Enum):
 
 
 @dataclass(eq=False, slots=True)
-class Link:
+class InstanceLink:
     """The connection to one address. Times are 0 for what has not happened.
 
     `silent_ms` is when we started waiting for a PING's answer or for a connection; 0 while not waiting.
@@ -82,7 +82,7 @@ class Instance:
     name: str  # a primary's name, a replica's `ip:port`, or a sentinel's run id
     master_name: str
     address: Address
-    link: Link
+    link: InstanceLink
     run_id: RunId = ""
     sdown_ms: int = 0
     # From its INFO; sentinels are not asked for INFO.
@@ -138,17 +138,17 @@ class Peer(Instance):
     answered_epoch: int = 0  # the last epoch in which it answered our vote request
 
 
-class Failure(IntFlag):
+class SimulatedFailure(IntFlag):
     """The failures that SENTINEL SIMULATE-FAILURE can inject."""
 
     CRASH_AFTER_ELECTION = 1
     CRASH_AFTER_PROMOTION = 2
 
 
-NO_FAILURE = Failure(0)
+NO_FAILURE = SimulatedFailure(0)
 
 
-class Step(Enum):
+class FailoverStep(Enum):
     """The steps of a failover; the values appear in SENTINEL MASTER and in events."""
 
     WAIT_START = "wait_start"
@@ -166,7 +166,7 @@ class Failover:
     started_ms: int
     changed_ms: int
     ordered: bool  # by an operator
-    step: Step = Step.WAIT_START
+    step: FailoverStep = FailoverStep.WAIT_START
     promoted: Replica | None = None
     handing_over: bool = False  # the old primary was sent FAILOVER, for an orderly hand-over
 
@@ -201,23 +201,23 @@ class Master(Instance):
 
 
 @dataclass(eq=False, slots=True)
-class State:
+class SentinelState:
     """All that a sentinel knows. `gossip.sentinel.conf` writes the part that must survive a crash."""
 
     run_id: RunId
     current_epoch: int = 0
     masters: dict[str, Master] = field(default_factory=dict)
-    links: dict[LinkId, Link] = field(default_factory=dict)
+    links: dict[LinkId, InstanceLink] = field(default_factory=dict)
     next_link: int = 1
-    simulated: Failure = NO_FAILURE
+    simulated: SimulatedFailure = NO_FAILURE
     periods: Periods = field(default_factory=Periods)
 
     @classmethod
-    def fresh(cls, rng: Random) -> State:
+    def fresh(cls, rng: Random) -> SentinelState:
         return cls(f"{rng.getrandbits(160):040x}")
 
-    def new_link(self, address: Address, now_ms: int, *, to_sentinel: bool = False) -> Link:
-        link = Link(self.next_link, address, to_sentinel, now_ms, now_ms)
+    def new_link(self, address: Address, now_ms: int, *, to_sentinel: bool = False) -> InstanceLink:
+        link = InstanceLink(self.next_link, address, to_sentinel, now_ms, now_ms)
         self.next_link += 1
         self.links[link.id] = link
         return link

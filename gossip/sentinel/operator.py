@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from gossip.sentinel.context import Context
+from gossip.sentinel.context import SentinelContext
 from gossip.sentinel.discovery import Discovery
 from gossip.sentinel.effects import Level
 from gossip.sentinel.errors import SentinelError
 from gossip.sentinel.failover import Failovers
-from gossip.sentinel.links import Links
+from gossip.sentinel.links import InstanceLinks
 from gossip.sentinel.model import Address, Master
 from gossip.sentinel.replica_selection import choose
 from gossip.sentinel.settings import MasterSettings
@@ -15,8 +15,10 @@ from gossip.sentinel.settings import MasterSettings
 NO_SUCH_MASTER = "No such master with that name"
 
 
-class Operator:
-    def __init__(self, ctx: Context, links: Links, discovery: Discovery, failovers: Failovers) -> None:
+class SentinelAdmin:
+    def __init__(
+        self, ctx: SentinelContext, links: InstanceLinks, discovery: Discovery, failovers: Failovers
+    ) -> None:
         self._ctx = ctx
         self._links = links
         self._discovery = discovery
@@ -115,7 +117,7 @@ def _manners(settings: MasterSettings) -> tuple[object, ...]:
     return settings.auth_user, settings.auth_pass, settings.renamed_commands
 
 
-def new_master(ctx: Context, name: str, address: Address, settings: MasterSettings) -> Master:
+def new_master(ctx: SentinelContext, name: str, address: Address, settings: MasterSettings) -> Master:
     link = ctx.state.new_link(address, ctx.now_ms)
     master = Master(name, name, address, link, settings=settings)
     master.role_reported_ms = ctx.now_ms

@@ -12,10 +12,10 @@ A replica that follows another server may be waiting its turn, since a failover 
 
 from __future__ import annotations
 
-from gossip.sentinel.context import Context
+from gossip.sentinel.context import SentinelContext
 from gossip.sentinel.effects import Follow, Level
 from gossip.sentinel.election import majority
-from gossip.sentinel.links import Links
+from gossip.sentinel.links import InstanceLinks
 from gossip.sentinel.model import Master, Replica, Role
 
 _HELLOS_MISSED = 4
@@ -23,8 +23,8 @@ _ORDER_HOLDS_MS = 1_000
 _SILENCE_MS = 1_000
 
 
-class Shepherd:
-    def __init__(self, ctx: Context, links: Links) -> None:
+class ReplicaReconfigurer:
+    def __init__(self, ctx: SentinelContext, links: InstanceLinks) -> None:
         self._ctx = ctx
         self._links = links
 

@@ -7,14 +7,14 @@ priority"
 
 from __future__ import annotations
 
-from gossip.sentinel.model import Master, Replica, Role, State
+from gossip.sentinel.model import Master, Replica, Role, SentinelState
 
 _PINGS_UNANSWERED = 5
 _INFOS_MISSED = 3
 _DOWN_AFTERS = 10
 
 
-def choose(state: State, master: Master, now_ms: int) -> Replica | None:
+def choose(state: SentinelState, master: Master, now_ms: int) -> Replica | None:
     """The best replica, or None if none is suitable."""
     suitable = [each for each in master.replicas.values() if is_suitable(state, master, each, now_ms)]
     return min(suitable, key=_rank, default=None)
@@ -26,7 +26,7 @@ def _rank(replica: Replica) -> tuple[int, int, bool, bool, str]:
     return replica.priority, -replica.offset, not promoted, not replica.run_id, replica.run_id
 
 
-def is_suitable(state: State, master: Master, replica: Replica, now_ms: int) -> bool:
+def is_suitable(state: SentinelState, master: Master, replica: Replica, now_ms: int) -> bool:
     link, periods = replica.link, state.periods
     if replica.is_down or not link.is_open or replica.priority == 0:
         return False

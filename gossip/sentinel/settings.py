@@ -41,7 +41,7 @@ class MasterSettings:
 
 
 @dataclass(slots=True)
-class Globals:
+class GlobalSettings:
     """The sentinel's own settings. It listens on `port`, and others reach it at `announce_ip` and
     `announce_port`. Without `announce_ip`, it announces the local address of its connection to them.
     """

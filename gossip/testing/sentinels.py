@@ -15,10 +15,10 @@ from functools import partial
 from random import Random
 
 from gossip.sentinel import effects
-from gossip.sentinel.conf import Outside, read, written
+from gossip.sentinel.conf import Environment, read, written
 from gossip.sentinel.core import Sentinel
 from gossip.sentinel.errors import SentinelError
-from gossip.sentinel.info import Report
+from gossip.sentinel.info import InfoReport
 from gossip.sentinel.messages import Hello
 from gossip.sentinel.model import Address, LinkId, Role
 from gossip.testing.agenda import Agenda
@@ -140,7 +140,7 @@ class Site:
         sentinel.connections = {}
         sentinel.tick_ms = NEVER_MS
         del sentinel.files[max(1, len(sentinel.files) - age) :]
-        outside = Outside(lambda host, _may_ask: Address(host, 0), lambda _path: True)
+        outside = Environment(lambda host, _may_ask: Address(host, 0), lambda _path: True)
         rng = Random(self.rng.getrandbits(64))
         now_ms = self.agenda.now_ms
         state, settings = read(sentinel.files[-1], outside, rng, now_ms)
@@ -328,10 +328,10 @@ class Site:
         elif isinstance(effect, effects.HandOver):
             self._hand_over(connection, server, effect)
 
-    def _report(self, server: Server) -> Report:
+    def _report(self, server: Server) -> InfoReport:
         run_id = f"{server.number:08x}{server.life:032x}"
         if server.follows is not None:
-            return Report(
+            return InfoReport(
                 run_id=run_id,
                 role=Role.REPLICA,
                 replicas=(),
@@ -346,7 +346,7 @@ class Site:
             for each in self.servers
             if each.life and each.follows == server.address and self.reach(each, server)
         ]
-        return Report(run_id, Role.MASTER, tuple(replicas))
+        return InfoReport(run_id, Role.MASTER, tuple(replicas))
 
     def _follow(self, server: Server, address: Address | None, by: int) -> None:
         self.note(f"server {server.number} follows {address}, says {by}")

@@ -13,7 +13,7 @@ from node.registry.command import Command
 from node.registry.spec import Flag
 
 
-class Commands:
+class AllowedCommands:
     """The commands that a selector allows.
 
     Only node.acl.rules changes an instance, and only before any selector uses it.
@@ -28,9 +28,9 @@ class Commands:
         self.first_arguments: dict[bytes, list[bytes]] = {}
         self.rules: list[bytes] = []  # as given, except those that later rules overrode
 
-    def copy(self) -> Commands:
+    def copy(self) -> AllowedCommands:
         """A copy that may be changed."""
-        other = Commands()
+        other = AllowedCommands()
         other.all, other.future = self.all, self.future
         other.exceptions = set(self.exceptions)
         other.first_arguments = {name: list(args) for name, args in self.first_arguments.items()}
@@ -69,5 +69,5 @@ class Commands:
         return b" ".join([b"+@all" if self.future else b"-@all", *self.rules])
 
 
-EVERY = Commands(future=True)
-NONE = Commands()
+EVERY = AllowedCommands(future=True)
+NONE = AllowedCommands()

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from functools import cached_property
 
 from node.registry.command import Command
-from node.registry.registry import Table
+from node.registry.registry import CommandTable
 
 CATEGORIES = (
     b"keyspace", b"read", b"write", b"set", b"sortedset", b"list", b"hash", b"string", b"array",
@@ -21,10 +21,10 @@ CATEGORIES = (
 """In the order of ACL CAT."""
 
 
-class Catalog:
+class CommandCatalog:
     """Commands by name and by category; built when the first rule needs them."""
 
-    def __init__(self, table: Table) -> None:
+    def __init__(self, table: CommandTable) -> None:
         self._table = table
 
     @cached_property

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from node.acl.rules import RuleError, Rules, UnknownNameError, UnmatchedError, merged, valid_name
+from node.acl.rules import RuleError, RuleParser, UnknownNameError, UnmatchedError, merged, valid_name
 from node.acl.user import User
 from node.base.text_files import TextError, decoded, lookalike
 
@@ -20,7 +20,7 @@ class AclFileError(Exception):
     """The file cannot be read or has invalid lines; the message lists every error."""
 
 
-def read_users(path: str, shown: str, rules: Rules) -> dict[bytes, User]:
+def read_users(path: str, shown: str, rules: RuleParser) -> dict[bytes, User]:
     """The users in a file, by name; `shown` is the file's name in messages. Raises AclFileError."""
     try:
         with open(path, "rb") as file:
@@ -61,7 +61,7 @@ def saved_text(old: bytes, users: Iterable[User]) -> bytes:
 
 
 def _read_line(
-    args: list[bytes], location: str, number: int, users: dict[bytes, User], rules: Rules
+    args: list[bytes], location: str, number: int, users: dict[bytes, User], rules: RuleParser
 ) -> Iterable[str]:
     """Adds the user that a line declares; yields the line's errors."""
     if args[0] != b"user" or len(args) < 2:

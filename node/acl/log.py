@@ -13,13 +13,13 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from enum import Enum
 
-from node.acl.selector import Reason
+from node.acl.selector import DenialReason
 
 _LIKE_MS = 60_000
 _LOOKED_AT = 10
 
 
-class Context(Enum):
+class DenialContext(Enum):
     """Where the command came from."""
 
     TOPLEVEL = b"toplevel"
@@ -29,12 +29,12 @@ class Context(Enum):
 
 
 @dataclass(slots=True)
-class Entry:
+class AclLogEntry:
     """An entry of ACL LOG. Times are Unix time; `client` is the line of CLIENT LIST."""
 
     id: int
-    reason: Reason
-    context: Context
+    reason: DenialReason
+    context: DenialContext
     object: bytes
     user: bytes
     client: bytes
@@ -49,11 +49,17 @@ class AclLog:
     def __init__(self, limit: Callable[[], int]) -> None:
         self._limit = limit
         self._next_id = 0
-        self.entries: list[Entry] = []
-        self.denials: Counter[Reason] = Counter()
+        self.entries: list[AclLogEntry] = []
+        self.denials: Counter[DenialReason] = Counter()
 
     def add(
-        self, reason: Reason, context: Context, what: bytes, user: bytes, client: bytes, now_ms: int
+        self,
+        reason: DenialReason,
+        context: DenialContext,
+        what: bytes,
+        user: bytes,
+        client: bytes,
+        now_ms: int,
     ) -> None:
         self.denials[reason] += 1
         for at, known in enumerate(self.entries[:_LOOKED_AT]):
@@ -65,7 +71,10 @@ class AclLog:
                 self.entries.insert(0, self.entries.pop(at))
                 return
         self.entries.insert(
-            0, Entry(self._next_id, reason, context, what, user, client, created_ms=now_ms, updated_ms=now_ms)
+            0,
+            AclLogEntry(
+                self._next_id, reason, context, what, user, client, created_ms=now_ms, updated_ms=now_ms
+            ),
         )
         self._next_id += 1
         del self.entries[self._limit() :]

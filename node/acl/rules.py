@@ -16,8 +16,8 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Sequence
 
-from node.acl.allowed import Commands
-from node.acl.catalog import Catalog, family
+from node.acl.allowed import AllowedCommands
+from node.acl.catalog import CommandCatalog, family
 from node.acl.logins import password_hash
 from node.acl.selector import Selector
 from node.acl.user import User
@@ -87,13 +87,15 @@ def merged(args: Sequence[bytes]) -> list[bytes]:
     return merged_args
 
 
-class Rules:
+class RuleParser:
     """Parses and applies rules against a catalog. `new_users_use_all_channels` is acl-pubsub-default."""
 
-    def __init__(self, catalog: Catalog, new_users_use_all_channels: Callable[[], bool]) -> None:
+    def __init__(self, catalog: CommandCatalog, new_users_use_all_channels: Callable[[], bool]) -> None:
         self._catalog = catalog
         self._all_channels = new_users_use_all_channels
-        self._known: dict[tuple[Commands, bytes], Commands] = {}  # cache: (command set, rule) → result
+        self._known: dict[
+            tuple[AllowedCommands, bytes], AllowedCommands
+        ] = {}  # cache: (command set, rule) → result
 
     def new_user(self, name: bytes) -> User:
         user = User(name)
@@ -124,11 +126,11 @@ class Rules:
         else:
             self._apply_to(user.own, rule)
 
-    def commands_again(self, before: Commands) -> Commands:
+    def commands_again(self, before: AllowedCommands) -> AllowedCommands:
         """Reapplies the rules after commands were added or removed. A rule for a removed command is kept,
         because its module may be loaded again.
         """
-        again = Commands(future=before.future)
+        again = AllowedCommands(future=before.future)
         for rule in before.rules:
             try:
                 self._change(again, rule)
@@ -167,7 +169,7 @@ class Rules:
 
     # Commands
 
-    def _changed(self, commands: Commands, rule: bytes) -> Commands:
+    def _changed(self, commands: AllowedCommands, rule: bytes) -> AllowedCommands:
         """The command set after one more rule; users with the same rules share the result."""
         known = self._known.get((commands, rule))
         if known is None:
@@ -178,7 +180,7 @@ class Rules:
             self._known[commands, rule] = known
         return known
 
-    def _change(self, commands: Commands, rule: bytes) -> None:
+    def _change(self, commands: AllowedCommands, rule: bytes) -> None:
         allowed = rule[:1] == b"+"
         if rule[1:2] == b"@":
             self._category(commands, rule[2:], allowed)
@@ -187,7 +189,7 @@ class Rules:
         else:
             self._command(commands, rule[1:], allowed)
 
-    def _category(self, commands: Commands, name: bytes, allowed: bool) -> None:
+    def _category(self, commands: AllowedCommands, name: bytes, allowed: bool) -> None:
         members = self._catalog.members(name)
         if members is None:
             raise UnknownNameError
@@ -197,7 +199,7 @@ class Rules:
                 commands.allow(command, allowed)
             commands.first_arguments.pop(member.name, None)
 
-    def _command(self, commands: Commands, name: bytes, allowed: bool) -> None:
+    def _command(self, commands: AllowedCommands, name: bytes, allowed: bool) -> None:
         command = self._catalog.find(name)
         if command is None:
             raise UnknownNameError
@@ -206,7 +208,7 @@ class Rules:
         commands.first_arguments.pop(command.name, None)
         commands.record(command.title, allowed)
 
-    def _allow_part(self, commands: Commands, text: bytes) -> None:
+    def _allow_part(self, commands: AllowedCommands, text: bytes) -> None:
         """Allows `command|subcommand`, or `command|argument` of a command without subcommands."""
         name, _, part = text.rpartition(b"|")
         command = self._catalog.find(name)

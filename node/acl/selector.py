@@ -13,11 +13,11 @@ from collections.abc import Collection
 from enum import IntEnum
 
 from node.acl.allowed import EVERY, NONE
-from node.acl.uses import Access, ChannelUse, Request
+from node.acl.uses import Access, AclRequest, ChannelUse
 from node.engine.core.glob import glob_matches
 
 
-class Reason(IntEnum):
+class DenialReason(IntEnum):
     """Why a request is denied. If selectors differ, the highest reason is reported: it came closest."""
 
     DATABASE = 0
@@ -28,7 +28,7 @@ class Reason(IntEnum):
     TLS_CERT = 5
 
 
-Hindrance = tuple[Reason, int]
+Hindrance = tuple[DenialReason, int]
 """The reason, and the index of the denied argument (0 for the command)."""
 
 _PREFIXES = {Access.ALL: b"~", Access.READ: b"%R~", Access.WRITE: b"%W~"}
@@ -75,22 +75,22 @@ class Selector:
 
     # Checks
 
-    def hindrance(self, request: Request) -> Hindrance | None:
+    def hindrance(self, request: AclRequest) -> Hindrance | None:
         """Why this selector denies a request; None if it allows it."""
         if self.databases is not None:
             for at, number in request.databases:
                 if number not in self.databases:
-                    return Reason.DATABASE, at
+                    return DenialReason.DATABASE, at
         if not self.commands.all and not self.commands.allows_with(request.command, request.argv):
-            return Reason.COMMAND, 0
+            return DenialReason.COMMAND, 0
         if not self.all_keys:
             for at, access in request.keys:
                 if not self._allows_key(request.argv[at], access):
-                    return Reason.KEY, at
+                    return DenialReason.KEY, at
         if not self.all_channels:
             for channel in request.channels:
                 if not self._allows_channel(request.argv[channel.at], channel):
-                    return Reason.CHANNEL, channel.at
+                    return DenialReason.CHANNEL, channel.at
         return None
 
     def _allows_key(self, key: bytes, needed: int) -> bool:

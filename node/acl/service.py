@@ -19,27 +19,27 @@ from collections.abc import Callable, Iterable, Sequence
 from hmac import compare_digest
 from typing import NamedTuple
 
-from node.acl.allowed import Commands
-from node.acl.catalog import Catalog
+from node.acl.allowed import AllowedCommands
+from node.acl.catalog import CommandCatalog
 from node.acl.files import AclFileError, read_users, saved_text
-from node.acl.log import AclLog, Context
+from node.acl.log import AclLog, DenialContext
 from node.acl.logins import INTERNAL_USER, Logins, password_hash
-from node.acl.rules import RuleError, Rules, UnmatchedError, merged, valid_name
-from node.acl.selector import Reason, allows_channel
+from node.acl.rules import RuleError, RuleParser, UnmatchedError, merged, valid_name
+from node.acl.selector import DenialReason, allows_channel
 from node.acl.user import DEFAULT, User, default_user
-from node.acl.uses import Access, Request
+from node.acl.uses import Access, AclRequest
 from node.base.errors import CommandError
 from node.base.quoting import quote
 from node.client.client import Client
 from node.client.lines import client_line
 from node.client.modes import Kind
-from node.config.file import COMMAND_LINE, ConfigFileError, Line
+from node.config.file import COMMAND_LINE, ConfigFileError, ConfigLine
 from node.config.rewrite import read_text, replace_file
 from node.config.table import ACL_PUBSUB_DEFAULT, ACLFILE, ACLLOG_MAX_LEN, REQUIREPASS
 from node.context import NodeContext
 from node.observe.info import Item, Sources
 from node.registry.command import Command
-from node.registry.registry import Table
+from node.registry.registry import CommandTable
 
 _NO_FILE = (
     b"ERR This Shoal instance is not configured to use an ACL file. You may want to specify users via the "
@@ -59,37 +59,37 @@ _NO_LONGER = (
     b"This command is no longer allowed for the following reason: "
 )
 _REASONS = {
-    Reason.DATABASE: b"no permission to access the database",
-    Reason.COMMAND: b"no permission to execute the command or subcommand",
-    Reason.KEY: b"no permission to touch the specified keys",
-    Reason.CHANNEL: b"no permission to access one of the channels used as arguments",
+    DenialReason.DATABASE: b"no permission to access the database",
+    DenialReason.COMMAND: b"no permission to execute the command or subcommand",
+    DenialReason.KEY: b"no permission to touch the specified keys",
+    DenialReason.CHANNEL: b"no permission to access one of the channels used as arguments",
 }
 
 
 class Denial(NamedTuple):
     """Why a request may not run. `what` is the command's name, the key or the channel."""
 
-    reason: Reason
+    reason: DenialReason
     what: bytes
     user: bytes
     command: bytes
 
     def text(self) -> bytes:
         """The error text after NOPERM. It names no keys, because others chose those names."""
-        if self.reason is Reason.COMMAND:
+        if self.reason is DenialReason.COMMAND:
             return b"User %b has no permissions to run the '%b' command" % (self.user, self.command)
-        if self.reason is Reason.DATABASE:
+        if self.reason is DenialReason.DATABASE:
             return b"No permissions to access database"
-        kind = b"key" if self.reason is Reason.KEY else b"channel"
+        kind = b"key" if self.reason is DenialReason.KEY else b"channel"
         return b"No permissions to access a %b" % kind
 
     def full_text(self) -> bytes:
         """The text that ACL DRYRUN returns."""
-        if self.reason is Reason.COMMAND:
+        if self.reason is DenialReason.COMMAND:
             return self.text()
-        if self.reason is Reason.DATABASE:
+        if self.reason is DenialReason.DATABASE:
             return b"User %b has no permissions to access database %b" % (self.user, self.what)
-        kind = b"key" if self.reason is Reason.KEY else b"channel"
+        kind = b"key" if self.reason is DenialReason.KEY else b"channel"
         return b"User %b has no permissions to access the '%b' %b" % (self.user, self.what, kind)
 
 
@@ -112,13 +112,13 @@ class Acl(Logins):
         context.config.on_change(REQUIREPASS, self._follow_password)
         context.config.contribute("user", self._config_lines)
 
-    def bind(self, table: Table) -> None:
+    def bind(self, table: CommandTable) -> None:
         """Call with the table as declared, before commands are renamed. Call again when commands are added,
         because category rules apply to those too.
         """
-        self.catalog = Catalog(table)
-        self.rules = Rules(self.catalog, lambda: self._config[ACL_PUBSUB_DEFAULT] == "allchannels")
-        again: dict[Commands, Commands] = {}  # most users share their command set
+        self.catalog = CommandCatalog(table)
+        self.rules = RuleParser(self.catalog, lambda: self._config[ACL_PUBSUB_DEFAULT] == "allchannels")
+        again: dict[AllowedCommands, AllowedCommands] = {}  # most users share their command set
         for user in self.users.values():
             for selector in user.selectors:
                 if selector.commands not in again:
@@ -137,7 +137,7 @@ class Acl(Logins):
 
     # At startup
 
-    def load_at_start(self, lines: Sequence[Line]) -> None:
+    def load_at_start(self, lines: Sequence[ConfigLine]) -> None:
         """Loads the users from `user` lines or from aclfile. Raises ConfigFileError, AclFileError."""
         shown = self._config[ACLFILE]
         if shown and lines:
@@ -157,7 +157,7 @@ class Acl(Logins):
             self.users = self._read_file()
         self._changed()
 
-    def _weight(self, line: Line) -> int:
+    def _weight(self, line: ConfigLine) -> int:
         """Ranks a `user` line by its source.
 
         Of several lines for one user, the one with the highest weight wins. This is needed because CONFIG
@@ -165,7 +165,7 @@ class Acl(Logins):
         """
         return (line.source == self._config.path) + 2 * (line.source == COMMAND_LINE)
 
-    def _take_line(self, name: bytes, line: Line) -> None:
+    def _take_line(self, name: bytes, line: ConfigLine) -> None:
         if not valid_name(name):
             raise ConfigFileError("Spaces not allowed in ACL usernames", line)
         user = self.rules.new_user(name)
@@ -202,7 +202,7 @@ class Acl(Logins):
         self.become(client, self.users[DEFAULT], logged_in=not self.required)
 
     def login_failed(self, client: Client, name: bytes, command: bytes) -> None:
-        self._log_denial(client, Reason.AUTH, _context(client), command, name)
+        self._log_denial(client, DenialReason.AUTH, _context(client), command, name)
 
     def identify(self, client: Client, names: Sequence[bytes]) -> None:
         """Logs a new connection in as the first enabled user among the `names` in its certificate."""
@@ -212,7 +212,7 @@ class Acl(Logins):
                 self.become(client, user, logged_in=True)
                 return
         if names:
-            self._log_denial(client, Reason.TLS_CERT, Context.TOPLEVEL, b"", names[-1])
+            self._log_denial(client, DenialReason.TLS_CERT, DenialContext.TOPLEVEL, b"", names[-1])
 
     def authenticate_node(self, client: Client, secret: bytes, command: bytes) -> bool:
         """Logs in another node by the cluster's secret; it may then only fetch slots."""
@@ -241,7 +241,7 @@ class Acl(Logins):
     def denial_of(self, user: User, client: Client, command: Command, argv: list[bytes]) -> Denial | None:
         """Why `user` may not run a request in the database that `client` has selected."""
         request = _request(client, command, argv)
-        worst = (Reason.DATABASE, 0)
+        worst = (DenialReason.DATABASE, 0)
         for selector in user.selectors:
             found = selector.hindrance(request)
             if found is None:
@@ -271,16 +271,16 @@ class Acl(Logins):
 
     def refusal_in_exec(self, client: Client, command: Command, argv: list[bytes]) -> bytes | None:
         """Like `refusal`, for a command that was still allowed when it was queued."""
-        denial = self.check_and_log(client, command, argv, Context.MULTI)
+        denial = self.check_and_log(client, command, argv, DenialContext.MULTI)
         return None if denial is None else _NO_LONGER + _REASONS[denial.reason]
 
     def refusal_of_script(self, client: Client, command: Command, argv: list[bytes]) -> bytes | None:
         """Like `refusal`, for a command called by a script of `client`."""
-        denial = self.check_and_log(client, command, argv, Context.LUA)
+        denial = self.check_and_log(client, command, argv, DenialContext.LUA)
         return None if denial is None else b"NOPERM ACL failure in script: " + denial.text()
 
     def check_and_log(
-        self, client: Client, command: Command, argv: list[bytes], context: Context
+        self, client: Client, command: Command, argv: list[bytes], context: DenialContext
     ) -> Denial | None:
         """Like `denial`, but also adds the denial to the ACL log."""
         denial = self.denial(client, command, argv)
@@ -288,7 +288,9 @@ class Acl(Logins):
             self._log_denial(client, denial.reason, context, denial.what, denial.user)
         return denial
 
-    def _log_denial(self, client: Client, reason: Reason, context: Context, what: bytes, user: bytes) -> None:
+    def _log_denial(
+        self, client: Client, reason: DenialReason, context: DenialContext, what: bytes, user: bytes
+    ) -> None:
         self.log.add(reason, context, what, user, self.client_line(client), self._clock.now_ms)
 
     def client_line(self, client: Client) -> bytes:
@@ -411,21 +413,21 @@ class Acl(Logins):
         """Fields of INFO stats."""
         denials = self.log.denials
         return {
-            "acl_access_denied_auth": Item(denials, Reason.AUTH),
-            "acl_access_denied_cmd": Item(denials, Reason.COMMAND),
-            "acl_access_denied_key": Item(denials, Reason.KEY),
-            "acl_access_denied_channel": Item(denials, Reason.CHANNEL),
-            "acl_access_denied_tls_cert": Item(denials, Reason.TLS_CERT),
-            "acl_access_denied_db": Item(denials, Reason.DATABASE),
+            "acl_access_denied_auth": Item(denials, DenialReason.AUTH),
+            "acl_access_denied_cmd": Item(denials, DenialReason.COMMAND),
+            "acl_access_denied_key": Item(denials, DenialReason.KEY),
+            "acl_access_denied_channel": Item(denials, DenialReason.CHANNEL),
+            "acl_access_denied_tls_cert": Item(denials, DenialReason.TLS_CERT),
+            "acl_access_denied_db": Item(denials, DenialReason.DATABASE),
         }
 
 
-def _request(client: Client, command: Command, argv: list[bytes]) -> Request:
-    return Request(command, argv, client.database.index, len(client.databases))
+def _request(client: Client, command: Command, argv: list[bytes]) -> AclRequest:
+    return AclRequest(command, argv, client.database.index, len(client.databases))
 
 
-def _context(client: Client) -> Context:
-    return Context.MULTI if client.in_transaction else Context.TOPLEVEL
+def _context(client: Client) -> DenialContext:
+    return DenialContext.MULTI if client.in_transaction else DenialContext.TOPLEVEL
 
 
 def _unmatched(arg: bytes) -> str:

@@ -54,7 +54,7 @@ _CHANGES = KeyFlag.INSERT | KeyFlag.DELETE | KeyFlag.UPDATE
 _OF_DATA = Flag.READONLY | Flag.WRITE
 
 
-class Request:
+class AclRequest:
     """A request to be checked against the rules. Its keys, databases and channels are computed on first use.
 
     `selected` is the number of the selected database, out of `database_count`.

@@ -10,16 +10,16 @@ from node.acl.files import AclFileError
 from node.acl.service import Acl
 from node.app.process import CannotStartError
 from node.commands import load_all, load_for_sentinels
-from node.config.file import ConfigFileError, Line
+from node.config.file import ConfigFileError, ConfigLine
 from node.dispatch.searches import Searches, Searching
 from node.engine.command import EngineHandler
 from node.key_migration.restore_jobs import COMMANDS as RESTORES
-from node.key_migration.restore_jobs import Loads
-from node.key_migration.restoring import Restoring
+from node.key_migration.restore_jobs import RestoreJobs
+from node.key_migration.restoring import RestoreHandler
 from node.modules.loader import ModuleError
 from node.modules.service import Modules
-from node.observe.access import Accesses
-from node.registry.registry import Table, freeze
+from node.observe.access import AccessRecorder
+from node.registry.registry import CommandTable, freeze
 from node.registry.renames import RenameError, rename
 from node.registry.spec import DECLARED, FOR_SENTINELS, CommandSpec
 
@@ -31,12 +31,12 @@ _ALSO_FOR_SENTINELS = frozenset(
 
 def command_table(
     services: Iterable[object],
-    lines: Mapping[str, Sequence[Line]],
+    lines: Mapping[str, Sequence[ConfigLine]],
     acl: Acl,
     modules: Modules,
     *,
     as_sentinel: bool,
-) -> Table:
+) -> CommandTable:
     """All commands, or a sentinel's, bound to `services`. `lines` holds the configuration's `user`,
     `rename-command` and `loadmodule` lines, and module settings.
 
@@ -49,7 +49,7 @@ def command_table(
         if type(command.spec.handler) is not EngineHandler:
             continue
         if command.name in RESTORES:
-            command.run = Restoring(by_type[Loads], by_type[Accesses], command)
+            command.run = RestoreHandler(by_type[RestoreJobs], by_type[AccessRecorder], command)
         elif command.spec.waits:
             command.run = Searching(by_type[Searches], command)
     acl.bind(table)
@@ -70,7 +70,7 @@ def _of_sentinels() -> list[CommandSpec]:
     return [*shared, *FOR_SENTINELS]
 
 
-def _load_modules(modules: Modules, lines: Mapping[str, Sequence[Line]]) -> None:
+def _load_modules(modules: Modules, lines: Mapping[str, Sequence[ConfigLine]]) -> None:
     """Must run before users are read, whose rules may name module commands. Raises ConfigFileError."""
     settings = {name.encode(): several[-1] for name, several in lines.items() if "." in name}
     # Skip duplicates: CONFIG REWRITE copies loadmodule from includes and the command line to the main file.
@@ -84,11 +84,11 @@ def _load_modules(modules: Modules, lines: Mapping[str, Sequence[Line]]) -> None
             raise ConfigFileError("This setting belongs to a module that no loadmodule line loads", line)
 
 
-def _settings_of(module: bytes, lines: Mapping[bytes, Line]) -> Mapping[bytes, bytes]:
+def _settings_of(module: bytes, lines: Mapping[bytes, ConfigLine]) -> Mapping[bytes, bytes]:
     return {name: b" ".join(line.args[1:]) for name, line in lines.items() if name.startswith(module + b".")}
 
 
-def _rename(table: Table, lines: Sequence[Line]) -> None:
+def _rename(table: CommandTable, lines: Sequence[ConfigLine]) -> None:
     for line in lines:
         try:
             _, name, new_name = line.args

@@ -14,7 +14,7 @@ from node.app.wire_observe import wire_observers
 from node.app.wire_routes import wire_routes
 from node.app.wire_workers import wire_workers
 from node.config.config import Config
-from node.config.file import Line
+from node.config.file import ConfigLine
 
 
 class Node(Services):
@@ -23,7 +23,7 @@ class Node(Services):
     def __init__(
         self,
         config: Config,
-        lines: Mapping[str, Sequence[Line]] | None = None,
+        lines: Mapping[str, Sequence[ConfigLine]] | None = None,
         *,
         as_sentinel: bool = False,
         workers: int = 1,

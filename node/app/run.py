@@ -182,7 +182,7 @@ class NodeRunner:
         nursery.start_soon(services.moving.run)
         nursery.start_soon(services.loads.run)
         nursery.start_soon(services.searches.run)
-        nursery.start_soon(services.spanning.run)
+        nursery.start_soon(services.fanout.run)
         nursery.start_soon(services.scripting.debugger.run)
         if services.cluster is not None:
             nursery.start_soon(services.cluster.run, bus_listeners)

@@ -9,7 +9,7 @@ from node.app.process import CannotStartError, PidFile, ServiceManager, fit_open
 from node.app.services import Services
 from node.app.signals import shutdown_signals
 from node.base.garbage_collection import short_pauses
-from node.sentinel.service import Sentinels
+from node.sentinel.service import SentinelService
 from node.tls.contexts import TlsError
 
 ROUND_MS = 500  # the cron's period; it can be long because no keys expire here
@@ -18,7 +18,7 @@ ROUND_MS = 500  # the cron's period; it can be long because no keys expire here
 class SentinelRunner:
     """Runs a sentinel, from its start to its shutdown."""
 
-    def __init__(self, services: Services, sentinels: Sentinels) -> None:
+    def __init__(self, services: Services, sentinels: SentinelService) -> None:
         self._services = services
         self._sentinels = sentinels
         self._manager = ServiceManager(services.config, services.log)

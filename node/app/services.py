@@ -30,7 +30,7 @@ from node.cluster.service import Cluster
 from node.commands.cluster_access import ClusterAccess
 from node.config import table as directives
 from node.config.config import Config
-from node.config.file import Line
+from node.config.file import ConfigLine
 from node.context import create_context
 from node.dataset.lazyfree import LazyFree
 from node.dispatch.blocking import Blocking
@@ -46,15 +46,15 @@ from node.dispatch.reservations import Reservations
 from node.dispatch.searches import Searches
 from node.dispatch.tracking import Tracking
 from node.dispatch.watches import Watches
-from node.fanout.scheduler import Scheduler
-from node.fanout.service import SpanningQueries
+from node.fanout.scheduler import QueryScheduler
+from node.fanout.service import FanoutQueries
 from node.housekeeping.cron import Cron
 from node.housekeeping.import_mode import follow_import_mode
-from node.housekeeping.shutdown import Lifecycle
+from node.housekeeping.shutdown import ShutdownManager
 from node.key_migration.in_flight import KeysInFlight
-from node.key_migration.restore_jobs import Loads
-from node.key_migration.service import Moving
-from node.key_migration.targets import Targets
+from node.key_migration.restore_jobs import RestoreJobs
+from node.key_migration.service import KeyMigrator
+from node.key_migration.targets import TargetPool
 from node.memory.client_eviction import ClientEviction
 from node.memory.defrag import Defrag
 from node.memory.eviction import Eviction
@@ -62,15 +62,15 @@ from node.memory.keysizes import KeySizes
 from node.modules.service import Modules
 from node.net.accepting import Admission
 from node.net.loop import EventLoop
-from node.observe.access import Accesses
+from node.observe.access import AccessRecorder
 from node.observe.call_costs import CallCosts
-from node.observe.client_buffers import ClientsSurvey
+from node.observe.client_buffers import ClientBufferStats
 from node.observe.commandlog import CommandLog
-from node.observe.commandstats import Timing
+from node.observe.commandstats import CommandTimer
 from node.observe.hot_keys import HotKeys
 from node.observe.identity import Identity
 from node.observe.info import Info, Of
-from node.observe.latency import Latency
+from node.observe.latency import LatencyMonitor
 from node.observe.log import open_log
 from node.observe.memory import MemoryWatch
 from node.observe.memory_report import MemoryReport
@@ -78,11 +78,11 @@ from node.observe.monitor import Monitors
 from node.observe.slot_counters import SlotCounters
 from node.persistence.aof.service import Aof
 from node.persistence.aof.writer import AofWriter
-from node.persistence.child import Forks
-from node.persistence.loading import Loading
+from node.persistence.child import ChildProcesses
+from node.persistence.loading import LoadProgress
 from node.persistence.rdb_loader import RdbLoader
-from node.persistence.reload import Reload
-from node.persistence.saving import Saving
+from node.persistence.reload import SnapshotReloader
+from node.persistence.saving import SnapshotSaver
 from node.persistence.snapshot import Snapshots, StreamPosition
 from node.proxy.peers.acceptor import LINKS, Acceptor
 from node.replication.service import Replication
@@ -97,8 +97,8 @@ if TYPE_CHECKING:
     from node.proxy.service import Proxy
     from node.proxy.sessions.base import ServerDeps
     from node.proxy.shared_state import SharedState
-    from node.search.catalog.exchange import Exchange
-    from node.sentinel.service import Sentinels
+    from node.search.catalog.exchange import CatalogExchange
+    from node.sentinel.service import SentinelService
     from node.slot_migration.service import Migrations
 
 
@@ -106,7 +106,7 @@ class Services:
     """The services of one node."""
 
     def __init__(
-        self, config: Config, lines: Mapping[str, Sequence[Line]], *, as_sentinel: bool = False
+        self, config: Config, lines: Mapping[str, Sequence[ConfigLine]], *, as_sentinel: bool = False
     ) -> None:
         """`lines` holds the configuration lines that are not directives, keyed by their first argument.
 
@@ -244,14 +244,14 @@ class Services:
     def _make_observers(self) -> None:
         config = self.config
         self.slot_counters = SlotCounters()
-        self.timing = Timing(config)
+        self.timing = CommandTimer(config)
         self.command_log = CommandLog(config)
         self.call_costs = CallCosts(config, self.command_log.hear_large)
         self.hot_keys = HotKeys(self.clock, self.timers, self.call_costs)
-        self.latency = Latency(config)
+        self.latency = LatencyMonitor(config)
         self.monitors = Monitors()
         self.info = Info()
-        self.forks = Forks(self.log)
+        self.forks = ChildProcesses(self.log)
         self.scripting = Scripting(
             self.context,
             propagation=self.propagation,
@@ -260,11 +260,11 @@ class Services:
             is_moving_slot=self._is_moving_slot,
         )
         self.memory = MemoryWatch(self.scripting.memory_bytes, Of(self.changes, "total"))
-        self.clients_survey = ClientsSurvey(self.clients.by_id, self.clock)
+        self.client_buffers = ClientBufferStats(self.clients.by_id, self.clock)
         self.memory_report = MemoryReport(
             self.memory,
             self.databases,
-            self.clients_survey,
+            self.client_buffers,
             lambda: len(self.replication.stream.backlog or ()),
             lambda: self.aof.writer.buffer_bytes,
         )
@@ -281,13 +281,13 @@ class Services:
     def _make_storage(self) -> None:
         """Persistence and replication, both of which also carry the function libraries and the indexes."""
         config, log = self.config, self.log
-        self.loading = Loading(self.server_state)
-        self.accesses = Accesses(config, self.clock, self.policy.uses)
+        self.loading = LoadProgress(self.server_state)
+        self.accesses = AccessRecorder(config, self.clock, self.policy.uses)
         self.forks.on_child.append(self.accesses.follow_child)
         self.snapshots = Snapshots(
             self.context, forks=self.forks, functions=self.scripting.texts, usage=self.accesses.usage
         )
-        self.snapshots.keyless.append(self.search)
+        self.snapshots.aux_data.append(self.search)
         stream = Stream()
         writer = AofWriter(
             self.context,
@@ -307,7 +307,7 @@ class Services:
         )
         self.cron.every_round.append(self.aof.tick)
         self.cron.due_in_s.append(writer.due_in_s)
-        self.saving = Saving(
+        self.saving = SnapshotSaver(
             self.context,
             forks=self.forks,
             snapshots=self.snapshots,
@@ -315,7 +315,7 @@ class Services:
             is_replica=self._has_primary,
             die=log.die,
         )
-        self.loads = Loads(self.context)
+        self.loads = RestoreJobs(self.context)
         self.replication = Replication(
             self.context,
             lazyfree=self.lazyfree,
@@ -327,7 +327,7 @@ class Services:
             snapshots=self.snapshots,
             aof=self.aof,
             loads=self.loads,
-            take_keyless=self.take_keyless,
+            take_aux_data=self.take_aux_data,
             losses=self.search.losses_of,
             stream=stream,
             new_client=self.new_client,
@@ -335,7 +335,7 @@ class Services:
             is_importing=self.is_importing,
         )
 
-    def take_keyless(self, file: RdbLoader) -> None:
+    def take_aux_data(self, file: RdbLoader) -> None:
         """Replaces the functions and the indexes with those of a file whose keys have been loaded."""
         self.scripting.take(file.functions)
         self.search.take_records(file.search, self.log)
@@ -359,10 +359,10 @@ class Services:
             )
         self.searches = Searches(self.config, self.clients, self.loop.end_turn)
         core = None if self.cluster is None else self.cluster.core
-        scheduler = Scheduler(
+        scheduler = QueryScheduler(
             self.context, is_alone=lambda: not runs_in_parallel() and StateFlag.BUSY not in self.server_state
         )
-        self.spanning = SpanningQueries(
+        self.fanout = FanoutQueries(
             self.context,
             scheduler=scheduler,
             core=core,
@@ -435,10 +435,12 @@ class Services:
         self.scripting.subscribers, cluster.on_note[SUBSCRIBER_NOTES] = counts, counts.received
         self.cron.every_second.append(counts.every_second)
 
-    def _make_exchange(self, cluster: Cluster) -> Exchange:
-        from node.search.catalog.exchange import Exchange  # only a cluster that uses search loads it
+    def _make_exchange(self, cluster: Cluster) -> CatalogExchange:
+        from node.search.catalog.exchange import CatalogExchange  # only a cluster that uses search loads it
 
-        return Exchange(self.context, search=self.search, cluster=cluster, propagation=self.propagation)
+        return CatalogExchange(
+            self.context, search=self.search, cluster=cluster, propagation=self.propagation
+        )
 
     def _make_eviction(self) -> None:
         self.eviction = Eviction(
@@ -457,11 +459,11 @@ class Services:
         self.cron.every_round += [self.eviction.relieve, client_eviction.tick]
         self.clients.on_pause.append(self.eviction.start_afresh)
 
-    def _make_moving(self) -> Moving:
-        return Moving(
+    def _make_moving(self) -> KeyMigrator:
+        return KeyMigrator(
             self.context,
             flight=KeysInFlight(self.context, watchers=self.effects.slot_watchers),
-            targets=Targets(
+            targets=TargetPool(
                 lambda: self.config[directives.BIND_SOURCE_ADDR], self.faults.may_reach, self.tls.to_node
             ),
             apply_removed=self.apply_changes,
@@ -469,18 +471,18 @@ class Services:
             in_cluster=self.cluster is not None,
         )
 
-    def _make_serving(self, lines: Mapping[str, Sequence[Line]]) -> None:
+    def _make_serving(self, lines: Mapping[str, Sequence[ConfigLine]]) -> None:
         """The commands, and what runs them."""
         config = self.config
-        self.reload = Reload(
+        self.reload = SnapshotReloader(
             self.context,
             accesses=self.accesses,
             saving=self.saving,
-            take_keyless=self.take_keyless,
+            take_aux_data=self.take_aux_data,
             losses=self.search.losses_of,
             is_replica=self.is_replica,
         )
-        self.lifecycle = Lifecycle(
+        self.lifecycle = ShutdownManager(
             self.context,
             loading=self.loading,
             saving=self.saving,
@@ -550,12 +552,12 @@ class Services:
             nursery.start_soon(self.proxy.run, lambda _has_owners: None)
         return self.proxy
 
-    def _make_sentinels(self, lines: Sequence[Line]) -> Sentinels:
+    def _make_sentinels(self, lines: Sequence[ConfigLine]) -> SentinelService:
         """`lines` are the configuration lines that start with `sentinel`. Raises ConfigFileError."""
-        from node.sentinel.service import Sentinels  # only sentinels need to import it
+        from node.sentinel.service import SentinelService  # only sentinels need to import it
 
         rng = random.Random(secrets.randbits(64))
-        return Sentinels(self.context, pubsub=self.pubsub, tls=self.tls, lines=lines, rng=rng)
+        return SentinelService(self.context, pubsub=self.pubsub, tls=self.tls, lines=lines, rng=rng)
 
     def _for_handlers(self) -> list[object]:
         """The services that command handlers may ask for: see node.registry.spec."""
@@ -567,7 +569,7 @@ class Services:
             self.loads,
             self.search,
             self.searches,
-            self.spanning,
+            self.fanout,
             self.acceptor,
             self.replication,
             self.replication.primary,

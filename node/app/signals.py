@@ -18,12 +18,12 @@ import trio
 
 from node.config.config import Config
 from node.config.table import SHUTDOWN_ON_SIGINT, SHUTDOWN_ON_SIGTERM
-from node.housekeeping.shutdown import Lifecycle, ShutdownOptions
+from node.housekeeping.shutdown import ShutdownManager, ShutdownOptions
 from node.observe.log import Log
 
 
 @contextmanager
-def shutdown_signals(config: Config, lifecycle: Lifecycle, log: Log) -> Iterator[None]:
+def shutdown_signals(config: Config, lifecycle: ShutdownManager, log: Log) -> Iterator[None]:
     """Inside this context, signals request a shutdown and SIGHUP is ignored. Enter it from a trio task."""
     token = trio.lowlevel.current_trio_token()
     asked: list[str] = []  # requests that the loop has not handled yet

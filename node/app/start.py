@@ -15,7 +15,7 @@ from node.app.wire_workers import worker_count
 from node.base.garbage_collection import undisturbed
 from node.base.version import REDIS_VERSION, SHOAL_VERSION
 from node.cluster.nodes_file import NodesFileError
-from node.config.file import ConfigFileError, Startup, load, parse_arguments
+from node.config.file import ConfigFileError, StartupConfig, load, parse_arguments
 from node.config.table import DAEMONIZE
 from node.net.listen import ListenError
 from node.observe.internal_errors import log_internal_error
@@ -91,7 +91,7 @@ def _agrees(question: str) -> bool:
         return False
 
 
-def serve(startup: Startup, given: bool) -> int:
+def serve(startup: StartupConfig, given: bool) -> int:
     """Runs a node with this configuration; returns the exit status."""
     config = startup.config
     log = open_log(config, lambda: "X" if startup.as_sentinel else "M")

@@ -15,8 +15,8 @@ from node.observe.constant_fields import add_never
 from node.observe.info import Derived, Fields, If, Info, Of
 from node.observe.metrics import NodeMetrics
 from node.observe.pause_info import PauseInfo
-from node.observe.proxy_figures import Share
-from node.observe.sections import Observed, add_sections
+from node.observe.proxy_figures import ProxyFigures
+from node.observe.sections import SectionSources, add_sections
 from node.replication.info import add_replication
 
 if TYPE_CHECKING:
@@ -47,11 +47,11 @@ def _cluster_info(services: Services) -> dict[str, str]:
 def _add_info(services: Services) -> None:
     """Registers the sources of INFO's fields, in Redis's order."""
     info = services.info
-    clients = services.clients_survey
+    clients = services.client_buffers
     services.cron.every_round.append(clients.step)
     services.cron.due_in_s.append(clients.due_in_s)
     backlog = Of(services.replication.stream, "backlog")
-    observed = Observed(
+    observed = SectionSources(
         config=services.config,
         identity=services.identity,
         stats=services.stats,
@@ -117,7 +117,7 @@ def _add_info(services: Services) -> None:
     _add_cluster_info(info, services.cluster, services.migrations)
     add_never(info)
     if services.cluster is not None:
-        share = Share(services.identity, services.stats, services.table, services.clients)
+        share = ProxyFigures(services.identity, services.stats, services.table, services.clients)
         share.add_sections(info)
         services.cron.every_second.append(share.sample)
     if (sentinels := services.sentinels) is not None:

@@ -12,7 +12,7 @@ from node.app.services import Services
 from node.base.state import StateFlag
 from node.config import table as directives
 from node.config.directive import ConfigError
-from node.config.file import Startup
+from node.config.file import StartupConfig
 from node.config.kinds import AUTO
 from node.config.limits import replica_output_limit
 from node.dispatch.exclusion import exclusive_count, exclusive_ns, reset_exclusive_times
@@ -29,7 +29,7 @@ _THREADED = (
 )  # fmt: skip
 
 
-def worker_count(startup: Startup) -> int:
+def worker_count(startup: StartupConfig) -> int:
     """Raises CannotStartError."""
     config, wanted = startup.config, startup.config[directives.WORKER_THREADS]
     if startup.as_sentinel:

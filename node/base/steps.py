@@ -17,7 +17,7 @@ _STEP_PIECES, _STEP_BYTES = 1024, 1 << 19
 LATE = b"Timeout limit was reached"
 
 
-class LateError(CommandError):
+class DeadlineError(CommandError):
     def __init__(self) -> None:
         super().__init__(LATE)
 
@@ -33,7 +33,7 @@ def at_once(steps: Steps[T]) -> T:
 
 
 def until(steps: Steps[T], deadline_s: float) -> Steps[T]:
-    """Runs `steps` until a time of `time.monotonic`. Raises LateError if some are left then."""
+    """Runs `steps` until a time of `time.monotonic`. Raises DeadlineError if some are left then."""
     with closing(steps):
         while True:
             try:
@@ -42,7 +42,7 @@ def until(steps: Steps[T], deadline_s: float) -> Steps[T]:
                 result: T = done.value
                 return result
             if monotonic() >= deadline_s:
-                raise LateError
+                raise DeadlineError
             yield
 
 

@@ -1,6 +1,6 @@
 """The cluster bus on sockets: links opened and accepted, frames in and out.
 
-The bus carries out the core's effects (open, send, close) and reports what happened (`Events`); it decides
+The bus carries out the core's effects (open, send, close) and reports what happened (`BusEvents`); it decides
 nothing. All links share one poller, so a link costs nothing while it is quiet. A *round* reports
 what was read from the ready links, for at most SLICE_S. Frames are gathered per link until `flush`, which
 takes one system call for each link. Bytes that the socket does not take wait until it is ready, so one slow
@@ -47,7 +47,7 @@ Report = tuple[int, Callable[[], None]]
 """Something that happened on a link, after the epoch by which it is sorted."""
 
 
-class Events(Protocol):
+class BusEvents(Protocol):
     """What the bus reports; what it has already read is reported even after CloseLink."""
 
     def accepted(self, peer_ip: str, local_ip: str) -> LinkId: ...
@@ -63,7 +63,7 @@ class Events(Protocol):
         """Calls `serve`, which reports any number of events, and then calls `Bus.flush`."""
 
 
-class Secure(Protocol):
+class TlsWrapper(Protocol):
     """Wraps a plain connection, `opened` by us or accepted, in TLS; returns None if the bus is plain."""
 
     def __call__(self, plain: socket.socket, /, *, opened: bool) -> TlsSocket | None: ...
@@ -78,14 +78,14 @@ class Bus:
 
     def __init__(
         self,
-        events: Events,
+        events: BusEvents,
         loop: EventLoop,
         traffic: Traffic,
         *,
         timeout_s: Callable[[], float],
         rest_s: Callable[[], float],
         source_address: Callable[[], str | None],
-        secure: Secure,
+        secure: TlsWrapper,
         warn: Callable[[str], None],
         serve_in: Callable[[float], None],
     ) -> None:

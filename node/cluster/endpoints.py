@@ -26,7 +26,7 @@ from node.config.table import CLUSTER_INSIDE_NETWORKS, CLUSTER_PREFERRED_ENDPOIN
 BY_ADDRESS = "ip"
 
 
-class Audience(NamedTuple):
+class EndpointPreference(NamedTuple):
     """A class of clients that get the same endpoints. `kind` is `ip`, `hostname` or `unknown-endpoint`.
     `inside`: they are in the nodes' own network. `over_ipv6` and `over_tls`: how they connected. `tls_first`:
     nodes announce their TLS ports first.
@@ -68,13 +68,15 @@ class Audience(NamedTuple):
         return (member.client_ipv6 if self.over_ipv6 else member.client_ipv4) or member.ip
 
 
-def audience(config: Config, client_address: bytes, *, over_tls: bool = False) -> Audience:
+def audience(config: Config, client_address: bytes, *, over_tls: bool = False) -> EndpointPreference:
     """The audience of a client at `host:port` (`[v6]:port`)."""
     networks, tls_first = config[CLUSTER_INSIDE_NETWORKS], config[TLS_CLUSTER]
     if networks and _is_in(networks, client_address):
-        return Audience(BY_ADDRESS, inside=True, over_tls=over_tls, tls_first=tls_first)
+        return EndpointPreference(BY_ADDRESS, inside=True, over_tls=over_tls, tls_first=tls_first)
     kind = config[CLUSTER_PREFERRED_ENDPOINT_TYPE]
-    return Audience(kind, over_ipv6=client_address.startswith(b"["), over_tls=over_tls, tls_first=tls_first)
+    return EndpointPreference(
+        kind, over_ipv6=client_address.startswith(b"["), over_tls=over_tls, tls_first=tls_first
+    )
 
 
 def _is_in(networks: tuple[Network, ...], client_address: bytes) -> bool:

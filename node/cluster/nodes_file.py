@@ -32,7 +32,7 @@ from gossip import nodes_conf
 from gossip.errors import NodesConfError
 from gossip.state import ClusterState
 from node.base.platform import sync_data
-from node.cluster.preallocation import Reserve
+from node.cluster.preallocation import PreallocatedSpace
 
 SECTOR_BYTES = 512
 RETIRED_MAX = 64
@@ -53,7 +53,9 @@ class NodesFile:
         self.path = path
         self._descriptor = -1
         self._retired: list[int] = []  # descriptors of versions that were replaced
-        self._reserve: Reserve | None = None  # preallocated space for lines appended to the current version
+        self._reserve: PreallocatedSpace | None = (
+            None  # preallocated space for lines appended to the current version
+        )
         self._last_line = (0, b"")  # of the current version: its offset and contents
         self._version = self._synced_version = 0
         self._before_sync = before_sync  # called in the thread that syncs
@@ -149,7 +151,7 @@ class NodesFile:
         if len(slots) <= ADDED_MAX:
             with suppress(OSError):
                 if self._reserve is None:
-                    self._reserve = Reserve(self._descriptor)
+                    self._reserve = PreallocatedSpace(self._descriptor)
                 if self._reserve.add(nodes_conf.added_lines(state, slots)):
                     return
         self.save(state, fsync=False)  # this raises if a disk error persists

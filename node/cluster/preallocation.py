@@ -13,7 +13,7 @@ from mmap import PAGESIZE, mmap
 RESERVE_BYTES = 64 * 1024
 
 
-class Reserve:
+class PreallocatedSpace:
     """Space after the current contents of `descriptor`'s file, which must be open for reading and writing.
 
     Raises OSError if the space cannot be allocated.

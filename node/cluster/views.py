@@ -14,7 +14,7 @@ from gossip.member import Link, Member
 from gossip.messages import MessageType, NodeFlag
 from gossip.nodes_conf import node_line, record_of
 from gossip.slots import SLOT_COUNT
-from node.cluster.endpoints import Audience
+from node.cluster.endpoints import EndpointPreference
 from node.cluster.service import Cluster
 from node.config import table as directives
 from node.config.config import Config
@@ -43,7 +43,7 @@ class Endpoint(NamedTuple):
     metadata: list[tuple[str, str]]
 
 
-def endpoint(member: Member, audience: Audience) -> Endpoint:
+def endpoint(member: Member, audience: EndpointPreference) -> Endpoint:
     """How clients of an audience find a member."""
     metadata: list[tuple[str, str]] = []
     if audience.kind != "ip":
@@ -77,7 +77,7 @@ class NodeLine(NamedTuple):
     slots: str
 
 
-def node_lines(cluster: Cluster, members: Iterable[Member], audience: Audience) -> list[NodeLine]:
+def node_lines(cluster: Cluster, members: Iterable[Member], audience: EndpointPreference) -> list[NodeLine]:
     """Returns the lines of CLUSTER NODES.
 
     A copy hides the addresses of other nodes, which belong to the real cluster.

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import secrets
 
-from node.acl.log import Entry
+from node.acl.log import AclLogEntry
 from node.acl.selector import Selector
 from node.acl.service import Acl
 from node.acl.user import User
@@ -18,7 +18,7 @@ from node.client.long_replies import LongReplies
 from node.registry.args import integer
 from node.registry.command import Command
 from node.registry.help import help_reply
-from node.registry.registry import Table
+from node.registry.registry import CommandTable
 from node.registry.spec import ADMIN, LOADING, NOSCRIPT, STALE, Route, Trait, command, container
 from node.resp.encode import OK, Encoder, array, bulk, bulks
 from node.resp.encode import integer as number
@@ -187,10 +187,10 @@ def cat(acl: Acl, _client: Client, argv: list[bytes]) -> bytes:
 
 
 @command(
-    b"ACL|DRYRUN", arity=-4, group="server", since="7.0.0", flags=_ADMIN, needs=(Acl, Table),
+    b"ACL|DRYRUN", arity=-4, group="server", since="7.0.0", flags=_ADMIN, needs=(Acl, CommandTable),
     complexity="O(1).", route=Route.HERE,
 )  # fmt: skip
-def dryrun(acl: Acl, table: Table, client: Client, argv: list[bytes]) -> bytes:
+def dryrun(acl: Acl, table: CommandTable, client: Client, argv: list[bytes]) -> bytes:
     """Checks whether a user may run a command, without running it."""
     user, request = acl.users.get(argv[2]), argv[3:]
     if user is None:
@@ -204,7 +204,7 @@ def dryrun(acl: Acl, table: Table, client: Client, argv: list[bytes]) -> bytes:
     return OK if denial is None else bulk(denial.full_text())
 
 
-def _meant(table: Table, request: list[bytes]) -> Command | None:
+def _meant(table: CommandTable, request: list[bytes]) -> Command | None:
     found = table.lookup(request[0])
     if found is not None and found.subcommands and len(request) > 1:
         return found.subcommands.get(request[1].upper())
@@ -225,7 +225,7 @@ def log(acl: Acl, replies: LongReplies, client: Client, argv: list[bytes]) -> by
     return replies.array(client, acl.log.entries[:count], lambda entry: _entry_reply(entry, client))
 
 
-def _entry_reply(entry: Entry, client: Client) -> bytes:
+def _entry_reply(entry: AclLogEntry, client: Client) -> bytes:
     fields = (
         (b"count", number(entry.count)),
         (b"reason", bulk(_REASONS[entry.reason].encode())),

@@ -15,7 +15,7 @@ from node.client.client import Client, ReplyMode
 from node.client.lines import LISTED_AT_ONCE, client_line, client_lines
 from node.client.long_replies import LongReplies
 from node.client.registry import Clients
-from node.commands.client_filters import NOT_POSITIVE_ID, Asked, chosen
+from node.commands.client_filters import NOT_POSITIVE_ID, FilterContext, chosen
 from node.config.config import Config
 from node.config.table import IMPORT_MODE
 from node.registry.args import SYNTAX, integer
@@ -72,7 +72,7 @@ def list_(
     if len(argv) == 2 and not client.origin_id:
         candidates, fits = list(clients.by_id.values()), None
     else:
-        asked = Asked(client, acl, now_ms)
+        asked = FilterContext(client, acl, now_ms)
         candidates, fits = chosen(clients, asked, argv[2:], skip_me=False, not_an_id=b"ERR Invalid client ID")
     if len(candidates) > LISTED_AT_ONCE:
         return _list_in_slices(clients, replies, client, argv, candidates, fits)
@@ -189,7 +189,7 @@ def kill(clients: Clients, acl: Acl, client: Client, argv: list[bytes]) -> bytes
             raise CommandError(b"ERR No such client")
         _kill(killed, caller)
         return OK
-    asked = Asked(caller, acl, clients.clock.steady_ms)
+    asked = FilterContext(caller, acl, clients.clock.steady_ms)
     candidates, fits = chosen(clients, asked, argv[2:], skip_me=True, not_an_id=NOT_POSITIVE_ID)
     killed = list(filter(fits, candidates))
     _kill(killed, caller)

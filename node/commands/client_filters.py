@@ -21,7 +21,7 @@ from node.config.kinds import INT_MAX
 from node.registry.args import SYNTAX, integer
 
 Wanted = Callable[[Client], bool]
-Reader = Callable[["Asked", bytes, bytes], Wanted]
+Reader = Callable[["FilterContext", bytes, bytes], Wanted]
 """Builds a filter from an option's name and value. Raises CommandError."""
 
 _NOT = b"NOT-"
@@ -36,7 +36,7 @@ _TYPES = {
 NOT_POSITIVE_ID = b"ERR client-id should be greater than 0"
 
 
-class Asked(NamedTuple):
+class FilterContext(NamedTuple):
     """The context of the request: the caller and the time."""
 
     caller: Client
@@ -53,14 +53,16 @@ def client_type(client: Client) -> bytes:
     return b"pubsub" if client.is_subscribed else b"normal"
 
 
-class Chosen(NamedTuple):
+class ClientSelection(NamedTuple):
     """The clients that a request concerns are the `candidates` for which `fits` is true."""
 
     candidates: list[Client]
     fits: Wanted
 
 
-def chosen(clients: Clients, asked: Asked, args: list[bytes], *, skip_me: bool, not_an_id: bytes) -> Chosen:
+def chosen(
+    clients: Clients, asked: FilterContext, args: list[bytes], *, skip_me: bool, not_an_id: bytes
+) -> ClientSelection:
     """Parses the filters in `args`; without any, all clients fit. `skip_me` is the default of SKIPME, and
     `not_an_id` the error for an invalid id. Raises CommandError.
     """
@@ -96,7 +98,7 @@ def chosen(clients: Clients, asked: Asked, args: list[bytes], *, skip_me: bool, 
             return False
         return all(passes(client) for passes in wanted.values())
 
-    return Chosen(candidates, fits)
+    return ClientSelection(candidates, fits)
 
 
 def _read_ids(args: list[bytes], position: int, ids: dict[int, None], not_an_id: bytes) -> int:
@@ -120,7 +122,7 @@ def _id(number: int) -> int:
     return number
 
 
-def _filter(asked: Asked, option: bytes, value: bytes) -> Wanted:
+def _filter(asked: FilterContext, option: bytes, value: bytes) -> Wanted:
     read = _READERS.get(option)
     if read is not None:
         return read(asked, option, value)
@@ -131,20 +133,22 @@ def _filter(asked: Asked, option: bytes, value: bytes) -> Wanted:
     return lambda client: not fits(client)
 
 
-def _type(_asked: Asked, _option: bytes, value: bytes) -> Wanted:
+def _type(_asked: FilterContext, _option: bytes, value: bytes) -> Wanted:
     wanted = _TYPES.get(value.lower())
     if wanted is None:
         raise CommandError(b"ERR Unknown client type '%b'" % value)
     return lambda client: client_type(client) == wanted
 
 
-def _user(asked: Asked, _option: bytes, value: bytes) -> Wanted:
+def _user(asked: FilterContext, _option: bytes, value: bytes) -> Wanted:
     if not asked.acl.has_user(value):
         raise CommandError(b"ERR No such user '%b'" % value)
     return lambda client: client.authenticated and client.user == value
 
 
-def _at_least_s(asked: Asked, option: bytes, value: bytes, since_ms: Callable[[Client], int]) -> Wanted:
+def _at_least_s(
+    asked: FilterContext, option: bytes, value: bytes, since_ms: Callable[[Client], int]
+) -> Wanted:
     name = option.lower()
     least_s = integer(value, b"ERR %b is not an integer or out of range" % name)
     if least_s < 1:
@@ -160,17 +164,17 @@ def _letters(option: bytes, value: bytes, known: bytes, what: bytes) -> frozense
     return frozenset(value)
 
 
-def _flags(_asked: Asked, option: bytes, value: bytes) -> Wanted:
+def _flags(_asked: FilterContext, option: bytes, value: bytes) -> Wanted:
     letters = _letters(option, value, FLAGS, b"flags")
     return lambda client: letters <= set(client_flags(client))
 
 
-def _capa(_asked: Asked, option: bytes, value: bytes) -> Wanted:
+def _capa(_asked: FilterContext, option: bytes, value: bytes) -> Wanted:
     letters = _letters(option, value, b"r", b"capa")
     return lambda client: letters <= set(capabilities(client))
 
 
-def _db(asked: Asked, option: bytes, value: bytes) -> Wanted:
+def _db(asked: FilterContext, option: bytes, value: bytes) -> Wanted:
     last = len(asked.caller.databases) - 1
     index = integer(value, b"ERR %b is not an integer or out of range" % option)
     if abs(index) > INT_MAX:
@@ -180,7 +184,7 @@ def _db(asked: Asked, option: bytes, value: bytes) -> Wanted:
     return lambda client: client.db.index == index
 
 
-def _ip(_asked: Asked, _option: bytes, value: bytes) -> Wanted:
+def _ip(_asked: FilterContext, _option: bytes, value: bytes) -> Wanted:
     return lambda client: client.address.rpartition(b":")[0].strip(b"[]") == value.strip(b"[]")
 
 

@@ -10,7 +10,7 @@ from gossip.member import Member
 from node.base.errors import CommandError
 from node.client.client import Client
 from node.cluster import views
-from node.cluster.endpoints import Audience, audience
+from node.cluster.endpoints import EndpointPreference, audience
 from node.cluster.routing import copy_error
 from node.cluster.service import Cluster
 from node.commands.cluster_access import ClusterAccess
@@ -102,7 +102,7 @@ def nodes(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     return client.reply.verbatim("\n".join([*views.completed(cluster, lines), ""]).encode())
 
 
-def _audience(access: ClusterAccess, client: Client) -> Audience:
+def _audience(access: ClusterAccess, client: Client) -> EndpointPreference:
     return audience(access.config, client.address, over_tls=client.over_tls)
 
 
@@ -138,7 +138,7 @@ def slots(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     return cluster.cached(key, lambda: _slots(cluster, client, audience, offset))
 
 
-def _slots(cluster: Cluster, client: Client, audience: Audience, own_offset: int) -> bytes:
+def _slots(cluster: Cluster, client: Client, audience: EndpointPreference, own_offset: int) -> bytes:
     entries = []
     shards: dict[str, bytes] = {}  # each shard's nodes, encoded once for all of its ranges
     for first, last, members in views.slot_ranges(cluster, own_offset):
@@ -179,7 +179,7 @@ def shards(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
 
 
 def _shards(
-    cluster: Cluster, client: Client, audience: Audience, is_loading: bool
+    cluster: Cluster, client: Client, audience: EndpointPreference, is_loading: bool
 ) -> tuple[list[Member], bytes]:
     """The members in the order of the reply, and the reply with a `%d` for each one's replication offset."""
     entries = []
@@ -197,7 +197,7 @@ def _shards(
     return [member for members in shards for member in members], template
 
 
-def _shard_node(client: Client, audience: Audience, member: Member, is_loading: bool) -> bytes:
+def _shard_node(client: Client, audience: EndpointPreference, member: Member, is_loading: bool) -> bytes:
     host = audience.host(member)
     plain_port, tls_port = audience.ports(member)
     facts: list[tuple[bytes, bytes]] = [(b"id", bulk(member.node_id.encode()))]

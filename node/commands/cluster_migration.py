@@ -122,7 +122,7 @@ def syncslots(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes
             migrations.tracking.follow(client)
             migrations.tracking.task(argv)
         elif arg == b"LEAVING":
-            migrations.departures.slots = read_slots(argv, 3) if len(argv) > 3 else SlotSet()
+            migrations.exported_slots.slots = read_slots(argv, 3) if len(argv) > 3 else SlotSet()
         return OK
     if arg in _ON_A_LINK:
         raise CommandError(b"ERR CLUSTER SYNCSLOTS %b should only be used by slot migration clients" % arg)

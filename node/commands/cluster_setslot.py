@@ -93,7 +93,7 @@ def setslot(
     return Block(b"wait", order.deadline_ms, lambda: _NO_REPLICAS, forget)
 
 
-class _Order(NamedTuple):
+class _SetSlotRequest(NamedTuple):
     """The action, and the other node's id ("" for STABLE).
 
     `waits`: whether to wait for the replicas and the disk, until `deadline_ms` (None: no limit).
@@ -105,7 +105,7 @@ class _Order(NamedTuple):
     deadline_ms: int | None
 
 
-def _order(client: Client, argv: list[bytes]) -> _Order:
+def _order(client: Client, argv: list[bytes]) -> _SetSlotRequest:
     """Parses the arguments of SETSLOT. Raises CommandError."""
     action = _ACTIONS.get(argv[3].upper())
     if action is None:
@@ -115,10 +115,10 @@ def _order(client: Client, argv: list[bytes]) -> _Order:
         raise CommandError(_BAD_ACTION)
     node_id = node_argument(argv[4]) if end > 4 else ""
     if len(argv) == end:
-        return _Order(action, node_id, False, None)
+        return _SetSlotRequest(action, node_id, False, None)
     if argv[end].upper() != b"TIMEOUT":
         raise CommandError(_BAD_ACTION)
-    return _Order(action, node_id, True, deadline_ms(client, argv[end + 1]))
+    return _SetSlotRequest(action, node_id, True, deadline_ms(client, argv[end + 1]))
 
 
 def _informed(replication: Replication) -> list[Replica]:

@@ -20,7 +20,7 @@ from node.commands.cluster_access import ClusterAccess
 from node.commands.cluster_admin import slot_argument
 from node.engine.keyspace.slots import Slots
 from node.observe.slot_counters import SlotCounters
-from node.observe.slot_stats import Report
+from node.observe.slot_stats import SlotStatsReport
 from node.registry.args import SYNTAX, bounded
 from node.registry.spec import LOADING, STALE, Route, command
 
@@ -62,7 +62,7 @@ def slot_stats(
     count = len(slots)
     rows = min(count, limit)
     samples = _samples(count if metric == "memory-bytes" else rows)
-    report = Report(totals, count, samples, client.reply.version == 3, metric, descending)
+    report = SlotStatsReport(totals, count, samples, client.reply.version == 3, metric, descending)
 
     def pieces() -> Iterator[bytes]:
         yield b"*%d\r\n" % rows

@@ -15,7 +15,7 @@ from node.registry.command import Command
 from node.registry.docs import command_info, docs_pieces, in_category, info_pieces, key_flags
 from node.registry.help import help_reply
 from node.registry.keyspec import KeyFlag
-from node.registry.registry import Table
+from node.registry.registry import CommandTable
 from node.registry.spec import LOADING, NO_MANDATORY_KEYS, STALE, Route, Trait, command
 from node.registry.variable_flags import flags_of_request
 from node.resp.encode import Encoder, array, bulk, bulks, integer
@@ -27,16 +27,16 @@ _UNORDERED = ("nondeterministic_output_order",)
 
 @command(
     b"COMMAND", arity=-1, group="server", since="2.8.13", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(N), N: commands", tips=_UNORDERED, needs=(Table, LongReplies), route=Route.ANYWHERE,
+    complexity="O(N), N: commands", tips=_UNORDERED, needs=(CommandTable, LongReplies), route=Route.ANYWHERE,
     traits=Trait.QUIET,
 )  # fmt: skip
-def command_(table: Table, replies: LongReplies, client: Client, _argv: list[bytes]) -> bytes | Block:
+def command_(table: CommandTable, replies: LongReplies, client: Client, _argv: list[bytes]) -> bytes | Block:
     """Describes all commands."""
     return _of_all(table, replies, client, info_pieces)
 
 
 def _of_all(
-    table: Table,
+    table: CommandTable,
     replies: LongReplies,
     client: Client,
     describe: Callable[[list[Command], Encoder], Iterator[bytes]],
@@ -53,26 +53,26 @@ def _of_all(
 
 @command(
     b"COMMAND|COUNT", arity=2, group="server", since="2.8.13", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(1)", needs=Table, route=Route.ANYWHERE, traits=Trait.QUIET,
+    complexity="O(1)", needs=CommandTable, route=Route.ANYWHERE, traits=Trait.QUIET,
 )  # fmt: skip
-def count(table: Table, _client: Client, _argv: list[bytes]) -> bytes:
+def count(table: CommandTable, _client: Client, _argv: list[bytes]) -> bytes:
     """Counts the commands."""
     return integer(len(table.commands))
 
 
 @command(
     b"COMMAND|INFO", arity=-2, group="server", since="2.8.13", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(N), N: commands returned", tips=_UNORDERED, needs=(Table, LongReplies),
+    complexity="O(N), N: commands returned", tips=_UNORDERED, needs=(CommandTable, LongReplies),
     route=Route.ANYWHERE, traits=Trait.QUIET,
 )  # fmt: skip
-def info(table: Table, replies: LongReplies, client: Client, argv: list[bytes]) -> bytes | Block:
+def info(table: CommandTable, replies: LongReplies, client: Client, argv: list[bytes]) -> bytes | Block:
     """Describes the named commands, or all."""
     if len(argv) == 2:
         return command_(table, replies, client, argv)
     return array([_info(table, table.find(name), client.reply) for name in argv[2:]])
 
 
-def _info(table: Table, found: Command | None, encoder: Encoder) -> bytes:
+def _info(table: CommandTable, found: Command | None, encoder: Encoder) -> bytes:
     if found is None:
         return encoder.null
     kept, name = table.descriptions, (found, encoder.version)
@@ -81,10 +81,10 @@ def _info(table: Table, found: Command | None, encoder: Encoder) -> bytes:
 
 @command(
     b"COMMAND|DOCS", arity=-2, group="server", since="7.0.0", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(N), N: commands returned", tips=_UNORDERED, needs=(Table, LongReplies),
+    complexity="O(N), N: commands returned", tips=_UNORDERED, needs=(CommandTable, LongReplies),
     route=Route.ANYWHERE, traits=Trait.QUIET,
 )  # fmt: skip
-def docs(table: Table, replies: LongReplies, client: Client, argv: list[bytes]) -> bytes | Block:
+def docs(table: CommandTable, replies: LongReplies, client: Client, argv: list[bytes]) -> bytes | Block:
     """Documents the named commands, or all."""
     if len(argv) == 2:
         return _of_all(table, replies, client, docs_pieces)
@@ -94,9 +94,9 @@ def docs(table: Table, replies: LongReplies, client: Client, argv: list[bytes]) 
 
 @command(
     b"COMMAND|LIST", arity=-2, group="server", since="7.0.0", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(N), N: commands", tips=_UNORDERED, needs=Table, route=Route.ANYWHERE,
+    complexity="O(N), N: commands", tips=_UNORDERED, needs=CommandTable, route=Route.ANYWHERE,
 )  # fmt: skip
-def list_(table: Table, _client: Client, argv: list[bytes]) -> bytes:
+def list_(table: CommandTable, _client: Client, argv: list[bytes]) -> bytes:
     """Lists the names of all commands, or of those that match a filter."""
     if len(argv) == 2:
         return bulks(each.title for each in table.walk())
@@ -115,9 +115,9 @@ def list_(table: Table, _client: Client, argv: list[bytes]) -> bytes:
 
 @command(
     b"COMMAND|GETKEYS", arity=-3, group="server", since="2.8.13", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(N), N: arguments", needs=Table, route=Route.ANYWHERE, traits=Trait.QUIET,
+    complexity="O(N), N: arguments", needs=CommandTable, route=Route.ANYWHERE, traits=Trait.QUIET,
 )  # fmt: skip
-def getkeys(table: Table, _client: Client, argv: list[bytes]) -> bytes:
+def getkeys(table: CommandTable, _client: Client, argv: list[bytes]) -> bytes:
     """Finds the keys in a request."""
     request = argv[2:]
     return bulks([request[position] for position, _ in _keys(_keyed(table, request), request)])
@@ -125,10 +125,10 @@ def getkeys(table: Table, _client: Client, argv: list[bytes]) -> bytes:
 
 @command(
     b"COMMAND|GETKEYSANDFLAGS", arity=-3, group="server", since="7.0.0", flags=_FLAGS,
-    categories=_CONNECTION, needs=Table,
+    categories=_CONNECTION, needs=CommandTable,
     complexity="O(N), N: arguments", route=Route.ANYWHERE,
 )  # fmt: skip
-def getkeysandflags(table: Table, client: Client, argv: list[bytes]) -> bytes:
+def getkeysandflags(table: CommandTable, client: Client, argv: list[bytes]) -> bytes:
     """Finds the keys in a request, with flags for how each is accessed."""
     request, entries = argv[2:], []
     found = _keyed(table, request)
@@ -139,7 +139,7 @@ def getkeysandflags(table: Table, client: Client, argv: list[bytes]) -> bytes:
     return array(entries)
 
 
-def _keyed(table: Table, request: list[bytes]) -> Command:
+def _keyed(table: CommandTable, request: list[bytes]) -> Command:
     """The command of a request that may have keys."""
     found = _meant(table, request)
     if found is None:
@@ -161,7 +161,7 @@ def _keys(found: Command, request: list[bytes]) -> list[tuple[int, KeyFlag]]:
     return keys
 
 
-def _meant(table: Table, request: list[bytes]) -> Command | None:
+def _meant(table: CommandTable, request: list[bytes]) -> Command | None:
     """The command of a request, or its subcommand."""
     found = table.lookup(request[0])
     if found is not None and found.subcommands and len(request) > 1:

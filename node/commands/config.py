@@ -15,10 +15,10 @@ from node.dataset.lazyfree import LazyFree
 from node.observe.commandlog import CommandLog
 from node.observe.slot_counters import SlotCounters
 from node.observe.stats import Stats
-from node.persistence.loading import Loading
+from node.persistence.loading import LoadProgress
 from node.registry.args import SYNTAX
 from node.registry.help import help_reply
-from node.registry.registry import Table
+from node.registry.registry import CommandTable
 from node.registry.spec import ADMIN, LOADING, NOSCRIPT, STALE, Route, Trait, command, container
 from node.resp.encode import OK, bulk
 
@@ -59,10 +59,10 @@ def _new_answer(
 
 
 @command(
-    b"CONFIG|SET", arity=-4, group="server", since="2.0.0", flags=_FLAGS, needs=(Config, Loading),
+    b"CONFIG|SET", arity=-4, group="server", since="2.0.0", flags=_FLAGS, needs=(Config, LoadProgress),
     tips=_EVERYWHERE, complexity="O(N), N: directives", route=Route.SESSION,
 )  # fmt: skip
-def set_(config: Config, loading: Loading, client: Client, argv: list[bytes]) -> bytes:
+def set_(config: Config, loading: LoadProgress, client: Client, argv: list[bytes]) -> bytes:
     """Changes configuration parameters; if any value is refused, nothing changes."""
     if len(argv) % 2:
         raise CommandError(SYNTAX)
@@ -84,11 +84,11 @@ def rewrite(config: Config, _client: Client, _argv: list[bytes]) -> bytes:
 
 @command(
     b"CONFIG|RESETSTAT", arity=2, group="server", since="2.0.0", flags=_FLAGS, complexity="O(1)",
-    needs=(Stats, Table, SlotCounters, CommandLog, LazyFree), tips=_EVERYWHERE, route=Route.SESSION,
+    needs=(Stats, CommandTable, SlotCounters, CommandLog, LazyFree), tips=_EVERYWHERE, route=Route.SESSION,
 )  # fmt: skip
 def resetstat(
     stats: Stats,
-    table: Table,
+    table: CommandTable,
     slots: SlotCounters,
     logs: CommandLog,
     lazyfree: LazyFree,

@@ -31,8 +31,8 @@ from node.observe.log import Log
 from node.persistence.aof.errors import AofError
 from node.persistence.aof.service import Aof
 from node.persistence.rdb_loader import LoadError
-from node.persistence.reload import Reload
-from node.persistence.saving import SaveError, Saving
+from node.persistence.reload import SnapshotReloader
+from node.persistence.saving import SaveError, SnapshotSaver
 from node.registry.args import NO_SUCH_KEY, SYNTAX, finite_float, within
 from node.registry.spec import ADMIN, LOADING, NOSCRIPT, STALE, Route, command
 from node.resp.encode import OK, array, error, simple
@@ -55,15 +55,16 @@ SUBCOMMANDS = Subcommands(FAULT_SUBCOMMANDS, SUITE_SUBCOMMANDS)
     b"DEBUG", arity=-2, group="server", since="1.0.0", flags=ADMIN | NOSCRIPT | LOADING | STALE,
     complexity="Depends on the subcommand",
     needs=(
-        Config, Policy, Log, Saving, Reload, Aof, Faults, Scripting, Cron, ClusterAccess, Defrag, Clock,
+        Config, Policy, Log, SnapshotSaver, SnapshotReloader, Aof, Faults, Scripting, Cron,
+        ClusterAccess, Defrag, Clock,
     ), route=Route.ONE_NODE,
 )  # fmt: skip
 def debug(
     config: Config,
     policy: Policy,
     log: Log,
-    saving: Saving,
-    reload: Reload,
+    saving: SnapshotSaver,
+    reload: SnapshotReloader,
     aof: Aof,
     faults: Faults,
     scripting: Scripting,

@@ -24,8 +24,8 @@ from node.housekeeping.cron import Cron
 from node.memory.defrag import Defrag
 from node.observe.log import Log
 from node.persistence.aof.service import Aof
-from node.persistence.reload import Reload
-from node.persistence.saving import Saving
+from node.persistence.reload import SnapshotReloader
+from node.persistence.saving import SnapshotSaver
 from node.registry.help import help_reply
 from node.scripting.service import Scripting
 
@@ -36,8 +36,8 @@ class DebugDeps(NamedTuple):
     config: Config
     policy: Policy
     log: Log
-    saving: Saving
-    reload: Reload
+    saving: SnapshotSaver
+    reload: SnapshotReloader
     aof: Aof
     faults: Faults
     scripting: Scripting

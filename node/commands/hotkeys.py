@@ -9,7 +9,7 @@ from node.base.errors import CommandError
 from node.client.client import Client
 from node.commands.cluster_access import ClusterAccess
 from node.config.kinds import INT_MAX
-from node.observe.hot_keys import HotKeys, Tracked, Wanted
+from node.observe.hot_keys import HotKeys, HotKeysOptions, HotKeysResults
 from node.registry.args import SYNTAX, within
 from node.registry.help import help_reply
 from node.registry.spec import ADMIN, LOADING, NOSCRIPT, STALE, Route, command, container
@@ -48,7 +48,7 @@ def start(hot_keys: HotKeys, access: ClusterAccess, _client: Client, argv: list[
     return OK
 
 
-def _wanted(access: ClusterAccess, argv: list[bytes]) -> Wanted:
+def _wanted(access: ClusterAccess, argv: list[bytes]) -> HotKeysOptions:
     """Parses the options of HOTKEYS START.
 
     METRICS is the first option, and the others may come in any order. Raises CommandError.
@@ -56,7 +56,7 @@ def _wanted(access: ClusterAccess, argv: list[bytes]) -> Wanted:
     if len(argv) < 4 or argv[2].upper() != b"METRICS":
         raise CommandError(_NO_METRICS)
     metrics, position = _metrics(argv)
-    wanted = Wanted(b"CPU" in metrics, b"NET" in metrics)
+    wanted = HotKeysOptions(b"CPU" in metrics, b"NET" in metrics)
     while position < len(argv):
         option, value = argv[position].upper(), argv[position + 1] if position + 1 < len(argv) else None
         if value is None:
@@ -184,7 +184,7 @@ def _range(first: int, last: int) -> bytes:
     return array([number(first)] if first == last else [number(first), number(last)])
 
 
-def _totals(tracked: Tracked) -> Iterator[tuple[bytes, bytes]]:
+def _totals(tracked: HotKeysResults) -> Iterator[tuple[bytes, bytes]]:
     """The totals for all calls, for calls in the selected slots, and for the sampled calls among those."""
     costs, has_slots = tracked.costs, tracked.wanted.slots is not None
     has_samples = has_slots and tracked.wanted.sample_ratio > 1

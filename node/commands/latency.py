@@ -6,11 +6,11 @@ from node.base.errors import CommandError
 from node.client.blocks import Block
 from node.client.client import Client
 from node.client.long_replies import LongReplies
-from node.observe.commandstats import Timing
-from node.observe.latency import Latency
+from node.observe.commandstats import CommandTimer
+from node.observe.latency import LatencyMonitor
 from node.registry.command import Command
 from node.registry.help import help_reply
-from node.registry.registry import Table
+from node.registry.registry import CommandTable
 from node.registry.spec import ADMIN, LOADING, NOSCRIPT, STALE, Route, Trait, command, container
 from node.resp.encode import array, bulk
 from node.resp.encode import integer as number
@@ -23,9 +23,9 @@ container(b"LATENCY", group="server", since="2.8.13", summary="Commands that rep
 
 @command(
     b"LATENCY|LATEST", arity=2, group="server", since="2.8.13", flags=_FLAGS, complexity="O(1)", tips=_TIPS,
-    needs=Latency, route=Route.SESSION, traits=Trait.QUIET,
+    needs=LatencyMonitor, route=Route.SESSION, traits=Trait.QUIET,
 )  # fmt: skip
-def latest(latency: Latency, _client: Client, _argv: list[bytes]) -> bytes:
+def latest(latency: LatencyMonitor, _client: Client, _argv: list[bytes]) -> bytes:
     """Returns the latest spike of each event, and its worst."""
     return array(
         [
@@ -38,9 +38,9 @@ def latest(latency: Latency, _client: Client, _argv: list[bytes]) -> bytes:
 
 @command(
     b"LATENCY|HISTORY", arity=3, group="server", since="2.8.13", flags=_FLAGS, complexity="O(1)", tips=_TIPS,
-    needs=Latency, route=Route.SESSION,
+    needs=LatencyMonitor, route=Route.SESSION,
 )  # fmt: skip
-def history(latency: Latency, _client: Client, argv: list[bytes]) -> bytes:
+def history(latency: LatencyMonitor, _client: Client, argv: list[bytes]) -> bytes:
     """Returns the spikes of an event."""
     event = latency.events.get(argv[2])
     spikes = event.spikes if event is not None else ()
@@ -49,18 +49,18 @@ def history(latency: Latency, _client: Client, argv: list[bytes]) -> bytes:
 
 @command(
     b"LATENCY|RESET", arity=-2, group="server", since="2.8.13", flags=_FLAGS, complexity="O(1)",
-    tips=("request_policy:all_nodes", "response_policy:agg_sum"), needs=Latency, route=Route.SESSION,
+    tips=("request_policy:all_nodes", "response_policy:agg_sum"), needs=LatencyMonitor, route=Route.SESSION,
 )  # fmt: skip
-def reset(latency: Latency, _client: Client, argv: list[bytes]) -> bytes:
+def reset(latency: LatencyMonitor, _client: Client, argv: list[bytes]) -> bytes:
     """Forgets the spikes of events, or all."""
     return number(latency.reset(argv[2:]))
 
 
 @command(
     b"LATENCY|GRAPH", arity=3, group="server", since="2.8.13", flags=_FLAGS, complexity="O(1)", tips=_TIPS,
-    needs=Latency, route=Route.SESSION,
+    needs=LatencyMonitor, route=Route.SESSION,
 )  # fmt: skip
-def graph(latency: Latency, client: Client, argv: list[bytes]) -> bytes:
+def graph(latency: LatencyMonitor, client: Client, argv: list[bytes]) -> bytes:
     """Draws the spikes of an event."""
     if argv[2] not in latency.events:
         raise CommandError(b"ERR No samples available for event '%b'" % argv[2])
@@ -69,20 +69,20 @@ def graph(latency: Latency, client: Client, argv: list[bytes]) -> bytes:
 
 @command(
     b"LATENCY|DOCTOR", arity=2, group="server", since="2.8.13", flags=_FLAGS, complexity="O(1)", tips=_TIPS,
-    needs=Latency, route=Route.SESSION,
+    needs=LatencyMonitor, route=Route.SESSION,
 )  # fmt: skip
-def doctor(latency: Latency, client: Client, _argv: list[bytes]) -> bytes:
+def doctor(latency: LatencyMonitor, client: Client, _argv: list[bytes]) -> bytes:
     """Returns a human-readable report on latency spikes."""
     return client.reply.verbatim(latency.doctor().encode())
 
 
 @command(
     b"LATENCY|HISTOGRAM", arity=-2, group="server", since="7.0.0", flags=_FLAGS, tips=_TIPS,
-    needs=(Table, Timing, LongReplies),
+    needs=(CommandTable, CommandTimer, LongReplies),
     complexity="O(N), N: commands", route=Route.SESSION, traits=Trait.QUIET,
 )  # fmt: skip
 def histogram(
-    table: Table, timing: Timing, replies: LongReplies, client: Client, argv: list[bytes]
+    table: CommandTable, timing: CommandTimer, replies: LongReplies, client: Client, argv: list[bytes]
 ) -> bytes | Block:
     """Returns the cumulative latency distribution of commands."""
     reported = [each for each in _named(table, argv[2:]) if each.counts.calls and timing.tracking]
@@ -90,7 +90,7 @@ def histogram(
     return replies.each(client, head, reported, lambda each: bulk(each.title) + _distribution(client, each))
 
 
-def _named(table: Table, names: list[bytes]) -> list[Command]:
+def _named(table: CommandTable, names: list[bytes]) -> list[Command]:
     """Returns the named commands.
 
     A container name selects the container and all its subcommands; unknown names are ignored.

@@ -8,7 +8,7 @@ from __future__ import annotations
 from node.base.errors import CommandError
 from node.client.blocks import Block
 from node.client.client import Client
-from node.key_migration.service import Moving, Order
+from node.key_migration.service import KeyMigrator, MigrateRequest
 from node.registry.args import integer, syntax_error
 from node.registry.keyspec import Index, KeyFlag, KeySpec, Keyword, Range
 from node.registry.spec import ACCESS, DELETE, RW, WRITE, Route, command
@@ -38,15 +38,15 @@ def _find_keys(argv: list[bytes]) -> list[tuple[int, KeyFlag]]:
         KeySpec(_FLAGS | KeyFlag.INCOMPLETE, Keyword(b"KEYS", -2), Range(-1)),
     ],
     find_keys=_find_keys, categories=["keyspace", "dangerous"], tips=["nondeterministic_output"],
-    needs=Moving,
+    needs=KeyMigrator,
     complexity="O(N), N: bytes of the values", route=Route.ONE_NODE,
 )  # fmt: skip
-def migrate(moving: Moving, client: Client, argv: list[bytes]) -> bytes | Block:
+def migrate(moving: KeyMigrator, client: Client, argv: list[bytes]) -> bytes | Block:
     """Moves keys to another server, or copies them there."""
     return moving.begin(client, _order(argv), client.may_block)
 
 
-def _order(argv: list[bytes]) -> Order:
+def _order(argv: list[bytes]) -> MigrateRequest:
     """Parses the arguments of MIGRATE. Raises CommandError."""
     copy = replace = False
     auth: tuple[bytes, ...] = ()
@@ -74,7 +74,7 @@ def _order(argv: list[bytes]) -> Order:
         at += 1
     timeout_ms = integer(argv[5])
     database = integer(argv[4])
-    return Order(
+    return MigrateRequest(
         host=argv[1].decode("utf-8", "surrogateescape"),
         port=_port(argv[2]),
         database=database,

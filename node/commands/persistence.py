@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from node.base.errors import CommandError
 from node.client.client import Client
-from node.persistence.child import Forks
-from node.persistence.saving import SaveError, Saving
+from node.persistence.child import ChildProcesses
+from node.persistence.saving import SaveError, SnapshotSaver
 from node.registry.args import SYNTAX
 from node.registry.spec import (
     ADMIN,
@@ -30,9 +30,9 @@ _ANOTHER_CHILD = (
 
 @command(
     b"SAVE", arity=1, group="server", since="1.0.0", flags=ADMIN | NOSCRIPT | NO_ASYNC_LOADING | NO_MULTI,
-    complexity="O(N), N: keys", needs=Saving, route=Route.ONE_NODE,
+    complexity="O(N), N: keys", needs=SnapshotSaver, route=Route.ONE_NODE,
 )  # fmt: skip
-def save(saving: Saving, _client: Client, _argv: list[bytes]) -> bytes:
+def save(saving: SnapshotSaver, _client: Client, _argv: list[bytes]) -> bytes:
     """Saves the data set to disk, blocking all clients."""
     if saving.in_progress:
         raise CommandError(_IN_PROGRESS)
@@ -45,9 +45,9 @@ def save(saving: Saving, _client: Client, _argv: list[bytes]) -> bytes:
 
 @command(
     b"BGSAVE", arity=-1, group="server", since="1.0.0", flags=ADMIN | NOSCRIPT | NO_ASYNC_LOADING,
-    complexity="O(1)", needs=(Saving, Forks), route=Route.ONE_NODE,
+    complexity="O(1)", needs=(SnapshotSaver, ChildProcesses), route=Route.ONE_NODE,
 )  # fmt: skip
-def bgsave(saving: Saving, forks: Forks, client: Client, argv: list[bytes]) -> bytes:
+def bgsave(saving: SnapshotSaver, forks: ChildProcesses, client: Client, argv: list[bytes]) -> bytes:
     """Saves the data set to disk in the background."""
     operation = argv[1].upper() if len(argv) == 2 else b""
     if len(argv) > 1 and operation not in (b"SCHEDULE", b"CANCEL"):
@@ -70,7 +70,7 @@ def bgsave(saving: Saving, forks: Forks, client: Client, argv: list[bytes]) -> b
     return simple(b"Background saving started")
 
 
-def _cancel(saving: Saving) -> bytes:
+def _cancel(saving: SnapshotSaver) -> bytes:
     if saving.cancel():
         return simple(b"Background saving cancelled")
     if saving.scheduled:
@@ -81,9 +81,10 @@ def _cancel(saving: Saving) -> bytes:
 
 @command(
     b"LASTSAVE", arity=1, group="server", since="1.0.0", flags=LOADING | STALE | FAST,
-    categories=("admin", "dangerous"), complexity="O(1)", tips=("nondeterministic_output",), needs=Saving,
+    categories=("admin", "dangerous"), complexity="O(1)", tips=("nondeterministic_output",),
+    needs=SnapshotSaver,
     route=Route.SESSION, traits=Trait.QUIET,
 )  # fmt: skip
-def lastsave(saving: Saving, _client: Client, _argv: list[bytes]) -> bytes:
+def lastsave(saving: SnapshotSaver, _client: Client, _argv: list[bytes]) -> bytes:
     """Returns the Unix time of the last successful save, in seconds."""
     return integer(saving.last_save_s)

@@ -9,16 +9,14 @@ from node.base.integers import parse_integer
 from node.client.blocks import Block
 from node.client.client import Client
 from node.commands.search import query_command
-from node.fanout.service import SpanningQueries
+from node.fanout.service import FanoutQueries
 from node.registry.spec import READONLY, Flag, Route, command
 from node.resp.encode import OK
 from node.search.service import Search
 
 
 @query_command(b"FT.AGGREGATE", arity=-3, since="1.1.0", complexity="O(N log N), N: documents that match")
-def ft_aggregate(
-    queries: SpanningQueries, search: Search, client: Client, argv: list[bytes]
-) -> bytes | Block:
+def ft_aggregate(queries: FanoutQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
     """Groups, sorts and transforms the documents that match a query."""
     from node.search.aggregation.aggregating import AggregateQuery
 
@@ -26,7 +24,7 @@ def ft_aggregate(
 
 
 @query_command(b"FT.HYBRID", arity=-7, since="8.4.4", complexity="O(N), N: documents that match a clause")
-def ft_hybrid(queries: SpanningQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
+def ft_hybrid(queries: FanoutQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
     """Combines the results of a text query and a vector query into one ranking."""
     from node.search.aggregation.hybrid import HybridQuery
 
@@ -35,10 +33,10 @@ def ft_hybrid(queries: SpanningQueries, search: Search, client: Client, argv: li
 
 @command(
     b"FT.CURSOR", arity=-4, group="module", since="1.1.0", flags=READONLY | Flag.MODULE,
-    complexity="O(N), N: rows returned", categories=["search"], needs=(SpanningQueries, Search), waits=True,
+    complexity="O(N), N: rows returned", categories=["search"], needs=(FanoutQueries, Search), waits=True,
     route=Route.FANOUT,
 )  # fmt: skip
-def ft_cursor(queries: SpanningQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
+def ft_cursor(queries: FanoutQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
     """Reads the next rows of an aggregation, or discards them."""
     from node.search.aggregation.aggregating import AggregateQuery
     from node.search.arguments import Arguments
@@ -57,7 +55,7 @@ def ft_cursor(queries: SpanningQueries, search: Search, client: Client, argv: li
 
 
 @query_command(b"FT.PROFILE", arity=-5, since="2.2.0", complexity="That of the query")
-def ft_profile(queries: SpanningQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
+def ft_profile(queries: FanoutQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
     """Runs a search or an aggregation, and reports its times and iterators."""
     from node.search.profiling import ProfileQuery
 

@@ -14,7 +14,7 @@ from node.commands.search import query_command
 from node.config.config import Config
 from node.config.redis_modules import from_older_form
 from node.config.table import FT_CONFIG_NAMES
-from node.fanout.service import SpanningQueries
+from node.fanout.service import FanoutQueries
 from node.registry.spec import ADMIN, DENYOOM, READONLY, WRITE, Flag, HandlerT, Route, command
 from node.resp.encode import OK, array, bulk, bulks, simple, status
 from node.search.service import Search
@@ -24,23 +24,23 @@ def _declare_change(
     name: bytes, arity: int, since: str, summary: str, flags: int = DENYOOM, categories: Sequence[str] = ()
 ) -> None:
     def change(
-        queries: SpanningQueries,
+        queries: FanoutQueries,
         search: Search,
         acl: Acl,
         clients: Clients,
         client: Client,
         argv: list[bytes],
     ) -> bytes | Block:
-        from node.search.catalog.changing import Change
+        from node.search.catalog.changing import DefinitionChange
 
-        return Change(
+        return DefinitionChange(
             name, queries=queries, search=search, acl=acl, clients=clients, client=client, argv=argv
         ).run()
 
     change.__doc__ = summary
     command(
         name, arity=arity, group="module", since=since, flags=WRITE | Flag.MODULE | flags, waits=True,
-        categories=["search", *categories], needs=(SpanningQueries, Search, Acl, Clients),
+        categories=["search", *categories], needs=(FanoutQueries, Search, Acl, Clients),
         complexity="O(N), N: size of the definition, and any documents that are deleted",
         route=Route.ONE_NODE if flags & ADMIN else Route.SESSION,
     )(change)  # fmt: skip
@@ -66,13 +66,13 @@ _declare_change(b"FT._MERGE", -2, "8.8.0", "Internal: merges definitions as a cl
 def _listing(name: bytes, arity: int, since: str, *categories: str) -> Callable[[HandlerT], HandlerT]:
     return command(
         name, arity=arity, group="module", since=since, flags=READONLY | Flag.MODULE, waits=True,
-        categories=["search", *categories], needs=(SpanningQueries, Search), complexity="O(N), N: items",
+        categories=["search", *categories], needs=(FanoutQueries, Search), complexity="O(N), N: items",
         route=Route.FANOUT,
     )  # fmt: skip
 
 
 @_listing(b"FT._LIST", 1, "2.0.0", "admin")
-def ft_list(queries: SpanningQueries, search: Search, client: Client, _argv: list[bytes]) -> bytes | Block:
+def ft_list(queries: FanoutQueries, search: Search, client: Client, _argv: list[bytes]) -> bytes | Block:
     """Returns the names of all indexes."""
     from node.search.glide import encoder_for
 
@@ -82,7 +82,7 @@ def ft_list(queries: SpanningQueries, search: Search, client: Client, _argv: lis
 
 
 @_listing(b"FT._NAMES", 1, "8.8.0", "admin")
-def ft_names(queries: SpanningQueries, search: Search, client: Client, _argv: list[bytes]) -> bytes | Block:
+def ft_names(queries: FanoutQueries, search: Search, client: Client, _argv: list[bytes]) -> bytes | Block:
     """Internal: returns all aliases, each with its index, and the names of all dictionaries."""
 
     def reply() -> bytes:
@@ -93,7 +93,7 @@ def ft_names(queries: SpanningQueries, search: Search, client: Client, _argv: li
 
 
 @_listing(b"FT.SYNDUMP", 2, "1.2.0")
-def ft_syndump(queries: SpanningQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
+def ft_syndump(queries: FanoutQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
     """Returns the terms that have synonyms, each with its groups."""
 
     def reply() -> bytes:
@@ -104,7 +104,7 @@ def ft_syndump(queries: SpanningQueries, search: Search, client: Client, argv: l
 
 
 @_listing(b"FT.DICTDUMP", 2, "1.4.0")
-def ft_dictdump(queries: SpanningQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
+def ft_dictdump(queries: FanoutQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
     """Returns the words of a dictionary."""
     return queries.when_current(
         client, lambda: client.reply.set_of_bulks(sorted(search.dictionaries.get(argv[1], ())))
@@ -112,7 +112,7 @@ def ft_dictdump(queries: SpanningQueries, search: Search, client: Client, argv: 
 
 
 @query_command(b"FT.INFO", arity=-2, since="1.0.0", complexity="O(N), N: fields")
-def ft_info(queries: SpanningQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
+def ft_info(queries: FanoutQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
     """Returns the definition of an index, and its statistics."""
     from node.search.query.info import InfoQuery
 

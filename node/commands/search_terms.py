@@ -8,21 +8,19 @@ from node.base.steps import Steps
 from node.client.blocks import Block
 from node.client.client import Client
 from node.commands.search import query_command
-from node.fanout.service import SpanningQueries
+from node.fanout.service import FanoutQueries
 from node.resp.encode import bulk, bulks
 from node.search.service import Search
 
 
 @query_command(b"FT.EXPLAIN", arity=-3, since="1.0.0", complexity="O(N), N: clauses of the query")
-def ft_explain(queries: SpanningQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
+def ft_explain(queries: FanoutQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
     """Returns how a query is parsed, as text."""
     return queries.answer_here(client, _explanation(search, client, argv, in_lines=False))
 
 
 @query_command(b"FT.EXPLAINCLI", arity=-3, since="1.0.0", complexity="O(N), N: clauses of the query")
-def ft_explaincli(
-    queries: SpanningQueries, search: Search, client: Client, argv: list[bytes]
-) -> bytes | Block:
+def ft_explaincli(queries: FanoutQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
     """Returns how a query is parsed, as an array of lines."""
     return queries.answer_here(client, _explanation(search, client, argv, in_lines=True))
 
@@ -36,9 +34,7 @@ def _explanation(search: Search, client: Client, argv: list[bytes], *, in_lines:
 
 
 @query_command(b"FT.SPELLCHECK", arity=-3, since="1.4.0", complexity="O(N) a word, N: terms of the index")
-def ft_spellcheck(
-    queries: SpanningQueries, search: Search, client: Client, argv: list[bytes]
-) -> bytes | Block:
+def ft_spellcheck(queries: FanoutQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
     """Suggests corrections for the words of a query that no document has."""
     from node.search.query.spelling import SpellCheckQuery
 
@@ -46,7 +42,7 @@ def ft_spellcheck(
 
 
 @query_command(b"FT.TAGVALS", "dangerous", arity=-3, since="1.0.0", complexity="O(N), N: values")
-def ft_tagvals(queries: SpanningQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
+def ft_tagvals(queries: FanoutQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
     """Returns the distinct values of a TAG field."""
     from node.search.query.spelling import TagValuesQuery
 

@@ -14,8 +14,8 @@ from node.dataset.changes import EventClass
 from node.dataset.database import Database
 from node.dataset.lazyfree import LazyFree
 from node.engine.core.lazyfree import drop_all
-from node.housekeeping.shutdown import Lifecycle, ShutdownOptions
-from node.persistence.saving import Saving
+from node.housekeeping.shutdown import ShutdownManager, ShutdownOptions
+from node.persistence.saving import SnapshotSaver
 from node.registry.args import SYNTAX, int32, integer
 from node.registry.spec import (
     ADMIN,
@@ -55,11 +55,16 @@ def flushdb(lazyfree: LazyFree, config: Config, search: Search, client: Client, 
 
 @command(
     b"FLUSHALL", arity=-1, group="server", since="1.0.0", flags=WRITE, categories=_DESTRUCTIVE, tips=_SHARDS,
-    complexity="O(N), N: keys", needs=(LazyFree, Config, Search, Saving), route=Route.SESSION,
+    complexity="O(N), N: keys", needs=(LazyFree, Config, Search, SnapshotSaver), route=Route.SESSION,
     traits=Trait.ALL_DATABASES,
 )  # fmt: skip
 def flushall(
-    lazyfree: LazyFree, config: Config, search: Search, saving: Saving, client: Client, argv: list[bytes]
+    lazyfree: LazyFree,
+    config: Config,
+    search: Search,
+    saving: SnapshotSaver,
+    client: Client,
+    argv: list[bytes],
 ) -> bytes:
     """Empties every database."""
     _flush(client, client.databases, argv, lazyfree, config, search)
@@ -138,12 +143,12 @@ def lolwut(client: Client, argv: list[bytes]) -> bytes:
 
 
 @command(
-    b"SHUTDOWN", arity=-1, group="server", since="1.0.0", needs=(Lifecycle, Clients, Scripting, Config),
+    b"SHUTDOWN", arity=-1, group="server", since="1.0.0", needs=(ShutdownManager, Clients, Scripting, Config),
     flags=ADMIN | NOSCRIPT | LOADING | STALE | NO_MULTI | ALLOW_BUSY,
     complexity="O(N), N: keys that are saved", route=Route.ONE_NODE,
 )  # fmt: skip
 def shutdown(
-    lifecycle: Lifecycle,
+    lifecycle: ShutdownManager,
     clients: Clients,
     scripting: Scripting,
     config: Config,

@@ -20,8 +20,8 @@ from node.client.blocks import Block
 from node.client.client import Client
 from node.engine.timeseries.files import TimeSeries
 from node.engine.timeseries.queries import Shape, find_series, reduced
-from node.fanout.query import REPORTED, Budget, Scope
-from node.fanout.service import SpanningQueries
+from node.fanout.query import REPORTED, Budget, KeyScope
+from node.fanout.service import FanoutQueries
 from node.registry.spec import READONLY, Flag, Route, Trait, command
 from node.resp.encode import Encoder, array, bulk, bulks
 from node.search.budget import REPLY_COPIES
@@ -68,7 +68,7 @@ class LabelQuery:
     def is_reverse(self) -> bool:
         return self.name == b"TS.MREVRANGE"
 
-    def part(self, client: Client, scope: Scope) -> Steps[list[Row]]:
+    def part(self, client: Client, scope: KeyScope) -> Steps[list[Row]]:
         found: list[Row] = []
         names, offset, excluded = b"", 0, set(scope.excluded)
         while True:
@@ -247,7 +247,7 @@ def _parse(name: bytes, acl: Acl, budget: Budget, argv: list[bytes]) -> LabelQue
 
 
 def _declare(name: bytes, summary: str, arity: int, since: str, complexity: str) -> None:
-    def answer(queries: SpanningQueries, acl: Acl, client: Client, argv: list[bytes]) -> bytes | Block:
+    def answer(queries: FanoutQueries, acl: Acl, client: Client, argv: list[bytes]) -> bytes | Block:
         return queries.answer(client, argv, partial(_parse, name, acl, queries.memory.budget(client)))
 
     answer.__doc__ = summary
@@ -261,7 +261,7 @@ def _declare(name: bytes, summary: str, arity: int, since: str, complexity: str)
         route=Route.FANOUT,
         traits=Trait.WHOLE_DATABASE,
         categories=["timeseries"],
-        needs=(SpanningQueries, Acl),
+        needs=(FanoutQueries, Acl),
         waits=True,
     )(answer)
 

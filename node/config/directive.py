@@ -29,7 +29,7 @@ class FileLine(NamedTuple):
     forced: bool
 
 
-class Kind(abc.ABC, Generic[T]):
+class ValueKind(abc.ABC, Generic[T]):
     """How the values of a directive are read, shown by CONFIG GET and written to a file."""
 
     multi_arg = False  # takes any number of arguments; CONFIG SET splits its one argument at spaces
@@ -72,7 +72,7 @@ class Directive(Generic[T]):
     """
 
     name: str
-    kind: Kind[T]
+    kind: ValueKind[T]
     default: T
     doc: str
     alias: str = ""

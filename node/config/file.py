@@ -46,7 +46,7 @@ SENTINEL_PORT = 26379
 _DEPRECATED = frozenset((b"list-max-ziplist-entries", b"list-max-ziplist-value", b"lua-replicate-commands"))
 
 
-class Line(NamedTuple):
+class ConfigLine(NamedTuple):
     """A configuration line: its source and `number` (from 1), its text, and its arguments."""
 
     source: str
@@ -58,7 +58,7 @@ class Line(NamedTuple):
 class ConfigFileError(Exception):
     """The node cannot start with this configuration. `line` is None when no single line is at fault."""
 
-    def __init__(self, reason: str, line: Line | None = None) -> None:
+    def __init__(self, reason: str, line: ConfigLine | None = None) -> None:
         super().__init__(reason)
         self.reason = reason
         self.line = line
@@ -75,7 +75,7 @@ class ConfigFileError(Exception):
         )
 
 
-class Arguments(NamedTuple):
+class CommandLine(NamedTuple):
     """The parsed command line. `path` is absolute, "" without a file; `options` are configuration lines."""
 
     path: str = ""
@@ -87,24 +87,24 @@ class Arguments(NamedTuple):
 
 
 @dataclass(slots=True)
-class Startup:
+class StartupConfig:
     """A loaded configuration. `others` holds the lines that other parts of the node handle, by first
     argument: user, loadmodule, rename-command, sentinel, and module.name. `given` has the directives
     that were set.
     """
 
     config: Config
-    others: dict[str, list[Line]] = field(default_factory=dict)
+    others: dict[str, list[ConfigLine]] = field(default_factory=dict)
     as_sentinel: bool = False
     given: frozenset[Directive[Any]] = frozenset()
 
 
-def parse_arguments(argv: Sequence[str]) -> Arguments:
+def parse_arguments(argv: Sequence[str]) -> CommandLine:
     """Parses redis-server's syntax, without the program name: `[file.conf] [--directive value …]… [-]`."""
     if argv and argv[0] in ("-v", "--version"):
-        return Arguments(version=True)
+        return CommandLine(version=True)
     if argv and argv[0] in ("-h", "--help"):
-        return Arguments(help=True)
+        return CommandLine(help=True)
     path = ""
     rest = list(argv)
     if rest and not rest[0].startswith("-"):
@@ -114,7 +114,7 @@ def parse_arguments(argv: Sequence[str]) -> Arguments:
         rest.pop(-1 if rest[-1] == "-" else 0)
     sentinel = "--sentinel" in rest
     options = _options([arg for arg in rest if arg != "--sentinel"], path)
-    return Arguments(path, stdin, options, sentinel)
+    return CommandLine(path, stdin, options, sentinel)
 
 
 def _options(args: Iterable[str], path: str) -> bytes:
@@ -136,7 +136,7 @@ def _options(args: Iterable[str], path: str) -> bytes:
         elif not lines:
             hint = _missing_dashes(arg) or _missing_dashes(path)
             raise ConfigFileError(
-                f"Bad directive or wrong number of arguments{hint}", Line(COMMAND_LINE, 1, encoded)
+                f"Bad directive or wrong number of arguments{hint}", ConfigLine(COMMAND_LINE, 1, encoded)
             )
         else:
             lines[-1].append(quote(encoded))
@@ -146,7 +146,7 @@ def _options(args: Iterable[str], path: str) -> bytes:
     return b"".join(b" ".join(line) + b"\n" for line in lines)
 
 
-def load(arguments: Arguments, read_stdin: Callable[[], bytes] | None = None) -> Startup:
+def load(arguments: CommandLine, read_stdin: Callable[[], bytes] | None = None) -> StartupConfig:
     """Read the file, standard input and options. Raises ConfigFileError."""
     reader = _Reader(Config(arguments.path), arguments.sentinel)
     if arguments.path:
@@ -162,16 +162,16 @@ class _Reader:
     """Reads lines one by one; later lines override earlier ones."""
 
     def __init__(self, config: Config, sentinel: bool) -> None:
-        self.startup = Startup(config, as_sentinel=sentinel)
+        self.startup = StartupConfig(config, as_sentinel=sentinel)
         if sentinel:
             config.store(PORT, SENTINEL_PORT)
             config.store(PROTECTED_MODE, False)
         self.config = config
         self.sentinel = sentinel
-        self.at: dict[Directive[Any], Line] = {}  # the last line of each directive that was given
+        self.at: dict[Directive[Any], ConfigLine] = {}  # the last line of each directive that was given
         self.open_files: list[str] = []
 
-    def read_file(self, path: str, included_by: Line | None) -> None:
+    def read_file(self, path: str, included_by: ConfigLine | None) -> None:
         real = os.path.realpath(path)
         if real in self.open_files or len(self.open_files) >= _INCLUDE_DEPTH:
             raise ConfigFileError(f"include is circular or nested too deeply at '{path}'", included_by)
@@ -195,11 +195,11 @@ class _Reader:
             try:
                 args, _ = split_line(stripped)
             except ConfigError as wrong:
-                raise ConfigFileError(wrong.reason, Line(source, number, stripped)) from wrong
+                raise ConfigFileError(wrong.reason, ConfigLine(source, number, stripped)) from wrong
             if args:
-                self.take(Line(source, number, stripped, (args[0].lower(), *args[1:])))
+                self.take(ConfigLine(source, number, stripped, (args[0].lower(), *args[1:])))
 
-    def take(self, line: Line) -> None:
+    def take(self, line: ConfigLine) -> None:
         name, arguments = line.args[0], line.args[1:]
         directive = BY_NAME.get(name)
         if directive is not None:
@@ -215,7 +215,7 @@ class _Reader:
         elif not (name in _DEPRECATED and len(arguments) == 1) and line.args != (b"sentinel",):
             raise ConfigFileError("Bad directive or wrong number of arguments" + _did_you_mean(name), line)
 
-    def assign(self, directive: Directive[Any], arguments: Sequence[bytes], line: Line) -> None:
+    def assign(self, directive: Directive[Any], arguments: Sequence[bytes], line: ConfigLine) -> None:
         if directive.kind.multi_arg and len(arguments) == 1 and arguments[0]:
             split = split_args(arguments[0])
             if split is None:
@@ -231,14 +231,14 @@ class _Reader:
         self.config.store(directive, value)
         self.at[directive] = line
 
-    def configure_module(self, line: Line) -> None:
+    def configure_module(self, line: ConfigLine) -> None:
         try:
             for directive, value in redis_modules.settings_of(line.args[1], line.args[2:], TABLE):
                 self.assign(directive, [value], line)
         except ConfigError as error:
             raise ConfigFileError(error.reason, line) from error
 
-    def include(self, pattern: str, line: Line) -> None:
+    def include(self, pattern: str, line: ConfigLine) -> None:
         path = self.config.resolve(pattern)
         if not any(magic in pattern for magic in "*?["):
             self.read_file(path, line)
@@ -248,7 +248,7 @@ class _Reader:
         for found in sorted(glob.glob(path)):
             self.read_file(found, line)
 
-    def finish(self) -> Startup:
+    def finish(self) -> StartupConfig:
         """Runs the checks that need all lines to be known."""
         config = self.config
         if config[CLUSTER_ENABLED]:
@@ -299,7 +299,7 @@ def _missing_dashes(path: str) -> str:
     return f" (did you mean --{name}?)" if os.fsencode(name).lower() in BY_NAME else ""
 
 
-def _shown(line: Line) -> bytes:
+def _shown(line: ConfigLine) -> bytes:
     """The text without passwords: reports end up in logs."""
     name, *rest = line.text.split(None, 2) or [b""]
     directive = BY_NAME.get(name.lower()) or BY_NAME.get(_nearest(name.lower()))  # it may be misspelt

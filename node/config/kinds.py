@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from node.base.free_memory import container_bytes, total_bytes
 from node.base.integers import parse_integer
 from node.base.quoting import quote
-from node.config.directive import ConfigError, FileLine, Kind
+from node.config.directive import ConfigError, FileLine, ValueKind
 
 INT_MAX = 2**31 - 1
 UINT_MAX = 2**32 - 1
@@ -63,7 +63,7 @@ def _parse_percent(arg: bytes) -> int | None:
     return percent
 
 
-class YesNo(Kind[bool]):
+class YesNo(ValueKind[bool]):
     """A boolean: `yes` or `no`."""
 
     def parse(self, args: Sequence[bytes], _old: bool, /) -> bool:
@@ -79,7 +79,7 @@ class YesNo(Kind[bool]):
         return "yes or no"
 
 
-class Integer(Kind[int]):
+class Integer(ValueKind[int]):
     """An integer between `low` and `high`; a value outside `cap` is clamped without an error."""
 
     def __init__(self, low: int, high: int, cap: tuple[int, int] | None = None) -> None:
@@ -107,7 +107,7 @@ class Integer(Kind[int]):
 AUTO = 0
 
 
-class Number(Kind[float]):
+class Number(ValueKind[float]):
     """A finite number that is not negative."""
 
     def parse(self, args: Sequence[bytes], _old: float, /) -> float:
@@ -139,7 +139,7 @@ class IntegerOrAuto(Integer):
         return f"{super().describe()}, or auto"
 
 
-class Memory(Kind[int]):
+class Memory(ValueKind[int]):
     """Bytes, with an optional unit; also -1, if that is `low`."""
 
     def __init__(self, low: int, high: int) -> None:
@@ -194,7 +194,7 @@ class MemoryOrShare(Memory):
         return f"{super().describe()} or a percentage"
 
 
-class MemoryOrPercent(Kind[int]):
+class MemoryOrPercent(ValueKind[int]):
     """Bytes, or a percentage, which is held as a negative number: -5 is 5 %."""
 
     def parse(self, args: Sequence[bytes], _old: int, /) -> int:
@@ -217,7 +217,7 @@ class MemoryOrPercent(Kind[int]):
         return "bytes (kb, mb, gb) or a percentage"
 
 
-class Octal(Kind[int]):
+class Octal(ValueKind[int]):
     """A file mode."""
 
     def __init__(self, low: int, high: int) -> None:
@@ -239,7 +239,7 @@ class Octal(Kind[int]):
         return "octal number"
 
 
-class Choice(Kind[str]):
+class Choice(ValueKind[str]):
     """One of several words, in any case. A key of `synonyms` is accepted for its value and shown as that."""
 
     def __init__(self, choices: Sequence[str], synonyms: dict[str, str] | None = None) -> None:
@@ -260,7 +260,7 @@ class Choice(Kind[str]):
         return ", ".join(self.choices)
 
 
-class Text(Kind[str]):
+class Text(ValueKind[str]):
     """A text: a path, host or name. Bytes that are not UTF-8 survive as surrogates (see os.fsencode).
 
     If `unset` is true, an empty text means that the directive is not set, and it is left out of files.
@@ -287,7 +287,7 @@ class Text(Kind[str]):
         return "text"
 
 
-class Secret(Kind[bytes]):
+class Secret(ValueKind[bytes]):
     """A user name or password: any bytes; empty means that it is not set."""
 
     def parse(self, args: Sequence[bytes], _old: bytes, /) -> bytes:

@@ -11,7 +11,7 @@ from node.config import table
 from node.config.config import Config
 from node.config.directive import ConfigError, Directive
 from node.config.special_kinds import BufferLimit
-from node.formats.rdb.primitives import FieldExpiry
+from node.formats.rdb.primitives import RdbDialect
 
 COLLECTION_LIMITS: tuple[Directive[Any], ...] = (
     table.LIST_MAX_LISTPACK_SIZE,
@@ -59,7 +59,7 @@ def limits_of(config: Config) -> Limits:
         array_sparse_kmax=config[table.ARRAY_SPARSE_KMAX],
         array_sparse_kmin=config[table.ARRAY_SPARSE_KMIN],
         dump_compressed=config[table.RDBCOMPRESSION],
-        dump_reader=FieldExpiry(config[table.RDB_FIELD_EXPIRY]).reader,
+        dump_reader=RdbDialect(config[table.RDB_FIELD_EXPIRY]).reader,
     )
 
 

@@ -9,7 +9,7 @@ from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import NamedTuple, TypeAlias
 
 from node.base.quoting import quote
-from node.config.directive import ConfigError, FileLine, Kind
+from node.config.directive import ConfigError, FileLine, ValueKind
 from node.config.kinds import INT_MAX, LONG_MAX, format_memory, parse_memory
 
 Network: TypeAlias = "IPv4Network | IPv6Network"
@@ -29,7 +29,7 @@ class SavePoint(NamedTuple):
     changes: int
 
 
-class SavePoints(Kind[tuple[SavePoint, ...]]):
+class SavePoints(ValueKind[tuple[SavePoint, ...]]):
     """Pairs of seconds and changes; several lines of a file add up, and `save ""` clears earlier ones."""
 
     multi_arg = True
@@ -94,7 +94,7 @@ class OutputBufferLimits(NamedTuple):
     pubsub: BufferLimit
 
 
-class OutputBufferLimitsKind(Kind[OutputBufferLimits]):
+class OutputBufferLimitsKind(ValueKind[OutputBufferLimits]):
     """Groups of class, hard limit, soft limit and soft seconds; classes not named keep their limits."""
 
     multi_arg = True
@@ -187,7 +187,7 @@ _OTHER_LETTERS = {
 }
 
 
-class KeyspaceEvents(Kind[int]):
+class KeyspaceEvents(ValueKind[int]):
     """Letters, held as a union of the NOTIFY_ bits."""
 
     def parse(self, args: Sequence[bytes], _old: int, /) -> int:
@@ -217,7 +217,7 @@ class KeyspaceEvents(Kind[int]):
         return "letters of Ag$lshzxeKEtmdnocaSTIV"
 
 
-class OomScores(Kind[tuple[int, int, int]]):
+class OomScores(ValueKind[tuple[int, int, int]]):
     """Scores of a primary, a replica and a child process."""
 
     multi_arg = True
@@ -238,7 +238,7 @@ class OomScores(Kind[tuple[int, int, int]]):
         return "three integers, -2000 to 2000"
 
 
-class Addresses(Kind[tuple[str, ...]]):
+class Addresses(ValueKind[tuple[str, ...]]):
     """Addresses to listen on. A leading dash marks one as optional; `*` and `::*` are all IPv4 and IPv6."""
 
     multi_arg = True
@@ -264,7 +264,7 @@ class Addresses(Kind[tuple[str, ...]]):
         return "up to 16 addresses"
 
 
-class Networks(Kind[tuple[Network, ...]]):
+class Networks(ValueKind[tuple[Network, ...]]):
     """Networks in the notation 10.0.0.0/8 or fd00::/8; the list may be empty."""
 
     multi_arg = True
@@ -287,7 +287,7 @@ class Networks(Kind[tuple[Network, ...]]):
         return "networks, as 10.0.0.0/8"
 
 
-class PrimaryAddress(Kind[tuple[str, int] | None]):
+class PrimaryAddress(ValueKind[tuple[str, int] | None]):
     """Host and port of the primary; None for `no one`."""
 
     multi_arg = True
@@ -319,7 +319,7 @@ class PrimaryAddress(Kind[tuple[str, int] | None]):
         return "host and port, or no one"
 
 
-class Percentiles(Kind[tuple[float, ...]]):
+class Percentiles(ValueKind[tuple[float, ...]]):
     """Percentages between 0 and 100."""
 
     multi_arg = True
@@ -354,7 +354,7 @@ def _flags(args: Sequence[bytes], known: Sequence[str]) -> frozenset[str]:
     return flags
 
 
-class SlotMetrics(Kind[frozenset[str]]):
+class SlotMetrics(ValueKind[frozenset[str]]):
     """A set of the metrics that are kept by slot; `yes` is all of them and `no` none."""
 
     multi_arg = True
@@ -373,7 +373,7 @@ class SlotMetrics(Kind[frozenset[str]]):
         return f"yes, no, or a set of {', '.join(self.WORDS)}"
 
 
-class ShutdownFlags(Kind[frozenset[str]]):
+class ShutdownFlags(ValueKind[frozenset[str]]):
     """A set of SHUTDOWN options; the empty set (`default`) saves if there are save points."""
 
     multi_arg = True
@@ -392,7 +392,7 @@ class ShutdownFlags(Kind[frozenset[str]]):
         return f"default, or a set of {', '.join(self.WORDS)}"
 
 
-class Directory(Kind[str]):
+class Directory(ValueKind[str]):
     """An existing directory, held as an absolute path; a relative path starts from the previous value."""
 
     def parse(self, args: Sequence[bytes], old: str, /) -> str:
@@ -413,7 +413,7 @@ class Directory(Kind[str]):
         return "directory"
 
 
-class BackupTime(Kind[tuple[int, ...]]):
+class BackupTime(ValueKind[tuple[int, ...]]):
     """A Unix time and a number of seconds, or empty. Kept in nodes.conf, never in the configuration file."""
 
     multi_arg = True

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import re
 
-from node.formats.rdb.primitives import FieldExpiry
+from node.formats.rdb.primitives import RdbDialect
 from node.formats.rdb.value import dump_payload, load_payload
 from node.resp.encode import command
 from node.resp.request import RequestParser
@@ -32,7 +32,7 @@ def known_to_older(argv: list[bytes]) -> list[bytes] | None:
     if name == b"XNACK":
         return _claimed(argv)
     if name in (b"RESTORE", b"RESTORE-ASKING") and argv[3].startswith(_NEW_TYPES):
-        return [*argv[:3], dump_payload(load_payload(argv[3]), field_expiry=FieldExpiry.REDIS_7), *argv[4:]]
+        return [*argv[:3], dump_payload(load_payload(argv[3]), dialect=RdbDialect.REDIS_7), *argv[4:]]
     return None if name in (b"XCFGSET", b"XIDMPRECORD") else argv
 
 

@@ -9,15 +9,15 @@ from node.dispatch.effects import Effects
 from node.dispatch.observers import Observers
 from node.dispatch.propagation import PropagationLog
 from node.registry.command import Command
-from node.registry.registry import Table
+from node.registry.registry import CommandTable
 
 class Dispatcher:
-    table: Table
+    table: CommandTable
     log: PropagationLog
     containment: object
     def __init__(
         self,
-        table: Table,
+        table: CommandTable,
         stats: Counters,
         clients: ClientTable,
         timers: Timetable,

@@ -14,7 +14,7 @@ import trio
 from gossip.core import Core
 from gossip.slots import SLOT_COUNT, SlotSet
 from node.base.errors import CommandError
-from node.base.steps import LATE, LateError, Steps, at_once, until
+from node.base.steps import LATE, DeadlineError, Steps, at_once, until
 from node.client.client import Client
 from node.config import table as directives
 from node.config.config import Config
@@ -25,15 +25,15 @@ from node.fanout.query import (
     PART,
     REPORTED,
     Budget,
+    KeyScope,
     OldNodeError,
     Query,
     QueryMemory,
-    Scope,
     deadline_of,
 )
-from node.fanout.scheduler import SLICE_S, Job
-from node.proxy.peers.pool import NoLinkError, Pool, PoolLink
-from node.proxy.peers.retries import Courier, Parcel
+from node.fanout.scheduler import SLICE_S, QueryJob
+from node.proxy.peers.pool import LinkPool, NoLinkError, PoolLink
+from node.proxy.peers.retries import RetryingSender, SlotRequest
 from node.proxy.peers.topology import SELF, Address
 from node.registry.args import SYNTAX
 from node.resp.encode import bulk, command, error
@@ -54,7 +54,7 @@ _NO_SLOTS, _ALL_SLOTS = SlotSet(), SlotSet.all()
 _slots_in = lru_cache(maxsize=256)(SlotSet.from_bitmap)
 
 
-class Wanted(NamedTuple):
+class PartRequest(NamedTuple):
     """What a node is asked for: its own slots, or `imported` ones without some keys."""
 
     imported: SlotSet | None = None
@@ -69,7 +69,7 @@ class Wanted(NamedTuple):
         return b"" if bitmap is None else pack((bitmap, self.excluded))
 
     @classmethod
-    def decode(cls, data: bytes) -> Wanted:
+    def decode(cls, data: bytes) -> PartRequest:
         """Decodes a request. Raises CommandError."""
         if not data:
             return _OWN_SLOTS
@@ -84,10 +84,10 @@ class Wanted(NamedTuple):
         raise CommandError(SYNTAX)
 
 
-_OWN_SLOTS = Wanted()
+_OWN_SLOTS = PartRequest()
 
 
-class Part(NamedTuple):
+class ShardResult(NamedTuple):
     """One node's part of the result.
 
     `migrating` has the ID of the node that a slot's keys go to. Without `slots` there is no content.
@@ -99,7 +99,7 @@ class Part(NamedTuple):
     content: Any
 
 
-class Shard(NamedTuple):
+class LocalShard(NamedTuple):
     """Computes this node's parts. The steps raise CommandError."""
 
     core: Core
@@ -108,15 +108,19 @@ class Shard(NamedTuple):
     indexed: Callable[[list[bytes]], Steps[None]]
 
     def gathering(
-        self, proxy: Proxy, job: Job, client: Client, query: Query, argv: list[bytes], version: bytes
-    ) -> Gathering:
+        self, proxy: Proxy, job: QueryJob, client: Client, query: Query, argv: list[bytes], version: bytes
+    ) -> ClusterShards:
         if not self.core.state.voters():
             raise CommandError(INCOMPLETE)
-        return Gathering(proxy, shard=self, job=job, client=client, query=query, argv=argv, version=version)
+        return ClusterShards(
+            proxy, shard=self, job=job, client=client, query=query, argv=argv, version=version
+        )
 
     def encoded_part(self, query: Query, client: Client, argv: list[bytes], wanted: bytes) -> Steps[bytes]:
         start_s = monotonic()
-        slots, *others = yield from self.part(query, client, argv, Wanted.decode(wanted), deadline_of(query))
+        slots, *others = yield from self.part(
+            query, client, argv, PartRequest.decode(wanted), deadline_of(query)
+        )
         if monotonic() - start_s < SLICE_S:  # what is made quickly is small
             reply = bulk(pack([slots.bitmap(), *others]))
             if len(reply) > _UNCHARGED_BYTES:
@@ -125,8 +129,8 @@ class Shard(NamedTuple):
         return (yield from packed_bulk([slots.bitmap(), *others], self.memory.budget(client).charge))
 
     def part(
-        self, query: Query, client: Client, argv: list[bytes], wanted: Wanted, deadline_s: float
-    ) -> Steps[Part]:
+        self, query: Query, client: Client, argv: list[bytes], wanted: PartRequest, deadline_s: float
+    ) -> Steps[ShardResult]:
         """A query reads documents between its steps. So it runs at once if its keys may come or go."""
         state, owned = self.core.state, self._owned()
         if not state.migrating and wanted.imported is None:
@@ -135,12 +139,12 @@ class Shard(NamedTuple):
                 while True:
                     next(steps)
                     if monotonic() >= deadline_s:
-                        raise LateError
+                        raise DeadlineError
                     yield
                     if state.migrating or (self._owned() is not owned and self._owned() != owned):
                         break
             except StopIteration as done:
-                part: Part = done.value
+                part: ShardResult = done.value
                 return part
             finally:
                 steps.close()
@@ -158,18 +162,20 @@ class Shard(NamedTuple):
             core.state.me.slots if serves and core.state.me.is_primary and not core.copies.original else None
         )
 
-    def _part(self, query: Query, client: Client, wanted: Wanted, owned: SlotSet | None) -> Steps[Part]:
+    def _part(
+        self, query: Query, client: Client, wanted: PartRequest, owned: SlotSet | None
+    ) -> Steps[ShardResult]:
         if owned is None:
-            return Part(_NO_SLOTS, {}, [], None)
+            return ShardResult(_NO_SLOTS, {}, [], None)
         state = self.core.state
         migrating = {slot: target.node_id for slot, target in state.migrating.items() if slot in owned}
         slots = owned
         if wanted.imported is not None:
             slots = wanted.imported & ((owned | SlotSet(state.importing)) - SlotSet(migrating))
             migrating = {}
-        scope = Scope(_marks(slots.bitmap(), tuple(migrating)), wanted.excluded, [], wanted.argument)
+        scope = KeyScope(_marks(slots.bitmap(), tuple(migrating)), wanted.excluded, [], wanted.argument)
         content = (yield from query.part(client, scope)) if slots else None
-        return Part(slots, migrating, scope.reported, content)
+        return ShardResult(slots, migrating, scope.reported, content)
 
 
 @lru_cache(maxsize=4)
@@ -194,7 +200,7 @@ def _coverage(*bitmaps: bytes) -> tuple[SlotSet, list[int]]:
     return _ALL_SLOTS if covered == _ALL_SLOTS else covered, unusable
 
 
-class Gathering:
+class ClusterShards:
     """The `Shards` of one request in a cluster. The steps raise CommandError."""
 
     is_partial = False
@@ -204,8 +210,8 @@ class Gathering:
         self,
         proxy: Proxy,
         *,
-        shard: Shard,
-        job: Job,
+        shard: LocalShard,
+        job: QueryJob,
         client: Client,
         query: Query,
         argv: list[bytes],
@@ -219,8 +225,8 @@ class Gathering:
         self._argv = argv
         self._version = version
         self._deadline_s = deadline_of(query)
-        self._parts: dict[Address, Part] = {}  # of the latest attempt, like the next
-        self._imported: dict[Address, Part] = {}
+        self._parts: dict[Address, ShardResult] = {}  # of the latest attempt, like the next
+        self._imported: dict[Address, ShardResult] = {}
         self._late: set[Address] = set()  # later rounds do not wait for them again
         self._refusal = INCOMPLETE
 
@@ -242,7 +248,7 @@ class Gathering:
             is_late = bool(self._late) or monotonic() >= self._deadline_s
             if is_late or monotonic() >= start_s + wait_s:
                 if not (allows_partial and (self._parts or is_late)):
-                    raise LateError if is_late else CommandError(self._refusal)
+                    raise DeadlineError if is_late else CommandError(self._refusal)
                 self.is_partial = True
                 break
             yield from self._job.wait(min(monotonic() + pause_s, self._deadline_s))
@@ -253,7 +259,7 @@ class Gathering:
     def _lacks_shard(self) -> bool:
         return len(self._proxy.topology.primaries()) < len(self._shard.core.state.voters())
 
-    def _attempt(self, argument: Any, kept: dict[Address, Part]) -> Steps[bool]:
+    def _attempt(self, argument: Any, kept: dict[Address, ShardResult]) -> Steps[bool]:
         """Returns whether the parts are complete."""
         if monotonic() >= self._deadline_s:
             return False
@@ -263,7 +269,7 @@ class Gathering:
             return False
         self._parts, self._imported, self._refusal, self._received = kept, {}, INCOMPLETE, None
         if (
-            yield from self._ask_all(dict.fromkeys(primaries, Wanted(None, (), argument)), kept)
+            yield from self._ask_all(dict.fromkeys(primaries, PartRequest(None, (), argument)), kept)
         ) != _ALL_SLOTS:
             return False
         moving: dict[str, list[int]] = {}
@@ -274,13 +280,15 @@ class Gathering:
             return True
         reported = [key for part in self._parts.values() for key in part.reported]
         wanted = {
-            target: Wanted(SlotSet(slots), reported, argument)
+            target: PartRequest(SlotSet(slots), reported, argument)
             for node_id, slots in moving.items()
             if (target := topology.address_of_node(node_id)) is not None
         }
         return len((yield from self._ask_all(wanted, self._imported))) == sum(map(len, moving.values()))
 
-    def _ask_all(self, wanted: dict[Address, Wanted], parts: dict[Address, Part]) -> Steps[SlotSet]:
+    def _ask_all(
+        self, wanted: dict[Address, PartRequest], parts: dict[Address, ShardResult]
+    ) -> Steps[SlotSet]:
         """Adds the missing parts that overlap no other, and returns the slots of all."""
         asked = wanted.keys() - parts.keys() - self._late
         pool = self._proxy.lend_pool(self._client)
@@ -306,7 +314,7 @@ class Gathering:
                 node, reply = calls.pop_reply()
                 if not reply.startswith(b"-"):
                     bitmap, migrating, reported, content = yield from unpacked_bulk(reply, self._charge)
-                    parts[node] = Part(_slots_in(bitmap), migrating, reported, content)
+                    parts[node] = ShardResult(_slots_in(bitmap), migrating, reported, content)
                 elif wanted[node].argument is not None and reply[1:].startswith(_OF_OLD_NODES):
                     raise OldNodeError
                 else:
@@ -339,7 +347,7 @@ class Gathering:
 class _Calls:
     """Requests to several nodes. An error or the last reply wakes the job. A lost link gives no reply."""
 
-    def __init__(self, job: Job, client: Client, pool: Pool, charge: Callable[[int], None]) -> None:
+    def __init__(self, job: QueryJob, client: Client, pool: LinkPool, charge: Callable[[int], None]) -> None:
         self._job = job
         self._pool = pool
         self._client = client
@@ -394,18 +402,20 @@ class _Calls:
 
 async def delete_keys(proxy: Proxy, config: Config, client: Client, keys: Sequence[bytes]) -> None:
     """Deletes keys by ordinary commands, which follow them while slots move. Raises CommandError."""
-    courier, pool = Courier(config, proxy.topology, client), proxy.lend_pool(client)
-    parcels = (Parcel(key_slot(key), pool.requests.encode(b"DEL", key)) for key in keys)
+    sender, pool = RetryingSender(config, proxy.topology, client), proxy.lend_pool(client)
+    slot_requests = (SlotRequest(key_slot(key), pool.requests.encode(b"DEL", key)) for key in keys)
     try:
         await trio.lowlevel.checkpoint()
-        for node, run in groupby(parcels, lambda parcel: proxy.topology.owner(parcel.slot)):
+        for node, run in groupby(slot_requests, lambda slot_request: proxy.topology.owner(slot_request.slot)):
             while batch := list(islice(run, DELETED_AT_ONCE)):
-                link, replies = await courier.reach(pool, node, courier.patience()), None
+                link, replies = await sender.reach(pool, node, sender.retry_budget()), None
                 if isinstance(link, PoolLink):
-                    replies = await link.call(b"".join(parcel.request for parcel in batch), len(batch))
-                for at, parcel in enumerate(batch):
+                    replies = await link.call(
+                        b"".join(slot_request.request for slot_request in batch), len(batch)
+                    )
+                for at, slot_request in enumerate(batch):
                     if replies is None or replies[at].startswith(b"-"):
-                        reply, _ = await courier.deliver(pool, parcel)
+                        reply, _ = await sender.deliver(pool, slot_request)
                         if reply.startswith(b"-"):
                             raise CommandError(reply[1:-2])
     except BaseException:

@@ -17,7 +17,7 @@ COUNTED, REPORTED = 1, 2
 
 
 @dataclass(slots=True)
-class Scope:
+class KeyScope:
     """The keys that a node's part covers. The parts of one answer have no key in common.
 
     `slots` has a byte for each slot: 0, COUNTED, or REPORTED if its keys are moving to another node. None:
@@ -54,7 +54,7 @@ class Shards(Protocol):
         """
 
 
-class _Divided(Protocol):
+class _ShardedQuery(Protocol):
     """A query of which each shard computes a part.
 
     The methods raise CommandError. Other clients are served between their steps.
@@ -68,11 +68,11 @@ class _Divided(Protocol):
     def allows_partial(self) -> bool:
         """Whether a part that is missing or late is left out. If not, it is an error."""
 
-    def part(self, client: Client, scope: Scope) -> Steps[Any]:
+    def part(self, client: Client, scope: KeyScope) -> Steps[Any]:
         """Computes this node's part, which msgpack must be able to encode."""
 
 
-class OneRound(_Divided, Protocol):
+class OneRoundQuery(_ShardedQuery, Protocol):
     def reply(self, client: Client, parts: list[Any], is_partial: bool) -> Steps[bytes]:
         """Builds the reply from the parts of all nodes.
 
@@ -80,12 +80,12 @@ class OneRound(_Divided, Protocol):
         """
 
 
-class SeveralRounds(_Divided, Protocol):
+class MultiRoundQuery(_ShardedQuery, Protocol):
     def run(self, client: Client, shards: Shards) -> Steps[bytes]:
         """Builds the reply. The other nodes keep nothing between rounds, so slots may move meanwhile."""
 
 
-Query = OneRound | SeveralRounds
+Query = OneRoundQuery | MultiRoundQuery
 
 
 def deadline_of(query: Query) -> float:
@@ -104,7 +104,7 @@ class QueryMemory(Protocol):
     def budget(self, client: Client | None = None) -> Budget: ...
 
 
-class Definitions(Protocol):
+class SharedDefinitions(Protocol):
     """What each node has a copy of, and queries depend on: the definitions of search indexes."""
 
     @property

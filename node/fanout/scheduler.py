@@ -21,7 +21,7 @@ from node.resp.encode import error
 SLICE_S = 0.001
 
 
-class Scheduler:
+class QueryScheduler:
     """Runs the slices of queries between turns.
 
     `is_alone` says whether a callback of the event loop may read keys.
@@ -33,7 +33,7 @@ class Scheduler:
         self.end_turn = context.loop.end_turn
         self.is_alone = is_alone
         self.nursery: trio.Nursery | None = None
-        self._ready: deque[Job] = deque()
+        self._ready: deque[QueryJob] = deque()
         self._has_ready = trio.Event()
 
     async def run(self) -> None:
@@ -49,18 +49,18 @@ class Scheduler:
         finally:
             self.nursery = None
 
-    def schedule(self, job: Job) -> None:
+    def schedule(self, job: QueryJob) -> None:
         self._ready.append(job)
         self._has_ready.set()
 
 
-class Job:
+class QueryJob:
     """The steps of one request. `deliver` gets the reply or the error, unless the first slice had it."""
 
     __slots__ = ("_client", "_deliver", "_is_waiting", "_scheduler", "_steps", "_tasks")
 
     def __init__(
-        self, scheduler: Scheduler, client: Client, deliver: Callable[[Client, bytes], None]
+        self, scheduler: QueryScheduler, client: Client, deliver: Callable[[Client, bytes], None]
     ) -> None:
         self._scheduler = scheduler
         self._client = client

@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Any
 import trio
 
 from node.base.errors import CommandError
-from node.base.steps import LateError, Steps, at_once, until
+from node.base.steps import DeadlineError, Steps, at_once, until
 from node.client.blocks import Block
 from node.client.client import Client
 from node.client.registry import QUERYING
@@ -31,21 +31,21 @@ from node.client.staging import StagedReply
 from node.context import NodeContext
 from node.fanout.query import (
     PART,
-    Definitions,
-    OneRound,
+    KeyScope,
+    OneRoundQuery,
     Query,
     QueryMemory,
-    Scope,
     Shards,
+    SharedDefinitions,
     deadline_of,
 )
-from node.fanout.scheduler import Job, Scheduler
-from node.registry.registry import Table
+from node.fanout.scheduler import QueryJob, QueryScheduler
+from node.registry.registry import CommandTable
 from node.resp.encode import error
 
 if TYPE_CHECKING:
     from gossip.core import Core
-    from node.fanout.parts import Shard
+    from node.fanout.parts import LocalShard
     from node.proxy.service import Proxy
 
 Parse = Callable[[list[bytes]], Query]
@@ -56,7 +56,7 @@ _OTHER_DEFINITION = b"TRYAGAIN The nodes have different definitions of the index
 _IN_UNIT = b"ERR '%b' asks every shard of the cluster, so it cannot run in a transaction or a script"
 
 
-class SpanningQueries:
+class FanoutQueries:
     """Answers queries over all keys.
 
     `core` is None outside a cluster. `proxy` gets a nursery, in case it has to start one.
@@ -66,12 +66,12 @@ class SpanningQueries:
         self,
         context: NodeContext,
         *,
-        scheduler: Scheduler,
+        scheduler: QueryScheduler,
         core: Core | None,
         proxy: Callable[[trio.Nursery], Proxy],
-        definitions: Definitions,
+        definitions: SharedDefinitions,
         memory: QueryMemory,
-        table: Callable[[], Table],
+        table: Callable[[], CommandTable],
     ) -> None:
         self._config = context.config
         self._scheduler = scheduler
@@ -87,11 +87,11 @@ class SpanningQueries:
         await self._scheduler.run()
 
     @cached_property
-    def _shard(self) -> Shard:
-        from node.fanout.parts import Shard  # only a node that gets such queries loads msgpack
+    def _shard(self) -> LocalShard:
+        from node.fanout.parts import LocalShard  # only a node that gets such queries loads msgpack
 
         assert self._core is not None
-        return Shard(
+        return LocalShard(
             self._core,
             self._config,
             self.memory,
@@ -117,7 +117,7 @@ class SpanningQueries:
         if not client.may_block:
             parse(argv)
             raise CommandError(_IN_UNIT % argv[0].lower())
-        job = Job(self._scheduler, client, self._deliver)
+        job = QueryJob(self._scheduler, client, self._deliver)
         return self._started(job, client, self._gather(job, client, argv, parse))
 
     def _declared(self, argv: list[bytes]) -> list[bytes]:
@@ -128,7 +128,7 @@ class SpanningQueries:
     async def gather(self, client: Client, argv: list[bytes], parse: Parse) -> bytes:
         """Returns the whole cluster's reply, for the `work` of `block`. Raises CommandError."""
         send, receive = trio.open_memory_channel[bytes](1)
-        job = Job(self._scheduler, client, lambda _client, reply: send.send_nowait(reply))
+        job = QueryJob(self._scheduler, client, lambda _client, reply: send.send_nowait(reply))
         try:
             reply = job.run_slice(self._gather(job, client, argv, parse)) or await receive.receive()
         finally:
@@ -137,7 +137,7 @@ class SpanningQueries:
             raise CommandError(reply[1:-2])
         return reply
 
-    def _gather(self, job: Job, client: Client, argv: list[bytes], parse: Parse) -> Steps[bytes]:
+    def _gather(self, job: QueryJob, client: Client, argv: list[bytes], parse: Parse) -> Steps[bytes]:
         """Runs the query on all shards.
 
         An error may be due to a definition that a node lacks, so it counts only after catching up.
@@ -185,15 +185,15 @@ class SpanningQueries:
         """Like `answer`, for steps that need no other node."""
         if self._scheduler.nursery is None or not client.may_block:
             return at_once(steps)
-        return self._started(Job(self._scheduler, client, self._deliver), client, steps)
+        return self._started(QueryJob(self._scheduler, client, self._deliver), client, steps)
 
-    def _started(self, job: Job, client: Client, steps: Steps[bytes]) -> bytes | Block:
+    def _started(self, job: QueryJob, client: Client, steps: Steps[bytes]) -> bytes | Block:
         reply = job.run_slice(steps)
         if reply is not None and len(reply) > RETURNED_BYTES_MAX:
             reply = job.run_slice(self._deferred(job, client, reply))
         return _block_for(job) if reply is None else reply
 
-    def _deferred(self, job: Job, client: Client, reply: bytes) -> Steps[bytes]:
+    def _deferred(self, job: QueryJob, client: Client, reply: bytes) -> Steps[bytes]:
         """Bypasses the reply buffer of commands, which would stay that large and count towards maxmemory."""
         budget = self.memory.budget(client)
         budget.charge(2 * len(reply))
@@ -204,7 +204,7 @@ class SpanningQueries:
         if len(reply) < LONG_REPLY_BYTES:
             self._clients.unblock(client, reply)
             return
-        job = Job(self._scheduler, client, self._clients.unblock)
+        job = QueryJob(self._scheduler, client, self._clients.unblock)
         self._clients.block(client, _block_for(job))
         job.start(self._staged(client, reply))
 
@@ -248,17 +248,17 @@ class _OneNode:
         self._client = client
 
     def ask(self, argument: Any = None, keeps: Callable[[Any], bool] | None = None) -> Steps[list[Any]]:  # noqa: ARG002
-        steps = self._query.part(self._client, Scope(argument=argument))
+        steps = self._query.part(self._client, KeyScope(argument=argument))
         if not self._query.allows_partial:
             return [(yield from steps)]
         try:
             return [(yield from until(steps, deadline_of(self._query)))]
-        except LateError:
+        except DeadlineError:
             self.is_partial = True
             return []
 
 
-def _block_for(job: Job) -> Block:
+def _block_for(job: QueryJob) -> Block:
     return Block(QUERYING, None, bytes, job.cancel, may_time_out=False)
 
 
@@ -266,7 +266,7 @@ def _steps_of(query: Query, client: Client, shards: Shards) -> Steps[bytes]:
     return query.run(client, shards) if hasattr(query, "run") else _one_round(query, client, shards)
 
 
-def _one_round(query: OneRound, client: Client, shards: Shards) -> Steps[bytes]:
+def _one_round(query: OneRoundQuery, client: Client, shards: Shards) -> Steps[bytes]:
     parts = yield from shards.ask()
     return (yield from query.reply(client, parts, shards.is_partial))
 

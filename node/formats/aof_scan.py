@@ -37,7 +37,7 @@ class AofFormatError(Exception):
 
 
 @dataclass(frozen=True)
-class Batch:
+class CommandBatch:
     """Consecutive commands in canonical form, from the file offset `offset` up to `end`."""
 
     offset: int
@@ -67,7 +67,7 @@ class Annotation(NamedTuple):
     text: bytes
 
 
-class Scanner:
+class AofScanner:
     """Parses a file starting at `offset`. Afterwards `offset` is always the first byte not yet yielded.
 
     No server writes empty lines, but a file for `redis-cli --pipe` may have them.
@@ -91,12 +91,12 @@ class Scanner:
         """The bytes not yet yielded; empty after an intact file."""
         return self._framer.peek()
 
-    def feed(self, data: bytes) -> Iterator[Batch | Annotation]:
+    def feed(self, data: bytes) -> Iterator[CommandBatch | Annotation]:
         """Yields the items that `data` completes. Raises AofFormatError after the last intact item."""
         self._framer.add(data)
         while first := self._framer.peek(1):
             if first == b"#":
-                item: Batch | Annotation | None = self._annotation()
+                item: CommandBatch | Annotation | None = self._annotation()
             elif first == b"*":
                 item = self._batch()
             elif first in self._skipped:
@@ -129,9 +129,9 @@ class Scanner:
             what = "an argument" if at else "a command"
             raise AofFormatError(self.offset + at, f"the size of {what} is not a number")
 
-    def _batch(self) -> Batch | None:
+    def _batch(self) -> CommandBatch | None:
         """Returns the next complete commands, or None. Raises AofFormatError."""
-        batch = Batch(self.offset, self._framer.take_commands())
+        batch = CommandBatch(self.offset, self._framer.take_commands())
         if not batch.data and self._framer.is_damaged:
             self.check_rest()
         return batch if batch.data else None
@@ -157,7 +157,7 @@ def ends_in_zeros(path: str, offset: int) -> bool:
     stripped = tail.rstrip(b"\0")
     if len(tail) > ZEROS_BYTES_MAX or len(stripped) == len(tail):
         return False
-    scanner = Scanner(offset)
+    scanner = AofScanner(offset)
     try:
         complete = list(scanner.feed(stripped))
         scanner.check_rest()

@@ -23,8 +23,8 @@ from node.cluster.service import Cluster
 from node.config.table import SHUTDOWN_TIMEOUT
 from node.context import NodeContext
 from node.persistence.aof.service import Aof
-from node.persistence.loading import Loading
-from node.persistence.saving import SaveError, Saving
+from node.persistence.loading import LoadProgress
+from node.persistence.saving import SaveError, SnapshotSaver
 from node.replication.service import Replication
 
 _POLL_S = 0.02
@@ -57,15 +57,15 @@ class Drainable(Protocol):
     def resume(self) -> None: ...
 
 
-class Lifecycle:
+class ShutdownManager:
     """Drives the shutdown. The `on_failure` callbacks run once when a shutdown is abandoned."""
 
     def __init__(
         self,
         context: NodeContext,
         *,
-        loading: Loading,
-        saving: Saving,
+        loading: LoadProgress,
+        saving: SnapshotSaver,
         aof: Aof,
         replication: Replication,
         cluster: Cluster | None,

@@ -28,14 +28,14 @@ BLOCKED_KIND = b"restore"
 COMMANDS = frozenset((b"RESTORE", b"RESTORE-ASKING"))
 
 
-class Loaded(NamedTuple):
+class RestoredValue(NamedTuple):
     """A value, and a payload of it that every server can read (without a hash's field expiries)."""
 
     value: Value
     payload: bytes
 
 
-class _Load:
+class _RestoreJob:
     """A value that is being built; `outcome` is the result or the error, once it is done."""
 
     __slots__ = ("outcome", "payload", "scope")
@@ -43,14 +43,14 @@ class _Load:
     def __init__(self, payload: bytes) -> None:
         self.payload = payload
         self.scope = trio.CancelScope()
-        self.outcome: Loaded | RdbError | None = None
+        self.outcome: RestoredValue | RdbError | None = None
 
     def given_up(self) -> None:
         if self.outcome is None:
             self.scope.cancel()
 
 
-class Loads:
+class RestoreJobs:
     """Builds the values of large RESTORE payloads in slices."""
 
     def __init__(self, context: NodeContext) -> None:
@@ -58,7 +58,7 @@ class Loads:
         self._clients = context.clients
         self._end_turn = context.loop.end_turn
         self._nursery: trio.Nursery | None = None
-        self._made: dict[int, _Load] = {}  # by client id; kept until its command runs again
+        self._made: dict[int, _RestoreJob] = {}  # by client id; kept until its command runs again
 
     @property
     def _relaxed(self) -> bool:
@@ -69,7 +69,7 @@ class Loads:
         async with trio.open_nursery() as self._nursery:
             await trio.sleep_forever()
 
-    def load(self, client: Client, payload: bytes, may_wait: bool) -> Loaded | Block:
+    def load(self, client: Client, payload: bytes, may_wait: bool) -> RestoredValue | Block:
         """The value of a DUMP payload, or a Block if the client has to wait for it.
 
         Raises RdbError.
@@ -82,8 +82,8 @@ class Loads:
             return made.outcome
         if len(payload) <= PAYLOAD_BYTES_AT_ONCE or not may_wait or self._nursery is None:
             value = load_payload(payload, limits, relaxed=self._relaxed)
-            return Loaded(value, at_once(portable_slices(payload, value)))
-        load = _Load(payload)
+            return RestoredValue(value, at_once(portable_slices(payload, value)))
+        load = _RestoreJob(payload)
         block = Block(BLOCKED_KIND, None, lambda: b"", load.given_up, retry=True, may_time_out=False)
         self._nursery.start_soon(self._make, client, block, load, limits)
         return block
@@ -91,11 +91,11 @@ class Loads:
     async def prepare(self, client: Client, argv: list[bytes]) -> None:
         """Builds the value of a RESTORE in advance, for callers that run commands in their own task."""
         if argv[0].upper() in COMMANDS and len(argv) > 3:
-            load = _Load(argv[3])
+            load = _RestoreJob(argv[3])
             load.outcome = await self._outcome(argv[3], client.db.limits)
             self._made[client.id] = load
 
-    async def _make(self, client: Client, block: Block, load: _Load, limits: Limits) -> None:
+    async def _make(self, client: Client, block: Block, load: _RestoreJob, limits: Limits) -> None:
         with load.scope:
             with self._clients.working_for([client]):
                 load.outcome = await self._outcome(load.payload, limits)
@@ -106,9 +106,9 @@ class Loads:
             self._end_turn()
             self._made.pop(client.id, None)  # still there if a check rejected the command
 
-    async def _outcome(self, payload: bytes, limits: Limits) -> Loaded | RdbError:
+    async def _outcome(self, payload: bytes, limits: Limits) -> RestoredValue | RdbError:
         try:
             value = await in_slices(load_slices(payload, limits, relaxed=self._relaxed))
         except RdbError as wrong:
             return wrong
-        return Loaded(value, await in_slices(portable_slices(payload, value)))
+        return RestoredValue(value, await in_slices(portable_slices(payload, value)))

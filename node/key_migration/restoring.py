@@ -8,17 +8,17 @@ from node.client.client import Client
 from node.engine.files.reading import NO_MEMORY
 from node.engine.keys.restoring import last_lru_options, restore_with
 from node.formats.rdb.errors import DumpFooterError, RdbError, RdbUnsupportedError
-from node.key_migration.restore_jobs import Loaded, Loads
-from node.observe.access import Accesses
+from node.key_migration.restore_jobs import RestoredValue, RestoreJobs
+from node.observe.access import AccessRecorder
 from node.registry.command import Command
 
 
-class Restoring:
+class RestoreHandler:
     """Wraps the command's handler, `func`, which signals when it needs the value to be loaded."""
 
     __slots__ = ("_accesses", "_loads", "func")
 
-    def __init__(self, loads: Loads, accesses: Accesses, command: Command) -> None:
+    def __init__(self, loads: RestoreJobs, accesses: AccessRecorder, command: Command) -> None:
         self._loads = loads
         self._accesses = accesses
         self.func = command.run
@@ -33,7 +33,7 @@ class Restoring:
         self._accesses.restore(client.db, argv[1], *last_lru_options())
         return reply
 
-    def _load(self, client: Client, payload: bytes) -> Loaded | Block:
+    def _load(self, client: Client, payload: bytes) -> RestoredValue | Block:
         try:
             return self._loads.load(client, payload, client.may_block)
         except DumpFooterError:

@@ -27,11 +27,11 @@ from node.dataset.changes import EventClass
 from node.dataset.database import Database, Value
 from node.engine.core.lazyfree import UNLINKED
 from node.engine.streams.object import Stream
-from node.formats.rdb.primitives import FieldExpiry
+from node.formats.rdb.primitives import RdbDialect
 from node.formats.rdb.slices import dump_slices
 from node.key_migration.in_flight import KeysInFlight
 from node.key_migration.slicing import in_slices
-from node.key_migration.targets import ReadFailed, Target, Targets, WriteFailed
+from node.key_migration.targets import ReadFailed, Target, TargetPool, WriteFailed
 from node.resp.client import Reply, ReplyError, encode_command
 from node.resp.encode import OK, error
 from node.resp.stream import ConnectError
@@ -53,7 +53,7 @@ _NOT_OURS = b"READONLY You can't write against a read only replica."
 _NOT_HERE = b"ERR MIGRATE cannot wait for the target inside a transaction or a script"
 
 
-class Order(NamedTuple):
+class MigrateRequest(NamedTuple):
     """A parsed MIGRATE. `auth` is what follows AUTH: nothing, a password, or user and password."""
 
     host: str
@@ -69,13 +69,13 @@ class Order(NamedTuple):
 class _Job:
     """A MIGRATE in progress. `keys` are still in flight; `refusal` is the error to reply, if any."""
 
-    __slots__ = ("answered", "db", "field_expiry", "keys", "order", "refusal", "restless")
+    __slots__ = ("answered", "db", "dialect", "keys", "order", "refusal", "restless")
 
-    def __init__(self, order: Order, db: Database, keys: list[bytes]) -> None:
+    def __init__(self, order: MigrateRequest, db: Database, keys: list[bytes]) -> None:
         self.order = order
         self.db = db
         self.keys = dict.fromkeys(keys)  # in flight
-        self.field_expiry = FieldExpiry.REDIS  # the format that the target reads
+        self.dialect = RdbDialect.REDIS  # the format that the target reads
         self.answered = False  # whether the target has replied about any key
         self.refusal: bytes | None = None
         self.restless: dict[bytes, None] = {}  # changed after they were sent
@@ -85,7 +85,7 @@ class _Job:
         return self.order.timeout_ms / 1000
 
 
-class Moving:
+class KeyMigrator:
     """Runs MIGRATE. `in_cluster` sends keys as RESTORE-ASKING."""
 
     def __init__(
@@ -93,7 +93,7 @@ class Moving:
         context: NodeContext,
         *,
         flight: KeysInFlight,
-        targets: Targets,
+        targets: TargetPool,
         apply_removed: Callable[[], None],
         is_replica: Callable[[], bool],
         in_cluster: bool,
@@ -118,7 +118,7 @@ class Moving:
                 await trio.sleep(1)
                 await self.targets.drop_idle()
 
-    def begin(self, client: Client, order: Order, may_wait: bool) -> Block | bytes:
+    def begin(self, client: Client, order: MigrateRequest, may_wait: bool) -> Block | bytes:
         """Starts a MIGRATE and returns its Block, or NOKEY if no key exists. Raises CommandError."""
         db = client.db
         here = [
@@ -212,7 +212,7 @@ class Moving:
     async def _learn(self, job: _Job, target: Target) -> None:
         """Asks which format the target reads, if the encoding of any of the values depends on that."""
         if any(self._is_peculiar(job.db, key) for key in job.keys):
-            job.field_expiry = await target.field_expiry(job.timeout_s)
+            job.dialect = await target.dialect(job.timeout_s)
 
     def _is_peculiar(self, db: Database, key: bytes) -> bool:
         """Whether the key is a stream, or a hash with field expiries."""
@@ -284,7 +284,7 @@ class Moving:
         """The value's payload, or None if the value changed while the payload was being built."""
         location = (job.db.index, key)
         try:
-            payload = await in_slices(dump_slices(value, job.field_expiry))
+            payload = await in_slices(dump_slices(value, job.dialect))
         except RuntimeError:
             if location not in self.flight.changed:
                 raise

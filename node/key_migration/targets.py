@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable
 
 import trio
 
-from node.formats.rdb.primitives import FieldExpiry
+from node.formats.rdb.primitives import RdbDialect
 from node.resp.client import Client, LinkError, Reply, encode_command
 from node.resp.stream import ConnectError, TimedOut, TlsClient, connect
 
@@ -41,20 +41,20 @@ class ReadFailed(WriteFailed):
     """No reply, or an incomplete one."""
 
 
-def field_expiry_of(hello: Reply) -> FieldExpiry:
+def dialect_of_server(hello: Reply) -> RdbDialect:
     """The format that a server reads, from its HELLO reply. Valkey may claim to be Redis 7.2
     (extended-redis-compatibility), which has no field expiries. If HELLO is denied or the server is too old
     for it, the default applies.
     """
     if not isinstance(hello, list):
-        return FieldExpiry.REDIS
+        return RdbDialect.REDIS
     fields = dict(zip(hello[::2], hello[1::2], strict=False))
     version = fields.get(b"version")
     major, minor = (version.split(b".") + [b"0"])[:2] if isinstance(version, bytes) else (b"0", b"0")
     since = (int(major), int(minor))
     if fields.get(b"server") != b"redis" or since < _REDIS_7_SINCE:
-        return FieldExpiry.VALKEY
-    return FieldExpiry.REDIS if since >= _REDIS_SINCE else FieldExpiry.REDIS_7
+        return RdbDialect.VALKEY
+    return RdbDialect.REDIS if since >= _REDIS_SINCE else RdbDialect.REDIS_7
 
 
 class Target:
@@ -63,7 +63,7 @@ class Target:
     def __init__(self, address: Address, client: Client) -> None:
         self.address = address
         self.database = NO_DATABASE
-        self._field_expiry: FieldExpiry | None = None
+        self._dialect: RdbDialect | None = None
         self.idle_since_s = 0.0
         self._client = client
 
@@ -81,15 +81,15 @@ class Target:
         except LinkError as error:
             raise ReadFailed(timed_out=isinstance(error, TimedOut)) from None
 
-    async def field_expiry(self, timeout_s: float) -> FieldExpiry:
+    async def dialect(self, timeout_s: float) -> RdbDialect:
         """The format that the server reads. Asks only once; no reply may be outstanding.
 
         Raises WriteFailed, ReadFailed.
         """
-        if self._field_expiry is None:
+        if self._dialect is None:
             await self.send([_HELLO], timeout_s)
-            self._field_expiry = field_expiry_of(await self.reply(timeout_s))
-        return self._field_expiry
+            self._dialect = dialect_of_server(await self.reply(timeout_s))
+        return self._dialect
 
     def cut(self) -> None:
         """Breaks the connection from outside: its user gets WriteFailed or ReadFailed."""
@@ -99,7 +99,7 @@ class Target:
         await self._client.aclose()
 
 
-class Targets:
+class TargetPool:
     """All connections of a node, idle and in use."""
 
     def __init__(
@@ -172,4 +172,4 @@ class Targets:
             await self.drop(target)
 
 
-__all__ = ["Address", "ConnectError", "ReadFailed", "Target", "Targets", "TimedOut", "WriteFailed"]
+__all__ = ["Address", "ConnectError", "ReadFailed", "Target", "TargetPool", "TimedOut", "WriteFailed"]

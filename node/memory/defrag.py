@@ -19,11 +19,11 @@ from node.base.state import StateFlag
 from node.config import table as directives
 from node.context import NodeContext
 from node.engine.core.memory import slack_bytes
-from node.engine.keyspace.defrag import Walk
+from node.engine.keyspace.defrag import DefragCycle
 from node.memory.heap_trim import HeapTrim
 from node.observe.info import Of, Sources
 from node.observe.memory import MemoryWatch
-from node.persistence.child import Forks
+from node.persistence.child import ChildProcesses
 
 _HINDRANCES = (StateFlag.LOADING, StateFlag.ASYNC_LOADING, StateFlag.BUSY)
 _HINDERED_PAUSE_MS = 100
@@ -40,7 +40,7 @@ _CATCH_UP_S = 0.02  # pauses are shortened to make up for slices that were up to
 class Defrag:
     """Decides when active defragmentation runs, and for how long."""
 
-    def __init__(self, context: NodeContext, *, watch: MemoryWatch, forks: Forks) -> None:
+    def __init__(self, context: NodeContext, *, watch: MemoryWatch, forks: ChildProcesses) -> None:
         self._config = context.config
         self._stats = context.stats
         self._server_state = context.server_state
@@ -49,7 +49,7 @@ class Defrag:
         self._timers = context.timers
         self._forks = forks
         self.cpu_percent = 0  # of the current cycle; 0: there is none
-        self._walk: Walk | None = None
+        self._walk: DefragCycle | None = None
         self._trim: HeapTrim | None = None
         self._started_s = self._next_slice_s = self._next_trim_s = 0.0
         self._wasted_bytes = 0  # at the start of the cycle
@@ -165,7 +165,7 @@ class Defrag:
         self.cpu_percent, self._started_s, self._wasted_bytes = percent, time.monotonic(), self._waste()
         self._gained_bytes, self._next_slice_s = 0, self._started_s
         if self._is_forced or slack_bytes() >= self._wasted_bytes * _WALK_SHARE:
-            self._walk = Walk(self._databases, self._is_forced)
+            self._walk = DefragCycle(self._databases, self._is_forced)
         self._timers.after(1, self._slice)
 
     def _slice(self) -> None:
@@ -184,7 +184,7 @@ class Defrag:
         pause_ms = 0 if self._is_forced else int((self._next_slice_s - time.monotonic()) * 1000)
         self._timers.after(max(1, pause_ms), self._slice)
 
-    def _walk_on(self, walk: Walk, slice_us: int) -> None:
+    def _walk_on(self, walk: DefragCycle, slice_us: int) -> None:
         stats, before_bytes = self._stats, slack_bytes()
         if not walk.run(slice_us):
             self._walk = None

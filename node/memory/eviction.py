@@ -40,8 +40,8 @@ from node.dataset.lazyfree import LazyFree
 from node.dispatch.propagation import PropagationLog
 from node.engine.core.blob import held_bytes
 from node.engine.core.memory import counted_bytes
-from node.engine.keyspace.eviction import Victims
-from node.observe.access import Accesses
+from node.engine.keyspace.eviction import KeyEvictor
+from node.observe.access import AccessRecorder
 from node.observe.info import Derived, If, Of, Sources
 from node.observe.memory import MemoryWatch
 from node.persistence.aof.writer import AofWriter
@@ -62,7 +62,7 @@ _MARGIN_BYTES_MAX = 256 << 10
 _WAIT_BYTES = 64 << 10  # of growth, before a node that may not evict asks again
 
 
-class Queries(Protocol):
+class QueryMemoryUsage(Protocol):
     """The memory that queries hold: see `node.search.budget`.
 
     `released_bytes` grows as queries free memory, and eviction resets it.
@@ -82,12 +82,12 @@ class Eviction:
         *,
         lazyfree: LazyFree,
         watch: MemoryWatch,
-        accesses: Accesses,
+        accesses: AccessRecorder,
         propagation: PropagationLog,
         aof_writer: AofWriter,
         replication: Replication,
         migrations: Migrations | None,
-        queries: Queries,
+        queries: QueryMemoryUsage,
         apply_removed: Callable[[], None],
     ) -> None:
         self._config = context.config
@@ -104,7 +104,7 @@ class Eviction:
         self._aof_writer = aof_writer
         self._replication = replication
         self._migrations = migrations
-        self._victims = Victims(context.databases, context.server_state, random.getrandbits(64))
+        self._victims = KeyEvictor(context.databases, context.server_state, random.getrandbits(64))
         self.exceeded_s = 0.0  # total time spent above the limit
         self._exceeded_since_s: float | None = None
         self._limit_bytes = self._margin_bytes = 0

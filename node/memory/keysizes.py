@@ -19,7 +19,7 @@ from node.client.client import Client
 from node.client.long_replies import SLICE_S
 from node.client.registry import POSTPONED
 from node.context import NodeContext
-from node.memory.size_counts import Census
+from node.memory.size_counts import SizeCounter
 from node.observe.info import Fields
 
 _PART_KEYS = 512
@@ -38,7 +38,7 @@ Sizes = Counter[tuple[bytes, int]]
 """The number of keys, by type and by the bit length of their size."""
 
 
-class _Asked:
+class _Waiter:
     """A client waiting for a count that starts after its request."""
 
     __slots__ = ("client", "reply")
@@ -57,15 +57,15 @@ class KeySizes:
         self._clients = context.clients
         self._timers = context.timers
         self._sizes: dict[int, Sizes] | None = None  # by database, once the count is complete
-        self._counting: list[_Asked] = []
-        self._next: list[_Asked] = []
+        self._counting: list[_Waiter] = []
+        self._next: list[_Waiter] = []
         self._walk: Iterator[None] = iter(())
 
     def answer(self, client: Client, reply: Callable[[], bytes]) -> bytes | Block:
         """The INFO reply, built by `reply` from `fields`; a Block if counting takes more than one slice. In
         that case a client that cannot block, in a transaction or a script, gets an empty section.
         """
-        asked = _Asked(client, reply)
+        asked = _Waiter(client, reply)
         if not self._counting:
             self._begin()
             if self._goes_on():
@@ -80,7 +80,7 @@ class KeySizes:
         self._next.append(asked)
         return self._block(asked)
 
-    def _block(self, asked: _Asked) -> Block:
+    def _block(self, asked: _Waiter) -> Block:
         def forget() -> None:
             for waiting in (self._counting, self._next):
                 if asked in waiting:
@@ -88,7 +88,7 @@ class KeySizes:
 
         return Block(POSTPONED, None, lambda: b"", forget, may_time_out=False)
 
-    def _reply(self, asked: _Asked) -> bytes:
+    def _reply(self, asked: _Waiter) -> bytes:
         """Builds the reply, which reads the counts through `fields`, then discards the counts."""
         try:
             return asked.reply()
@@ -143,7 +143,7 @@ class KeySizes:
         for database in self._databases:
             if not database.count:
                 continue
-            census = Census()
+            census = SizeCounter()
             while census.step(database.slots, _PART_KEYS):
                 yield
             sizes = self._counted[database.index] = Counter()

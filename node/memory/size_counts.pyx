@@ -44,7 +44,7 @@ cdef int _size_bits(const char* record) noexcept:
     return bits
 
 
-cdef class Census:
+cdef class SizeCounter:
     """One pass over one database."""
 
     cdef int _slot, _types

@@ -16,7 +16,7 @@ from node.client.client import Client
 from node.dataset.database import Database, Value
 from node.engine.hashes.common import expire_fields
 from node.engine.permissions import PermissionCache
-from node.modules.collection import Collection, Home
+from node.modules.collection import Collection, OwningKey
 from node.modules.legacy import LegacyDatabase, Transport
 from node.modules.strings import as_bytes
 from node.modules.values import BY_TYPE_NAME, Hash, Opaque
@@ -69,7 +69,7 @@ class ModuleDatabase(LegacyDatabase):
         if stored is None:
             return None
         kind = BY_TYPE_NAME.get(stored.type_name, Opaque)
-        made = kind.of(stored, Home(self._db, key, self._db.key_slot(key)))
+        made = kind.of(stored, OwningKey(self._db, key, self._db.key_slot(key)))
         self._collections[key] = made
         return made
 
@@ -81,7 +81,7 @@ class ModuleDatabase(LegacyDatabase):
         known.refresh()
         return known if known.home is not None else None
 
-    def _empty_home(self, key: bytes) -> Home | None:
+    def _empty_home(self, key: bytes) -> OwningKey | None:
         known = self._known(key)
         return known.home if known is not None and known.value is None else None
 
@@ -113,7 +113,7 @@ class ModuleDatabase(LegacyDatabase):
             value.refresh()
             if value.home is not None and (value.home.db, value.home.key) != (self._db, key):
                 value = value.copy()
-            stored, value.home = value.value, Home(self._db, key, slot, deadline_ms)
+            stored, value.home = value.value, OwningKey(self._db, key, slot, deadline_ms)
             self._collections[key] = value
         else:
             stored = value if isinstance(value, int) and INT64_MIN <= value <= INT64_MAX else as_bytes(value)

@@ -4,10 +4,10 @@ A collection holds no data structure of its own. It has a value of the engine, a
 engine's commands, which run in a private database. So a module gets the one implementation of each type, and
 none of those commands is counted, notified or propagated.
 
-A collection that is stored in a database has a `Home`. It reads the key's value before each operation and
-stores it again after each change, because the engine keeps a small value inside the key's record. It keeps no
-pointer into the database, so a module may keep it for any time. Once the key is gone or holds another type,
-the collection is an independent copy of what it last saw.
+A collection that is stored in a database has a `OwningKey`. It reads the key's value before each operation
+and stores it again after each change, because the engine keeps a small value inside the key's record. It
+keeps no pointer into the database, so a module may keep it for any time. Once the key is gone or holds
+another type, the collection is an independent copy of what it last saw.
 
 The engine has no empty hashes, lists or sets. While a stored collection is empty its key is absent, and the
 key comes back with its expiry time when an element is added.
@@ -35,7 +35,7 @@ _SLOT = key_slot(_KEY)
 
 
 @dataclass(slots=True)
-class Home:
+class OwningKey:
     """The key that holds a collection; `deadline_ms` is its expiry time."""
 
     db: Database
@@ -44,7 +44,7 @@ class Home:
     deadline_ms: int | None = None
 
 
-class _Workbench:
+class _CommandRunner:
     """Runs the engine's commands on a value that need not be in any database."""
 
     def __init__(self) -> None:
@@ -77,7 +77,7 @@ class _Workbench:
         return reader.gets(), value, changed
 
 
-_workbench = cache(_Workbench)
+_workbench = cache(_CommandRunner)
 
 
 def random_keys(db: Database, count: int) -> list[bytes]:
@@ -108,10 +108,10 @@ class Collection:
 
     def __init__(self) -> None:
         self._value: Value = None
-        self.home: Home | None = None
+        self.home: OwningKey | None = None
 
     @classmethod
-    def of(cls, value: Value, home: Home | None = None) -> Self:
+    def of(cls, value: Value, home: OwningKey | None = None) -> Self:
         """The collection for a value of the engine."""
         made = cls.__new__(cls)
         made._value, made.home = value, home

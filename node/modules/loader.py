@@ -21,7 +21,7 @@ from typing import Any, NamedTuple
 from node.config.redis_modules import is_built_in
 from node.registry.command import Command
 from node.registry.keyspec import Index, KeyNum, KeySpec, Range
-from node.registry.registry import Table
+from node.registry.registry import CommandTable
 from node.registry.spec import DECLARED, CommandSpec, Flag, Route
 
 _numbers = count(1)
@@ -38,7 +38,7 @@ class ModuleError(Exception):
     """A module cannot be loaded or unloaded; the text says why."""
 
 
-class Source(NamedTuple):
+class ModuleFile(NamedTuple):
     """A module file that has been run. `settings` are its settings, with their defaults unless overridden."""
 
     name: str
@@ -58,7 +58,7 @@ class Source(NamedTuple):
         sys.modules.pop(self.python.__name__, None)
 
 
-def read(path: Path) -> Source:
+def read(path: Path) -> ModuleFile:
     """Runs the file. Raises ModuleError, leaving nothing behind."""
     if is_built_in(bytes(path)):
         raise ModuleError(f"{path.name} is built in, and need not be loaded")
@@ -119,7 +119,7 @@ def described(failed: BaseException) -> str:
     return text if line is None else f"{text} (line {line})"
 
 
-def _source(python: ModuleType, path: Path, specs: Sequence[CommandSpec]) -> Source:
+def _source(python: ModuleType, path: Path, specs: Sequence[CommandSpec]) -> ModuleFile:
     name = getattr(python, "NAME", path.stem)
     version = getattr(python, "VERSION", 1)
     settings = getattr(python, "SETTINGS", {})
@@ -131,13 +131,13 @@ def _source(python: ModuleType, path: Path, specs: Sequence[CommandSpec]) -> Sou
         raise ModuleError("SETTINGS must be a dict of str to str")
     if not specs:
         raise ModuleError("it declares no command")
-    return Source(name, version, specs, dict(settings), python)
+    return ModuleFile(name, version, specs, dict(settings), python)
 
 
 # Validating declarations
 
 
-def check(specs: Sequence[CommandSpec], table: Table, categories: Sequence[str]) -> None:
+def check(specs: Sequence[CommandSpec], table: CommandTable, categories: Sequence[str]) -> None:
     """Raises ModuleError at the first declaration that the table cannot take."""
     new: set[bytes] = set()
     for spec in specs:

@@ -19,7 +19,7 @@ from node.dispatch.dispatcher import Dispatcher
 from node.modules.access import ModuleCall
 from node.modules.writes import WRITES, MisuseError
 from node.registry.command import Command
-from node.registry.registry import Table
+from node.registry.registry import CommandTable
 from node.registry.spec import CommandSpec, Flag
 from node.resp.encode import RESP2, error
 
@@ -27,7 +27,7 @@ from node.resp.encode import RESP2, error
 class Commands:
     """The commands that one handler may call; `needs=Commands` passes it as the handler's first argument."""
 
-    def __init__(self, table: Table, units: Callable[[], Dispatcher], spec: CommandSpec) -> None:
+    def __init__(self, table: CommandTable, units: Callable[[], Dispatcher], spec: CommandSpec) -> None:
         self._table = table
         self._units = units
         self._title = spec.name.decode()

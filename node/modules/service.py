@@ -30,13 +30,13 @@ from node.client.client import Client
 from node.context import NodeContext
 from node.dispatch.dispatcher import Dispatcher
 from node.modules.access import ModuleCall
-from node.modules.loader import ModuleError, Source, check, described, hung_together, others_code, read
+from node.modules.loader import ModuleError, ModuleFile, check, described, hung_together, others_code, read
 from node.modules.native import Commands
 from node.modules.writes import WRITES
 from node.observe.info import Fields, If, Provider, Size
 from node.registry.built_in_modules import BUILT_IN_MODULES, BuiltInModule
 from node.registry.command import Command
-from node.registry.registry import Runner, Table
+from node.registry.registry import CommandTable, Runner
 from node.registry.spec import CommandSpec, Flag
 from node.resp.encode import Encoder, array, bulk, bulks, error
 from node.resp.encode import integer as number
@@ -49,10 +49,10 @@ Settings = Callable[[bytes], Mapping[bytes, bytes]]
 
 
 @dataclass(frozen=True, slots=True)
-class Module:
+class LoadedModule:
     """A loaded module."""
 
-    source: Source
+    source: ModuleFile
     path: bytes  # as it was given
     args: Sequence[bytes]
     commands: Sequence[Command]
@@ -82,15 +82,15 @@ class Modules:
         self._log = context.log
         self._clients = context.clients
         self._services: dict[type, object] = {}
-        self._table: Table | None = None
-        self.by_name: dict[bytes, Module] = {}
+        self._table: CommandTable | None = None
+        self.by_name: dict[bytes, LoadedModule] = {}
         self._acl = acl
         self._units = units
         context.config.contribute("loadmodule", self._config_lines)
 
-    def bind(self, table: Table, services: Mapping[type, object]) -> None:
+    def bind(self, table: CommandTable, services: Mapping[type, object]) -> None:
         """Sets the table that modules add to, and the services that their handlers may need."""
-        self._table, self._services = table, {**services, Table: table}
+        self._table, self._services = table, {**services, CommandTable: table}
 
     # Loading
 
@@ -116,7 +116,9 @@ class Modules:
         """Logs the reason; clients only learn that loading failed."""
         self._log.warning(f"Module {_shown(path)} failed to load: {why}")
 
-    def _started(self, source: Source, path: bytes, args: Sequence[bytes], settings: Settings) -> Module:
+    def _started(
+        self, source: ModuleFile, path: bytes, args: Sequence[bytes], settings: Settings
+    ) -> LoadedModule:
         assert self._table is not None, "bind comes first"
         if source.name.encode() in self.by_name:
             raise ModuleError(f"a module named {source.name} is already loaded")
@@ -127,9 +129,9 @@ class Modules:
         if on_load is not None:
             with others_code("on_load raised"):
                 on_load(list(args))
-        return Module(source, path, tuple(args), commands)
+        return LoadedModule(source, path, tuple(args), commands)
 
-    def _command(self, source: Source, spec: CommandSpec) -> Command:
+    def _command(self, source: ModuleFile, spec: CommandSpec) -> Command:
         spec = replace(spec, flags=spec.flags | Flag.MODULE, module=source.name)
         assert self._table is not None, "bind comes first"
         if spec.handler is None:
@@ -187,7 +189,7 @@ class Modules:
 
         return run_as_unit if calls else run
 
-    def _register(self, module: Module) -> None:
+    def _register(self, module: LoadedModule) -> None:
         assert self._table is not None, "bind comes first"
         self._table.add(hung_together(module.commands))
         self.by_name[module.name] = module
@@ -223,7 +225,7 @@ class Modules:
         self._changed()
         self._log.notice(f"Module {module.source.name} unloaded")
 
-    def _waits_in(self, module: Module, client: Client) -> bool:
+    def _waits_in(self, module: LoadedModule, client: Client) -> bool:
         return client.blocked is not None and client.last_command in module.commands
 
     # Reporting
@@ -248,7 +250,7 @@ class Modules:
             yield b" ".join([b"loadmodule", *args])
 
 
-def _set(source: Source, settings: Mapping[bytes, bytes]) -> None:
+def _set(source: ModuleFile, settings: Mapping[bytes, bytes]) -> None:
     """Applies the given values to the module's SETTINGS. Raises ModuleError."""
     for full_name, value in settings.items():
         holder, _, name = full_name.decode("utf-8", "replace").partition(".")
@@ -279,8 +281,8 @@ def _described(encoder: Encoder, name: bytes, version: int, path: bytes, args: S
     )
 
 
-def _info(loaded: Iterable[Module]) -> Fields:
-    modules: list[BuiltInModule | Source] = [*BUILT_IN_MODULES, *(module.source for module in loaded)]
+def _info(loaded: Iterable[LoadedModule]) -> Fields:
+    modules: list[BuiltInModule | ModuleFile] = [*BUILT_IN_MODULES, *(module.source for module in loaded)]
     return [
         ("module", f"name={each.name},ver={each.version},api={_API},filters=0,usedby=[],using=[],options=[]")
         for each in modules

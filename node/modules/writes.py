@@ -21,7 +21,7 @@ class MisuseError(Exception):
     """A module used the API incorrectly; the message says how."""
 
 
-class Writes:
+class WriteTracker:
     """The running command of a module, and the keys that it has changed."""
 
     def __init__(self) -> None:
@@ -60,5 +60,5 @@ class Writes:
         self._keys.clear()
 
 
-WRITES = Writes()
+WRITES = WriteTracker()
 """One for the process: a collection may outlive the command that read it, and be changed by a later one."""

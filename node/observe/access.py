@@ -24,7 +24,7 @@ from node.engine.keyspace.use_clock import FREQUENCIES, NOTHING, TIMES, UseClock
 _OBSERVED = {"lfu": FREQUENCIES, "lru": TIMES, "lrm": TIMES}
 
 
-class Accesses:
+class AccessRecorder:
     """Records key usage for one node."""
 
     def __init__(self, config: Config, clock: Clock, uses: UseClock) -> None:

@@ -25,7 +25,7 @@ ACTIVE_MS = 512  # as in redis-server
 
 
 @dataclass(slots=True, eq=False)
-class Buffers:
+class BufferTotals:
     """Totals for a group of clients: how many are replicas, and their buffered bytes."""
 
     replicas: int = 0
@@ -61,7 +61,7 @@ class Buffers:
                 self.client_input += pending
 
 
-class ClientsSurvey:
+class ClientBufferStats:
     """Sums up the buffers of all clients. `clients` is a live view of all clients."""
 
     def __init__(self, clients: Mapping[int, Client], clock: Clock) -> None:
@@ -71,17 +71,17 @@ class ClientsSurvey:
         self._left: list[Client] = []  # not yet surveyed in the current pass
         self._began_ms = 0  # of the last pass
         self._size = 0  # clients per step
-        self._gathered = Buffers()
-        self.totals = Buffers()
+        self._gathered = BufferTotals()
+        self.totals = BufferTotals()
 
-    def measure(self) -> Buffers:
+    def measure(self) -> BufferTotals:
         """The current totals, or totals from within the last second."""
         if len(self.by_id) > ASKED_AT_ONCE:
             return self.totals
         count, now_ms = len(self.by_id), self._clock.steady_ms
         if self._measured is None or count != self._measured[0] or now_ms - self._measured[1] >= _KEPT_MS:
             self._measured = count, now_ms
-            self.totals = Buffers()
+            self.totals = BufferTotals()
             self.totals.add(self.by_id.values(), now_ms)
         return self.totals
 
@@ -96,7 +96,7 @@ class ClientsSurvey:
             self._began_ms = self._clock.steady_ms
             self._left = list(self.by_id.values())
             self._size = STEP_CLIENTS if len(self._left) <= STEP_CLIENTS else -(-len(self._left) // _STEPS)
-            self._gathered = Buffers()
+            self._gathered = BufferTotals()
         self._gathered.add(self._left[-self._size :], self._clock.steady_ms)
         del self._left[-self._size :]
         if not self._left:

@@ -17,7 +17,7 @@ from node.config import table as directives
 from node.config.config import Config
 from node.observe.info import Fields
 from node.registry.command import Command
-from node.registry.registry import Table
+from node.registry.registry import CommandTable
 
 RUNS_FROM_NS = 1_000_000
 _NEVER_NS = 1 << 62
@@ -26,7 +26,7 @@ OnSlow = Callable[[Client, Command, list[bytes], int], None]
 """Client, command, request, nanoseconds."""
 
 
-class Timing:
+class CommandTimer:
     """Times calls. The `on_slow` callbacks are notified of calls that take at least `slow_ns`.
 
     Without `tracking` (latency-tracking), latency distributions are not shown.
@@ -73,12 +73,12 @@ class Timing:
 # INFO
 
 
-def command_lines(table: Table) -> Fields:
+def command_lines(table: CommandTable) -> Fields:
     """INFO commandstats."""
     return [(f"cmdstat_{command.title.decode()}", command.counts.info_text()) for command in table.called()]
 
 
-def percentile_lines(config: Config, table: Table) -> Fields:
+def percentile_lines(config: Config, table: CommandTable) -> Fields:
     """INFO latencystats."""
     if not config[directives.LATENCY_TRACKING]:
         return []

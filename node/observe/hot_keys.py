@@ -20,7 +20,7 @@ from node.observe.info import Fields
 from node.observe.key_costs import KeyCosts
 
 
-class Wanted(NamedTuple):
+class HotKeysOptions(NamedTuple):
     """What to track. `times` and `sizes` select the metrics, and `most` is how many keys to report for each.
     One in `sample_ratio` calls is counted, for keys in `slots` (None: all slots).
     """
@@ -33,10 +33,10 @@ class Wanted(NamedTuple):
     slots: SlotSet | None = None
 
 
-class Tracked:
+class HotKeysResults:
     """The results of one tracking client. Times are in milliseconds; CPU times count from its start."""
 
-    def __init__(self, wanted: Wanted, now_ms: int, unix_ms: int) -> None:
+    def __init__(self, wanted: HotKeysOptions, now_ms: int, unix_ms: int) -> None:
         slots = wanted.slots
         selected = None if slots is None else bytes(slot in slots for slot in range(SLOT_COUNT))
         self.wanted = wanted
@@ -74,16 +74,16 @@ class HotKeys:
         self._timers = timers
         self._call_costs = call_costs
         self._end: Timer | None = None
-        self.last: Tracked | None = None
+        self.last: HotKeysResults | None = None
 
     @property
     def is_active(self) -> bool:
         return self.last is not None and self.last.until_ms is None
 
-    def start(self, wanted: Wanted) -> None:
+    def start(self, wanted: HotKeysOptions) -> None:
         """Starts tracking, which must be off."""
         now_ms = self._clock.steady_ms
-        self.last = Tracked(wanted, now_ms, self._clock.now_ms)
+        self.last = HotKeysResults(wanted, now_ms, self._clock.now_ms)
         self._call_costs.track(self.last.costs)
         if wanted.duration_ms is not None:
             self._end = self._timers.at(now_ms + wanted.duration_ms, self.stop)
@@ -97,7 +97,7 @@ class HotKeys:
             self._end.cancel()
             self._end = None
 
-    def elapsed_ms(self, tracked: Tracked) -> int:
+    def elapsed_ms(self, tracked: HotKeysResults) -> int:
         until_ms = self._clock.steady_ms if tracked.until_ms is None else tracked.until_ms
         return until_ms - tracked.since_ms
 

@@ -35,7 +35,7 @@ class Spike(NamedTuple):
     took_ms: int
 
 
-class Event:
+class LatencyEvent:
     """The spikes of one kind, the oldest first."""
 
     def __init__(self) -> None:
@@ -49,18 +49,18 @@ class Event:
         self.spikes.append(Spike(at_s, took_ms))
 
 
-class Latency:
+class LatencyMonitor:
     """The events of one node by name."""
 
     def __init__(self, config: Config) -> None:
         self._config = config
-        self.events: dict[bytes, Event] = {}
+        self.events: dict[bytes, LatencyEvent] = {}
 
     def add(self, event: bytes, took_ms: float) -> None:
         """Records an event's duration if it is a spike."""
         threshold_ms = self._config[LATENCY_MONITOR_THRESHOLD]
         if threshold_ms and took_ms >= threshold_ms:
-            self.events.setdefault(event, Event()).add(int(time.time()), int(took_ms))
+            self.events.setdefault(event, LatencyEvent()).add(int(time.time()), int(took_ms))
 
     def hear(self, _client: Client, command: Command, _argv: list[bytes], elapsed_ns: int) -> None:
         """Called for a call that may have been slow: see node.observe.commandstats."""
@@ -129,7 +129,7 @@ class Latency:
             yield "The fork for a snapshot copies the page tables: smaller nodes fork faster."
 
 
-def _summary(event: Event) -> str:
+def _summary(event: LatencyEvent) -> str:
     times_ms = [spike.took_ms for spike in event.spikes]
     mean_ms = sum(times_ms) / len(times_ms)
     deviation_ms = sum(abs(took_ms - mean_ms) for took_ms in times_ms) / len(times_ms)

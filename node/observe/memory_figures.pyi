@@ -1,8 +1,8 @@
 from node.dataset.database import Database
-from node.observe.client_buffers import Buffers
+from node.observe.client_buffers import BufferTotals
 from node.observe.memory import Usage
 
-class Figures:
+class MemoryFigures:
     peak: int
     used: int
     private: int
@@ -14,7 +14,7 @@ class Figures:
         usage: Usage,
         peak: int,
         beside: int,
-        buffers: Buffers,
+        buffers: BufferTotals,
         backlog: int,
         aof: int,
         databases: list[Database],

@@ -23,7 +23,7 @@ cpdef size_t table_bytes(Keyspace database) except? 0:
     return <size_t> database.slots.__sizeof__() + database.slots.tables_bytes
 
 
-cdef class Figures:
+cdef class MemoryFigures:
     """All in bytes. `usage` is a `Usage`, and `buffers` are the clients' `Buffers`."""
 
     cdef readonly int64_t peak, used, private, replicas, clients

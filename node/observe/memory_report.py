@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 
 from node.dataset.database import Database
-from node.observe.client_buffers import ClientsSurvey
+from node.observe.client_buffers import ClientBufferStats
 from node.observe.memory import MemoryWatch
-from node.observe.memory_figures import Figures
+from node.observe.memory_figures import MemoryFigures
 
 _WORTH_LOOKING_BYTES = 5 << 20  # with less data than this, ratios are meaningless
 _PEAK_RATIO = 1.5
@@ -28,7 +28,7 @@ class MemoryReport:
         self,
         watch: MemoryWatch,
         databases: list[Database],
-        clients: ClientsSurvey,
+        clients: ClientBufferStats,
         backlog_bytes: Callable[[], int],
         aof_bytes: Callable[[], int],
     ) -> None:
@@ -38,9 +38,9 @@ class MemoryReport:
         self._backlog_bytes = backlog_bytes
         self._aof_bytes = aof_bytes
 
-    def figures(self) -> Figures:
+    def figures(self) -> MemoryFigures:
         watch = self._watch
-        return Figures(
+        return MemoryFigures(
             watch.estimate(),
             watch.peak_bytes,
             watch.beside_bytes,
@@ -60,7 +60,7 @@ class MemoryReport:
         return "\n".join(_findings(figures, clients, replicas)) or "No problem with memory was found."
 
 
-def _findings(figures: Figures, clients: int, replicas: int) -> Iterable[str]:
+def _findings(figures: MemoryFigures, clients: int, replicas: int) -> Iterable[str]:
     """Yields the advice of MEMORY DOCTOR. `clients` and `replicas` are counts."""
     if figures.peak > figures.used * _PEAK_RATIO:
         yield (

@@ -13,8 +13,8 @@ from collections.abc import Callable, Iterator, Mapping
 from node.observe.commandlog import CommandLog
 from node.observe.exposition import counter, counters, gauge, gauges, labels
 from node.observe.info import Info
-from node.observe.latency import Latency
-from node.registry.registry import Table
+from node.observe.latency import LatencyMonitor
+from node.registry.registry import CommandTable
 
 PREFIX = "redis_"
 _SECTIONS = ("server", "clients", "memory", "persistence", "stats", "replication", "cpu", "cluster")
@@ -113,9 +113,9 @@ class NodeMetrics:
     def __init__(
         self,
         info: Info,
-        table: Table,
+        table: CommandTable,
         logs: CommandLog,
-        latency: Latency,
+        latency: LatencyMonitor,
         cluster: Callable[[], Mapping[str, str]],
     ) -> None:
         self._info = info

@@ -15,18 +15,18 @@ from node.observe.identity import Identity
 from node.observe.info import SHARE, Fields, Info, Of
 from node.observe.stats import Rate, Stats
 from node.registry.call_counts import CallCounts
-from node.registry.registry import Table
+from node.registry.registry import CommandTable
 
 REDIRECTS = (b"MOVED", b"ASK")  # errors that a single server does not have
 
 
-class Share:
+class ProxyFigures:
     """This node's share of the figures that a proxy port reports.
 
     `stats_id` changes whenever the counters start again from zero.
     """
 
-    def __init__(self, identity: Identity, stats: Stats, table: Table, clients: ClientTable) -> None:
+    def __init__(self, identity: Identity, stats: Stats, table: CommandTable, clients: ClientTable) -> None:
         self._identity = identity
         self._stats = stats
         self._table = table

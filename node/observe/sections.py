@@ -20,15 +20,15 @@ from node.config import table as directives
 from node.config.config import Config
 from node.dataset.database import Database
 from node.dataset.lazyfree import LazyFree
-from node.observe.client_buffers import Buffers, ClientsSurvey
+from node.observe.client_buffers import BufferTotals, ClientBufferStats
 from node.observe.commandstats import command_lines, percentile_lines
 from node.observe.identity import Identity
 from node.observe.info import Derived, Fields, If, Info, Item, Of, Size, Sources
 from node.observe.memory import MemoryWatch, Usage, human
 from node.observe.stats import Stats
 from node.observe.times import clock_fields, cpu_fields
-from node.observe.totals import Totals
-from node.registry.registry import Table
+from node.observe.totals import KeyspaceTotals
+from node.registry.registry import CommandTable
 
 _SYSTEM = os.uname()
 _COMPILER = re.search(r"GCC ([0-9.]+)", platform.python_compiler())
@@ -53,7 +53,7 @@ _PLATFORM = {
 }
 
 
-class Observed(NamedTuple):
+class SectionSources(NamedTuple):
     """The sources of the sections. `backlog_bytes` returns the
     size of the replication backlog.
     """
@@ -64,13 +64,13 @@ class Observed(NamedTuple):
     memory: MemoryWatch
     databases: list[Database]
     lazyfree: LazyFree
-    table: Table
-    clients: ClientsSurvey
+    table: CommandTable
+    clients: ClientBufferStats
     client_table: ClientTable
     backlog_bytes: Callable[[], int]
 
 
-def add_sections(info: Info, observed: Observed) -> None:
+def add_sections(info: Info, observed: SectionSources) -> None:
     """Registers all of these sections."""
     info.add("server", _server(observed.config, observed.identity))
     info.add("server", partial(clock_fields, observed.identity.started_s))
@@ -79,7 +79,7 @@ def add_sections(info: Info, observed: Observed) -> None:
     info.add("memory", _memory(observed))
     info.add("memory", {"container_memory_limit": container_bytes() or 0})
     info.add("memory", _lazyfree(observed.lazyfree))
-    totals = Totals(observed.databases)
+    totals = KeyspaceTotals(observed.databases)
     info.add("stats", _stats(observed.stats), first=observed.stats.sample)
     info.add("stats", _keys(totals), first=totals.add_up)
     info.add("cpu", cpu_fields)
@@ -138,7 +138,7 @@ def _listeners(bind: tuple[str, ...], port: int, unix_path: str, tls_port: int) 
     return [(f"listener{number}", listener) for number, listener in enumerate(listeners)]
 
 
-def _clients(observed: Observed) -> Sources:
+def _clients(observed: SectionSources) -> Sources:
     clients, config = observed.clients, observed.config
     return {
         "connected_clients": Derived(operator.sub, Size(clients.by_id), Of(clients, "totals.replicas")),
@@ -151,7 +151,7 @@ def _clients(observed: Observed) -> Sources:
     }
 
 
-def _memory(observed: Observed) -> Derived:
+def _memory(observed: SectionSources) -> Derived:
     config, watch = observed.config, observed.memory
     return Derived(
         _memory_fields,
@@ -167,7 +167,14 @@ def _memory(observed: Observed) -> Derived:
 
 
 def _memory_fields(
-    now: Usage, beside: int, peak: int, peak_s: int, clients: Buffers, backlog: int, limit: int, policy: str
+    now: Usage,
+    beside: int,
+    peak: int,
+    peak_s: int,
+    clients: BufferTotals,
+    backlog: int,
+    limit: int,
+    policy: str,
 ) -> Fields:
     used, resident = now.used_bytes, now.resident_bytes
     allocated = used + beside
@@ -221,7 +228,7 @@ def _lazyfree(lazyfree: LazyFree) -> Sources:
     }
 
 
-def _keys(totals: Totals) -> Sources:
+def _keys(totals: KeyspaceTotals) -> Sources:
     return {
         "keyspace_hits": Of(totals, "hits"),
         "keyspace_misses": Of(totals, "misses"),

@@ -2,7 +2,7 @@ from array import array
 
 from node.engine.keyspace.slots import Slots
 
-class Report:
+class SlotStatsReport:
     def __init__(
         self,
         counters: dict[str, array[int]],

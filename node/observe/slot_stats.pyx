@@ -69,7 +69,7 @@ cdef void _put_integer(Buffer* out, uint64_t value) noexcept nogil:
     append(out, b"\r\n", 2)
 
 
-cdef class Report:
+cdef class SlotStatsReport:
     """Slots are added, then taken out as rows: ordered by `metric`, else by slot.
 
     `counters` holds arrays of 64-bit numbers by slot, by name. A row shows the value by which it was ordered, so the reply is

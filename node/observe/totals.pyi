@@ -2,7 +2,7 @@ from collections.abc import Sequence
 
 from node.engine.keyspace.database import Keyspace
 
-class Totals:
+class KeyspaceTotals:
     hits: int
     misses: int
     expired_keys: int

@@ -31,7 +31,7 @@ cdef int64_t _now_ms() noexcept:
     return <int64_t> now.tv_sec * 1000 + now.tv_nsec // 1000000
 
 
-cdef class Totals:
+cdef class KeyspaceTotals:
     """Sums, as the last `add_up` found them. Of 100 keys with a time to live `stale_percent` are over and still there; of 100
     hashes whose fields expire, `stale_hashes_percent` have such a field.
     """

@@ -116,7 +116,7 @@ class Child:
         return self._status
 
 
-class Forks:
+class ChildProcesses:
     """A node's child processes. `kind` names the job of the current child ("" if there is none)."""
 
     def __init__(self, log: Log) -> None:

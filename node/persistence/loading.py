@@ -22,7 +22,7 @@ from node.observe.info import Fields, Of, Sources
 SLICE_S = 0.01
 
 
-class Pace:
+class TimeSlicer:
     """Slices of time for a long piece of work in the event loop's thread."""
 
     __slots__ = ("_end_s", "_slice_s")
@@ -38,7 +38,7 @@ class Pace:
             self._end_s = time.monotonic() + self._slice_s
 
 
-class Loading:
+class LoadProgress:
     """Tracks the loading of a data set.
 
     The `on_progress` callbacks run on each `progress`, for work that cannot wait so long.

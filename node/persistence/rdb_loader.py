@@ -20,10 +20,10 @@ from node.formats.rdb.errors import RdbError
 from node.formats.rdb.file import Aux, ForeignKey, Function, Item, Key, RdbReader, SlotImport, Stored, Strings
 from node.formats.rdb.foreign import CATALOG, SEARCH_RECORDS, ModuleAux
 from node.formats.rdb.key_loader import adopt_keys
-from node.observe.access import Accesses
+from node.observe.access import AccessRecorder
 from node.observe.log import Log
 from node.persistence.files import keep_aside
-from node.persistence.loading import Loading, Pace
+from node.persistence.loading import LoadProgress, TimeSlicer
 from node.persistence.snapshot import StreamPosition
 
 PIECE_BYTES = 128 * 1024
@@ -63,7 +63,7 @@ class RdbLoader:
         now_ms: int | None,
         merge: bool = False,
         check: bool = True,
-        accesses: Accesses | None = None,
+        accesses: AccessRecorder | None = None,
         skip_modules: bool = False,
         relaxed: bool = False,
         losses: Losses = without_search,
@@ -257,9 +257,9 @@ class RdbFile:
         except OSError as failed:
             raise LoadError(f"Can't read the RDB file {path}: {failed.strerror}") from failed
 
-    async def load(self, loader: RdbLoader, loading: Loading) -> None:
+    async def load(self, loader: RdbLoader, loading: LoadProgress) -> None:
         """Loads the file, yielding to other tasks between time slices. Raises LoadError."""
-        pace = Pace()
+        pace = TimeSlicer()
         loading.begin(self.total_bytes)
         try:
             for loaded_bytes in self._steps(loader):

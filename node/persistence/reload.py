@@ -6,23 +6,23 @@ from collections.abc import Callable
 
 from node.config import table as directives
 from node.context import NodeContext
-from node.observe.access import Accesses
+from node.observe.access import AccessRecorder
 from node.observe.info import Of, Sources
-from node.persistence.loading import Loading
+from node.persistence.loading import LoadProgress
 from node.persistence.rdb_loader import LoadError, Losses, RdbFile, RdbLoader
-from node.persistence.saving import Saving
+from node.persistence.saving import SnapshotSaver
 
 
-class Reload:
+class SnapshotReloader:
     """Loads the snapshot. Expired keys are kept if `is_replica` returns True."""
 
     def __init__(
         self,
         context: NodeContext,
         *,
-        accesses: Accesses,
-        saving: Saving,
-        take_keyless: Callable[[RdbLoader], None],
+        accesses: AccessRecorder,
+        saving: SnapshotSaver,
+        take_aux_data: Callable[[RdbLoader], None],
         losses: Losses,
         is_replica: Callable[[], bool],
     ) -> None:
@@ -33,12 +33,12 @@ class Reload:
         self._accesses = accesses
         self._saving = saving
         self._is_replica = is_replica
-        self._take_keyless = take_keyless
+        self._take_aux_data = take_aux_data
         self._losses = losses
         self.keys_loaded = 0
         self.keys_expired = 0
 
-    async def at_start(self, loading: Loading) -> RdbLoader | None:
+    async def at_start(self, loading: LoadProgress) -> RdbLoader | None:
         """Loads the file, if there is one. Raises LoadError."""
         try:
             file = RdbFile(self._saving.path, self._log)
@@ -72,7 +72,7 @@ class Reload:
         )
 
     def _loaded(self, loader: RdbLoader) -> None:
-        self._take_keyless(loader)
+        self._take_aux_data(loader)
         self.keys_loaded = loader.keys_loaded
         self.keys_expired = len(loader.expired)
         self._saving.loaded()

@@ -29,9 +29,9 @@ import trio
 from node.base.state import StateFlag
 from node.config import table as directives
 from node.context import NodeContext
-from node.formats.rdb.primitives import FieldExpiry
+from node.formats.rdb.primitives import RdbDialect
 from node.observe.info import Fields, If, Of, Provider, Sources
-from node.persistence.child import Child, ChildError, Forks, Reporter
+from node.persistence.child import Child, ChildError, ChildProcesses, Reporter
 from node.persistence.files import (
     InUseError,
     NameLock,
@@ -62,7 +62,7 @@ _NO_CHILD = [
 ]
 
 
-class Saving:
+class SnapshotSaver:
     """Saves snapshots to disk.
 
     `position` returns the position of the replication stream, or None if there is no history. `die` exits the
@@ -73,7 +73,7 @@ class Saving:
         self,
         context: NodeContext,
         *,
-        forks: Forks,
+        forks: ChildProcesses,
         snapshots: Snapshots,
         position: Callable[[], StreamPosition | None],
         is_replica: Callable[[], bool],
@@ -175,7 +175,7 @@ class Saving:
             self.position(),
             compress=self._config[directives.RDBCOMPRESSION],
             checksum=checksum,
-            field_expiry=FieldExpiry(self._config[directives.RDB_FIELD_EXPIRY]),
+            dialect=RdbDialect(self._config[directives.RDB_FIELD_EXPIRY]),
         )
 
     def _write(self, temporary: str, pieces: Iterator[bytes]) -> int:
@@ -237,14 +237,14 @@ class Saving:
         position = self.position()
         compress = self._config[directives.RDBCOMPRESSION]
         checksum = config[directives.RDBCHECKSUM]
-        field_expiry = FieldExpiry(config[directives.RDB_FIELD_EXPIRY])
+        dialect = RdbDialect(config[directives.RDB_FIELD_EXPIRY])
 
         def work(reporter: Reporter) -> None:
             pieces = self._snapshots.pieces(
                 position,
                 compress=compress,
                 checksum=checksum,
-                field_expiry=field_expiry,
+                dialect=dialect,
                 wrote=reporter.wrote,
             )
             self._write(temporary_name(path, os.getpid()), pieces)

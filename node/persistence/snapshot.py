@@ -33,9 +33,9 @@ from node.context import NodeContext
 from node.dataset.database import Database
 from node.formats.rdb.file import RdbWriter, Usage
 from node.formats.rdb.foreign import AFTER_KEYS, BEFORE_KEYS
-from node.formats.rdb.primitives import FieldExpiry
+from node.formats.rdb.primitives import RdbDialect
 from node.observe.memory import usage
-from node.persistence.child import Forks, run_child
+from node.persistence.child import ChildProcesses, run_child
 
 INLINE_KEYS_MAX = 10_000
 INLINE_BYTES_SURE = 256 * 1024  # the time budget applies only above this size
@@ -58,11 +58,11 @@ class SnapshotError(Exception):
     """The child failed; the message says how it ended."""
 
 
-class Keyless(Protocol):
+class AuxData(Protocol):
     """Has data that belongs to no key."""
 
     def saved_records(
-        self, writer: RdbWriter, when: int, reader: FieldExpiry, is_sync: bool
+        self, writer: RdbWriter, when: int, dialect: RdbDialect, is_sync: bool
     ) -> Iterator[bytes]:
         """Yields its RDB records.
 
@@ -82,7 +82,7 @@ class Snapshots:
         self,
         context: NodeContext,
         *,
-        forks: Forks,
+        forks: ChildProcesses,
         functions: Callable[[], list[bytes]],
         usage: Callable[[], Usage | None],
         cpu_s: Callable[[], float] = time.thread_time,
@@ -94,7 +94,7 @@ class Snapshots:
         self.inline_keys_max = INLINE_KEYS_MAX
         self.functions = functions
         self.usage = usage
-        self.keyless: list[Keyless] = []
+        self.aux_data: list[AuxData] = []
 
     @property
     def key_count(self) -> int:
@@ -120,18 +120,18 @@ class Snapshots:
         checksum: bool = True,
         with_keys: bool = True,
         with_functions: bool = True,
-        field_expiry: FieldExpiry = FieldExpiry.REDIS,
+        dialect: RdbDialect = RdbDialect.REDIS,
         wrote: Callable[[int], None] = lambda _keys: None,
     ) -> Iterator[bytes]:
         """Yields the file in bounded pieces. The data must not change until the last piece is read.
 
-        `field_expiry` names the kind of server that will read it. `wrote` is called with the number of newly
+        `dialect` names the kind of server that will read it. `wrote` is called with the number of newly
         written keys.
         """
         writer = RdbWriter(
             compress=compress,
             checksum=checksum,
-            field_expiry=field_expiry,
+            dialect=dialect,
             has_field_expiries=with_keys and self.has_field_expiries,
         )
         replication = None if position is None else (position.db, position.replid, position.offset)
@@ -144,22 +144,22 @@ class Snapshots:
         for code in self.functions() if with_functions else ():
             yield writer.function(code)
         if with_keys:
-            for each in self.keyless:
-                yield from each.saved_records(writer, BEFORE_KEYS, field_expiry, is_sync)
+            for each in self.aux_data:
+                yield from each.saved_records(writer, BEFORE_KEYS, dialect, is_sync)
             for database in self._databases:
                 if database.count:
                     yield from _keys(database, writer, self.usage(), wrote)
-            for each in self.keyless:
-                yield from each.saved_records(writer, AFTER_KEYS, field_expiry, is_sync)
+            for each in self.aux_data:
+                yield from each.saved_records(writer, AFTER_KEYS, dialect, is_sync)
         yield writer.end()
 
-    def keyless_commands(self) -> list[list[bytes]]:
+    def aux_commands(self) -> list[list[bytes]]:
         """The commands that recreate all but the keys."""
         libraries = [[b"FUNCTION", b"LOAD", code] for code in self.functions()]
-        return libraries + [argv for each in self.keyless for argv in each.saved_commands()]
+        return libraries + [argv for each in self.aux_data for argv in each.saved_commands()]
 
     def in_line(
-        self, position: StreamPosition | None = None, field_expiry: FieldExpiry = FieldExpiry.REDIS
+        self, position: StreamPosition | None = None, dialect: RdbDialect = RdbDialect.REDIS
     ) -> bytes | None:
         """The whole file at once; None if the data set is too large to block the server for."""
         if self.key_count > self.inline_keys_max:
@@ -167,7 +167,7 @@ class Snapshots:
         end_s = self._cpu_s() + INLINE_BUDGET_S
         pieces: list[bytes] = []
         size = 0
-        for piece in self.pieces(position, is_sync=True, field_expiry=field_expiry):
+        for piece in self.pieces(position, is_sync=True, dialect=dialect):
             pieces.append(piece)
             size += len(piece)
             if size > INLINE_BYTES_MAX or (size > INLINE_BYTES_SURE and self._cpu_s() > end_s):
@@ -179,13 +179,13 @@ class Snapshots:
         return b"".join(self.pieces(position, with_keys=False, with_functions=with_functions))
 
     def fork(
-        self, position: StreamPosition | None = None, field_expiry: FieldExpiry = FieldExpiry.REDIS
+        self, position: StreamPosition | None = None, dialect: RdbDialect = RdbDialect.REDIS
     ) -> SnapshotChild:
         """Takes the snapshot now and returns the child that writes it to a pipe. Raises OSError.
 
         There must be no other child (`may_fork`).
         """
-        return self.fork_writer(self.pieces(position, is_sync=True, field_expiry=field_expiry))
+        return self.fork_writer(self.pieces(position, is_sync=True, dialect=dialect))
 
     def fork_writer(self, pieces: Iterator[bytes]) -> SnapshotChild:
         """Like `fork`, but the child writes `pieces`, which it generates from memory as it is now."""

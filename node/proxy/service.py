@@ -14,15 +14,15 @@ from node.observe.info import Of, Size, Sources
 from node.proxy.commands import load_handlers
 from node.proxy.peers.acceptor import Acceptor
 from node.proxy.peers.login import Login
-from node.proxy.peers.pool import Links, Pool, PoolLink
-from node.proxy.peers.requests import Requests
+from node.proxy.peers.pool import LinkManager, LinkPool, PoolLink
+from node.proxy.peers.requests import InternalRequests
 from node.proxy.peers.topology import Topology
 from node.proxy.sessions.base import ServerDeps, SessionDeps
 from node.proxy.sessions.lineages import Lineages
 from node.proxy.sessions.session import LEAVING, Session
-from node.proxy.sessions.topology_watchers import Followers
-from node.proxy.shared_port import Absence, SharedPort
-from node.registry.registry import Table
+from node.proxy.sessions.topology_watchers import TopologyWatchers
+from node.proxy.shared_port import LeaveReason, SharedPort
+from node.registry.registry import CommandTable
 from node.tls.contexts import Tls
 
 TEND_S = 1.0
@@ -40,25 +40,25 @@ class Proxy:
         tls: Tls,
         faults: Faults,
         cluster: Cluster,
-        table: Table,
+        table: CommandTable,
     ) -> None:
         self._loop = context.loop
         self.topology = Topology(cluster.core, faults)
-        self._links = Links(
+        self._links = LinkManager(
             context,
             acceptor=acceptor,
             tls=tls,
             cluster=cluster,
             topology=self.topology,
-            requests=Requests(table),
+            requests=InternalRequests(table),
         )
-        self._spare_pools: dict[Client, Pool] = {}  # of queries, until the next `_tend`
+        self._spare_pools: dict[Client, LinkPool] = {}  # of queries, until the next `_tend`
         self._deps = SessionDeps(
             context.config,
             context.clients,
             self._links,
             self._start,
-            Followers(self.topology),
+            TopologyWatchers(self.topology),
             Lineages(cluster.core.state),
         )
         self._sessions: set[Session] = set()
@@ -81,7 +81,7 @@ class Proxy:
         client.proxy = session = Session(client, self._deps)
         session.server = server
         self._sessions.add(session)
-        if self._is_leaving or self._port.absence in (Absence.CUT_OFF, Absence.ORDERED):
+        if self._is_leaving or self._port.absence in (LeaveReason.CUT_OFF, LeaveReason.ORDERED):
             session.drain()
 
     @property
@@ -107,14 +107,14 @@ class Proxy:
         self._accept(not self._is_leaving and self._port.absence is None)
         if self._port.absence is not before:
             self._drain_if_leaving()
-        if self._port.absence is Absence.ORDERED:
+        if self._port.absence is LeaveReason.ORDERED:
             for session in list(self._sessions):
                 session.client.close(LEAVING)
             for callback in self.on_clients_closed:
                 callback()
 
     def _drain_if_leaving(self) -> None:
-        if self._sessions and (self._is_leaving or self._port.absence is Absence.CUT_OFF):
+        if self._sessions and (self._is_leaving or self._port.absence is LeaveReason.CUT_OFF):
             for session in list(self._sessions):
                 session.drain()
 
@@ -129,16 +129,16 @@ class Proxy:
             session.client.close(LEAVING)
         self._loop.end_turn()
 
-    def lend_pool(self, client: Client) -> Pool:
+    def lend_pool(self, client: Client) -> LinkPool:
         """Returns links for one query, which closes them or gives them back."""
         login = Login(client.user, client.secret, client.protocol, client.db.index, client.no_touch)
         if (pool := self._spare_pools.pop(client, None)) is not None:
             if pool.login == login:
                 return pool
             pool.close()
-        return Pool(self._links, login, client=client)
+        return LinkPool(self._links, login, client=client)
 
-    def take_back(self, client: Client, pool: Pool) -> None:
+    def take_back(self, client: Client, pool: LinkPool) -> None:
         """Keeps idle links for the client's next query."""
         self._spare_pools[client] = pool
 
@@ -162,7 +162,7 @@ class Proxy:
                 while True:
                     changed = self.topology.changed
                     self._update_ports()
-                    if not self.topology.has_owners or self._port.absence is Absence.CUT_OFF:
+                    if not self.topology.has_owners or self._port.absence is LeaveReason.CUT_OFF:
                         await self._finish_draining()  # before the links to the former cluster are closed
                     self._tend()
                     await trio.sleep(REST_S)
@@ -180,7 +180,7 @@ class Proxy:
             self._links.close_unreachable()
             self._links.close_idle()
             self._links.flush_trunks()
-        self._deps.followers.tend()
+        self._deps.watchers.tend()
         self._loop.end_turn()
 
     def info(self) -> Sources:

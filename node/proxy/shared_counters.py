@@ -15,7 +15,7 @@ ENDED_MAX = 256
 _ENDED = "ended"
 
 
-class Ledger:
+class SharedCounters:
     """Cluster-wide counters that never decrease.
 
     Only a new `generation`, which replaces all older ones, removes entries.

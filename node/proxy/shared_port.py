@@ -21,7 +21,7 @@ from node.context import NodeContext
 _LOOPBACK = {"*": "127.0.0.1", "0.0.0.0": "127.0.0.1", "::*": "::1", "::": "::1"}
 
 
-class Absence(Enum):
+class LeaveReason(Enum):
     """Why a node has left the port."""
 
     SYNCING = auto()  # it still forwards requests, so its clients stay
@@ -44,7 +44,7 @@ class SharedPort:
             context.config[directives.CLUSTER_PROXY_PORT] or context.config[directives.CLUSTER_PROXY_TLS_PORT]
         )
         self._lock: socket.socket | None = None
-        self.absence: Absence | None = None
+        self.absence: LeaveReason | None = None
         self.is_unable = False
         context.config.on_change_of((directives.BIND,), self.release)
 
@@ -63,22 +63,22 @@ class SharedPort:
         elif self._lock is None:
             with suppress(OSError):  # another node is testing the lock; the next update tries again
                 self._lock = self._bind(socket.SO_REUSEPORT)
-        self.absence = reason if reason in (None, Absence.ORDERED) or self._can_another_serve() else None
+        self.absence = reason if reason in (None, LeaveReason.ORDERED) or self._can_another_serve() else None
 
     def release(self) -> None:
         if self._lock is not None:
             self._lock.close()
             self._lock = None
 
-    def _reason_to_leave(self) -> Absence | None:
+    def _reason_to_leave(self) -> LeaveReason | None:
         faults, cluster = self._faults, self._core.state
         if faults.is_off_port:
-            return Absence.ORDERED
+            return LeaveReason.ORDERED
         missed = (each for each in cluster.voters() if each.unreachable or each.node_id in faults.cut)
         if cluster.is_alone_without(missed):
-            return Absence.CUT_OFF
+            return LeaveReason.CUT_OFF
         if StateFlag.LOADING in self._state or StateFlag.STALE in self._state:
-            return Absence.SYNCING
+            return LeaveReason.SYNCING
         return None
 
     def _can_another_serve(self) -> bool:

@@ -28,7 +28,7 @@ from node.base.errors import CommandError
 from node.cluster.service import Cluster
 from node.config.table import BY_NAME, FT_CONFIG_NAMES
 from node.context import NodeContext
-from node.proxy.shared_counters import Counts, Ledger
+from node.proxy.shared_counters import Counts, SharedCounters
 
 EVENTS = b"notify-keyspace-events"
 _DIRECTIVES = {name.decode(): BY_NAME[name] for name in (EVENTS, *FT_CONFIG_NAMES.values())}
@@ -58,7 +58,7 @@ class SharedState:
         cluster.on_routes_changed.append(self._follow)
 
     def _forget(self) -> None:
-        self.ledger = Ledger()
+        self.ledger = SharedCounters()
         self._run: tuple[int, str] | None = None
         self._settings: dict[str, tuple[int, str | None]] = {}  # by name: time and value; None: its own
         self._has_heard = trio.Event()
@@ -88,7 +88,7 @@ class SharedState:
             self._send(self._peers(), {"generation": self.ledger.generation, "counts": news})
 
     def replace_ledger(self, sources: dict[str, Counts]) -> None:
-        self.ledger = Ledger(_after(self.ledger.generation))
+        self.ledger = SharedCounters(_after(self.ledger.generation))
         self.ledger.merge(sources)
         self._greetings.clear()
         self.greet()
@@ -186,7 +186,7 @@ class SharedState:
     def _merge(self, note: dict[str, Any]) -> None:
         is_whole = "run" in note
         if is_whole and note["generation"] > self.ledger.generation:
-            self.ledger = Ledger(note["generation"])
+            self.ledger = SharedCounters(note["generation"])
         if note["generation"] == self.ledger.generation:
             self.ledger.merge(note["counts"])
         if not is_whole:

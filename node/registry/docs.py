@@ -13,7 +13,7 @@ from itertools import chain
 from node.registry.built_in_modules import module_of
 from node.registry.command import Command
 from node.registry.keyspec import KeyFlag, KeySpec, legacy_range
-from node.registry.registry import Table, all_flags, describe_begin, describe_find
+from node.registry.registry import CommandTable, all_flags, describe_begin, describe_find
 from node.registry.spec import Route, flag_names
 from node.registry.syntax import Argument
 from node.registry.syntaxes import arguments_of
@@ -143,6 +143,6 @@ def _argument(argument: Argument, encoder: Encoder) -> bytes:
     return encoder.map(fields)
 
 
-def in_category(table: Table, category: str) -> list[Command]:
+def in_category(table: CommandTable, category: str) -> list[Command]:
     """The commands and subcommands of an ACL category, named without its @."""
     return [command for command in table.walk() if "@" + category in command.spec.acl_categories()]

@@ -33,7 +33,7 @@ def _is_movable(spec: KeySpec) -> bool:
     )
 
 
-class Table:
+class CommandTable:
     """All commands by upper-case name. `declared` has them under their names before rename-command, which the
     node's own files and its primary use. The dispatcher looks them up in `index` and `declared_index`.
 
@@ -131,14 +131,14 @@ class Table:
             yield from (command.subcommands or {}).values()
 
 
-def freeze(declared: Iterable[CommandSpec], services: Mapping[type, object]) -> Table:
+def freeze(declared: Iterable[CommandSpec], services: Mapping[type, object]) -> CommandTable:
     """Builds the table. Raises LookupError if a command needs a service that is not in `services`.
 
     The table itself is among the services.
     """
     commands: dict[bytes, Command] = {}
-    table = Table(commands)
-    services = {**services, Table: table}
+    table = CommandTable(commands)
+    services = {**services, CommandTable: table}
     subcommands: list[Command] = []
     for spec in declared:
         command = bound_command(spec, services)

@@ -6,14 +6,14 @@ file and its primary all keep using a command's original name.
 
 from __future__ import annotations
 
-from node.registry.registry import Table
+from node.registry.registry import CommandTable
 
 
 class RenameError(Exception):
     """A line is wrong; the text says why."""
 
 
-def rename(table: Table, name: bytes, new_name: bytes) -> None:
+def rename(table: CommandTable, name: bytes, new_name: bytes) -> None:
     """Renames a command; an empty name removes it. Raises RenameError, with nothing changed."""
     commands = table.commands
     old, new = name.upper(), new_name.upper()

@@ -120,7 +120,7 @@ HandlerT = TypeVar("HandlerT", bound=Handler)
 _ARGS_OF_MANY = 8
 
 
-class Derived(NamedTuple):
+class DerivedProperties(NamedTuple):
     """Properties derived from a declaration, for `node.registry.command.Command`."""
 
     title: bytes
@@ -190,7 +190,7 @@ class CommandSpec:
         return list(dict.fromkeys(found))
 
     @cached_property
-    def derived(self) -> Derived:
+    def derived(self) -> DerivedProperties:
         """Computed once per process, however many nodes the process creates."""
         runs_script = "scripting" in self.categories and bool(self.flags & SKIP_MONITOR)
         _, begin, find, _ = self.keys[0] if self.keys else (None, None, None, None)
@@ -198,7 +198,7 @@ class CommandSpec:
             begin.index + (find.first if isinstance(find, KeyNum) else 0) if isinstance(begin, Index) else 1
         )
         has_one_range = len(self.keys) == 1 and self.find_keys is None and self.names_keys
-        return Derived(
+        return DerivedProperties(
             title=self.name.lower(),
             has_keys=bool(self.keys) or self.find_keys is not None,
             has_one_key=has_one_range and first_key == 1 and find == Range(),

@@ -23,9 +23,9 @@ import trio
 from node.client.client import Client
 from node.context import NodeContext
 from node.dispatch.dispatcher import Dispatcher
-from node.key_migration.restore_jobs import Loads
+from node.key_migration.restore_jobs import RestoreJobs
 from node.persistence.aof.service import Aof
-from node.replication.apply_errors import Refusals, StreamError
+from node.replication.apply_errors import ApplyErrorHandler, StreamError
 from node.replication.reader import StreamReader
 from node.replication.stream import Stream
 from node.resp.stream import BufferedStream, ConnectionLost, TimedOut, reason_of
@@ -60,10 +60,10 @@ class Applier(StreamReader):
         *,
         client: Client,
         stream: Stream,
-        refusals: Refusals,
+        refusals: ApplyErrorHandler,
         dispatcher: Dispatcher,
         aof: Aof,
-        loads: Loads,
+        loads: RestoreJobs,
         cluster: Membership | None,
         on_refusal: Callable[[StreamError], None],
     ) -> None:

@@ -34,7 +34,7 @@ class StreamError(Exception):
     is_half_done = False
 
 
-class Refusals:
+class ApplyErrorHandler:
     """Handles the primary's commands that fail on this replica.
 
     `die` ends the process at once, with the reason.

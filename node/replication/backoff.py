@@ -21,7 +21,7 @@ _USELESS_S = 300.0
 _FORGOTTEN_AFTER_S = 600.0
 
 
-class Pauses:
+class ReconnectBackoff:
     """The back-off for reconnecting to one primary. Each method is named after how the last attempt ended,
     and returns the pause in seconds.
     """

@@ -37,7 +37,7 @@ LATE_MS = 20
 GRACE_POLL_MS = 100
 
 
-class Confirmation(ReplyQueue):
+class WriteConfirmation(ReplyQueue):
     """Holds replies until enough replicas have acknowledged the writes.
 
     `makes_stream` returns whether the node is a primary. `recheck` is called when replicas turn out to be

@@ -1,7 +1,7 @@
 """FAILOVER: a primary swaps roles with one of its replicas, without losing data.
 
     NONE ──FAILOVER──▶ WAITING ──a replica has all──▶ ASKING ──it accepts──▶ NONE, as its replica
-                          │ timeout, ABORT              │ it refuses, ABORT
+                          │ timeout, ABORT               │ it refuses, ABORT
                           ▼                              ▼
                        NONE, as before                NONE, primary again
 
@@ -27,7 +27,7 @@ from node.base.timers import Timer
 from node.config import table as directives
 from node.context import NodeContext
 from node.replication.primary import Primary
-from node.replication.replicas import Replica, State
+from node.replication.replicas import Replica, ReplicaState
 from node.replication.stream import Stream
 
 _REASON = "failover command"
@@ -49,7 +49,7 @@ class FailoverOptions(NamedTuple):
     force: bool = False
 
 
-class Roles(Protocol):
+class RoleSwitch(Protocol):
     """What a failover does to the node's role."""
 
     @property
@@ -62,7 +62,7 @@ class Roles(Protocol):
 class Failover:
     """Runs FAILOVER, at most one at a time."""
 
-    def __init__(self, context: NodeContext, *, stream: Stream, primary: Primary, roles: Roles) -> None:
+    def __init__(self, context: NodeContext, *, stream: Stream, primary: Primary, roles: RoleSwitch) -> None:
         self._config = context.config
         self._log = context.log
         self._clock = context.clock
@@ -116,7 +116,7 @@ class Failover:
         replica = self._find(*target)
         if replica is None:
             raise CommandError(b"ERR FAILOVER target HOST and PORT is not a replica.")
-        if replica.state is not State.ONLINE:
+        if replica.state is not ReplicaState.ONLINE:
             raise CommandError(b"ERR FAILOVER target replica is not online.")
 
     def abort(self) -> None:
@@ -159,7 +159,7 @@ class Failover:
         for replica in found:
             if (
                 replica is not None
-                and replica.state is State.ONLINE
+                and replica.state is ReplicaState.ONLINE
                 and replica.ack_offset >= self._stream.offset
             ):
                 self._target = (replica.address.decode("ascii", "replace"), replica.port)

@@ -34,20 +34,20 @@ from node.context import NodeContext
 from node.dataset.lazyfree import LazyFree
 from node.dispatch.dispatcher import Dispatcher
 from node.formats.rdb.errors import RdbError
-from node.key_migration.restore_jobs import Loads
-from node.observe.access import Accesses
+from node.key_migration.restore_jobs import RestoreJobs
+from node.observe.access import AccessRecorder
 from node.persistence.aof.service import Aof
-from node.persistence.loading import Loading
+from node.persistence.loading import LoadProgress
 from node.persistence.rdb_loader import Losses, RdbLoader
 from node.persistence.snapshot import PIECE_BYTES
 from node.replication.apply import Applier, Membership
-from node.replication.apply_errors import Refusals, StreamError
-from node.replication.backoff import REFUSED_S, UNREACHABLE_S, Pauses
+from node.replication.apply_errors import ApplyErrorHandler, StreamError
+from node.replication.backoff import REFUSED_S, UNREACHABLE_S, ReconnectBackoff
 from node.replication.data_loss import PrimaryLostData, is_data_loss, refuses_data_loss
-from node.replication.full_sync import FullSync, way_of
-from node.replication.handshake import Continue, FullResync, Introduction, Refused, ask, greet
+from node.replication.full_sync import FullSync, load_mode
+from node.replication.handshake import Continue, FullResync, HandshakeRefused, ReplicaAnnouncement, ask, greet
 from node.replication.load import SnapshotLoader
-from node.replication.receive import Receiver
+from node.replication.receive import SnapshotReceiver
 from node.replication.stream import Stream
 from node.resp.stream import (
     BufferedStream,
@@ -73,7 +73,7 @@ class LinkState(Enum):
     CONNECTED = "connected"
 
 
-class Handover(Protocol):
+class PendingFailover(Protocol):
     """A FAILOVER that may be in progress: the node that we follow is asked to become a primary."""
 
     @property
@@ -100,16 +100,16 @@ class Follower:
         new_client: Callable[[bytes], Client],
         end_client: Callable[[Client], None],
         flush: Callable[[], None],
-        loading: Loading,
+        loading: LoadProgress,
         on_link: Callable[[], None],
         on_replaced: Callable[[], None],
         on_new_history: Callable[[], None],
-        accesses: Accesses,
+        accesses: AccessRecorder,
         faults: Faults,
         tls: Tls,
         aof: Aof,
-        loads: Loads,
-        take_keyless: Callable[[RdbLoader], None],
+        loads: RestoreJobs,
+        take_aux_data: Callable[[RdbLoader], None],
         losses: Losses,
         dispatcher: Callable[[], Dispatcher],
     ) -> None:
@@ -120,7 +120,7 @@ class Follower:
         self._tls = tls
         self._aof = aof
         self._loads = loads
-        self._take_keyless = take_keyless
+        self._take_aux_data = take_aux_data
         self._losses = losses
         self._dispatcher = dispatcher
         self._loading = loading
@@ -142,7 +142,7 @@ class Follower:
         self._released.set()
         self._db_index = 0  # the stream's selected database while there is no link, also across primaries
         self._data_ms: int | None = None  # when our data last matched the primary's
-        self._refusals = Refusals(context, die=context.log.die)
+        self._refusals = ApplyErrorHandler(context, die=context.log.die)
         self.gave_up_data = False  # the data was dropped for a snapshot that has not been loaded yet
         self.stuck = ""  # why writes are missing here; cleared by the next full sync
         self._data_of: tuple[str, int] | None = None  # the primary we have synced with since `follow`
@@ -150,11 +150,11 @@ class Follower:
         self.primary: tuple[str, int] | None = None
         self.state = LinkState.NONE
         self.applier: Applier | None = None
-        self.receiver: Receiver | None = None
+        self.receiver: SnapshotReceiver | None = None
         self._read_ms: int | None = None  # when bytes last arrived, before the current stream
         self.down_since_ms: int | None = None
         self.trouble = ""  # why the last attempt at a link failed, or the link broke
-        self.failover: Handover | None = None
+        self.failover: PendingFailover | None = None
         self._on_link = on_link
         self._on_replaced = on_replaced
         self._on_new_history = on_new_history
@@ -239,7 +239,7 @@ class Follower:
             self._scope = None
 
     async def _keep_link(self, host: str, port: int) -> None:
-        pauses = Pauses()
+        pauses = ReconnectBackoff()
         while True:
             await self._released.wait()
             self._connected_at_s = None
@@ -254,7 +254,7 @@ class Follower:
             except LinkError as failed:
                 longest_s = REFUSED_S if self.state is LinkState.SYNC else UNREACHABLE_S
                 self._log_failure(f"Connection with master lost: {failed}")
-            except Refused as refused:
+            except HandshakeRefused as refused:
                 longest_s = UNREACHABLE_S if refused.soon else REFUSED_S
                 self._log_failure(str(refused))
             except PrimaryLostData as empty:
@@ -337,7 +337,7 @@ class Follower:
             return await ask(connection, history, self._log, timeout_s)
         try:
             answer = await ask(connection, history, self._log, timeout_s, failover=True)
-        except (Refused, LinkError) as no:
+        except (HandshakeRefused, LinkError) as no:
             self._log.warning(str(no))
             failover.refused()
             raise
@@ -350,9 +350,9 @@ class Follower:
         tls_port = config[directives.TLS_PORT] if config[directives.TLS_REPLICATION] else 0
         return config[directives.REPLICA_ANNOUNCE_PORT] or tls_port or config[directives.PORT]
 
-    def _introduction(self) -> Introduction:
+    def _introduction(self) -> ReplicaAnnouncement:
         config = self._config
-        return Introduction(
+        return ReplicaAnnouncement(
             user=config[directives.MASTERUSER],
             password=config[directives.MASTERAUTH],
             port=self._own_port(),
@@ -369,7 +369,9 @@ class Follower:
             and self._may_have_lost_data(answer)
             and not self.cluster.knows_history(answer.replid)
         ):
-            raise Refused("MASTER has a new replication ID, unknown on the cluster bus so far", soon=True)
+            raise HandshakeRefused(
+                "MASTER has a new replication ID, unknown on the cluster bus so far", soon=True
+            )
         self._set_state(LinkState.SYNC)
         loader = SnapshotLoader(
             self._context,
@@ -385,7 +387,7 @@ class Follower:
             connection=connection,
             read=lambda: self._read(connection),
             give_up=lambda: self._give_up_data(loader),
-            way=way_of(self._config, self.held_keys(), careful=self._may_have_lost_data(answer)),
+            way=load_mode(self._config, self.held_keys(), careful=self._may_have_lost_data(answer)),
             rehearses=bool(self.stuck),
         )
         self.receiver = sync.receiver
@@ -402,7 +404,7 @@ class Follower:
         self.stuck = ""
         self._db_index = loader.stream_db
         loader.file.log_skipped("the primary's snapshot", self._log)
-        self._take_keyless(loader.file)
+        self._take_aux_data(loader.file)
         self._on_replaced()
         self._log.notice(f"MASTER <-> REPLICA sync: Finished with success, {loader.keys_loaded} keys loaded")
         for database in old:

@@ -35,17 +35,17 @@ from node.config import table as directives
 from node.config.config import Config
 from node.context import NodeContext
 from node.formats.rdb.errors import RdbError
-from node.persistence.loading import Loading
-from node.replication.handshake import Refused
+from node.persistence.loading import LoadProgress
+from node.replication.handshake import HandshakeRefused
 from node.replication.load import SnapshotLoader
-from node.replication.receive import Receiver, Sink
+from node.replication.receive import SnapshotReceiver, SnapshotSink
 from node.replication.spool import Spool
 from node.resp.stream import BufferedStream, LinkError
 
 ALIVE_PERIOD_S = 1.0
 
 
-class Way(Enum):
+class LoadMode(Enum):
     """Where the file goes, and what is served while it is read."""
 
     BESIDE = "into memory, the old data are served"
@@ -54,17 +54,17 @@ class Way(Enum):
     DISK = "to disk, and then into memory, in the place of the old data"
 
 
-def way_of(config: Config, held_keys: int, *, careful: bool) -> Way:
+def load_mode(config: Config, held_keys: int, *, careful: bool) -> LoadMode:
     """Chooses how to load the snapshot.
 
     With `careful`, the old data stays until the new data has been loaded.
     """
     mode = config[directives.REPL_DISKLESS_LOAD]
     if mode == "swapdb" or careful:
-        return Way.BESIDE
+        return LoadMode.BESIDE
     if mode in ("flushdb", "flush-before-load"):
-        return Way.FLUSH
-    return Way.EMPTY if mode == "on-empty-db" and not held_keys else Way.DISK
+        return LoadMode.FLUSH
+    return LoadMode.EMPTY if mode == "on-empty-db" and not held_keys else LoadMode.DISK
 
 
 class FullSync:
@@ -76,12 +76,12 @@ class FullSync:
         self,
         context: NodeContext,
         *,
-        loading: Loading,
+        loading: LoadProgress,
         loader: SnapshotLoader,
         connection: BufferedStream,
         read: Callable[[], Awaitable[bytes]],
         give_up: Callable[[], None],
-        way: Way,
+        way: LoadMode,
         rehearses: bool = False,
     ) -> None:
         self._config = context.config
@@ -91,14 +91,14 @@ class FullSync:
         self._connection = connection
         self._give_up = give_up
         self._spool: Spool | None = None
-        self._way = Way.DISK if rehearses and way is Way.FLUSH else way
+        self._way = LoadMode.DISK if rehearses and way is LoadMode.FLUSH else way
         self._rehearses = rehearses
-        self.receiver = Receiver(self._counted(read), connection, self._open, context.log)
+        self.receiver = SnapshotReceiver(self._counted(read), connection, self._open, context.log)
 
     async def run(self, timeout_s: float) -> bytes:
         """Loads the whole snapshot into the loader; returns the bytes received after it.
 
-        Raises Refused, LinkError, RdbError.
+        Raises HandshakeRefused, LinkError, RdbError.
         """
         try:
             rest = await self.receiver.run(timeout_s)
@@ -112,10 +112,10 @@ class FullSync:
             if self._spool is not None:
                 self._spool.discard()
 
-    def _open(self, length: int) -> Sink:
-        if self._way is not Way.DISK:
-            self._loading.begin(length, beside=self._way is Way.BESIDE)
-            if self._way is Way.FLUSH:
+    def _open(self, length: int) -> SnapshotSink:
+        if self._way is not LoadMode.DISK:
+            self._loading.begin(length, beside=self._way is LoadMode.BESIDE)
+            if self._way is LoadMode.FLUSH:
                 self._log.notice("MASTER <-> REPLICA sync: Flushing old data")
                 self._give_up()
             return self._loader
@@ -132,7 +132,7 @@ class FullSync:
         return counted
 
     async def _from_file(self, spool: Spool) -> None:
-        failed: list[RdbError | Refused] = []
+        failed: list[RdbError | HandshakeRefused] = []
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._say_alive)
             try:
@@ -144,7 +144,7 @@ class FullSync:
                 self._give_up()
                 self._log.notice("MASTER <-> REPLICA sync: Loading DB in memory")
                 await self._load(spool)
-            except (RdbError, Refused) as bad:
+            except (RdbError, HandshakeRefused) as bad:
                 failed.append(bad)
             nursery.cancel_scope.cancel()
         if failed:

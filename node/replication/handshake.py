@@ -28,7 +28,7 @@ _UNPRINTABLE = dict.fromkeys((*range(32), 127), "?")
 _ASKS_FOR_PASSWORD = (b"-NOAUTH", b"-NOPERM", b"-ERR operation not permitted")
 
 
-class Refused(Exception):  # noqa: N818  the name says what happened
+class HandshakeRefused(Exception):  # noqa: N818  the name says what happened
     """The peer refuses us, or is not a primary. `soon` is true if it should be able to serve us shortly."""
 
     def __init__(self, reason: str, soon: bool = False) -> None:
@@ -36,7 +36,7 @@ class Refused(Exception):  # noqa: N818  the name says what happened
         self.soon = soon
 
 
-class Introduction(NamedTuple):
+class ReplicaAnnouncement(NamedTuple):
     """What a replica announces about itself. An empty `ip` means the address that the primary sees; `node_id`
     is empty outside a cluster.
     """
@@ -61,19 +61,21 @@ class FullResync(NamedTuple):
     offset: int
 
 
-async def greet(stream: BufferedStream, introduction: Introduction, log: Log, timeout_s: float) -> None:
-    """Everything before PSYNC. Raises Refused, LinkError."""
+async def greet(
+    stream: BufferedStream, introduction: ReplicaAnnouncement, log: Log, timeout_s: float
+) -> None:
+    """Everything before PSYNC. Raises HandshakeRefused, LinkError."""
     await stream.send(command([b"PING"]))
     reply = await reply_line(stream, timeout_s)
     if not reply.startswith(b"+") and not reply.startswith(_ASKS_FOR_PASSWORD):
-        raise Refused(f"Error reply to PING from master: '{shown(reply)}'")
+        raise HandshakeRefused(f"Error reply to PING from master: '{shown(reply)}'")
     log.notice("Master replied to PING, replication can continue...")
     if introduction.password:
         user = [introduction.user] if introduction.user else []
         await stream.send(command([b"AUTH", *user, introduction.password]))
         reply = await reply_line(stream, timeout_s)
         if not reply.startswith(b"+"):
-            raise Refused(f"Unable to AUTH to MASTER: {shown(reply)}")
+            raise HandshakeRefused(f"Unable to AUTH to MASTER: {shown(reply)}")
     facts = [
         [b"listening-port", b"%d" % introduction.port],
         [b"capa", b"eof", b"capa", b"psync2"],
@@ -91,14 +93,14 @@ async def greet(stream: BufferedStream, introduction: Introduction, log: Log, ti
                 f"(Non critical) Master does not understand REPLCONF {fact[0].decode()}: {shown(reply)}"
             )
         elif not reply.startswith(b"+"):
-            raise Refused(f"Bad protocol from MASTER, it answered REPLCONF with '{shown(reply)}'")
+            raise HandshakeRefused(f"Bad protocol from MASTER, it answered REPLCONF with '{shown(reply)}'")
 
 
 async def ask(
     stream: BufferedStream, history: Stream | None, log: Log, timeout_s: float, *, failover: bool = False
 ) -> Continue | FullResync:
     """Sends PSYNC. `history` is our stream, or None to ask for a full sync. With `failover`, the other side
-    is asked to become a primary. Raises Refused, LinkError.
+    is asked to become a primary. Raises HandshakeRefused, LinkError.
     """
     if history is None:
         log.notice("Partial resynchronization not possible (no cached master)")
@@ -115,21 +117,21 @@ async def ask(
     if words[0] == b"+FULLRESYNC":
         offset_read = parse_integer(words[2]) if len(words) == 3 else None
         if len(words) != 3 or len(words[1]) != 40 or offset_read is None:
-            raise Refused("Master replied with wrong +FULLRESYNC syntax.")
+            raise HandshakeRefused("Master replied with wrong +FULLRESYNC syntax.")
         log.notice(f"Full resync from master: {shown(words[1])}:{offset_read}")
         return FullResync(words[1], offset_read)
     if words[0] == b"+CONTINUE":
         if history is None:
-            raise Refused("Master replied +CONTINUE, but this replica asked for a full sync")
+            raise HandshakeRefused("Master replied +CONTINUE, but this replica asked for a full sync")
         log.notice("Successful partial resynchronization with master.")
         return Continue(words[1] if len(words) == 2 and len(words[1]) == 40 else b"")
     if words[0] in (b"-NOMASTERLINK", b"-LOADING", b"-MASTERDOWN"):
-        raise Refused(
+        raise HandshakeRefused(
             f"Master is currently unable to PSYNC but should be in the future: {shown(reply)}", soon=True
         )
     if reply.startswith(b"-"):
-        raise Refused(f"Master does not support PSYNC or is in error state (reply: {shown(reply)})")
-    raise Refused(f"Unexpected reply to PSYNC from master: {shown(reply)}")
+        raise HandshakeRefused(f"Master does not support PSYNC or is in error state (reply: {shown(reply)})")
+    raise HandshakeRefused(f"Unexpected reply to PSYNC from master: {shown(reply)}")
 
 
 async def reply_line(stream: BufferedStream, timeout_s: float) -> bytes:

@@ -15,7 +15,7 @@ from node.config.config import Config
 from node.observe.info import Derived, Fields, If, Info, Item, Of, Size
 from node.replication.follower import LinkState
 from node.replication.primary import Primary
-from node.replication.replicas import Replicas, State
+from node.replication.replicas import Replicas, ReplicaState
 from node.replication.service import Replication
 from node.replication.stream import Stream
 from node.resp.encode import array, bulk, integer
@@ -129,7 +129,7 @@ def role_reply(replication: Replication) -> bytes:
         online = [
             array([bulk(r.address), bulk(b"%d" % r.port), bulk(b"%d" % r.ack_offset)])
             for r in replication.replicas
-            if r.state is State.ONLINE
+            if r.state is ReplicaState.ONLINE
         ]
         return array([bulk(b"master"), integer(replication.offset()), array(online)])
     host, port = address

@@ -14,7 +14,7 @@ import trio
 
 from node.context import NodeContext
 from node.dataset.database import Database
-from node.observe.access import Accesses
+from node.observe.access import AccessRecorder
 from node.persistence.rdb_loader import Losses, RdbLoader, without_search
 
 SLICE_S = 0.002
@@ -27,7 +27,7 @@ class SnapshotLoader:
         self,
         context: NodeContext,
         *,
-        accesses: Accesses | None = None,
+        accesses: AccessRecorder | None = None,
         skip_modules: bool = False,
         relaxed: bool = False,
         losses: Losses = without_search,

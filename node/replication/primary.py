@@ -20,14 +20,14 @@ from node.client.client import Client
 from node.config import table as directives
 from node.config.limits import replica_output_limit
 from node.context import NodeContext
-from node.formats.rdb.primitives import FieldExpiry
+from node.formats.rdb.primitives import RdbDialect
 from node.persistence.snapshot import Snapshots, StreamPosition
-from node.replication.confirmation import Confirmation
+from node.replication.confirmation import WriteConfirmation
 from node.replication.grace import GracePeriod
-from node.replication.replicas import Replica, Replicas, State
+from node.replication.replicas import Replica, Replicas, ReplicaState
 from node.replication.sender import Sender
 from node.replication.stream import Stream
-from node.replication.transfer import Transfer
+from node.replication.transfer import SnapshotTransfer
 
 _PING = [b"PING"]
 
@@ -71,11 +71,11 @@ class Primary(Sender):
         self._spawn = spawn
         self._makes_stream = makes_stream
         self._expected = expected
-        self._transfer: Transfer | None = None
+        self._transfer: SnapshotTransfer | None = None
         self._pinged_ms = context.clock.steady_ms
         self._alone_since_ms = context.clock.steady_ms
         self.grace = GracePeriod(context, on_change=self.update_state)
-        self.confirmation = Confirmation(
+        self.confirmation = WriteConfirmation(
             context,
             stream=stream,
             replicas=self.replicas,
@@ -130,7 +130,7 @@ class Primary(Sender):
                 self._stats.sync_partial_err += 1
             return False
         self._stats.sync_partial_ok += 1
-        self._attach(replica, State.ONLINE)
+        self._attach(replica, ReplicaState.ONLINE)
         named = b" " + self._stream.replid if replica.understands_psync2 else b""
         client.send(b"+CONTINUE%b\r\n%b" % (named, held))
         self._log.notice(
@@ -172,15 +172,15 @@ class Primary(Sender):
         self._stats.sync_full += 1
         replica = self.replicas.of(client)
         replica.acknowledges = acknowledges
-        self._attach(replica, State.WAITING)
+        self._attach(replica, ReplicaState.WAITING)
         self.open_backlog()
         self.start_waiting()
 
-    def _attach(self, replica: Replica, state: State) -> None:
+    def _attach(self, replica: Replica, state: ReplicaState) -> None:
         replica.state = state
         replica.ack_ms = replica.asked_ms = self._clock.steady_ms
         if not replica.snapshot_only:
-            self._stream.is_for_older |= replica.field_expiry is not FieldExpiry.REDIS
+            self._stream.is_for_older |= replica.dialect is not RdbDialect.REDIS
         replica.client.is_replica = True
 
     def open_backlog(self) -> None:
@@ -213,7 +213,7 @@ class Primary(Sender):
             functions = replica.wants_functions
             self._give(replica, self._snapshots.without_keys(self._position(), with_functions=functions))
         while waiting := self.alike(self.replicas.waiting()):
-            whole = self._snapshots.in_line(self._position(), waiting[0].field_expiry)
+            whole = self._snapshots.in_line(self._position(), waiting[0].dialect)
             if whole is None or not self._fits_output(len(whole)):
                 self._transfer_to(waiting)
                 return
@@ -232,7 +232,7 @@ class Primary(Sender):
 
     def alike(self, waiting: list[Replica]) -> list[Replica]:
         """The replicas that can read the same snapshot format as the first one."""
-        return [replica for replica in waiting if replica.field_expiry is waiting[0].field_expiry]
+        return [replica for replica in waiting if replica.dialect is waiting[0].dialect]
 
     def _transfer_to(self, waiting: list[Replica]) -> None:
         """Starts a forked transfer, unless another child is running or more replicas may still join."""
@@ -240,7 +240,7 @@ class Primary(Sender):
             return
         disk_less = self._config[directives.REPL_DISKLESS_SYNC] and all(r.understands_eof for r in waiting)
         directory = None if disk_less else self._config[directives.DIR]
-        transfer = Transfer(
+        transfer = SnapshotTransfer(
             self,
             snapshots=self._snapshots,
             log=self._log,
@@ -291,19 +291,19 @@ class Primary(Sender):
     def begin(self, replica: Replica) -> None:
         stream = self._stream
         stream.select_again()
-        replica.state = State.LOADING
+        replica.state = ReplicaState.LOADING
         if replica.acknowledges:
             replica.client.send(b"+FULLRESYNC %b %d\r\n" % (stream.replid, stream.offset))
 
     def finish(self, replica: Replica, starts_on_ack: bool) -> None:
         """Completes a full sync, once all of the snapshot has been sent."""
         if replica.snapshot_only:
-            replica.state = State.SNAPSHOT_ONLY
+            replica.state = ReplicaState.SNAPSHOT_ONLY
             self._log.notice(
                 f"RDB transfer completed, rdb only replica ({replica.name}) should be disconnected asap"
             )
             return
-        replica.state = State.ONLINE
+        replica.state = ReplicaState.ONLINE
         replica.ack_ms = self._clock.steady_ms
         replica.starts_on_ack = starts_on_ack
         if not starts_on_ack:
@@ -323,7 +323,7 @@ class Primary(Sender):
 
     def heard_from(self, replica: Replica) -> None:
         """Called after an acknowledgement that may change more than which replies are held."""
-        if replica.state is State.ONLINE:
+        if replica.state is ReplicaState.ONLINE:
             replica.has_loaded = True
             if replica.starts_on_ack:
                 replica.release()

@@ -10,12 +10,12 @@ from collections.abc import Awaitable, Callable
 from typing import Protocol
 
 from node.observe.log import Log
-from node.replication.handshake import Refused, reply_line, shown
+from node.replication.handshake import HandshakeRefused, reply_line, shown
 from node.resp.snapshot import SnapshotFrame
 from node.resp.stream import BufferedStream
 
 
-class Sink(Protocol):
+class SnapshotSink(Protocol):
     """Consumes the file. A sink that parses it knows when it has `ended`, and keeps later bytes in `rest`."""
 
     @property
@@ -26,11 +26,11 @@ class Sink(Protocol):
     async def close(self) -> None: ...
 
 
-OpenSink = Callable[[int], Sink]
+OpenSink = Callable[[int], SnapshotSink]
 """Called with the length of the file (0 if unknown)."""
 
 
-class Receiver:
+class SnapshotReceiver:
     """Receives a snapshot into a sink.
 
     Progress is in `bytes_read` and `total_bytes` (0 while the length is not known).
@@ -47,16 +47,19 @@ class Receiver:
         self.total_bytes = 0
 
     async def run(self, timeout_s: float) -> bytes:
-        """Receives the whole file; returns the bytes after it. Raises Refused, LinkError, RdbError."""
+        """Receives the whole file; returns the bytes after it.
+
+        Raises HandshakeRefused, LinkError, RdbError.
+        """
         line = b""
         while not line:
             line = await reply_line(self._connection, timeout_s)
         if line.startswith(b"-"):
-            raise Refused(f"MASTER aborted replication with an error: {shown(line)}")
+            raise HandshakeRefused(f"MASTER aborted replication with an error: {shown(line)}")
         try:
             frame = SnapshotFrame(line)
         except ValueError:
-            raise Refused(
+            raise HandshakeRefused(
                 f"Bad protocol from MASTER, the first byte is not '$' (we received '{shown(line)}'), "
                 "are you sure the host and port are right?"
             ) from None
@@ -69,7 +72,7 @@ class Receiver:
             piece = frame.take(await self._read())
             self.bytes_read += len(piece)
             if piece and (sink.ended or (await sink.feed(piece) and has_mark and sink.rest)):
-                raise Refused(
+                raise HandshakeRefused(
                     "Replication stream EOF marker is broken"
                     if has_mark
                     else "the master's snapshot is shorter than its announced length"

@@ -17,7 +17,7 @@ import trio
 
 from node.client.client import Client
 from node.config.special_kinds import BufferLimit
-from node.formats.rdb.primitives import FieldExpiry
+from node.formats.rdb.primitives import RdbDialect
 from node.replication.links import Link, Links
 
 REPLICA_VERSION = (9, 0, 0)
@@ -28,7 +28,7 @@ _KNOWS_SETSLOT_SINCE = (8, 0, 0)
 _HAS_FIELD_EXPIRY_SINCE = (9, 0, 0)
 
 
-class State(Enum):
+class ReplicaState(Enum):
     """A replica's state, as INFO replication shows it."""
 
     GREETING = "none"  # has sent REPLCONF, but not yet asked for the stream
@@ -72,7 +72,7 @@ class Replica(Link):
         super().__init__(client)
         self.address = client.address.rpartition(b":")[0].strip(b"[]")
         self.port = 0
-        self.state = State.GREETING
+        self.state = ReplicaState.GREETING
         self.understands_eof = False
         self.understands_psync2 = False
         self.snapshot_only = False
@@ -101,27 +101,27 @@ class Replica(Link):
         return self.version >= _KNOWS_SETSLOT_SINCE
 
     @property
-    def field_expiry(self) -> FieldExpiry:
+    def dialect(self) -> RdbDialect:
         """The format that the replica reads. Shoal reads all formats, and announces `REPLICA_VERSION`."""
         if self.has_rdb_channel or self.version == REPLICA_VERSION:
-            return FieldExpiry.REDIS
-        return FieldExpiry.VALKEY if self.version >= _HAS_FIELD_EXPIRY_SINCE else FieldExpiry.REDIS_7
+            return RdbDialect.REDIS
+        return RdbDialect.VALKEY if self.version >= _HAS_FIELD_EXPIRY_SINCE else RdbDialect.REDIS_7
 
     @property
-    def state(self) -> State:
+    def state(self) -> ReplicaState:
         return self._state
 
     @state.setter
-    def state(self, state: State) -> None:
-        self._state, self.is_online = state, state is State.ONLINE
+    def state(self, state: ReplicaState) -> None:
+        self._state, self.is_online = state, state is ReplicaState.ONLINE
 
     def lag_s(self, now_ms: int) -> int:
         """Seconds since the last acknowledgement; 0 unless the replica is online."""
-        return max(0, now_ms - self.ack_ms) // 1000 if self.state is State.ONLINE else 0
+        return max(0, now_ms - self.ack_ms) // 1000 if self.state is ReplicaState.ONLINE else 0
 
     def keep(self, data: bytes) -> None:
         """Buffers or ignores the next bytes of the stream, which the replica does not get yet."""
-        if self.state in (State.LOADING, State.ONLINE) and not self.snapshot_only:
+        if self.state in (ReplicaState.LOADING, ReplicaState.ONLINE) and not self.snapshot_only:
             self._held.append(data)
             self._held_bytes += len(data)
 
@@ -135,7 +135,7 @@ class Replica(Link):
 
     def unsent_bytes(self) -> int:
         """The part of the stream that waits for this replica."""
-        return self._held_bytes + (self.client.output_bytes() if self.state is State.ONLINE else 0)
+        return self._held_bytes + (self.client.output_bytes() if self.state is ReplicaState.ONLINE else 0)
 
     def exceeds(self, limit: BufferLimit, now_ms: int) -> bool:
         """Whether the buffered stream exceeds client-output-buffer-limit for replicas."""
@@ -174,10 +174,10 @@ class Replicas(Links):
 
     def present(self) -> list[Replica]:
         """The replicas that have asked for the stream."""
-        return [r for r in self.all if r.state is not State.GREETING] if self.all else []
+        return [r for r in self.all if r.state is not ReplicaState.GREETING] if self.all else []
 
     def __len__(self) -> int:
-        return sum(r.state is not State.GREETING for r in self.all)
+        return sum(r.state is not ReplicaState.GREETING for r in self.all)
 
     def of(self, client: Client) -> Replica:
         """The client's record, created if needed. This does not make the client a replica."""
@@ -196,11 +196,11 @@ class Replicas(Links):
             return None
         self.all.remove(replica)
         replica.leave()
-        return replica if replica.state is not State.GREETING else None
+        return replica if replica.state is not ReplicaState.GREETING else None
 
     def online(self) -> list[Replica]:
         """Returns the online replicas, except observers."""
-        return [r for r in self if r.state is State.ONLINE and not r.is_observer]
+        return [r for r in self if r.state is ReplicaState.ONLINE and not r.is_observer]
 
     def waiting(self) -> list[Replica]:
-        return [r for r in self if r.state is State.WAITING]
+        return [r for r in self if r.state is ReplicaState.WAITING]

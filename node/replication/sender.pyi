@@ -4,7 +4,7 @@ from node.base.timetable import Timer
 from node.dispatch.propagation import Writer
 from node.net.turns import Holder
 from node.persistence.aof.buffer import AofBuffer
-from node.replication.confirmation import Confirmation
+from node.replication.confirmation import WriteConfirmation
 from node.replication.links import Links
 from node.replication.replicas import Replicas
 from node.replication.stream import Stream
@@ -27,7 +27,7 @@ class ReplyQueue(Holder):
 
 class Sender(Writer):
     replicas: Replicas
-    confirmation: Confirmation
+    confirmation: WriteConfirmation
     offset_held_until_ms: int
     offset_held: bool
     has_too_few: bool

@@ -56,7 +56,7 @@ cdef void _release(Batch* batch) noexcept nogil:
 
 
 cdef class ReplyQueue(Holder):
-    """See node.replication.confirmation.Confirmation, which keeps the public attributes up to date."""
+    """See node.replication.confirmation.WriteConfirmation, which keeps the public attributes up to date."""
 
     def __init__(self, Links links not None, Stream stream not None, Clock clock not None):
         self._links, self._stream, self._clock, self.leads = links, stream, clock, True

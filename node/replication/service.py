@@ -25,10 +25,10 @@ from node.dataset.changes import SinkFunction
 from node.dataset.lazyfree import LazyFree
 from node.dispatch.dispatcher import Dispatcher
 from node.dispatch.propagation import Sink
-from node.key_migration.restore_jobs import Loads
-from node.observe.access import Accesses
+from node.key_migration.restore_jobs import RestoreJobs
+from node.observe.access import AccessRecorder
 from node.persistence.aof.service import Aof
-from node.persistence.loading import Loading
+from node.persistence.loading import LoadProgress
 from node.persistence.rdb_loader import Losses, RdbLoader
 from node.persistence.snapshot import Snapshots, StreamPosition
 from node.replication.failover import Failover
@@ -62,14 +62,14 @@ class Replication:
         *,
         lazyfree: LazyFree,
         sinks: list[Sink | SinkFunction],
-        accesses: Accesses,
+        accesses: AccessRecorder,
         faults: Faults,
         tls: Tls,
-        loading: Loading,
+        loading: LoadProgress,
         snapshots: Snapshots,
         aof: Aof,
-        loads: Loads,
-        take_keyless: Callable[[RdbLoader], None],
+        loads: RestoreJobs,
+        take_aux_data: Callable[[RdbLoader], None],
         losses: Losses,
         stream: Stream,
         new_client: Callable[[int], Client],
@@ -121,7 +121,7 @@ class Replication:
             tls=tls,
             aof=aof,
             loads=loads,
-            take_keyless=take_keyless,
+            take_aux_data=take_aux_data,
             losses=losses,
             dispatcher=dispatcher,
         )

@@ -14,8 +14,8 @@ import trio
 from node.formats.rdb.crc64 import crc64
 from node.formats.rdb.errors import RdbError
 from node.formats.rdb.file import RdbReader
-from node.persistence.loading import Pace
-from node.replication.handshake import Refused
+from node.persistence.loading import TimeSlicer
+from node.replication.handshake import HandshakeRefused
 
 WRITE_BYTES = 2 << 20
 PIECE_BYTES = 256 * 1024
@@ -25,18 +25,21 @@ _FIRST_VERSION_WITH_SUM = 5
 
 
 class Spool:
-    """A sink (`node.replication.receive`) that is then read in pieces. Raises Refused on disk errors."""
+    """A sink (`node.replication.receive`) that is then read in pieces.
+
+    Raises HandshakeRefused on disk errors.
+    """
 
     def __init__(self, directory: str) -> None:
         self._waiting: list[bytes] = []
         self._waiting_bytes = 0
         self._written_bytes = 0
         self._left_bytes = 0
-        self._pace = Pace()
+        self._pace = TimeSlicer()
         try:
             self._file: IO[bytes] = tempfile.TemporaryFile(prefix="shoal-sync-", dir=directory)  # noqa: SIM115
         except OSError as failed:
-            raise Refused(
+            raise HandshakeRefused(
                 f"Opening the temp file needed for MASTER <-> REPLICA synchronization: {failed.strerror}"
             ) from failed
 
@@ -75,7 +78,7 @@ class Spool:
         try:
             await trio.to_thread.run_sync(self._put, pieces)
         except OSError as failed:
-            raise Refused(
+            raise HandshakeRefused(
                 "Write error writing the DB dump file needed for MASTER <-> REPLICA synchronization: "
                 f"{failed.strerror}"
             ) from failed
@@ -109,12 +112,15 @@ class Spool:
         self._file.seek(0)
 
     async def read(self) -> bytes:
-        """The next piece of the file, or b"" at its end; may yield to other tasks first. Raises Refused."""
+        """The next piece of the file, or b"" at its end; may yield to other tasks first.
+
+        Raises HandshakeRefused.
+        """
         await self._pace.breathe()
         try:
             piece = self._file.read(min(PIECE_BYTES, self._left_bytes))
         except OSError as failed:
-            raise Refused(
+            raise HandshakeRefused(
                 f"Reading the temp file of the MASTER <-> REPLICA synchronization: {failed.strerror}"
             ) from failed
         self._left_bytes -= len(piece)

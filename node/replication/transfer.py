@@ -23,7 +23,7 @@ from node.persistence.snapshot import PIECE_BYTES, SnapshotChild, SnapshotError,
 from node.replication.replicas import Replica
 
 
-class Side(Protocol):
+class TransferDeps(Protocol):
     """What a transfer needs of the primary's side."""
 
     def alike(self, waiting: list[Replica]) -> list[Replica]: ...
@@ -34,12 +34,12 @@ class Side(Protocol):
     def abort(self, error: Exception, clients: list[Client], /) -> None: ...
 
 
-class Transfer:
+class SnapshotTransfer:
     """One snapshot for the replicas that were waiting when it started and can read the same format."""
 
     def __init__(
         self,
-        side: Side,
+        side: TransferDeps,
         *,
         snapshots: Snapshots,
         log: Log,
@@ -84,7 +84,7 @@ class Transfer:
         directory = self._directory
         target = "replicas sockets" if directory is None else "disk"
         self._log.notice(f"Starting BGSAVE for SYNC with target: {target}")
-        child = self._snapshots.fork(self._side.cut(self._replicas), self._replicas[0].field_expiry)
+        child = self._snapshots.fork(self._side.cut(self._replicas), self._replicas[0].dialect)
         self._log.notice(f"Background RDB transfer started by pid {child.pid}")
         ended = False
         try:

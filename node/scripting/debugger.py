@@ -31,15 +31,15 @@ from node.base.integers import INT64_MAX
 from node.client.client import Client
 from node.context import NodeContext
 from node.dispatch.propagation import PropagationLog
-from node.persistence.child import Forks, run_child
+from node.persistence.child import ChildProcesses, run_child
 from node.resp.encode import RESP3, command, error
 from node.resp.request import RequestParser
 from node.scripting.interpreter import Interpreter, ScriptMemoryError
 from node.scripting.runs import Run
 from node.scripting.script_flags import shebang
 from node.scripting.scripts import sha1hex
-from node.scripting.stepping import Stepping
-from node.scripting.supervision import Runs
+from node.scripting.stepping import DebugSession
+from node.scripting.supervision import ScriptSupervisor
 
 CHILDREN_MAX = 8
 _PAUSE = "script_debugger"  # the reason of the pause
@@ -49,7 +49,7 @@ _ENDED = b"*1\r\n+<endsession>\r\n"
 _NOT_KEPT = b"ERR The script's changes were not kept, because this node is not accepting writes now"
 
 Change = tuple[int, list[bytes]]
-NewInterpreter = Callable[[Stepping], Interpreter]
+NewInterpreter = Callable[[DebugSession], Interpreter]
 
 
 class _Debugged:
@@ -82,9 +82,9 @@ class Debugger:
         self,
         context: NodeContext,
         *,
-        runs: Runs,
+        runs: ScriptSupervisor,
         propagation: PropagationLog,
-        forks: Forks,
+        forks: ChildProcesses,
         new_interpreter: NewInterpreter,
         is_moving_slot: Callable[[], bool],
     ) -> None:
@@ -226,7 +226,7 @@ class Debugger:
                     link.sendall(command([b"change", b"%d" % db_index, *argv]))
 
         self._propagation.sinks[:] = [propagate]
-        stepping = Stepping(debugged.run.argv[1], self._runs, converse)
+        stepping = DebugSession(debugged.run.argv[1], self._runs, converse)
         try:
             reply = self._run(debugged, self._new_interpreter(stepping))
         except ScriptMemoryError:

@@ -3,14 +3,14 @@ from node.client.client import Client
 from node.dispatch.claims import Reach
 from node.dispatch.deps import RemoteSubscribers, ScriptSource
 from node.scripting.libraries import FunctionLibraries
-from node.scripting.scripts import Scripts
-from node.scripting.supervision import Runs
+from node.scripting.scripts import ScriptCache
+from node.scripting.supervision import ScriptSupervisor
 
 NO_MEMORY: bytes
 
 class Evaluation:
-    runs: Runs
-    scripts: Scripts
+    runs: ScriptSupervisor
+    scripts: ScriptCache
     loaded: FunctionLibraries | None
     debugged: set[int]
     exchange: ScriptSource | None
@@ -19,7 +19,7 @@ class Evaluation:
     counted: dict[Client, tuple[int, int]]
     counts_at_exec: set[Client]
     one_at_a_time_ns: int
-    def __init__(self, runs: Runs, scripts: Scripts) -> None: ...
+    def __init__(self, runs: ScriptSupervisor, scripts: ScriptCache) -> None: ...
     def exchange_for(self, call: object) -> ScriptSource | None: ...
     def await_counts(self, call: object) -> Block | None: ...
     def publish_name(self) -> bytes: ...

@@ -17,7 +17,7 @@ from contextlib import suppress
 
 from node.base.errors import CommandError
 from node.scripting.script_flags import shebang
-from node.scripting.scripts import Script, Source
+from node.scripting.scripts import Script, ScriptSource
 
 NO_MEMORY = b"ERR There is not enough memory in Lua for this script"
 
@@ -138,7 +138,7 @@ cdef class Evaluation:
         source = self._source_of(call)
         if source is None and call.command.name in (b"EVAL", b"EVAL_RO"):
             text = call.argv[1][:call.sizes[1]]
-            if self._names_publish(call, Source(text)):
+            if self._names_publish(call, ScriptSource(text)):
                 with suppress(CommandError):  # the handler reports it
                     source = self.compile(text, False)
                     self.exchange.share(source)

@@ -19,10 +19,10 @@ from itertools import count
 from node.base.errors import CommandError
 from node.scripting.interpreter import Interpreter
 from node.scripting.script_flags import ScriptFlag, library_header, parse_flags
-from node.scripting.scripts import Source
+from node.scripting.scripts import ScriptSource
 
 
-class Function:
+class LibraryFunction:
     __slots__ = ("description", "flags", "library", "name")
 
     def __init__(self, library: Library, name: bytes, flags: ScriptFlag, description: bytes | None) -> None:
@@ -32,7 +32,7 @@ class Function:
         self.description = description
 
 
-class Library(Source):
+class Library(ScriptSource):
     """A loaded function library.
 
     `number` identifies the library in the interpreter. `hidden_global` is a global that it used while loading
@@ -46,7 +46,7 @@ class Library(Source):
         self.name = name
         self.number = number
         self.hidden_global = b""
-        self.functions: dict[bytes, Function] = {}
+        self.functions: dict[bytes, LibraryFunction] = {}
 
 
 class FunctionLibraries:
@@ -56,7 +56,7 @@ class FunctionLibraries:
         self.interpreter = interpreter
         self._numbers = count(1)
         self.by_name: dict[bytes, Library] = {}
-        self.functions: dict[bytes, Function] = {}  # by name in lower case
+        self.functions: dict[bytes, LibraryFunction] = {}  # by name in lower case
 
     def load(self, text: bytes, replace: bool, *, known: bool = False) -> Library:
         """Loads a library. Raises CommandError, ScriptMemoryError."""
@@ -99,11 +99,13 @@ class FunctionLibraries:
         self.functions.update(functions)
         return list(fresh.values())
 
-    def _new_functions(self, libraries: Iterable[Library], replaced: Container[int]) -> dict[bytes, Function]:
+    def _new_functions(
+        self, libraries: Iterable[Library], replaced: Container[int]
+    ) -> dict[bytes, LibraryFunction]:
         """The functions of new libraries, by lower-case name. Raises CommandError if a name is already used
         by one of them, or by a library that is not being `replaced`.
         """
-        functions: dict[bytes, Function] = {}
+        functions: dict[bytes, LibraryFunction] = {}
         for library in libraries:
             for name, function in library.functions.items():
                 there = self.functions.get(name.lower())
@@ -129,7 +131,7 @@ class FunctionLibraries:
             flags = parse_flags(flag_names)
             assert flags is not None, "register_function has looked"
             description = described[1:] if described[:1] == b"+" else None
-            library.functions[function_name] = Function(library, function_name, flags, description)
+            library.functions[function_name] = LibraryFunction(library, function_name, flags, description)
         if not library.functions:
             self.interpreter.drop_library(library.number)
             raise CommandError(b"ERR No functions registered")

@@ -20,7 +20,7 @@ def sha1hex(text: bytes) -> bytes:
     return sha1(text, usedforsecurity=False).hexdigest().encode()
 
 
-class Source:
+class ScriptSource:
     """The text of a script or a library. What it does with PUBLISH is None until someone asks."""
 
     __slots__ = ("may_use_count", "names_publish", "text")
@@ -31,7 +31,7 @@ class Source:
         self.may_use_count: bool | None = None
 
 
-class Script(Source):
+class Script(ScriptSource):
     __slots__ = ("copies", "flags", "interpreter", "is_confined", "is_kept", "is_shared", "name")
 
     def __init__(self, name: bytes, text: bytes, flags: ScriptFlag | None) -> None:
@@ -45,7 +45,7 @@ class Script(Source):
         self.copies: set[Interpreter] = set()  # those of the worker threads in which it is compiled too
 
 
-class Scripts:
+class ScriptCache:
     """Caches scripts by their SHA-1."""
 
     __slots__ = ("_passing", "by_name", "by_text", "evicted", "last", "text_bytes")

@@ -24,16 +24,16 @@ from node.formats.rdb.primitives import Reader, Writer
 from node.formats.rdb.value import FOOTER_BYTES, WRITTEN_VERSION, dialect_of
 from node.observe.info import Derived, Fields, If, Of, Provider, Size, Sources
 from node.observe.memory import human
-from node.persistence.child import Forks
+from node.persistence.child import ChildProcesses
 from node.scripting.debugger import Debugger
 from node.scripting.evaluation import NO_MEMORY, Evaluation
 from node.scripting.interpreter import Interpreter, ScriptMemoryError
 from node.scripting.libraries import FunctionLibraries, Library
 from node.scripting.lua.bridge import Commands
 from node.scripting.script_flags import library_header, parse_flags
-from node.scripting.scripts import Script, Scripts, Source, sha1hex
-from node.scripting.stepping import Stepping
-from node.scripting.supervision import Runs
+from node.scripting.scripts import Script, ScriptCache, ScriptSource, sha1hex
+from node.scripting.stepping import DebugSession
+from node.scripting.supervision import ScriptSupervisor
 
 
 class Scripting(Evaluation):
@@ -44,11 +44,11 @@ class Scripting(Evaluation):
         context: NodeContext,
         *,
         propagation: PropagationLog,
-        forks: Forks,
+        forks: ChildProcesses,
         acl: Acl,
         is_moving_slot: Callable[[], bool],
     ) -> None:
-        super().__init__(Runs(context, propagation=propagation, acl=acl), Scripts())
+        super().__init__(ScriptSupervisor(context, propagation=propagation, acl=acl), ScriptCache())
         self._log = context.log
         self._for_scripts: Interpreter | None = None
         self._for_functions: Interpreter | None = None
@@ -105,7 +105,7 @@ class Scripting(Evaluation):
 
         return keeps_to_declared_keys(script.text, self.runs.deps.table.resolve)
 
-    def may_use_count(self, source: Source) -> bool:
+    def may_use_count(self, source: ScriptSource) -> bool:
         """Whether a script or a library may use the result of PUBLISH."""
         if source.may_use_count is None:
             from node.scripting.key_analysis import may_use_result  # only for scripts that publish
@@ -294,7 +294,7 @@ def _texts_of(payload: bytes) -> list[bytes]:
     return texts
 
 
-def _debugged_interpreter(stepping: Stepping) -> Interpreter:
+def _debugged_interpreter(stepping: DebugSession) -> Interpreter:
     return Interpreter(stepping, Commands(stepping.call), sha1hex, _knows_flags, stepping.hear)
 
 

@@ -14,7 +14,7 @@ from collections.abc import Callable, Generator
 import hiredis
 
 from node.base.integers import parse_integer
-from node.scripting.supervision import Runs
+from node.scripting.supervision import ScriptSupervisor
 
 RUNNING_MAX_S = 5.0  # without a stop
 LINES_MAX = 10_000  # buffered until the next stop
@@ -48,12 +48,12 @@ Orders = Generator[bytes, bytes, None]
 """Requests to Lua, each of which is answered with lines."""
 
 
-class Stepping:
+class DebugSession:
     """The script's `ScriptHost`, and the runner of its commands. `converse` sends the client a reply and
     returns the client's next request.
     """
 
-    def __init__(self, text: bytes, runs: Runs, converse: Callable[[bytes], list[bytes]]) -> None:
+    def __init__(self, text: bytes, runs: ScriptSupervisor, converse: Callable[[bytes], list[bytes]]) -> None:
         self._source = text.removesuffix(b"\n").split(b"\n")
         self._converse = converse
         self._runs = runs

@@ -29,7 +29,7 @@ from node.dispatch.dispatcher import Dispatcher
 from node.dispatch.exclusion import Reason, briefly_alone
 from node.dispatch.propagation import PropagationLog
 from node.registry.command import Command
-from node.registry.registry import Table
+from node.registry.registry import CommandTable
 from node.resp.encode import RESP2, RESP3
 from node.scripting.runs import ENDED, Run, ScriptCalls
 
@@ -45,15 +45,15 @@ _LEFT = b"ERR The script was stopped before it wrote anything, because the serve
 class ScriptDeps:
     """What scripts need from the parts that are created later, and what the compiled calls ask."""
 
-    table: Table
+    table: CommandTable
     hear_peers: Callable[[], None] | None  # serves the cluster bus
     is_ending: Callable[[], bool]  # whether a client has requested an immediate shutdown
     is_signalled: Callable[[], bool]  # whether a signal has requested an orderly shutdown
     forbidden: Callable[[Client, Command, list[bytes]], bytes | None]  # the ACL error, which is logged
 
 
-class Runs(ScriptCalls):
-    """One per dispatcher; the object that Lua calls (`node.scripting.interpreter.ScriptHost`)."""
+class ScriptSupervisor(ScriptCalls):
+    """Supervises a dispatcher's running script. Lua calls it (`node.scripting.interpreter.ScriptHost`)."""
 
     def __init__(self, context: NodeContext, *, propagation: PropagationLog, acl: Acl) -> None:
         self._context = context
@@ -65,12 +65,12 @@ class Runs(ScriptCalls):
         self._loop = context.loop
         self._acl = acl
         self._load_until_s = 0.0
-        self.of_workers: list[Runs] = []
-        self._main: Runs | None = None
+        self.of_workers: list[ScriptSupervisor] = []
+        self._main: ScriptSupervisor | None = None
         self.on_busy: set[Callable[[], None]] = set()  # each is called once, during the next slow run
 
-    def for_worker(self, dispatcher: Dispatcher) -> Runs:
-        runs = Runs(self._context, propagation=dispatcher.log, acl=self._acl)
+    def for_worker(self, dispatcher: Dispatcher) -> ScriptSupervisor:
+        runs = ScriptSupervisor(self._context, propagation=dispatcher.log, acl=self._acl)
         runs.connect(dispatcher, self.deps)
         runs._main, runs.on_busy = self, self.on_busy
         return runs

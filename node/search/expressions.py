@@ -18,7 +18,7 @@ from node.search.functions import (
     NOT,
     OPERATORS,
     Column,
-    Function,
+    ExpressionFunction,
     Value,
     bytes_of,
     checked,
@@ -48,7 +48,7 @@ class _Constant(NamedTuple):
 
 
 class _Call(NamedTuple):
-    function: Function
+    function: ExpressionFunction
     arguments: int
 
 

@@ -88,7 +88,7 @@ def texts(column: Column) -> Column:
     return column if is_all(bytes, column) else list(map(text_of, column))
 
 
-class Function(NamedTuple):
+class ExpressionFunction(NamedTuple):
     """A function or operator of expressions.
 
     `compute` takes one row's arguments. `kinds` has a letter for each: `n` is a number, `t` is text, `v` is
@@ -119,7 +119,7 @@ class Function(NamedTuple):
         return results
 
 
-def _comparison(test: Callable[[Any, Any], bool]) -> Function:
+def _comparison(test: Callable[[Any, Any], bool]) -> ExpressionFunction:
     def compare(left: Value, right: Value) -> float | None:
         if type(left) is not type(right):
             left, right = number_of(left), number_of(right)
@@ -127,24 +127,26 @@ def _comparison(test: Callable[[Any, Any], bool]) -> Function:
             return None
         return 1.0 if test(left, right) else 0.0
 
-    return Function(compare, "vv")
+    return ExpressionFunction(compare, "vv")
 
 
 def _divide(left: float, right: float) -> float:
     return left / right if right else left * math.inf
 
 
-def _rounding(to_integer: Callable[[float], int]) -> Function:
-    return Function(lambda number: float(to_integer(number)) if math.isfinite(number) else number, "n")
+def _rounding(to_integer: Callable[[float], int]) -> ExpressionFunction:
+    return ExpressionFunction(
+        lambda number: float(to_integer(number)) if math.isfinite(number) else number, "n"
+    )
 
 
-def _logarithm(of: Callable[[float], float]) -> Function:
-    return Function(lambda number: of(number) if number else -math.inf, "n")
+def _logarithm(of: Callable[[float], float]) -> ExpressionFunction:
+    return ExpressionFunction(lambda number: of(number) if number else -math.inf, "n")
 
 
-def _recasing(change: Callable[[str], str]) -> Function:
+def _recasing(change: Callable[[str], str]) -> ExpressionFunction:
     lossless = "surrogateescape"
-    return Function(lambda text: change(text.decode(errors=lossless)).encode(errors=lossless), "t")
+    return ExpressionFunction(lambda text: change(text.decode(errors=lossless)).encode(errors=lossless), "t")
 
 
 def _substring(text: bytes, offset: float, count: float) -> bytes:
@@ -196,12 +198,12 @@ def _parse_time(text: bytes, layout: bytes) -> float:
     return moment.replace(tzinfo=moment.tzinfo or UTC).timestamp()
 
 
-def _start_of(period_s: int) -> Function:
-    return Function(lambda seconds: seconds // period_s * period_s, "n")
+def _start_of(period_s: int) -> ExpressionFunction:
+    return ExpressionFunction(lambda seconds: seconds // period_s * period_s, "n")
 
 
-def _of_date(part: Callable[[time.struct_time], int]) -> Function:
-    return Function(lambda seconds: float(part(time.gmtime(seconds))), "n")
+def _of_date(part: Callable[[time.struct_time], int]) -> ExpressionFunction:
+    return ExpressionFunction(lambda seconds: float(part(time.gmtime(seconds))), "n")
 
 
 def _start_of_month(seconds: float) -> float:
@@ -224,54 +226,54 @@ def _distance_m(*places: Value) -> float:
     return round(2 * EARTH_RADIUS_M * math.asin(min(half_chord, 1.0)), 2)
 
 
-NOT = Function(lambda value: 0.0 if value else 1.0, "*")
-NEGATIVE = Function(operator.neg, "n")
-OPERATORS: dict[bytes, tuple[int, Function]] = {  # with their precedence
-    b"||": (1, Function(lambda left, right: 1.0 if left or right else 0.0, "**")),
-    b"&&": (2, Function(lambda left, right: 1.0 if left and right else 0.0, "**")),
+NOT = ExpressionFunction(lambda value: 0.0 if value else 1.0, "*")
+NEGATIVE = ExpressionFunction(operator.neg, "n")
+OPERATORS: dict[bytes, tuple[int, ExpressionFunction]] = {  # with their precedence
+    b"||": (1, ExpressionFunction(lambda left, right: 1.0 if left or right else 0.0, "**")),
+    b"&&": (2, ExpressionFunction(lambda left, right: 1.0 if left and right else 0.0, "**")),
     b"==": (3, _comparison(operator.eq)),
     b"!=": (3, _comparison(operator.ne)),
     b"<": (3, _comparison(operator.lt)),
     b"<=": (3, _comparison(operator.le)),
     b">": (3, _comparison(operator.gt)),
     b">=": (3, _comparison(operator.ge)),
-    b"+": (4, Function(operator.add, "nn")),
-    b"-": (4, Function(operator.sub, "nn")),
-    b"*": (5, Function(operator.mul, "nn")),
-    b"/": (5, Function(_divide, "nn")),
-    b"%": (5, Function(math.fmod, "nn")),
-    b"^": (6, Function(math.pow, "nn")),
+    b"+": (4, ExpressionFunction(operator.add, "nn")),
+    b"-": (4, ExpressionFunction(operator.sub, "nn")),
+    b"*": (5, ExpressionFunction(operator.mul, "nn")),
+    b"/": (5, ExpressionFunction(_divide, "nn")),
+    b"%": (5, ExpressionFunction(math.fmod, "nn")),
+    b"^": (6, ExpressionFunction(math.pow, "nn")),
 }
 FUNCTIONS = {
-    b"abs": Function(abs, "n"),
+    b"abs": ExpressionFunction(abs, "n"),
     b"ceil": _rounding(math.ceil),
     b"floor": _rounding(math.floor),
-    b"exp": Function(math.exp, "n"),
+    b"exp": ExpressionFunction(math.exp, "n"),
     b"log": _logarithm(math.log),
     b"log2": _logarithm(math.log2),
-    b"sqrt": Function(math.sqrt, "n"),
+    b"sqrt": ExpressionFunction(math.sqrt, "n"),
     b"lower": _recasing(str.lower),
     b"upper": _recasing(str.upper),
-    b"strlen": Function(lambda text: float(len(text)), "t"),
-    b"startswith": Function(lambda text, start: float(text.startswith(start)), "tt"),
-    b"contains": Function(lambda text, piece: float(text.count(piece)), "tt"),
-    b"substr": Function(_substring, "tnn"),
-    b"format": Function(_format, "*" * ARGUMENTS_MAX, ARGUMENTS_MAX - 1),
-    b"split": Function(_split, "ttt", 2),
-    b"to_number": Function(float, "n"),
-    b"to_str": Function(bytes, "t"),
-    b"timefmt": Function(_format_time, "nt", 1),
-    b"parsetime": Function(_parse_time, "tt"),
+    b"strlen": ExpressionFunction(lambda text: float(len(text)), "t"),
+    b"startswith": ExpressionFunction(lambda text, start: float(text.startswith(start)), "tt"),
+    b"contains": ExpressionFunction(lambda text, piece: float(text.count(piece)), "tt"),
+    b"substr": ExpressionFunction(_substring, "tnn"),
+    b"format": ExpressionFunction(_format, "*" * ARGUMENTS_MAX, ARGUMENTS_MAX - 1),
+    b"split": ExpressionFunction(_split, "ttt", 2),
+    b"to_number": ExpressionFunction(float, "n"),
+    b"to_str": ExpressionFunction(bytes, "t"),
+    b"timefmt": ExpressionFunction(_format_time, "nt", 1),
+    b"parsetime": ExpressionFunction(_parse_time, "tt"),
     b"minute": _start_of(60),
     b"hour": _start_of(3600),
     b"day": _start_of(_DAY_S),
-    b"month": Function(_start_of_month, "n"),
+    b"month": ExpressionFunction(_start_of_month, "n"),
     b"dayofweek": _of_date(lambda date: (date.tm_wday + 1) % 7),
     b"dayofmonth": _of_date(lambda date: date.tm_mday),
     b"dayofyear": _of_date(lambda date: date.tm_yday - 1),
     b"monthofyear": _of_date(lambda date: date.tm_mon - 1),
     b"year": _of_date(lambda date: date.tm_year),
-    b"geodistance": Function(_distance_m, "vvvv", 2),
-    b"exists": Function(lambda value: float(value is not None), "*"),
-    b"case": Function(lambda condition, then, otherwise: then if condition else otherwise, "***"),
+    b"geodistance": ExpressionFunction(_distance_m, "vvvv", 2),
+    b"exists": ExpressionFunction(lambda value: float(value is not None), "*"),
+    b"case": ExpressionFunction(lambda condition, then, otherwise: then if condition else otherwise, "***"),
 }

@@ -10,13 +10,13 @@ from typing import Any
 from node.base.errors import CommandError
 from node.base.steps import Steps
 from node.client.client import Client
-from node.fanout.query import Scope, Shards
+from node.fanout.query import KeyScope, Shards
 from node.resp.encode import Encoder, array, bulk, integer, simple
 from node.search.aggregation.aggregating import AggregateQuery
 from node.search.aggregation.hybrid import HybridQuery
 from node.search.arguments import Arguments
 from node.search.glide import encoder_for
-from node.search.query.rounds import Round
+from node.search.query.rounds import RoundRequest
 from node.search.query.sharded import ShardedSearchQuery
 from node.search.query.tracing import Clause
 from node.search.service import Search
@@ -48,7 +48,7 @@ class ProfileQuery:
         self.timeout_ms, self.allows_partial = self._query.timeout_ms, self._query.allows_partial
         self._parsing_ms = _since(self._start_s)
 
-    def part(self, client: Client, scope: Scope) -> Steps[tuple[Any, Profile]]:
+    def part(self, client: Client, scope: KeyScope) -> Steps[tuple[Any, Profile]]:
         """Computes this node's part and its profile.
 
         The time is that of the query's own steps, without the clients that are served between them.
@@ -108,7 +108,7 @@ class _TimedShards:
         self.rounds: list[Profile] = []
 
     def ask(self, argument: Any = None, keeps: Callable[[Any], bool] | None = None) -> Steps[list[Any]]:
-        start_s, argument = perf_counter(), argument or Round()
+        start_s, argument = perf_counter(), argument or RoundRequest()
         parts = yield from self._shards.ask(argument, None if keeps is None else lambda part: keeps(part[0]))
         self.is_partial = self._shards.is_partial
         self.rounds.append({b"Type": _GOALS[argument.goal], b"Time": _since(start_s)})

@@ -20,7 +20,7 @@ from node.dispatch.prefixes import add_function, remove_function
 from node.dispatch.propagation import PropagationLog
 from node.formats.rdb.file import Aux, RdbWriter
 from node.formats.rdb.foreign import ModuleAux
-from node.formats.rdb.primitives import FieldExpiry
+from node.formats.rdb.primitives import RdbDialect
 from node.observe.info import Fields
 from node.observe.log import Log
 from node.search.budget import QueryMemory
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from node.search.aggregation.cursors import Cursors
     from node.search.catalog.catalog import Catalog
     from node.search.catalog.deleting import Deletions
-    from node.search.catalog.exchange import Exchange
+    from node.search.catalog.exchange import CatalogExchange
     from node.search.index.index import Index
     from node.search.index.schema import Schema
 
@@ -59,7 +59,7 @@ class Search:
         self.indexes: dict[bytes, Index] = {}
         self.dictionaries: dict[bytes, set[bytes]] = {}
         self.catalog: Catalog | None = None
-        self.exchange: Callable[[], Exchange] | None = None
+        self.exchange: Callable[[], CatalogExchange] | None = None
         self.may_be_stale = False
         self.started_ms, self.unreported_flush_ms = context.clock.now_ms, 0
         self._by_name: dict[bytes, Index] = {}  # also by alias
@@ -107,14 +107,14 @@ class Search:
         self.may_be_stale = False
 
     def saved_records(
-        self, writer: RdbWriter, when: int, reader: FieldExpiry, is_sync: bool
+        self, writer: RdbWriter, when: int, dialect: RdbDialect, is_sync: bool
     ) -> Iterator[bytes]:
         """Yields the RDB records of the definitions and vector graphs."""
         if self.catalog is not None:
             from node.search.catalog.files import saved_records
 
             # A member of a cluster may lack Redis's search module, and would not be sent later changes.
-            is_for_redis = reader is FieldExpiry.REDIS and not (is_sync and self.exchange is not None)
+            is_for_redis = dialect is RdbDialect.REDIS and not (is_sync and self.exchange is not None)
             yield from saved_records(self, writer, when, is_for_redis)
 
     def saved_commands(self) -> list[list[bytes]]:

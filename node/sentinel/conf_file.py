@@ -7,10 +7,10 @@ import re
 from collections.abc import Iterable, Sequence
 from random import Random
 
-from gossip.sentinel.conf import ConfError, Outside, read, written
+from gossip.sentinel.conf import ConfError, Environment, read, written
 from node.base.quoting import quote
 from node.config.config import Config
-from node.config.file import ConfigFileError, Line
+from node.config.file import ConfigFileError, ConfigLine
 from node.config.rewrite import read_text, replace_file
 from node.config.table import DIR, SAVE
 from node.sentinel.hosts import resolve
@@ -25,7 +25,7 @@ class ConfFile:
     Raises ConfigFileError at construction for invalid lines, or when there is no writable file.
     """
 
-    def __init__(self, config: Config, lines: Sequence[Line], rng: Random, now_ms: int) -> None:
+    def __init__(self, config: Config, lines: Sequence[ConfigLine], rng: Random, now_ms: int) -> None:
         self._config = config
         if not config.path:
             raise ConfigFileError(NO_FILE)
@@ -34,7 +34,7 @@ class ConfFile:
             raise ConfigFileError(f"Sentinel config file {config.path} is not writable: {reason}. Exiting...")
         args = [[arg.decode("utf-8", "surrogateescape") for arg in line.args[1:]] for line in lines]
         try:
-            self.state, self.settings = read(args, Outside(resolve, self.is_program), rng, now_ms)
+            self.state, self.settings = read(args, Environment(resolve, self.is_program), rng, now_ms)
         except ConfError as wrong:
             raise ConfigFileError(wrong.reason, lines[wrong.line]) from None
         config.contribute("sentinel", self._lines)

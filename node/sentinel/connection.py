@@ -29,7 +29,7 @@ OnReply = Callable[[Any], None]
 """Gets bytes, an integer, a list, None or a ReplyError."""
 
 
-class Poller(Protocol):
+class ConnectionLoop(Protocol):
     """What connections need of the event loop."""
 
     def add(self, fd: int, source: Any) -> None: ...
@@ -47,7 +47,7 @@ class Connection:
 
     def __init__(
         self,
-        poller: Poller,
+        poller: ConnectionLoop,
         *,
         address: tuple[str, int],
         source_ip: str,

@@ -51,7 +51,7 @@ class _Entry:
     waiting: list[Callable[[], None]] = field(default_factory=list)
 
 
-class Names:
+class HostResolver:
     """One sentinel's name cache. `may_ask` reads resolve-hostnames; `start` runs a task."""
 
     def __init__(self, may_ask: Callable[[], bool], start: Callable[..., None]) -> None:

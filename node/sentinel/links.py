@@ -17,17 +17,17 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 
 from gossip.sentinel import effects
-from gossip.sentinel.messages import HELLO_CHANNEL, Answer, Hello, Question
+from gossip.sentinel.messages import HELLO_CHANNEL, Hello, IsDownReply, IsDownRequest
 from gossip.sentinel.model import Address, LinkId
 from node.resp.client import ReplyError
 from node.resp.encode import command
-from node.sentinel.connection import Connection, Poller
+from node.sentinel.connection import Connection, ConnectionLoop
 from node.tls.socket import TlsSocket
 
 _CHANNEL = HELLO_CHANNEL.encode()
 
 
-class Events(Protocol):
+class LinkEvents(Protocol):
     """What a link reports; after Close it reports nothing more."""
 
     def opened(self, link: LinkId) -> None: ...
@@ -35,14 +35,16 @@ class Events(Protocol):
     def closed(self, link: LinkId) -> None: ...
     def answered(self, link: LinkId, reply: str) -> None: ...
     def informed(self, link: LinkId, text: str | None) -> None: ...
-    def heard_answer(self, link: LinkId, master: str, question: Question, answer: Answer) -> None: ...
+    def heard_answer(
+        self, link: LinkId, master: str, question: IsDownRequest, answer: IsDownReply
+    ) -> None: ...
     def heard_hello(self, text: bytes) -> None: ...
     def handed_over(self, link: LinkId, refusal: str) -> None: ...
     def refused(self, link: LinkId, what: str, refusal: str) -> None: ...
 
 
 @dataclass(frozen=True, slots=True)
-class Manners:
+class PeerSettings:
     """The credentials and renamed commands to use with a peer."""
 
     user: str
@@ -54,7 +56,7 @@ class Manners:
 class LinkDeps:
     """What links need of the rest of the node."""
 
-    poller: Poller
+    poller: ConnectionLoop
     secure: Callable[[socket.socket], TlsSocket | None]
     source_ip: Callable[[], str]
     after: Callable[[float, Callable[[], None]], None]  # a delay in seconds, and a callback
@@ -69,15 +71,15 @@ class ServerLink:
         *,
         address: Address,
         to_sentinel: bool,
-        manners: Manners,
+        peer_settings: PeerSettings,
         label: str,
         deps: LinkDeps,
-        events: Events,
+        events: LinkEvents,
     ) -> None:
         self._id = id
         self._address = (address.ip, address.port)
         self._to_sentinel = to_sentinel
-        self._manners = manners
+        self._peer_settings = peer_settings
         self._label = label
         self._ping = command([self._command_name("PING")])
         self._deps = deps
@@ -108,16 +110,16 @@ class ServerLink:
         )
 
     def _log_in(self, connection: Connection, use: str) -> None:
-        manners = self._manners
-        if manners.password:
-            user = [manners.user.encode()] if manners.user else []
-            args = [self._command_name("AUTH"), *user, manners.password.encode()]
+        peer_settings = self._peer_settings
+        if peer_settings.password:
+            user = [peer_settings.user.encode()] if peer_settings.user else []
+            args = [self._command_name("AUTH"), *user, peer_settings.password.encode()]
             connection.request(args, lambda reply: self._check("AUTH", reply))
         name = f"sentinel-{self._label}-{use}".encode()
         connection.request([self._command_name("CLIENT"), b"SETNAME", name], _ignore)
 
     def _command_name(self, name: str) -> bytes:
-        return self._manners.renamed.get(name, name).encode()
+        return self._peer_settings.renamed.get(name, name).encode()
 
     def _check(self, what: str, reply: Any) -> None:
         if isinstance(reply, ReplyError):
@@ -241,13 +243,13 @@ class ServerLink:
         self._check("INFO", reply)
         self._events.informed(self._id, _text(reply) if isinstance(reply, bytes) else None)
 
-    def _ask_other(self, master: str, question: Question) -> None:
+    def _ask_other(self, master: str, question: IsDownRequest) -> None:
         at = question.master
 
         def answered(reply: Any) -> None:
             if isinstance(reply, list) and len(reply) == 3 and isinstance(reply[2], int):
                 leader = _text(reply[1])
-                answer = Answer(reply[0] == 1, "" if leader == "*" else leader, reply[2])
+                answer = IsDownReply(reply[0] == 1, "" if leader == "*" else leader, reply[2])
                 self._events.heard_answer(self._id, master, question, answer)
 
         args: Sequence[str | int] = (

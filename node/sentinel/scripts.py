@@ -24,7 +24,7 @@ TRIES_MAX = 10
 
 
 @dataclass(eq=False, slots=True)
-class Job:
+class ScriptJob:
     """One script with its arguments. `started_ms` is 0 while it is not running; it may start at `due_ms`."""
 
     argv: tuple[str, ...]
@@ -34,7 +34,7 @@ class Job:
     tries: int = 0
 
 
-class Scripts:
+class ScriptQueue:
     """The queued and running scripts, run in `directory`. `event(type, text)` reports their failures."""
 
     def __init__(
@@ -49,15 +49,15 @@ class Scripts:
         self._event = event
         self._directory = directory
         self._changed = trio.Event()
-        self.jobs: list[Job] = []
+        self.jobs: list[ScriptJob] = []
 
     @property
-    def running(self) -> list[Job]:
+    def running(self) -> list[ScriptJob]:
         return [job for job in self.jobs if job.started_ms]
 
     def add(self, *argv: str) -> None:
         """Queues a script; drops the oldest waiting one if the queue is full."""
-        self.jobs.append(Job(argv, self._now_ms()))
+        self.jobs.append(ScriptJob(argv, self._now_ms()))
         if len(self.jobs) > QUEUE_MAX:
             waiting = next((job for job in self.jobs if not job.started_ms), None)
             if waiting is not None:
@@ -81,7 +81,7 @@ class Scripts:
                     await self._changed.wait()
                 self._changed = trio.Event()
 
-    async def _run(self, job: Job) -> None:
+    async def _run(self, job: ScriptJob) -> None:
         job.tries += 1
         try:
             process = await trio.lowlevel.open_process(
@@ -106,7 +106,7 @@ class Scripts:
             await process.wait()
         self._ended(job, process.returncode or 0)
 
-    def _ended(self, job: Job, status: int) -> None:
+    def _ended(self, job: ScriptJob, status: int) -> None:
         by_signal, code = (-status, 0) if status < 0 else (0, status)
         wants_more = bool(by_signal) or code == 1
         if wants_more and job.tries < TRIES_MAX:
@@ -119,6 +119,6 @@ class Scripts:
             self._event("-script-error", f"{job.argv[0]} {by_signal} {code}")
         self._done(job)
 
-    def _done(self, job: Job) -> None:
+    def _done(self, job: ScriptJob) -> None:
         self.jobs.remove(job)
         self._changed.set()

@@ -22,20 +22,20 @@ from gossip.sentinel import effects
 from gossip.sentinel.core import Sentinel
 from gossip.sentinel.effects import Effect, Event, Level, Persist, ReconfigureClients
 from gossip.sentinel.errors import SentinelError
-from gossip.sentinel.info import Report, parse_info
-from gossip.sentinel.messages import Answer, Hello, Question
+from gossip.sentinel.info import InfoReport, parse_info
+from gossip.sentinel.messages import Hello, IsDownReply, IsDownRequest
 from gossip.sentinel.model import LinkId, Master
 from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.config import table as directives
-from node.config.file import Line
+from node.config.file import ConfigLine
 from node.context import NodeContext
 from node.dispatch.pubsub import PubSub
 from node.sentinel.conf_file import ConfFile
-from node.sentinel.hosts import Names
-from node.sentinel.links import LinkDeps, Manners, ServerLink
-from node.sentinel.scripts import Scripts
-from node.sentinel.views import Fields, Views
+from node.sentinel.hosts import HostResolver
+from node.sentinel.links import LinkDeps, PeerSettings, ServerLink
+from node.sentinel.scripts import ScriptQueue
+from node.sentinel.views import Fields, SentinelViews
 from node.tls.contexts import Tls
 from node.tls.socket import TlsSocket
 
@@ -47,14 +47,14 @@ CRASHED = 99
 """The exit status of SENTINEL SIMULATE-FAILURE."""
 
 
-class Sentinels:
+class SentinelService:
     """Drives the sentinel's core and carries out its effects.
 
     Construction raises ConfigFileError for an unusable file.
     """
 
     def __init__(
-        self, context: NodeContext, *, pubsub: PubSub, tls: Tls, lines: Sequence[Line], rng: Random
+        self, context: NodeContext, *, pubsub: PubSub, tls: Tls, lines: Sequence[ConfigLine], rng: Random
     ) -> None:
         self._config = context.config
         self._log = context.log
@@ -67,7 +67,7 @@ class Sentinels:
         self.core = Sentinel(self.file.settings, self.file.state, rng, self._clock.update_steady())
         self._hellos: dict[bytes, Hello] = {}  # parsed hellos by their text, which rarely changes
         self.info_texts: dict[LinkId, str] = {}  # the last INFO of each server
-        self.scripts = Scripts(
+        self.scripts = ScriptQueue(
             lambda: self.core.state.periods,
             self._clock.update_steady,
             self._publish_event,
@@ -75,7 +75,7 @@ class Sentinels:
         )
         self._links: dict[LinkId, ServerLink] = {}
         self._nursery: trio.Nursery | None = None
-        self.names = Names(lambda: self.core.settings.resolve_hostnames, self._start)
+        self.names = HostResolver(lambda: self.core.settings.resolve_hostnames, self._start)
         self._sleep: trio.CancelScope | None = None
         self._due_ms = 0
         self._is_busy = False
@@ -182,7 +182,7 @@ class Sentinels:
         self.core.informed(link, report, self._clock.update_steady())
         self.carry_out()
 
-    def _located(self, report: Report | None) -> Report | None:
+    def _located(self, report: InfoReport | None) -> InfoReport | None:
         """The report with host names resolved. Names not resolved yet are left out until the next INFO."""
         if report is None:
             return None
@@ -194,7 +194,7 @@ class Sentinels:
             master=None if master is None else self.names.find(master.ip, master.port),
         )
 
-    def heard_answer(self, link: LinkId, master: str, question: Question, answer: Answer) -> None:
+    def heard_answer(self, link: LinkId, master: str, question: IsDownRequest, answer: IsDownReply) -> None:
         self.core.heard_answer(link, master, question, answer, self._clock.update_steady())
         self.carry_out()
 
@@ -236,7 +236,7 @@ class Sentinels:
 
     # What clients ask
 
-    def asked(self, question: Question) -> Answer:
+    def asked(self, question: IsDownRequest) -> IsDownReply:
         """Answers another sentinel's question. Raises CommandError if a vote could not be saved."""
         answer = self.core.asked(question, self._clock.update_steady())
         self.carry_out()
@@ -258,7 +258,7 @@ class Sentinels:
         """The Sentinel section of INFO."""
         running = len(self.scripts.running)
         simulated = int(self.core.state.simulated)
-        views = Views(self.core, self._clock.update_steady())
+        views = SentinelViews(self.core, self._clock.update_steady())
         return views.info(running, len(self.scripts.jobs) - running, simulated)
 
     # Carrying out the core's effects
@@ -359,20 +359,20 @@ class Sentinels:
         if effect.to_sentinel:
             settings = self.core.settings
             password = settings.sentinel_pass or self._config[directives.REQUIREPASS].decode()
-            manners = Manners(settings.sentinel_user, password, {})
+            peer_settings = PeerSettings(settings.sentinel_user, password, {})
         else:
-            manners = self._manners_of(self.core.state.masters[effect.master])
+            peer_settings = self._peer_settings_of(self.core.state.masters[effect.master])
         link = ServerLink(
             effect.link,
             address=effect.address,
             to_sentinel=effect.to_sentinel,
-            manners=manners,
+            peer_settings=peer_settings,
             label=self.run_id[:8],
             deps=self._deps,
             events=self,
         )
         self._links[effect.link] = link
 
-    def _manners_of(self, master: Master) -> Manners:
+    def _peer_settings_of(self, master: Master) -> PeerSettings:
         settings = master.settings
-        return Manners(settings.auth_user, settings.auth_pass, settings.renamed_commands)
+        return PeerSettings(settings.auth_user, settings.auth_pass, settings.renamed_commands)

@@ -16,7 +16,7 @@ Fields = Iterator[tuple[str, object]]
 _NOT_LOGGED_IN = ("NOAUTH", "NOPERM")  # such a link is unusable, so it counts as disconnected
 
 
-class Views:
+class SentinelViews:
     """Views of one sentinel's core, as of `now_ms`."""
 
     def __init__(self, core: Sentinel, now_ms: int) -> None:

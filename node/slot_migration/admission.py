@@ -18,7 +18,7 @@ from node.replication.primary import Primary
 POLL_S = 0.02
 
 
-class Admission:
+class ImportAdmission:
     """Decides when an import may start. `is_cleaning_up` returns whether a failed import is being deleted."""
 
     def __init__(

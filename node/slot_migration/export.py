@@ -61,7 +61,7 @@ from node.resp.encode import command
 from node.resp.request import RequestParser
 from node.resp.stream import BufferedStream, LinkError, connect
 from node.slot_migration import protocol
-from node.slot_migration.job import Job, State
+from node.slot_migration.job import MigrationJob, MigrationState
 from node.slot_migration.peers import Peers
 from node.slot_migration.throttle import Throttle
 
@@ -79,7 +79,7 @@ FOREIGN_GRANT_MS = 2000
 ASK_S = 0.2
 
 
-class Link(Protocol):
+class TargetLink(Protocol):
     """The connection to the target. All three methods raise LinkError, or cause it to be raised."""
 
     async def send(self, data: bytes, /) -> None: ...
@@ -87,21 +87,21 @@ class Link(Protocol):
     def cut(self) -> None: ...
 
 
-Task = Callable[[Link], Awaitable[None]]
+Task = Callable[[TargetLink], Awaitable[None]]
 
 
-class Failed(Exception):  # noqa: N818  the name says what happened
+class MigrationFailed(Exception):  # noqa: N818  the name says what happened
     """The migration cannot continue; the message is for the operator."""
 
 
-async def send_in_time(link: Link, data: bytes, timeout_s: float) -> None:
+async def send_in_time(link: TargetLink, data: bytes, timeout_s: float) -> None:
     """Sends data with a timeout.
 
-    Raises Failed if the other end stops reading but keeps the connection open. Raises LinkError.
+    Raises MigrationFailed if the other end stops reading but keeps the connection open. Raises LinkError.
     """
     with trio.move_on_after(timeout_s):
         return await link.send(data)
-    raise Failed("Timed out writing to the other node")
+    raise MigrationFailed("Timed out writing to the other node")
 
 
 class Snapshot(Protocol):
@@ -145,7 +145,7 @@ class ExportDeps(Protocol):
 class Export:
     """One export on the node that gives the slots away."""
 
-    def __init__(self, job: Job, node: ExportDeps) -> None:
+    def __init__(self, job: MigrationJob, node: ExportDeps) -> None:
         self.job = job
         self._node = node
         self._queue: list[bytes] = []
@@ -157,7 +157,7 @@ class Export:
         self._something = trio.Event()
         self._moved = trio.Event()
         self._scope = trio.CancelScope()
-        self._link: Link | None = None
+        self._link: TargetLink | None = None
         self._hear: Callable[[], Awaitable[list[list[bytes]]]]
         self._peer_is_ours = False
         self._round = 0
@@ -166,7 +166,7 @@ class Export:
         self._closed_ms = 0.0  # when the current pause started
         self._granted_ms = 0.0
         self._good_ms = 0.0
-        self._failure: Failed | LinkError | None = None
+        self._failure: MigrationFailed | LinkError | None = None
 
     @property
     def granted_for_ms(self) -> float:
@@ -208,7 +208,9 @@ class Export:
 
     def lacks(self, name: bytes) -> None:
         """Fails the export, because the target lacks the command of a change."""
-        self.end(State.FAILED, f"The target does not have the command {name.decode('utf-8', 'replace')}")
+        self.end(
+            MigrationState.FAILED, f"The target does not have the command {name.decode('utf-8', 'replace')}"
+        )
 
     def _queue_up(self, data: bytes) -> None:
         self._queue.append(data)
@@ -226,7 +228,7 @@ class Export:
         else:
             self._soft_since_ms, over = 0.0, False
         if over or (limit.hard_bytes and size > limit.hard_bytes):
-            self.end(State.FAILED, "The client output buffer limit for replicas was exceeded")
+            self.end(MigrationState.FAILED, "The client output buffer limit for replicas was exceeded")
 
     def taken_over(self) -> None:
         """Called when the cluster shows the target as the slots' owner."""
@@ -234,14 +236,14 @@ class Export:
             return
         if self._closed_ms:
             self.job.pause_ms = self._node.now_ms() - self._closed_ms
-        self.end(State.SUCCESS)
+        self.end(MigrationState.SUCCESS)
 
     def cut_off(self) -> None:
         """Breaks the link to the target."""
         if self._link is not None:
             self._link.cut()
 
-    def end(self, state: State, message: str = "") -> None:
+    def end(self, state: MigrationState, message: str = "") -> None:
         """Enters a final state. Paused clients resume, and are redirected if the slots have moved."""
         if self.job.ended:
             return
@@ -250,13 +252,16 @@ class Export:
         self._node.export_ended(self)
         self._something.set()
         self._move_on()
-        if state is not State.SUCCESS:
+        if state is not MigrationState.SUCCESS:
             self._scope.cancel()
 
-    def _to(self, state: State) -> None:
-        """Moves to `state`. Raises Failed, with the job's message, if the migration has ended meanwhile."""
+    def _to(self, state: MigrationState) -> None:
+        """Moves to `state`.
+
+        Raises MigrationFailed, with the job's message, if the migration has ended meanwhile.
+        """
         if self.job.ended:
-            raise Failed(self.job.message)
+            raise MigrationFailed(self.job.message)
         self.job.move(state)
 
     # The task
@@ -267,8 +272,8 @@ class Export:
         with self._scope:
             try:
                 await self._run()
-            except Failed as failed:
-                self.end(State.FAILED, str(failed))
+            except MigrationFailed as failed:
+                self.end(MigrationState.FAILED, str(failed))
             except LinkError as lost:
                 await self._link_lost(lost)
 
@@ -286,7 +291,7 @@ class Export:
         if self._failure is not None:
             raise self._failure
 
-    async def _open(self) -> Link:
+    async def _open(self) -> TargetLink:
         """Returns the link, once the target is ready for the snapshot."""
         stream = self._link = await self._connect()
         await self._authenticate(stream)
@@ -296,24 +301,24 @@ class Export:
         async def hear() -> list[list[bytes]]:
             heard = parser.feed(await stream.read_some())
             if parser.error is not None:
-                raise Failed("Protocol error from the target")
+                raise MigrationFailed("Protocol error from the target")
             return [*heard]
 
         self._hear = hear
         return stream
 
-    async def _until_failure(self, task: Task, link: Link, scope: trio.CancelScope) -> None:
+    async def _until_failure(self, task: Task, link: TargetLink, scope: trio.CancelScope) -> None:
         """Runs one of several tasks. The first to fail records its error and cancels the others. The sending
         task also cancels the others when it has sent everything.
         """
         try:
             await task(link)
-        except (Failed, LinkError) as failed:
+        except (MigrationFailed, LinkError) as failed:
             self._failure = self._failure or failed
         if self._failure is not None or task in (self._send, self._write):
             scope.cancel()
 
-    async def _send(self, link: Link) -> None:
+    async def _send(self, link: TargetLink) -> None:
         await self._send_snapshot(link)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._until_failure, self._hand_over, link, nursery.cancel_scope)
@@ -323,45 +328,45 @@ class Export:
         peers = self._node.peers
         member = peers.member(self.job.target)
         if member is None:
-            raise Failed("Unable to connect to target node: target node not found")
+            raise MigrationFailed("Unable to connect to target node: target node not found")
         if not peers.may_reach(member):
-            raise Failed("Unable to connect to target node: cut off by DEBUG FAULT")
+            raise MigrationFailed("Unable to connect to target node: cut off by DEBUG FAULT")
         port, tls = peers.way_to(member)
         local_host = peers.local_address()
         try:
             return await connect(member.ip, port, timeout_s=CONNECT_TIMEOUT_S, local_host=local_host, tls=tls)
         except LinkError as failed:
-            raise Failed(f"Unable to connect to target node: {failed.reason}") from None
+            raise MigrationFailed(f"Unable to connect to target node: {failed.reason}") from None
 
     async def _reply(self, stream: BufferedStream) -> str:
         with trio.move_on_after(self._node.timeout_s()):
             return (await stream.read_line()).decode("utf-8", "backslashreplace")
-        raise Failed("Timed out after too long with no interaction")
+        raise MigrationFailed("Timed out after too long with no interaction")
 
     async def _authenticate(self, stream: BufferedStream) -> None:
         args = self._node.peers.credentials()
         if not args:
             return
-        self._to(State.AUTHENTICATING)
+        self._to(MigrationState.AUTHENTICATING)
         await stream.send(command(args))
         reply = await self._reply(stream)
         if not reply.startswith("+"):
-            raise Failed(f"Failed to AUTH to target node: {reply}")
+            raise MigrationFailed(f"Failed to AUTH to target node: {reply}")
 
     async def _establish(self, stream: BufferedStream) -> None:
-        self._to(State.ESTABLISHING)
+        self._to(MigrationState.ESTABLISHING)
         await stream.send(command(protocol.establish_args(self.job)))
         reply = await self._reply(stream)
         if not reply.startswith("+"):
-            raise Failed(f"Received error during handshake to target: {reply}")
+            raise MigrationFailed(f"Received error during handshake to target: {reply}")
         self._record_contact()
-        self._to(State.WAITING_TO_SNAPSHOT)
+        self._to(MigrationState.WAITING_TO_SNAPSHOT)
         await stream.send(protocol.message(b"ACK") + protocol.message(b"CAPA", protocol.CAPABILITY))
 
-    async def _send_snapshot(self, link: Link) -> None:
+    async def _send_snapshot(self, link: TargetLink) -> None:
         self._held_back = []
         async with self._node.snapshot(self) as pieces:
-            self._to(State.SNAPSHOTTING)
+            self._to(MigrationState.SNAPSHOTTING)
             self.job.keys = pieces.key_count
             while piece := await pieces.next():
                 await send_in_time(link, piece, self._node.timeout_s())
@@ -371,10 +376,10 @@ class Export:
         for data in held:
             self._queue_up(data)
         self._held_bytes = 0
-        if self.job.state is State.SNAPSHOTTING:
-            self._to(State.STREAMING)
+        if self.job.state is MigrationState.SNAPSHOTTING:
+            self._to(MigrationState.STREAMING)
 
-    async def _write(self, link: Link) -> None:
+    async def _write(self, link: TargetLink) -> None:
         """Sends what is queued, until the end."""
         while True:
             while not self._queue:
@@ -403,24 +408,24 @@ class Export:
         self.job.sent_bytes += size
         self._node.stats.slot_export_bytes += size
 
-    async def _read(self, _link: Link) -> None:
+    async def _read(self, _link: TargetLink) -> None:
         """Reads and handles the target's messages."""
         while True:
             for args in await self._hear():
                 if len(args) < 3 or args[0].upper() != b"CLUSTER" or args[1].upper() != b"SYNCSLOTS":
                     shown = b" ".join(args)[:64].decode("utf-8", "backslashreplace")
-                    raise Failed(f"Protocol error from the target: {shown}")
+                    raise MigrationFailed(f"Protocol error from the target: {shown}")
                 self._heard(args[2].upper(), args[3:])
 
-    async def _watch_target(self, _link: Link) -> None:
+    async def _watch_target(self, _link: TargetLink) -> None:
         """Every second: sends our keep-alive, and checks the target for a timeout."""
         while not self.job.ended:
             await trio.sleep(1)
-            if self.job.state is State.GRANTED or self.job.ended:
+            if self.job.state is MigrationState.GRANTED or self.job.ended:
                 continue
             if self._node.now_ms() - self._contact_ms > self._node.timeout_s() * 1000:
-                raise Failed("Timed out after too long with no interaction")
-            if self.job.state is not State.SNAPSHOTTING:
+                raise MigrationFailed("Timed out after too long with no interaction")
+            if self.job.state is not MigrationState.SNAPSHOTTING:
                 self._give_sign()
 
     def _record_contact(self) -> None:
@@ -440,26 +445,26 @@ class Export:
         elif arg == b"CAPA":
             self._peer_is_ours |= protocol.CAPABILITY in rest
             return
-        elif arg == b"REQUEST-PAUSE" and state in (State.STREAMING, State.SNAPSHOTTING):
-            self._to(State.WAITING_TO_PAUSE)
+        elif arg == b"REQUEST-PAUSE" and state in (MigrationState.STREAMING, MigrationState.SNAPSHOTTING):
+            self._to(MigrationState.WAITING_TO_PAUSE)
         elif arg == b"REQUEST-FAILOVER" and self._peer_is_ours:
             self._node.when_may_grant(lambda: self._failover_requested(rest))
         elif arg == b"REQUEST-FAILOVER":
             self._failover_requested(rest)
-        elif arg == b"DECLINED" and state is State.GRANTED:
+        elif arg == b"DECLINED" and state is MigrationState.GRANTED:
             if rest and rest[0] == b"%d" % self._round:
                 self._resume()
         elif arg != b"DECLINED":
             shown = arg.decode("ascii", "backslashreplace")[:64]
-            raise Failed(f"Unexpected state machine transition: {shown} in state {state.value}")
+            raise MigrationFailed(f"Unexpected state machine transition: {shown} in state {state.value}")
         self._move_on()
 
     def _failover_requested(self, rest: list[bytes]) -> None:
         if rest and rest[0] != b"%d" % self._round:
             return  # a request for a pause that was abandoned
-        if self.job.state is not State.PAUSED:
+        if self.job.state is not MigrationState.PAUSED:
             if not self._peer_is_ours:
-                raise Failed("Unpaused before failover completed")
+                raise MigrationFailed("Unpaused before failover completed")
             return
         left_ms = self._closed_ms + self._node.max_pause_ms() - self._node.now_ms()
         if self._closed_ms + self._ask_within_ms() < self._node.now_ms():
@@ -477,7 +482,7 @@ class Export:
         self._granted_ms = self._node.now_ms()
         self._good_ms = good_ms
         self._queue_up(protocol.message(*args))
-        self._to(State.GRANTED)
+        self._to(MigrationState.GRANTED)
         self._node.grants_changed()
         self._move_on()
 
@@ -488,18 +493,20 @@ class Export:
 
     # The hand-over
 
-    async def _hand_over(self, _link: Link) -> None:
+    async def _hand_over(self, _link: TargetLink) -> None:
         allowed_ms = await self._snapshot_loaded()
         interval_s = RETRY_S
         for _ in range(PAUSES_MAX):
             await self._catch_up(allowed_ms)
             self._pause()
-            await self._until(lambda: self.job.state is not State.PAUSED, self._ask_within_ms() / 1000)
-            if self.job.state is State.PAUSED:
+            await self._until(
+                lambda: self.job.state is not MigrationState.PAUSED, self._ask_within_ms() / 1000
+            )
+            if self.job.state is MigrationState.PAUSED:
                 if not self._peer_is_ours:
-                    raise Failed("Timed out before streaming completed")
+                    raise MigrationFailed("Timed out before streaming completed")
                 self._resume()
-            elif self.job.state is State.GRANTED:
+            elif self.job.state is MigrationState.GRANTED:
                 await self._granted()
             if self.job.ended:
                 return
@@ -507,7 +514,7 @@ class Export:
             for _ in range(TURNS_BETWEEN):
                 await trio.lowlevel.checkpoint()
             interval_s = max(interval_s / 2, RETRY_MIN_S)
-        raise Failed(f"The target did not take over the slots within {PAUSES_MAX} write pauses")
+        raise MigrationFailed(f"The target did not take over the slots within {PAUSES_MAX} write pauses")
 
     async def _until(self, condition: Callable[[], bool], timeout_s: float = math.inf) -> None:
         with trio.move_on_after(timeout_s):
@@ -516,7 +523,7 @@ class Export:
 
     async def _snapshot_loaded(self) -> float:
         """Waits until the target has loaded the snapshot; returns the milliseconds it has to catch up."""
-        await self._until(lambda: self.job.state is State.WAITING_TO_PAUSE)
+        await self._until(lambda: self.job.state is MigrationState.WAITING_TO_PAUSE)
         self._throttle.has_snapshot = True
         allowed_ms = max(self._node.catch_up_ms(), 2 * (self._node.now_ms() - self._started_ms))
         while self._node.prevent_pause:
@@ -524,14 +531,14 @@ class Export:
         return allowed_ms
 
     async def _catch_up(self, allowed_ms: float) -> None:
-        """Waits until a pause can drain the backlog, or the migration has ended. Raises Failed.
+        """Waits until a pause can drain the backlog, or the migration has ended. Raises MigrationFailed.
 
         The pause must begin at once, before a transaction across shards or a failover gets in between.
         """
         self._probe()
         await self._until(self._has_caught_up, allowed_ms / 1000)
         if not self.job.ended and not self._has_caught_up():
-            raise Failed("The target did not catch up with the changes in time")
+            raise MigrationFailed("The target did not catch up with the changes in time")
         await self._node.wait_for_turn(self.job.slots)
 
     def _has_caught_up(self) -> bool:
@@ -547,7 +554,7 @@ class Export:
         self._closed_ms = self._node.now_ms()
         self._node.hold(self.job.slots, reads=False)
         self._queue_up(protocol.message(b"PAUSED", *([b"%d" % self._round] if self._peer_is_ours else [])))
-        self._to(State.PAUSED)
+        self._to(MigrationState.PAUSED)
 
     def _ask_within_ms(self) -> float:
         """How long into a pause the target may ask for the slots."""
@@ -557,7 +564,7 @@ class Export:
         """Abandons the pause."""
         self.job.longest_pause_ms = max(self.job.longest_pause_ms, self._node.now_ms() - self._closed_ms)
         self._queue_up(protocol.message(b"RESUMED", b"%d" % self._round))
-        self._to(State.WAITING_TO_PAUSE)
+        self._to(MigrationState.WAITING_TO_PAUSE)
         self._closed_ms = 0.0
         self._node.grants_changed()
         self._node.release(self.job.slots)
@@ -565,18 +572,18 @@ class Export:
     async def _granted(self) -> None:
         """After the grant: waits for the target's claim, its refusal, or a timeout."""
         wait_s = (self._good_ms + self._node.max_pause_ms()) / 1000
-        await self._until(lambda: self.job.state is not State.GRANTED, wait_s)
-        if self.job.state is State.GRANTED:
+        await self._until(lambda: self.job.state is not MigrationState.GRANTED, wait_s)
+        if self.job.state is MigrationState.GRANTED:
             await self._find_out()
 
     async def _link_lost(self, lost: LinkError) -> None:
         if self.job.ended:
             return
-        if self.job.state is State.GRANTED:
+        if self.job.state is MigrationState.GRANTED:
             await self._find_out()
         else:
             self.end(
-                State.FAILED,
+                MigrationState.FAILED,
                 f"Connection lost to target ({lost.reason}). Check CLUSTER GETSLOTMIGRATIONS on the target "
                 "node for more information.",
             )
@@ -590,12 +597,14 @@ class Export:
         await self._until(lambda: False, max(0.0, left_ms) / 1000)
         while not self.job.ended:
             theirs = await self._owned_by_target()
-            if self.job.state is not State.GRANTED:
+            if self.job.state is not MigrationState.GRANTED:
                 return
             if theirs is False:
-                self.end(State.FAILED, "The target did not take over the slots that it was granted")
+                self.end(MigrationState.FAILED, "The target did not take over the slots that it was granted")
             elif theirs is None and await self._node.is_alone_owner(self):
-                self.end(State.FAILED, "The target failed before any node saw it take over the slots")
+                self.end(
+                    MigrationState.FAILED, "The target failed before any node saw it take over the slots"
+                )
             await self._until(lambda: False, ASK_S)
 
     async def _owned_by_target(self) -> bool | None:

@@ -20,7 +20,7 @@ from node.slot_migration import protocol
 from node.slot_migration.cleanup import SlotCleanup
 
 
-class Departures:
+class ExportedSlots:
     """Keeps replicas informed of the slots that their primary exports.
 
     `slots` is the last announcement that this node has sent or received.

@@ -18,28 +18,28 @@ from node.dataset.changes import SinkFunction
 from node.dataset.database import Database
 from node.dataset.downgrade import encoded_for_older, known_to_older
 from node.dispatch.propagation import Sink
-from node.formats.rdb.primitives import FieldExpiry
+from node.formats.rdb.primitives import RdbDialect
 from node.registry.command import Command
-from node.registry.registry import Table
-from node.slot_migration.runs import by_taker
+from node.registry.registry import CommandTable
+from node.slot_migration.runs import by_receiver
 from node.slot_migration.snapshot import encode, select
 
 Take = Callable[[bytes], None]
 
 
-class Known(NamedTuple):
+class SupportedCommands(NamedTuple):
     """The commands that a receiver has, in upper case. `on_other` gets the name of one that it lacks."""
 
     names: frozenset[bytes]
     on_other: Callable[[bytes], None]
 
 
-class Taker:
+class FeedReceiver:
     """A receiver of changes, with whether it is an older server and which database it has selected."""
 
     __slots__ = ("is_older", "known", "selected", "take")
 
-    def __init__(self, take: Take, is_older: bool, known: Known | None) -> None:
+    def __init__(self, take: Take, is_older: bool, known: SupportedCommands | None) -> None:
         self.take = take
         self.known = known
         self.is_older = is_older
@@ -51,28 +51,30 @@ class Taker:
             self.take(select(db_index))
 
 
-class Feed:
+class ChangeFeed:
     """Passes the changes to migrating slots to their exports.
 
     `sinks` is the list from node.dispatch.propagation; `table` returns the command table.
     """
 
     def __init__(
-        self, sinks: list[Sink | SinkFunction], table: Callable[[], Table], databases: list[Database]
+        self, sinks: list[Sink | SinkFunction], table: Callable[[], CommandTable], databases: list[Database]
     ) -> None:
         self._databases = databases
         self._sinks = sinks
-        self._takers: dict[int, Taker] = {}
+        self._receivers: dict[int, FeedReceiver] = {}
         self._table = table
-        self._unchecked: dict[bytes, Command] = {}  # the single-key commands that all takers have
+        self._unchecked: dict[bytes, Command] = {}  # the single-key commands that all receivers have
 
-    def begin(self, slots: SlotSet, take: Take, reader: FieldExpiry, known: Known | None = None) -> None:
-        """Starts sending changes to these slots to `take`, encoded in a form that `reader` knows. The
+    def begin(
+        self, slots: SlotSet, take: Take, dialect: RdbDialect, known: SupportedCommands | None = None
+    ) -> None:
+        """Starts sending changes to these slots to `take`, encoded in a form that `dialect` knows. The
         receiver must have database 0 selected.
         """
-        taker = Taker(take, reader is not FieldExpiry.REDIS, known)
+        receiver = FeedReceiver(take, dialect is not RdbDialect.REDIS, known)
         for slot in slots:
-            self._takers[slot] = taker
+            self._receivers[slot] = receiver
         if self.take not in self._sinks:
             self._sinks.append(self.take)
             self._unchecked = dict(self._table().of_one_key)
@@ -81,25 +83,25 @@ class Feed:
 
     def end(self, slots: SlotSet) -> None:
         for slot in slots:
-            self._takers.pop(slot, None)
+            self._receivers.pop(slot, None)
 
     def rest(self) -> None:
         """Stops being a sink if no migration runs. Call it outside any command: the sink after this one would
         miss a command that is being propagated.
         """
-        if not self._takers and self.take in self._sinks:
+        if not self._receivers and self.take in self._sinks:
             self._sinks.remove(self.take)
 
     def take(self, db_index: int, data: bytes) -> None:
         """The sink."""
-        for taker, taken in by_taker(
-            data, self._unchecked, self._takers, self._databases[db_index].only_slot
+        for receiver, taken in by_receiver(
+            data, self._unchecked, self._receivers, self._databases[db_index].only_slot
         ):
-            if taker is None:
+            if receiver is None:
                 self._take_one(db_index, taken)
             else:
-                taker.select(db_index)
-                taker.take(encoded_for_older(taken) if taker.is_older else taken)
+                receiver.select(db_index)
+                receiver.take(encoded_for_older(taken) if receiver.is_older else taken)
 
     def _take_one(self, db_index: int, args: list[bytes]) -> None:
         table = self._table()
@@ -116,14 +118,14 @@ class Feed:
             if not keys:
                 return
             key = args[keys[0][0]]
-        taker = self._takers.get(self._databases[db_index].key_slot(key))
-        if taker is None:
+        receiver = self._receivers.get(self._databases[db_index].key_slot(key))
+        if receiver is None:
             return
-        sent = known_to_older(args) if taker.is_older else args
+        sent = known_to_older(args) if receiver.is_older else args
         if sent is None:
             return
-        if taker.known is not None and sent[0].upper() not in taker.known.names:
-            taker.known.on_other(sent[0].upper())
+        if receiver.known is not None and sent[0].upper() not in receiver.known.names:
+            receiver.known.on_other(sent[0].upper())
             return
-        taker.select(db_index)
-        taker.take(encode(tuple(sent)))
+        receiver.select(db_index)
+        receiver.take(encode(tuple(sent)))

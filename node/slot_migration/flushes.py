@@ -9,7 +9,7 @@ from node.dataset.changes import Change, EventClass
 Watcher = Callable[[list[Change]], None]
 
 
-class Flushes:
+class FlushFilter:
     """Passes the changes of flush commands, and only those, to its `watchers`.
 
     It joins `all_watchers` (from node.dispatch.effects) only for that one command, because every change

@@ -15,17 +15,17 @@ from gossip.slots import SlotSet
 from node.base.errors import CommandError
 from node.cluster.service import Cluster
 from node.slot_migration.importing import OUT_OF_MEMORY
-from node.slot_migration.job import Job, State, new_name
-from node.slot_migration.jobs import Jobs
-from node.slot_migration.target import Target
+from node.slot_migration.job import MigrationJob, MigrationState, new_name
+from node.slot_migration.jobs import MigrationJobs
+from node.slot_migration.target import MigrationTarget
 
 
 @dataclass
-class Order:
+class ImportTask:
     """An import requested by CLUSTER MIGRATION. `job` is the latest attempt."""
 
     slots: SlotSet
-    job: Job
+    job: MigrationJob
 
 
 def source_of(cluster: Cluster, slots: SlotSet) -> Member:
@@ -47,14 +47,14 @@ def source_of(cluster: Cluster, slots: SlotSet) -> Member:
     return source
 
 
-class Orders:
+class ImportTasks:
     """The requested imports that have not ended yet."""
 
-    def __init__(self, cluster: Cluster, jobs: Jobs, target: Target) -> None:
+    def __init__(self, cluster: Cluster, jobs: MigrationJobs, target: MigrationTarget) -> None:
         self._cluster = cluster
         self._jobs = jobs
         self._target = target
-        self._orders: dict[bytes, Order] = {}
+        self._orders: dict[bytes, ImportTask] = {}
 
     def import_slots(self, slots: SlotSet) -> bytes:
         """IMPORT: starts an import and returns its name. Raises CommandError."""
@@ -67,7 +67,7 @@ class Orders:
             if any(self._target.moves(slot) for slot in range(first, last + 1)):
                 raise CommandError(b"ERR overlapping import exists for slot range: %d-%d" % (first, last))
         name = new_name()
-        self._orders[name] = Order(slots, self._target.pull(name, slots, source))
+        self._orders[name] = ImportTask(slots, self._target.pull(name, slots, source))
         return name
 
     def cancel(self, name: bytes | None) -> int:
@@ -82,15 +82,15 @@ class Orders:
     def every_second(self) -> None:
         """Retries failed imports, except for lack of memory: each attempt would fill the node again."""
         for name, order in list(self._orders.items()):
-            if order.job.state is State.FAILED and order.job.message == OUT_OF_MEMORY:
+            if order.job.state is MigrationState.FAILED and order.job.message == OUT_OF_MEMORY:
                 del self._orders[name]
                 self._target.cancel(order.job, OUT_OF_MEMORY)
-            elif order.job.state is State.FAILED:
+            elif order.job.state is MigrationState.FAILED:
                 self._begin_anew(name, order)
             elif order.job.ended:
                 del self._orders[name]
 
-    def _begin_anew(self, name: bytes, order: Order) -> None:
+    def _begin_anew(self, name: bytes, order: ImportTask) -> None:
         last = order.job
         try:
             source = source_of(self._cluster, order.slots)

@@ -28,7 +28,7 @@ from node.base.integers import parse_integer
 from node.client.client import Client
 from node.observe.stats import Stats
 from node.slot_migration import protocol
-from node.slot_migration.job import Job, State
+from node.slot_migration.job import MigrationJob, MigrationState
 from node.slot_migration.runs import encoded_bytes
 from node.slot_migration.staging import Staging, StagingError
 
@@ -36,7 +36,7 @@ DELETE_BATCH = 128
 MEASURE_EVERY_BYTES = 256 * 1024
 MESSAGE_BYTES = 1024  # more than any message of the protocol itself
 OUT_OF_MEMORY = "Ran out of memory (OOM) during slot import"
-_WITH_DATA = (State.RECEIVING, State.WAITING_FOR_PAUSED, State.FAILOVER_REQUESTED)
+_WITH_DATA = (MigrationState.RECEIVING, MigrationState.WAITING_FOR_PAUSED, MigrationState.FAILOVER_REQUESTED)
 
 
 class ImportDeps(Protocol):
@@ -55,7 +55,7 @@ class ImportDeps(Protocol):
 class Import:
     """One import on the node that gets the slots. `heard_ms` is the time of the source's last message."""
 
-    def __init__(self, job: Job, staging: Staging, client: Client, node: ImportDeps) -> None:
+    def __init__(self, job: MigrationJob, staging: Staging, client: Client, node: ImportDeps) -> None:
         self.job = job
         self.staging = staging
         self._client: Client | None = client
@@ -101,7 +101,7 @@ class Import:
                 self.fail(OUT_OF_MEMORY)
             else:
                 self._heard(arg, argv[3:])
-        elif not self.job.ended and self.job.state is not State.CLEANING_UP:
+        elif not self.job.ended and self.job.state is not MigrationState.CLEANING_UP:
             self._apply(argv)
         return True
 
@@ -135,24 +135,27 @@ class Import:
 
     def _heard(self, arg: bytes, rest: list[bytes]) -> None:
         state = self.job.state
-        if self.job.ended or state is State.CLEANING_UP:
+        if self.job.ended or state is MigrationState.CLEANING_UP:
             pass  # the source will notice that the import has ended
         elif arg == b"ACK":
             self._acknowledged(rest)
         elif arg == b"CAPA":
             self._peer_is_ours |= protocol.CAPABILITY in rest
-        elif arg == b"SNAPSHOT-EOF" and state is State.RECEIVING:
+        elif arg == b"SNAPSHOT-EOF" and state is MigrationState.RECEIVING:
             self._say(b"REQUEST-PAUSE")
-            self.job.move(State.WAITING_FOR_PAUSED)
-        elif arg == b"PAUSED" and state is State.WAITING_FOR_PAUSED:
+            self.job.move(MigrationState.WAITING_FOR_PAUSED)
+        elif arg == b"PAUSED" and state is MigrationState.WAITING_FOR_PAUSED:
             self._paused(rest)
-        elif arg == b"RESUMED" and state in (State.WAITING_FOR_PAUSED, State.FAILOVER_REQUESTED):
+        elif arg == b"RESUMED" and state in (
+            MigrationState.WAITING_FOR_PAUSED,
+            MigrationState.FAILOVER_REQUESTED,
+        ):
             self._waits += 1
-            if state is State.FAILOVER_REQUESTED:
-                self.job.move(State.WAITING_FOR_PAUSED)
-        elif arg == b"FAILOVER-GRANTED" and state is State.FAILOVER_REQUESTED:
+            if state is MigrationState.FAILOVER_REQUESTED:
+                self.job.move(MigrationState.WAITING_FOR_PAUSED)
+        elif arg == b"FAILOVER-GRANTED" and state is MigrationState.FAILOVER_REQUESTED:
             self._granted(rest)
-        elif arg == b"FAILOVER-GRANTED" and state is State.WAITING_FOR_PAUSED and len(rest) == 2:
+        elif arg == b"FAILOVER-GRANTED" and state is MigrationState.WAITING_FOR_PAUSED and len(rest) == 2:
             self._say(b"DECLINED", rest[0])
         else:
             shown = arg.decode("ascii", "backslashreplace")[:64]
@@ -160,8 +163,8 @@ class Import:
 
     def _acknowledged(self, rest: list[bytes]) -> None:
         self.job.acked_ms = self.job.clock()
-        if self.job.state is State.WAIT_ACK:
-            self.job.move(State.RECEIVING)
+        if self.job.state is MigrationState.WAIT_ACK:
+            self.job.move(MigrationState.RECEIVING)
             self._say(b"CAPA", protocol.CAPABILITY)
         if rest:
             self._say(b"ACK", rest[0])
@@ -172,11 +175,11 @@ class Import:
 
     def tick(self, silence_max_ms: int) -> None:
         """Called each second."""
-        if self.job.ended or self.job.state is State.CLEANING_UP:
+        if self.job.ended or self.job.state is MigrationState.CLEANING_UP:
             return
         if self._node.now_ms() - self.heard_ms > silence_max_ms:
             self.fail("Timed out after too long with no interaction")
-        elif self.job.state is not State.WAIT_ACK:
+        elif self.job.state is not MigrationState.WAIT_ACK:
             self._say(b"ACK")
 
     def cut_off(self) -> None:
@@ -200,9 +203,9 @@ class Import:
         wait = self._waits
 
         def ask() -> None:
-            if wait == self._waits and self.job.state is State.WAITING_FOR_PAUSED:
+            if wait == self._waits and self.job.state is MigrationState.WAITING_FOR_PAUSED:
                 self._asked_ms = self._node.now_ms()
-                self.job.move(State.FAILOVER_REQUESTED)
+                self.job.move(MigrationState.FAILOVER_REQUESTED)
                 self._say(b"REQUEST-FAILOVER", *([self._round] if self._round else []))
 
         self._node.when_replicated(ask, self._node.max_pause_ms() // 2)
@@ -216,7 +219,7 @@ class Import:
             self._decline()
             return
         above_epoch = parse_integer(rest[2]) if len(rest) > 2 else None
-        self.job.move(State.GRANTED)
+        self.job.move(MigrationState.GRANTED)
         if not self._node.take_over(self, above_epoch or 0):
             if self._peer_is_ours:
                 self._decline()
@@ -225,17 +228,17 @@ class Import:
 
     def _decline(self) -> None:
         """Tells the source that we have not used the grant, and will not."""
-        self.job.move(State.WAITING_FOR_PAUSED)
+        self.job.move(MigrationState.WAITING_FOR_PAUSED)
         self._say(b"DECLINED", self._round)
 
     # The end
 
     def fail(self, why: str) -> None:
         """Fails the import. Once the staged keys are deleted, everything is as it was before."""
-        if self.job.ended or self.job.state is State.CLEANING_UP:
+        if self.job.ended or self.job.state is MigrationState.CLEANING_UP:
             return
         self.job.message = why
-        self.job.move(State.CLEANING_UP)
+        self.job.move(MigrationState.CLEANING_UP)
         self.close()
         self._node.clean_up(self)
 

@@ -18,7 +18,7 @@ Clock = Callable[[], int]
 """Unix time in milliseconds."""
 
 
-class State(Enum):
+class MigrationState(Enum):
     """A migration's state, as GETSLOTMIGRATIONS shows it."""
 
     # an import, which may start in the first states of an export
@@ -48,7 +48,7 @@ class State(Enum):
     FAILED = "failed"
 
 
-ENDED = frozenset((State.SUCCESS, State.CANCELLED, State.FAILED))
+ENDED = frozenset((MigrationState.SUCCESS, MigrationState.CANCELLED, MigrationState.FAILED))
 
 
 def new_name() -> bytes:
@@ -62,7 +62,7 @@ def ranges_text(slots: SlotSet) -> str:
 
 
 @dataclass(eq=False)
-class Job:
+class MigrationJob:
     """A migration as operators see it.
 
     Times are Unix milliseconds. `pause_ms` is how long the source paused writes in the hand-over (None before
@@ -78,7 +78,7 @@ class Job:
     slots: SlotSet
     source: str
     target: str
-    state: State
+    state: MigrationState
     created_ms: int
     log: Log
     clock: Clock
@@ -115,31 +115,31 @@ class Job:
         name = self.name.decode("ascii", "backslashreplace")
         return f"{{name: {name}, operation: {kind}, {other}, slots: {ranges_text(self.slots)}}}"
 
-    def move(self, state: State) -> None:
+    def move(self, state: MigrationState) -> None:
         """Moves to the next state; use `finish` for a final state."""
         assert not self.ended, f"{self.label} is over"
         before, self.state = self.state, state
         self.updated_ms = self.clock()
         self.log.verbose(f"Slot migration {self.label} state transition: {before.value} -> {state.value}")
 
-    def finish(self, state: State, message: str = "") -> None:
+    def finish(self, state: MigrationState, message: str = "") -> None:
         """Moves to a final state, with a message for the operator."""
         self.message = message
         self.move(state)
         text = f"Slot migration {self.label} finished. State: {state.value}, Message: {message or 'none'}"
         if self.pause_ms is not None:
             text += f", Pause: {self.pause_ms:.1f} ms"
-        (self.log.warning if state is State.FAILED else self.log.notice)(text)
+        (self.log.warning if state is MigrationState.FAILED else self.log.notice)(text)
         for callback in self.on_end:
             callback()
 
-    def follow(self, last: Job) -> None:
+    def follow(self, last: MigrationJob) -> None:
         """Makes this job a retry of the failed job `last`."""
         self.created_ms, self.retries, self.message = last.created_ms, last.retries + 1, last.message
 
     def withdraw(self, message: str) -> None:
         """Marks a failed job as cancelled: it will not be retried."""
-        self.state, self.message = State.CANCELLED, message
+        self.state, self.message = MigrationState.CANCELLED, message
 
     def fields(self) -> Iterator[tuple[str, str | int]]:
         """The fields of GETSLOTMIGRATIONS: Valkey's in its order, and then ours."""

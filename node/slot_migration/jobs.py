@@ -9,29 +9,29 @@ from node.config import table as directives
 from node.config.config import Config
 from node.observe.info import Of, Sources
 from node.observe.log import Log
-from node.slot_migration.job import Clock, Job, State
+from node.slot_migration.job import Clock, MigrationJob, MigrationState
 
 
-class Jobs:
+class MigrationJobs:
     """Iterates over jobs, the newest first. `unix_ms` gives the time."""
 
     def __init__(self, config: Config, log: Log, unix_ms: Clock) -> None:
         self._config = config
         self._log = log
         self._unix_ms = unix_ms
-        self._jobs: list[Job] = []
+        self._jobs: list[MigrationJob] = []
         self._succeeded = self._failed = 0
         self._last_pause_ms = self._longest_pause_ms = 0.0
 
-    def __iter__(self) -> Iterator[Job]:
+    def __iter__(self) -> Iterator[MigrationJob]:
         return iter(self._jobs)
 
     def add(
-        self, name: bytes, slots: SlotSet, state: State, *, imports: bool, source: str, target: str
-    ) -> Job:
-        """Adds a job. Without `source` and `target` it is a replica's record: see Job."""
+        self, name: bytes, slots: SlotSet, state: MigrationState, *, imports: bool, source: str, target: str
+    ) -> MigrationJob:
+        """Adds a job. Without `source` and `target` it is a replica's record: see MigrationJob."""
         now_ms = self._unix_ms()
-        job = Job(
+        job = MigrationJob(
             name=name,
             imports=imports,
             slots=slots,
@@ -46,18 +46,18 @@ class Jobs:
         self._jobs.insert(0, job)
         return job
 
-    def remove(self, job: Job) -> None:
+    def remove(self, job: MigrationJob) -> None:
         """Removes a job that a retry has replaced."""
         if job in self._jobs:
             self._jobs.remove(job)
 
-    def find(self, name: bytes) -> Job | None:
+    def find(self, name: bytes) -> MigrationJob | None:
         """The latest job with this name."""
         return next((job for job in self._jobs if job.name == name), None)
 
-    def _count(self, job: Job) -> None:
-        self._succeeded += job.state is State.SUCCESS
-        self._failed += job.state is not State.SUCCESS
+    def _count(self, job: MigrationJob) -> None:
+        self._succeeded += job.state is MigrationState.SUCCESS
+        self._failed += job.state is not MigrationState.SUCCESS
         if job.pause_ms is not None:
             self._last_pause_ms = job.pause_ms
             self._longest_pause_ms = max(self._longest_pause_ms, job.pause_ms, job.longest_pause_ms)

@@ -12,8 +12,8 @@ from node.base.faults import Faults
 from node.cluster.service import Cluster
 from node.config import table as directives
 from node.config.config import Config
-from node.formats.rdb.primitives import FieldExpiry
-from node.key_migration.targets import field_expiry_of
+from node.formats.rdb.primitives import RdbDialect
+from node.key_migration.targets import dialect_of_server
 from node.resp.client import Client, Reply, ReplyError
 from node.resp.stream import LinkError, TlsClient
 from node.tls.contexts import Tls
@@ -93,9 +93,9 @@ class Peers:
         member = self.member(node_id)
         return await self._ask_target(node_id, *args) if member is not None and member.secret else None
 
-    async def reader(self, node_id: str) -> FieldExpiry:
+    async def reader(self, node_id: str) -> RdbDialect:
         """The format that a node reads. A node that does not say is sent everything, and may refuse it."""
-        return field_expiry_of(await self._ask_target(node_id, b"HELLO"))
+        return dialect_of_server(await self._ask_target(node_id, b"HELLO"))
 
     async def lacks_unsharded(self, node_id: str) -> bool:
         """Whether a node says that it has no unsharded databases, as Redis and Valkey never have."""

@@ -41,7 +41,7 @@ from node.base.errors import CommandError
 from node.base.integers import parse_integer
 from node.registry.args import SYNTAX
 from node.resp.encode import command
-from node.slot_migration.job import Job
+from node.slot_migration.job import MigrationJob
 
 CAPABILITY = b"shoal-1"
 NAME_BYTES = 40
@@ -53,7 +53,7 @@ def message(*args: bytes) -> bytes:
     return command([*_PREFIX, *args])
 
 
-def establish_args(job: Job) -> list[bytes]:
+def establish_args(job: MigrationJob) -> list[bytes]:
     """The command that starts an import."""
     source = job.source.encode()
     return [*_PREFIX, b"ESTABLISH", b"SOURCE", source, b"NAME", job.name, b"SLOTSRANGE", *_bounds(job.slots)]
@@ -68,7 +68,7 @@ def _bounds(slots: SlotSet) -> list[bytes]:
     return [b"%d" % bound for pair in slots.ranges() for bound in pair]
 
 
-def finish_args(job: Job, *, success: bool) -> list[bytes]:
+def finish_args(job: MigrationJob, *, success: bool) -> list[bytes]:
     """The command that tells replicas how an import ended."""
     args = [*_PREFIX, b"FINISH", b"STATE", b"success" if success else b"failed", b"NAME", job.name]
     return [*args, b"MESSAGE", job.message.encode()] if job.message else args
@@ -145,7 +145,7 @@ def read_establish(args: Sequence[bytes], check: Callable[[int], None]) -> Estab
     return Establish(source, name, slots)
 
 
-class Task(NamedTuple):
+class TaskStatus(NamedTuple):
     """A migration's state, as a Redis 8 primary reports it to its replicas."""
 
     name: bytes
@@ -155,7 +155,7 @@ class Task(NamedTuple):
     slots: SlotSet
 
 
-def read_task(text: bytes) -> Task:
+def read_task(text: bytes) -> TaskStatus:
     """Parses `name:source:target:import|migrate:state:0-5 7 …`. Raises CommandError."""
     name, *fields = text.decode("latin-1").split(":")
     try:
@@ -164,7 +164,7 @@ def read_task(text: bytes) -> Task:
         slots = SlotSet.from_ranges((int(first), int(last or first)) for first, _, last in bounds)
     except ValueError:
         raise CommandError(b"ERR Failed to handle master task: %b" % text) from None
-    return Task(name.encode("latin-1"), source, operation == "import", state, slots)
+    return TaskStatus(name.encode("latin-1"), source, operation == "import", state, slots)
 
 
 class Finish(NamedTuple):

@@ -19,14 +19,21 @@ import trio
 from node.base.integers import parse_integer
 from node.resp.encode import command
 from node.slot_migration.channel import Channel
-from node.slot_migration.export import FOREIGN_GRANT_MS, Export, ExportDeps, Failed, Link, send_in_time
-from node.slot_migration.job import Job, State
+from node.slot_migration.export import (
+    FOREIGN_GRANT_MS,
+    Export,
+    ExportDeps,
+    MigrationFailed,
+    TargetLink,
+    send_in_time,
+)
+from node.slot_migration.job import MigrationJob, MigrationState
 
 
-class PulledExport(Export):
+class RedisExport(Export):
     """One export that its target requested on `channel`. `functions` is the command with our libraries."""
 
-    def __init__(self, job: Job, node: ExportDeps, channel: Channel, functions: bytes) -> None:
+    def __init__(self, job: MigrationJob, node: ExportDeps, channel: Channel, functions: bytes) -> None:
         super().__init__(job, node)
         self._link = self._channel = channel
         self._functions = functions
@@ -37,7 +44,7 @@ class PulledExport(Export):
 
     @property
     def waits_for_second(self) -> bool:
-        return self.job.state is State.ESTABLISHING and self._second is None
+        return self.job.state is MigrationState.ESTABLISHING and self._second is None
 
     def add_second(self, channel: Channel) -> None:
         """The connection for the snapshot."""
@@ -54,7 +61,7 @@ class PulledExport(Export):
             if self._second is not None:
                 self._second.cut()
 
-    async def _open(self) -> Link:
+    async def _open(self) -> TargetLink:
         with trio.move_on_after(self._node.timeout_s()):
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._until_failure, self._read, self._channel, nursery.cancel_scope)
@@ -63,12 +70,12 @@ class PulledExport(Export):
         if self._failure is not None:
             raise self._failure
         if self._second is None:
-            raise Failed("The target did not ask for the snapshot")
-        self._to(State.WAITING_TO_SNAPSHOT)
+            raise MigrationFailed("The target did not ask for the snapshot")
+        self._to(MigrationState.WAITING_TO_SNAPSHOT)
         self._skipped_before = await self._node.peers.skipped_commands(self.job.target)
         return self._channel
 
-    async def _send_snapshot(self, _link: Link) -> None:
+    async def _send_snapshot(self, _link: TargetLink) -> None:
         second = self._second
         assert second is not None
         await send_in_time(second, self._functions + command([b"SELECT", b"0"]), self._node.timeout_s())
@@ -76,9 +83,9 @@ class PulledExport(Export):
         self._record_contact()  # the target had nothing to send until now
         await second.aclose()
 
-    async def _watch_target(self, link: Link) -> None:
+    async def _watch_target(self, link: TargetLink) -> None:
         self._record_contact()
-        while self.job.state in (State.WAITING_TO_SNAPSHOT, State.SNAPSHOTTING):
+        while self.job.state in (MigrationState.WAITING_TO_SNAPSHOT, MigrationState.SNAPSHOTTING):
             await trio.sleep(1)  # a failure shows on the snapshot's own connection
         await super()._watch_target(link)
 
@@ -92,10 +99,10 @@ class PulledExport(Export):
         self._record_contact()
         if arg == b"ACK" and len(rest) == 2:
             self._throttle.applied(parse_integer(rest[1]) or 0)
-            if rest[0].lower() == b"wait-stream-eof" and self.job.state is State.STREAMING:
-                self._to(State.WAITING_TO_PAUSE)
+            if rest[0].lower() == b"wait-stream-eof" and self.job.state is MigrationState.STREAMING:
+                self._to(MigrationState.WAITING_TO_PAUSE)
         elif arg == b"FAIL":
-            raise Failed(
+            raise MigrationFailed(
                 f"The target has failed: {b' '.join(rest)[:256].decode('utf-8', 'backslashreplace')}"
             )
         self._move_on()
@@ -103,11 +110,13 @@ class PulledExport(Export):
     def _has_caught_up(self) -> bool:
         return self._throttle.backlog_bytes <= self._node.lag_max_bytes()
 
-    async def _hand_over(self, _link: Link) -> None:
+    async def _hand_over(self, _link: TargetLink) -> None:
         allowed_ms = await self._snapshot_loaded()
         skipped = await self._node.peers.skipped_commands(self.job.target) - self._skipped_before
         if skipped > 0:
-            raise Failed(f"The target could not run {skipped} of the commands that it was sent: see its log")
+            raise MigrationFailed(
+                f"The target could not run {skipped} of the commands that it was sent: see its log"
+            )
         await self._catch_up(allowed_ms)
         if self.job.ended:
             return

@@ -29,9 +29,9 @@ from node.resp.encode import command
 from node.resp.request import RequestParser
 from node.resp.stream import BufferedStream, LinkError, connect
 from node.slot_migration import importing, protocol
-from node.slot_migration.export import CONNECT_TIMEOUT_S, Failed, send_in_time
+from node.slot_migration.export import CONNECT_TIMEOUT_S, MigrationFailed, send_in_time
 from node.slot_migration.importing import Import
-from node.slot_migration.job import Job, State
+from node.slot_migration.job import MigrationJob, MigrationState
 from node.slot_migration.peers import Peers
 from node.slot_migration.staging import Staging
 
@@ -56,10 +56,10 @@ class RedisImportDeps(importing.ImportDeps, Protocol):
     def define(self, argv: list[bytes]) -> None: ...
 
 
-class Pull(Import):
+class RedisImport(Import):
     """One import that this node starts. `client` represents the source, and has no connection."""
 
-    def __init__(self, job: Job, staging: Staging, client: Client, node: RedisImportDeps) -> None:
+    def __init__(self, job: MigrationJob, staging: Staging, client: Client, node: RedisImportDeps) -> None:
         super().__init__(job, staging, client, node)
         self._host = node
         self._scope = trio.CancelScope()
@@ -79,7 +79,7 @@ class Pull(Import):
         with self._scope:
             try:
                 await self._run()
-            except Failed as failed:
+            except MigrationFailed as failed:
                 self.fail(str(failed))
             except LinkError as lost:
                 self.fail(f"Connection lost to source: {lost.reason}")
@@ -88,22 +88,22 @@ class Pull(Import):
                     await stream.aclose()
 
     async def _run(self) -> None:
-        changes = await self._open(State.AUTHENTICATING)
+        changes = await self._open(MigrationState.AUTHENTICATING)
         await self._ask(changes, "+OK", b"CONF", b"NODE-ID", self._host.my_id().encode())
-        self.job.move(State.ESTABLISHING)
+        self.job.move(MigrationState.ESTABLISHING)
         bounds = [b"%d" % bound for pair in self.job.slots.ranges() for bound in pair]
         await self._ask(changes, "+RDBCHANNELSYNCSLOTS", b"SYNC", self.job.name, *bounds)
         snapshot = await self._open(None)
         await self._ask(snapshot, "+SLOTSSNAPSHOT", b"RDBCHANNEL", self.job.name)
-        self.job.move(State.RECEIVING)
-        failure: Failed | LinkError | None = None
+        self.job.move(MigrationState.RECEIVING)
+        failure: MigrationFailed | LinkError | None = None
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._gather, changes)
             try:
                 await self._load(snapshot)
                 await self._follow(changes)
                 await self._take_over()
-            except (Failed, LinkError) as failed:
+            except (MigrationFailed, LinkError) as failed:
                 failure = failed.with_traceback(None)  # its frames hold the request, which may be huge
             nursery.cancel_scope.cancel()
         if failure is not None:
@@ -111,12 +111,12 @@ class Pull(Import):
 
     # Beginning
 
-    async def _open(self, next_state: State | None) -> BufferedStream:
-        """Opens an authenticated connection to the source. Raises Failed, LinkError."""
+    async def _open(self, next_state: MigrationState | None) -> BufferedStream:
+        """Opens an authenticated connection to the source. Raises MigrationFailed, LinkError."""
         peers = self._host.peers
         member = peers.member(self.job.source)
         if member is None or not peers.may_reach(member):
-            raise Failed("Unable to connect to the source")
+            raise MigrationFailed("Unable to connect to the source")
         port, tls = peers.way_to(member)
         stream = await connect(
             member.ip, port, timeout_s=CONNECT_TIMEOUT_S, local_host=peers.local_address(), tls=tls
@@ -128,7 +128,7 @@ class Pull(Import):
             await stream.send(command(args))
             reply = await self._reply(stream)
             if not reply.startswith("+"):
-                raise Failed(f"Error reply to AUTH from the source: {reply}")
+                raise MigrationFailed(f"Error reply to AUTH from the source: {reply}")
         return stream
 
     async def _reply(self, stream: BufferedStream) -> str:
@@ -137,7 +137,7 @@ class Pull(Import):
                 line = await stream.read_line()
                 if line:  # an empty line is a keep-alive
                     return line.decode("utf-8", "backslashreplace")
-        raise Failed("The source did not reply in time")
+        raise MigrationFailed("The source did not reply in time")
 
     @property
     def changes_bytes(self) -> int:
@@ -154,7 +154,7 @@ class Pull(Import):
                 return
             if not reply.startswith("-NOTREADY"):
                 asked = args[0].decode()
-                raise Failed(f"Error reply to CLUSTER SYNCSLOTS {asked} from the source: {reply}")
+                raise MigrationFailed(f"Error reply to CLUSTER SYNCSLOTS {asked} from the source: {reply}")
             await trio.sleep(NOT_READY_S)
 
     # Data
@@ -182,9 +182,9 @@ class Pull(Import):
             with trio.move_on_after(self._host.timeout_s()):
                 data = await stream.read_some()
             if not data:
-                raise Failed("Timed out waiting for the source's snapshot")
+                raise MigrationFailed("Timed out waiting for the source's snapshot")
             await self._apply_all(data)
-        self.job.move(State.WAITING_FOR_PAUSED)
+        self.job.move(MigrationState.WAITING_FOR_PAUSED)
 
     async def _apply_all(self, data: bytes) -> None:
         if self._client is not None:
@@ -192,13 +192,13 @@ class Pull(Import):
         requests = self._parser.feed(data)
         for at, request in enumerate(requests):
             self.take(request)
-            if self.job.ended or self.job.state is State.CLEANING_UP:
-                raise Failed(self.job.message)
+            if self.job.ended or self.job.state is MigrationState.CLEANING_UP:
+                raise MigrationFailed(self.job.message)
             if at % _AT_ONCE == _AT_ONCE - 1:
                 self._host.end_turn()
                 await trio.lowlevel.checkpoint()
         if self._parser.error is not None:
-            raise Failed("Protocol error from the source")
+            raise MigrationFailed("Protocol error from the source")
         self._host.end_turn()
         await trio.lowlevel.checkpoint()
 
@@ -218,7 +218,7 @@ class Pull(Import):
                 return
             now_ms = self._host.now_ms()
             if now_ms - heard_ms > self._host.timeout_s() * 1000:
-                raise Failed("Timed out waiting for changes from the source")
+                raise MigrationFailed("Timed out waiting for changes from the source")
             if not self._changes or now_ms - acked_ms > ACK_S * 1000:
                 self._first_ack_ms, acked_ms = min(self._first_ack_ms, now_ms), now_ms
                 applied = protocol.message(b"ACK", b"wait-stream-eof", b"%d" % self._applied_bytes)
@@ -230,7 +230,7 @@ class Pull(Import):
 
     def _count(self, size: int) -> None:
         super()._count(size)
-        if self.job.state is State.WAITING_FOR_PAUSED:
+        if self.job.state is MigrationState.WAITING_FOR_PAUSED:
             self._applied_bytes += size
 
     def _apply(self, argv: list[bytes]) -> None:
@@ -247,9 +247,9 @@ class Pull(Import):
 
     def _heard(self, arg: bytes, rest: list[bytes]) -> None:
         state = self.job.state
-        if arg == b"SNAPSHOT-EOF" and state is State.RECEIVING:
+        if arg == b"SNAPSHOT-EOF" and state is MigrationState.RECEIVING:
             self._has_snapshot = True
-        elif arg == b"STREAM-EOF" and state is State.WAITING_FOR_PAUSED:
+        elif arg == b"STREAM-EOF" and state is MigrationState.WAITING_FOR_PAUSED:
             self._has_all = True
         elif arg not in (b"CONF", b"ACK"):
             super()._heard(arg, rest)
@@ -265,13 +265,13 @@ class Pull(Import):
         with trio.move_on_after(self._host.timeout_s()):
             await replicated.wait()
         if not replicated.is_set():
-            raise Failed("Timed out waiting for replicas to acknowledge the import")
+            raise MigrationFailed("Timed out waiting for replicas to acknowledge the import")
         is_late = self._host.now_ms() - self._first_ack_ms > SURE_MS
         if is_late and not await self._host.peers.awaits_claim(self.job.source, self.job.name):
-            raise Failed("The source stopped waiting before the slots were taken over")
-        self.job.move(State.GRANTED)
+            raise MigrationFailed("The source stopped waiting before the slots were taken over")
+        self.job.move(MigrationState.GRANTED)
         if not self._host.take_over(self, 0):
-            raise Failed("This node is handing over slots itself")
+            raise MigrationFailed("This node is handing over slots itself")
 
     def cut_off(self) -> None:
         for stream in self._streams:

@@ -15,11 +15,11 @@ from node.resp.request cimport parse_encoded
 cdef Request _command = Request()
 
 
-def by_taker(bytes encoded not None, dict of_one_key not None, dict takers not None, int only_slot):
-    """Splits a sequence of complete commands by the taker (recipient) of their slot, keeping their order.
+def by_receiver(bytes encoded not None, dict of_one_key not None, dict receivers not None, int only_slot):
+    """Splits a sequence of complete commands by the receiver (recipient) of their slot, keeping their order.
 
-    Commands named in `of_one_key` are returned as (taker, encoded), with consecutive ones merged, and dropped
-    if their slot has no taker. Every other command is returned as (None, arguments). `only_slot` is that of the
+    Commands named in `of_one_key` are returned as (receiver, encoded), with consecutive ones merged, and dropped
+    if their slot has no receiver. Every other command is returned as (None, arguments). `only_slot` is that of the
     commands' database.
     """
     cdef const char* text = PyBytes_AS_STRING(encoded)
@@ -29,17 +29,17 @@ def by_taker(bytes encoded not None, dict of_one_key not None, dict takers not N
     cdef bint has_one_key = False
     running = None
     while here < end:
-        start, taker = here, None
+        start, receiver = here, None
         length = end - here
         parse_encoded(_command, text + here, &length)
         here += length
         has_one_key = _command.argc > 1 and _command.argv[0][:_command.sizes[0]] in of_one_key
         if has_one_key:
-            taker = takers.get(slot_in(only_slot, _command.argv[1], _command.sizes[1]))
-        if taker is not running:
+            receiver = receivers.get(slot_in(only_slot, _command.argv[1], _command.sizes[1]))
+        if receiver is not running:
             if running is not None:
                 found.append((running, encoded[run_start:start]))
-            running, run_start = taker, start
+            running, run_start = receiver, start
         if not has_one_key:
             found.append((None, _command.arguments()))
     _command.end_args()

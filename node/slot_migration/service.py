@@ -33,25 +33,25 @@ from node.observe.info import Sources
 from node.persistence.aof.service import Aof
 from node.persistence.snapshot import Snapshots
 from node.registry.command import Command
-from node.registry.registry import Table
+from node.registry.registry import CommandTable
 from node.replication.service import Replication
 from node.resp.encode import OK, error
 from node.scripting.service import Scripting
-from node.slot_migration.admission import Admission
+from node.slot_migration.admission import ImportAdmission
 from node.slot_migration.cleanup import SlotCleanup
-from node.slot_migration.exported_slots import Departures
-from node.slot_migration.feed import Feed
-from node.slot_migration.flushes import Flushes
-from node.slot_migration.import_tasks import Orders
-from node.slot_migration.jobs import Jobs
+from node.slot_migration.exported_slots import ExportedSlots
+from node.slot_migration.feed import ChangeFeed
+from node.slot_migration.flushes import FlushFilter
+from node.slot_migration.import_tasks import ImportTasks
+from node.slot_migration.jobs import MigrationJobs
 from node.slot_migration.old_keys import OldKeys
 from node.slot_migration.peers import Peers
 from node.slot_migration.slot_pause import SlotPause
 from node.slot_migration.snapshotter import Snapshotter
-from node.slot_migration.source import Source
-from node.slot_migration.takeover_recovery import Succession
-from node.slot_migration.target import Target
-from node.slot_migration.tracking import Tracking
+from node.slot_migration.source import MigrationSource
+from node.slot_migration.takeover_recovery import TakeoverRecovery
+from node.slot_migration.target import MigrationTarget
+from node.slot_migration.tracking import ImportTracker
 from node.tls.contexts import Tls
 
 SLICE_S = 0.002
@@ -79,7 +79,7 @@ class Migrations:
         replication: Replication,
         cluster: Cluster,
         new_client: Callable[[int], Client],
-        table: Callable[[], Table],
+        table: Callable[[], CommandTable],
         reservations: Reservations,
     ) -> None:
         self._log = context.log
@@ -93,12 +93,12 @@ class Migrations:
         propagate = propagation.propagate
         slot_pause = self._slot_pause = SlotPause(context.server_state, context.clients.end_block)
         cleanup = self._slot_cleanup = SlotCleanup(context.databases, propagate)
-        jobs = self.jobs = Jobs(context.config, context.log, context.clock.update)
-        feed = Feed(propagation.sinks, table, context.databases)
-        flushes = Flushes(effects.slot_watchers)
+        jobs = self.jobs = MigrationJobs(context.config, context.log, context.clock.update)
+        feed = ChangeFeed(propagation.sinks, table, context.databases)
+        flushes = FlushFilter(effects.slot_watchers)
         peers = Peers(context.config, cluster, tls, faults)
-        self.departures = Departures(cluster, replication, cleanup)
-        self.source = Source(
+        self.exported_slots = ExportedSlots(cluster, replication, cleanup)
+        self.source = MigrationSource(
             context,
             cluster=cluster,
             peers=peers,
@@ -110,13 +110,13 @@ class Migrations:
             scripting=scripting,
             replication=replication,
             start=self.start,
-            on_change=self.departures.announce,
+            on_change=self.exported_slots.announce,
             reservations=reservations,
         )
-        self._admission = Admission(
+        self._admission = ImportAdmission(
             context, primary=replication.primary, aof=aof, is_cleaning_up=lambda: self.target.is_cleaning_up
         )
-        self.target: Target = Target(
+        self.target: MigrationTarget = MigrationTarget(
             context,
             cluster=cluster,
             jobs=jobs,
@@ -133,9 +133,9 @@ class Migrations:
             table=table,
             new_client=new_client,
         )
-        self.orders = Orders(cluster, jobs, self.target)
-        succession = Succession(context.log, cluster, peers, self.start)
-        self.tracking = Tracking(
+        self.orders = ImportTasks(cluster, jobs, self.target)
+        succession = TakeoverRecovery(context.log, cluster, peers, self.start)
+        self.tracking = ImportTracker(
             cluster,
             jobs=jobs,
             target=self.target,
@@ -168,7 +168,7 @@ class Migrations:
                 while self._slot_cleanup.work(SLICE_S):
                     self._loop.end_turn()
                     await trio.sleep(0)
-                self.departures.announce()
+                self.exported_slots.announce()
                 self._loop.end_turn()
 
     def start(self, task: Callable[[], Awaitable[None]]) -> None:
@@ -273,7 +273,7 @@ class Migrations:
         """Updates the migrations after this node has become a replica or a primary."""
         if self._replication.is_primary:
             self.tracking.promoted()
-            self.slots_lost(self._cluster.core.inherit_exports(self.departures.slots))
+            self.slots_lost(self._cluster.core.inherit_exports(self.exported_slots.slots))
             return
         self.routes_changed()  # giving away its last slots is what makes a source a replica
         self._slot_cleanup.abandon()
@@ -285,7 +285,7 @@ class Migrations:
     def data_replaced(self) -> None:
         """Drops the state that a full sync has made obsolete."""
         self.tracking.data_replaced()
-        self.departures.slots = SlotSet()
+        self.exported_slots.slots = SlotSet()
         self._slot_cleanup.drop()
         self.old_keys.forget()
 
@@ -297,5 +297,5 @@ class Migrations:
     def every_second(self) -> None:
         self.target.every_second()
         self.orders.every_second()
-        self.departures.announce()
+        self.exported_slots.announce()
         self.jobs.trim()

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Iterator
 from hiredis import pack_command
 
 from node.dataset.database import Database
-from node.formats.rdb.primitives import FieldExpiry
+from node.formats.rdb.primitives import RdbDialect
 from node.persistence.aof.commands import slot_commands
 
 # Twice as fast as node.resp.encode.command. (Its type stub declares only one argument.)
@@ -24,8 +24,8 @@ def select(db_index: int) -> bytes:
     return encode((b"SELECT", b"%d" % db_index))
 
 
-def snapshot(databases: Iterable[Database], slots: Iterable[int], reader: FieldExpiry) -> Iterator[bytes]:
-    """Yields the encoded commands in bounded pieces, in a form that `reader` knows. They start and end in
+def snapshot(databases: Iterable[Database], slots: Iterable[int], dialect: RdbDialect) -> Iterator[bytes]:
+    """Yields the encoded commands in bounded pieces, in a form that `dialect` knows. They start and end in
     database 0. The data must not change until the last piece is read.
     """
     selected = 0
@@ -37,7 +37,7 @@ def snapshot(databases: Iterable[Database], slots: Iterable[int], reader: FieldE
             if database.index != selected:
                 selected = database.index
                 yield select(selected)
-            for piece, _ in slot_commands(partition, database.expiries, reader):
+            for piece, _ in slot_commands(partition, database.expiries, dialect):
                 yield piece
     if selected:
         yield select(0)

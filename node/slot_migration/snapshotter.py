@@ -14,10 +14,10 @@ from gossip.slots import SlotSet
 from node.base.platform import unshared_bytes
 from node.context import NodeContext
 from node.dataset.database import count_in_slots
-from node.formats.rdb.primitives import FieldExpiry
+from node.formats.rdb.primitives import RdbDialect
 from node.persistence.snapshot import SnapshotChild, SnapshotError, Snapshots
-from node.slot_migration.export import Export, Failed
-from node.slot_migration.feed import Feed, Known
+from node.slot_migration.export import Export, MigrationFailed
+from node.slot_migration.feed import ChangeFeed, SupportedCommands
 from node.slot_migration.peers import Peers
 from node.slot_migration.snapshot import snapshot
 
@@ -47,7 +47,7 @@ class ForkedSnapshot:
         return int(_COW.unpack_from(self._shared)[0])
 
 
-class Pieces:
+class SnapshotChunks:
     """A snapshot in pieces: a single inline piece, or a child's output. See export.Snapshot."""
 
     def __init__(self, key_count: int, in_memory: bytes | None, forked: ForkedSnapshot | None) -> None:
@@ -57,7 +57,7 @@ class Pieces:
         self._forked = forked
 
     async def next(self) -> bytes:
-        """The next piece, an empty one at the end. Raises Failed."""
+        """The next piece, an empty one at the end. Raises MigrationFailed."""
         in_memory, self._in_memory = self._in_memory, None
         if in_memory or self._forked is None:
             return in_memory or b""
@@ -67,7 +67,7 @@ class Pieces:
             try:
                 await forked.child.finish()
             except SnapshotError as failed:
-                raise Failed(f"Failed to perform snapshot: {failed}") from None
+                raise MigrationFailed(f"Failed to perform snapshot: {failed}") from None
             self.cow_bytes = forked.cow_bytes
         return piece
 
@@ -79,7 +79,7 @@ class Pieces:
 class Snapshotter:
     """Makes the snapshots of exports, one at a time."""
 
-    def __init__(self, context: NodeContext, *, feed: Feed, peers: Peers, snapshots: Snapshots) -> None:
+    def __init__(self, context: NodeContext, *, feed: ChangeFeed, peers: Peers, snapshots: Snapshots) -> None:
         self._log = context.log
         self._databases = context.databases
         self._feed = feed
@@ -89,12 +89,12 @@ class Snapshotter:
         self.has_child = False
 
     @asynccontextmanager
-    async def snapshot(self, export: Export) -> AsyncIterator[Pieces]:
+    async def snapshot(self, export: Export) -> AsyncIterator[SnapshotChunks]:
         """A snapshot of the keys as of now; later changes go to `export.feed`."""
         slots = export.job.slots
         unsharded = next((db for db in self._databases if db.is_unsharded and db.only_slot in slots), None)
         if unsharded is not None and await self._peers.lacks_unsharded(export.job.target):
-            raise Failed(
+            raise MigrationFailed(
                 f"Slot {unsharded.only_slot} holds the unsharded database {unsharded.index}, "
                 "and the target does not run with cluster-unsharded-databases"
             )
@@ -108,8 +108,10 @@ class Snapshotter:
                 while not self._snapshots.may_fork:
                     await trio.sleep(FORK_WAIT_S)
                 forked = self._in_child(export, reader)
-            self._feed.begin(slots, export.feed, reader, Known(names, export.lacks) if names else None)
-            pieces = Pieces(count_in_slots(self._databases, slots), in_memory, forked)
+            self._feed.begin(
+                slots, export.feed, reader, SupportedCommands(names, export.lacks) if names else None
+            )
+            pieces = SnapshotChunks(count_in_slots(self._databases, slots), in_memory, forked)
             self.has_child = forked is not None
             try:
                 yield pieces
@@ -118,23 +120,23 @@ class Snapshotter:
                 self.has_child = False
                 await pieces.aclose()
 
-    def _in_line(self, slots: SlotSet, reader: FieldExpiry) -> bytes | None:
+    def _in_line(self, slots: SlotSet, dialect: RdbDialect) -> bytes | None:
         """The whole snapshot, None when it takes too long."""
         end_s = time.thread_time() + INLINE_BUDGET_S
         pieces, size = [], 0
-        for piece in snapshot(self._databases, slots, reader):
+        for piece in snapshot(self._databases, slots, dialect):
             pieces.append(piece)
             size += len(piece)
             if size > INLINE_BYTES_MAX or time.thread_time() > end_s:
                 return None
         return b"".join(pieces)
 
-    def _in_child(self, export: Export, reader: FieldExpiry) -> ForkedSnapshot:
+    def _in_child(self, export: Export, dialect: RdbDialect) -> ForkedSnapshot:
         try:
             forked = ForkedSnapshot(
-                self._snapshots.fork_writer, snapshot(self._databases, export.job.slots, reader)
+                self._snapshots.fork_writer, snapshot(self._databases, export.job.slots, dialect)
             )
         except OSError as failed:
-            raise Failed(f"Failed to start snapshot: {failed.strerror}") from None
+            raise MigrationFailed(f"Failed to start snapshot: {failed.strerror}") from None
         self._log.notice(f"Started child process {forked.child.pid} for slot migration {export.job.label}")
         return forked

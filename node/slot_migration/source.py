@@ -24,16 +24,16 @@ from node.resp.encode import command
 from node.scripting.service import Scripting
 from node.slot_migration.channel import Channel
 from node.slot_migration.export import Export
-from node.slot_migration.feed import Feed
+from node.slot_migration.feed import ChangeFeed
 from node.slot_migration.flushes import FlushWatch, Watcher
-from node.slot_migration.job import State, new_name
-from node.slot_migration.jobs import Jobs
+from node.slot_migration.job import MigrationState, new_name
+from node.slot_migration.jobs import MigrationJobs
 from node.slot_migration.ownership import owned
 from node.slot_migration.peers import Peers
 from node.slot_migration.protocol import NAME_BYTES
-from node.slot_migration.redis_export import PulledExport
+from node.slot_migration.redis_export import RedisExport
 from node.slot_migration.slot_pause import SlotPause
-from node.slot_migration.snapshotter import Pieces, Snapshotter
+from node.slot_migration.snapshotter import SnapshotChunks, Snapshotter
 
 
 def _begin(slots: SlotSet, target: str, core: Core, now_ms: int) -> None:
@@ -43,7 +43,7 @@ def _begin(slots: SlotSet, target: str, core: Core, now_ms: int) -> None:
 _FAILOVER_POLL_S = 0.01
 
 
-class Source:
+class MigrationSource:
     """Manages the node's exports. `start` starts a task. `on_change` follows an export's start and end."""
 
     def __init__(
@@ -52,9 +52,9 @@ class Source:
         *,
         cluster: Cluster,
         peers: Peers,
-        jobs: Jobs,
+        jobs: MigrationJobs,
         slot_pause: SlotPause,
-        feed: Feed,
+        feed: ChangeFeed,
         snapshotter: Snapshotter,
         watchers: list[Watcher],
         scripting: Scripting,
@@ -97,7 +97,9 @@ class Source:
         """MIGRATESLOTS: starts an export for each (slots, target node id), all already validated."""
         me = self._cluster.core.state.me.node_id
         for slots, target in wanted:
-            job = self._jobs.add(new_name(), slots, State.CONNECTING, imports=False, source=me, target=target)
+            job = self._jobs.add(
+                new_name(), slots, MigrationState.CONNECTING, imports=False, source=me, target=target
+            )
             self._start(Export(job, self))
 
     def introduce(self, client: Client, node_id: bytes) -> None:
@@ -117,17 +119,19 @@ class Source:
         last = self._exports.get(name)
         if last is not None and last.job.target == target.node_id:
             last.end(
-                State.FAILED, "The target restarted the migration"
+                MigrationState.FAILED, "The target restarted the migration"
             )  # so it has not taken the slots, and will not
         if any(self.moves(slot) for slot in slots):
             raise CommandError(b"ERR Another ASM task is already in progress")
         me, before = self._cluster.core.state.me.node_id, self._jobs.find(name)
-        job = self._jobs.add(name, slots, State.ESTABLISHING, imports=False, source=me, target=target.node_id)
+        job = self._jobs.add(
+            name, slots, MigrationState.ESTABLISHING, imports=False, source=me, target=target.node_id
+        )
         if before is not None:
             job.follow(before)
             self._jobs.remove(before)
         functions = command([b"FUNCTION", b"RESTORE", self._scripting.dump(), b"REPLACE"])
-        export = PulledExport(job, self, Channel(client, self._loop.end_turn), functions)
+        export = RedisExport(job, self, Channel(client, self._loop.end_turn), functions)
         self._start(export)
 
     def unsent_bytes(self) -> int:
@@ -137,7 +141,7 @@ class Source:
     def add_channel(self, client: Client, name: bytes) -> None:
         """RDBCHANNEL: makes this connection the snapshot's channel. Raises CommandError."""
         export = self._exports.get(name)
-        if not isinstance(export, PulledExport) or not export.waits_for_second:
+        if not isinstance(export, RedisExport) or not export.waits_for_second:
             raise CommandError(b"ERR No slot migration task in progress")
         export.add_second(Channel(client, self._loop.end_turn))
 
@@ -147,7 +151,7 @@ class Source:
         if client.intercept is None:
             return
         for export in self._exports.values():
-            if isinstance(export, PulledExport):
+            if isinstance(export, RedisExport):
                 for channel in export.channels():
                     if channel.is_of(client):
                         channel.lost()
@@ -166,10 +170,10 @@ class Source:
         able = [
             each
             for each in self._exports.values()
-            if name in (None, each.job.name) and each.job.state is not State.GRANTED
+            if name in (None, each.job.name) and each.job.state is not MigrationState.GRANTED
         ]
         for export in able:
-            export.end(State.CANCELLED, why)
+            export.end(MigrationState.CANCELLED, why)
         return len(able)
 
     def cancel(self) -> None:
@@ -177,11 +181,11 @@ class Source:
         exports = list(self._exports.values())
         if not exports:
             raise CommandError(b"ERR No migrations ongoing")
-        able = [each for each in exports if each.job.state is not State.GRANTED]
+        able = [each for each in exports if each.job.state is not MigrationState.GRANTED]
         if not able:
             raise CommandError(b"ERR The target may have taken the slots over already: too late to cancel")
         for export in able:
-            export.end(State.CANCELLED)
+            export.end(MigrationState.CANCELLED)
 
     # Events
 
@@ -193,7 +197,7 @@ class Source:
             if target is not None and owned(slots, target.slots):
                 export.taken_over()
             elif not owned(slots, state.me.slots):
-                export.end(State.FAILED, "Slots are no longer owned by myself")
+                export.end(MigrationState.FAILED, "Slots are no longer owned by myself")
 
     def demoted(self) -> None:
         """Ends all exports, because this node has become a replica."""
@@ -201,7 +205,7 @@ class Source:
 
     def _end_all(self, why: str) -> None:
         for export in list(self._exports.values()):
-            export.end(State.FAILED, why)
+            export.end(MigrationState.FAILED, why)
 
     def cut_off(self, peers: frozenset[str]) -> None:
         """An injected fault: breaks the links to these nodes."""
@@ -238,7 +242,7 @@ class Source:
     def timeout_s(self) -> float:
         return float(self._config[directives.REPL_TIMEOUT])
 
-    def snapshot(self, export: Export) -> AbstractAsyncContextManager[Pieces]:
+    def snapshot(self, export: Export) -> AbstractAsyncContextManager[SnapshotChunks]:
         """A snapshot of the keys as of now; later changes go to `export.feed`."""
         return self.snapshotter.snapshot(export)
 
@@ -271,7 +275,10 @@ class Source:
 
     @property
     def is_handing_over(self) -> bool:
-        return any(each.job.state in (State.PAUSED, State.GRANTED) for each in self._exports.values())
+        return any(
+            each.job.state in (MigrationState.PAUSED, MigrationState.GRANTED)
+            for each in self._exports.values()
+        )
 
     def hold(self, slots: SlotSet, *, reads: bool) -> None:
         self._slot_pause.close(slots, reads=reads)
@@ -291,7 +298,7 @@ class Source:
 
     def granted(self) -> list[Export]:
         """Exports whose target may have taken over."""
-        return [each for each in self._exports.values() if each.job.state is State.GRANTED]
+        return [each for each in self._exports.values() if each.job.state is MigrationState.GRANTED]
 
     def config_epoch(self) -> int:
         return self._cluster.core.state.me.config_epoch

@@ -20,7 +20,7 @@ from node.client.client import Client
 from node.dataset.changes import Changes
 from node.dataset.database import Database, Policy
 from node.registry.command import Command
-from node.registry.registry import Table
+from node.registry.registry import CommandTable
 from node.slot_migration.runs import run_ordinary
 
 Propagate = Callable[[int, list[bytes]], None]
@@ -38,7 +38,12 @@ class Staging:
     """The staged keys of `slots`; runs commands on them. `propagate` comes from node.dispatch.propagation."""
 
     def __init__(
-        self, live: list[Database], changes: Changes, table: Table, propagate: Propagate, slots: SlotSet
+        self,
+        live: list[Database],
+        changes: Changes,
+        table: CommandTable,
+        propagate: Propagate,
+        slots: SlotSet,
     ) -> None:
         policy = Policy()
         policy.expires = policy.active_expiry = False

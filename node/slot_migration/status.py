@@ -4,51 +4,55 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from node.slot_migration.job import Job, State
+from node.slot_migration.job import MigrationJob, MigrationState
 
 _EXPORT = {
-    State.CONNECTING: "connecting",
-    State.AUTHENTICATING: "auth-reply",
-    State.ESTABLISHING: "wait-rdbchannel",
-    State.WAITING_TO_SNAPSHOT: "wait-bgsave-start",
-    State.SNAPSHOTTING: "send-bulk-and-stream",
-    State.STREAMING: "send-stream",
-    State.WAITING_TO_PAUSE: "send-stream",
-    State.PAUSED: "handoff",
-    State.GRANTED: "stream-eof",
+    MigrationState.CONNECTING: "connecting",
+    MigrationState.AUTHENTICATING: "auth-reply",
+    MigrationState.ESTABLISHING: "wait-rdbchannel",
+    MigrationState.WAITING_TO_SNAPSHOT: "wait-bgsave-start",
+    MigrationState.SNAPSHOTTING: "send-bulk-and-stream",
+    MigrationState.STREAMING: "send-stream",
+    MigrationState.WAITING_TO_PAUSE: "send-stream",
+    MigrationState.PAUSED: "handoff",
+    MigrationState.GRANTED: "stream-eof",
 }
 _IMPORT = {
-    State.CONNECTING: "connecting",
-    State.AUTHENTICATING: "auth-reply",
-    State.ESTABLISHING: "syncslots-reply",
-    State.WAIT_ACK: "syncslots-reply",
-    State.RECEIVING: "accumulate-buffer",
-    State.WAITING_FOR_PAUSED: "wait-stream-eof",
-    State.FAILOVER_REQUESTED: "wait-stream-eof",
-    State.GRANTED: "takeover",
-    State.CLEANING_UP: "failed",
-    State.ON_PRIMARY: "accumulate-buffer",
+    MigrationState.CONNECTING: "connecting",
+    MigrationState.AUTHENTICATING: "auth-reply",
+    MigrationState.ESTABLISHING: "syncslots-reply",
+    MigrationState.WAIT_ACK: "syncslots-reply",
+    MigrationState.RECEIVING: "accumulate-buffer",
+    MigrationState.WAITING_FOR_PAUSED: "wait-stream-eof",
+    MigrationState.FAILOVER_REQUESTED: "wait-stream-eof",
+    MigrationState.GRANTED: "takeover",
+    MigrationState.CLEANING_UP: "failed",
+    MigrationState.ON_PRIMARY: "accumulate-buffer",
 }
-_ENDED = {State.SUCCESS: "completed", State.CANCELLED: "canceled", State.FAILED: "failed"}
+_ENDED = {
+    MigrationState.SUCCESS: "completed",
+    MigrationState.CANCELLED: "canceled",
+    MigrationState.FAILED: "failed",
+}
 
 
-def slots_text(job: Job) -> str:
+def slots_text(job: MigrationJob) -> str:
     """Formats the job's slots as `0-5 7`."""
     return " ".join(f"{first}-{last}" if first != last else f"{first}" for first, last in job.slots.ranges())
 
 
-def fields(job: Job) -> Iterator[tuple[str, str | int]]:
+def fields(job: MigrationJob) -> Iterator[tuple[str, str | int]]:
     """The fields in Redis's order. Times are Unix milliseconds, or -1 for an event that has not happened."""
-    state = State.CANCELLED if job.cancelled else job.state  # also while its keys are being deleted
-    is_given_up = state in (State.SUCCESS, State.CANCELLED)
-    paused_ms = job.pause_ms if job.state is State.SUCCESS and not job.imports else None
+    state = MigrationState.CANCELLED if job.cancelled else job.state  # also while its keys are being deleted
+    is_given_up = state in (MigrationState.SUCCESS, MigrationState.CANCELLED)
+    paused_ms = job.pause_ms if job.state is MigrationState.SUCCESS and not job.imports else None
     yield "id", job.name.decode("latin-1")
     yield "slots", slots_text(job)
     yield "source", job.source
     yield "dest", job.target
     yield "operation", "import" if job.imports else "migrate"
     yield "state", _ENDED.get(state) or (_IMPORT if job.imports else _EXPORT)[state]
-    yield "last_error", "" if job.state is State.SUCCESS else job.message
+    yield "last_error", "" if job.state is MigrationState.SUCCESS else job.message
     yield "retries", job.retries
     yield "create_time", job.created_ms
     yield "start_time", job.started_ms

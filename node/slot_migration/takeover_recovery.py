@@ -22,14 +22,14 @@ from gossip.member import Member, same_shard
 from gossip.slots import SlotSet
 from node.cluster.service import Cluster
 from node.observe.log import Log
-from node.slot_migration.job import Job
+from node.slot_migration.job import MigrationJob
 from node.slot_migration.peers import Peers
 
 CLAIM_GOOD_S = 60
 RETRY_S = 0.2
 
 
-class Succession:
+class TakeoverRecovery:
     """Completes a takeover that the death of our former primary interrupted. `start` starts a task."""
 
     def __init__(
@@ -40,20 +40,20 @@ class Succession:
         self._peers = peers
         self._start_task = start
 
-    def inherit(self, job: Job, source_id: str, ended_s: float) -> None:
+    def inherit(self, job: MigrationJob, source_id: str, ended_s: float) -> None:
         """The primary that we have replaced reported this import's success at monotonic time `ended_s`."""
         source = self._peers.member(source_id)
         if source is not None and job.slots & source.slots and time.monotonic() - ended_s < CLAIM_GOOD_S:
             self._start_task(partial(self._resolve, job, source))
 
-    async def _resolve(self, job: Job, source: Member) -> None:
+    async def _resolve(self, job: MigrationJob, source: Member) -> None:
         with trio.move_on_after(CLAIM_GOOD_S):
             while self._cluster.core.state.me.is_primary and not await self._try_to_resolve(job, source):
                 await trio.sleep(RETRY_S)
             return
         self._log.warning(f"Not claiming imported slots {job.slots}: {source.label} does not answer")
 
-    async def _try_to_resolve(self, job: Job, source: Member) -> bool:
+    async def _try_to_resolve(self, job: MigrationJob, source: Member) -> bool:
         """Asks the source whether it has handed over the slots. Returns False if it must be asked again."""
         state, epoch = self._cluster.core.state, source.config_epoch
         ours = await self._handed_over(job, source)
@@ -66,7 +66,7 @@ class Succession:
             self._log.verbose(f"Not claiming imported slots {job.slots}: they belong to another shard")
         return True
 
-    async def _handed_over(self, job: Job, source: Member) -> SlotSet | None:
+    async def _handed_over(self, job: MigrationJob, source: Member) -> SlotSet | None:
         """Our shard's slots according to the source, or to its successor; None if neither answers."""
         waits = await self._peers.awaits_claim(source.node_id, job.name)
         if waits:

@@ -17,27 +17,27 @@ from node.cluster.service import Cluster
 from node.config import table as directives
 from node.context import NodeContext
 from node.dataset.database import count_in_slots
-from node.registry.registry import Table
+from node.registry.registry import CommandTable
 from node.replication.service import Replication
 from node.scripting.service import Scripting
 from node.slot_migration import protocol
-from node.slot_migration.admission import Admission
+from node.slot_migration.admission import ImportAdmission
 from node.slot_migration.cleanup import SlotCleanup
 from node.slot_migration.flushes import FlushWatch, Watcher
 from node.slot_migration.importing import OUT_OF_MEMORY, Import, deletions
-from node.slot_migration.job import Job, State
-from node.slot_migration.jobs import Jobs
+from node.slot_migration.job import MigrationJob, MigrationState
+from node.slot_migration.jobs import MigrationJobs
 from node.slot_migration.ownership import check_can_start, owned
 from node.slot_migration.peers import Peers
-from node.slot_migration.redis_import import Pull
+from node.slot_migration.redis_import import RedisImport
 from node.slot_migration.slot_pause import SlotPause
-from node.slot_migration.source import Source
+from node.slot_migration.source import MigrationSource
 from node.slot_migration.staging import Propagate, Staging
 
 FINISH_AT_ONCE_KEYS = 20_000
 
 
-class Target:
+class MigrationTarget:
     """Manages the node's imports. It also publishes and deletes what a replica has staged.
 
     `start` starts a task, `table` returns the command table, and `new_client` makes a client without a
@@ -51,18 +51,18 @@ class Target:
         context: NodeContext,
         *,
         cluster: Cluster,
-        jobs: Jobs,
+        jobs: MigrationJobs,
         slot_pause: SlotPause,
         slot_cleanup: SlotCleanup,
         peers: Peers,
-        source: Source,
+        source: MigrationSource,
         watchers: list[Watcher],
         propagate: Propagate,
         scripting: Scripting,
         replication: Replication,
-        admission: Admission,
+        admission: ImportAdmission,
         start: Callable[[Callable[[], Awaitable[None]]], None],
-        table: Callable[[], Table],
+        table: Callable[[], CommandTable],
         new_client: Callable[[int], Client],
     ) -> None:
         self._config = context.config
@@ -129,7 +129,7 @@ class Target:
         """The size of the changes that are buffered until their snapshot has been applied."""
         if not self._imports:
             return 0
-        return sum(each.changes_bytes for each in self._imports.values() if isinstance(each, Pull))
+        return sum(each.changes_bytes for each in self._imports.values() if isinstance(each, RedisImport))
 
     # Starting
 
@@ -138,7 +138,7 @@ class Target:
 
     def cleans_up(self, slots: SlotSet) -> bool:
         jobs = [each.job for each in self._imports.values()]
-        return any(job.state is State.CLEANING_UP and job.slots & slots for job in jobs)
+        return any(job.state is MigrationState.CLEANING_UP and job.slots & slots for job in jobs)
 
     def establish(self, client: Client, args: list[bytes]) -> None:
         """Handles a source's ESTABLISH. Raises CommandError."""
@@ -155,30 +155,30 @@ class Target:
         if order.name in self._imports:
             raise CommandError(b"ERR A migration with this name is already in progress")
         self._make_room(order.slots)
-        job = self._add(order.name, order.slots, State.WAIT_ACK, source)
+        job = self._add(order.name, order.slots, MigrationState.WAIT_ACK, source)
         self._imports[job.name] = Import(job, self.new_staging(order.slots), client, self)
         self._propagate(0, args)
 
-    def pull(self, name: bytes, slots: SlotSet, source: Member) -> Job:
+    def pull(self, name: bytes, slots: SlotSet, source: Member) -> MigrationJob:
         """IMPORT: starts fetching the slots from `source`. Raises CommandError."""
         self._make_room(slots)
-        job = self._add(name, slots, State.CONNECTING, source)
-        incoming = self._imports[name] = Pull(job, self.new_staging(slots), self._new_client(0), self)
+        job = self._add(name, slots, MigrationState.CONNECTING, source)
+        incoming = self._imports[name] = RedisImport(job, self.new_staging(slots), self._new_client(0), self)
         self._postponed.add(incoming)
         self._start_task(partial(self._pull_when_admitted, incoming))
         return job
 
-    async def _pull_when_admitted(self, incoming: Pull) -> None:
+    async def _pull_when_admitted(self, incoming: RedisImport) -> None:
         await self._admission.wait()
         self._postponed.remove(incoming)
         if not incoming.job.ended:
             self._propagate(0, protocol.establish_args(incoming.job))
             await incoming.run()
 
-    def cancel(self, job: Job, why: str) -> int:
+    def cancel(self, job: MigrationJob, why: str) -> int:
         """Cancels an import that this node started; returns 1 if there was one to cancel, else 0."""
         incoming = self._imports.get(job.name)
-        if job.state is State.FAILED:
+        if job.state is MigrationState.FAILED:
             job.withdraw(why)
         elif incoming is None or job.ended:
             return 0
@@ -188,7 +188,7 @@ class Target:
             job.message = why
         return 1
 
-    def _add(self, name: bytes, slots: SlotSet, state: State, source: Member) -> Job:
+    def _add(self, name: bytes, slots: SlotSet, state: MigrationState, source: Member) -> MigrationJob:
         me = self._cluster.core.state.me.node_id
         job = self._jobs.add(name, slots, state, imports=True, source=source.node_id, target=me)
         self._flushes.begin()
@@ -229,12 +229,12 @@ class Target:
         self._slot_cleanup.finish(staging.slots)
         return staging.publish()
 
-    def delete(self, job: Job, staging: Staging) -> None:
+    def delete(self, job: MigrationJob, staging: Staging) -> None:
         """Starts deleting the staged keys, on our replicas too; afterwards the job is marked as failed."""
         self._deleting += 1
         self._start_task(lambda: self._delete(job, staging))
 
-    async def _delete(self, job: Job, staging: Staging) -> None:
+    async def _delete(self, job: MigrationJob, staging: Staging) -> None:
         for count, (db_index, args) in enumerate(deletions(staging)):
             if self._replication.is_primary:
                 self._propagate(db_index, args)
@@ -247,8 +247,8 @@ class Target:
         self._end_failed(job)
         self._loop.end_turn()
 
-    def _end_failed(self, job: Job) -> None:
-        job.finish(State.CANCELLED if job.cancelled else State.FAILED, job.message)
+    def _end_failed(self, job: MigrationJob) -> None:
+        job.finish(MigrationState.CANCELLED if job.cancelled else MigrationState.FAILED, job.message)
         self._imports.pop(job.name, None)
         self._timers.after(0, self._rest)
 
@@ -264,7 +264,7 @@ class Target:
         members = self._cluster.core.state.members
         for incoming in list(self._imports.values()):
             job, source = incoming.job, members.get(incoming.job.source)
-            if job.ended or job.state in (State.GRANTED, State.CLEANING_UP):
+            if job.ended or job.state in (MigrationState.GRANTED, MigrationState.CLEANING_UP):
                 continue
             if source is None or not owned(job.slots, source.slots):
                 incoming.fail("Slots are no longer owned by source node")
@@ -281,9 +281,9 @@ class Target:
             self._slot_pause.open(job.slots)
             if incoming in self._postponed:
                 incoming.fail("A failover occurred during slot import")
-            elif not job.ended and job.state is not State.CLEANING_UP:
+            elif not job.ended and job.state is not MigrationState.CLEANING_UP:
                 job.message = "A failover occurred during slot import"
-                job.move(State.ON_PRIMARY)
+                job.move(MigrationState.ON_PRIMARY)
                 pending.append(incoming)
         self._imports.clear()
         self._timers.after(0, self._rest)
@@ -393,7 +393,7 @@ class Target:
         self._propagate(0, protocol.finish_args(job, success=True))
         self._cluster.order(lambda core, now_ms: core.take_slots(job.slots, above_epoch, now_ms))
         job.keys = self.publish(incoming.staging)
-        job.finish(State.SUCCESS)
+        job.finish(MigrationState.SUCCESS)
         self._cluster.order(
             lambda core, now_ms: core.ask_majority(partial(self._serve_soon, incoming), now_ms)
         )

@@ -18,27 +18,27 @@ from node.client.client import Client
 from node.cluster.service import Cluster
 from node.dataset.database import Database
 from node.slot_migration import protocol
-from node.slot_migration.job import Job, State
-from node.slot_migration.jobs import Jobs
+from node.slot_migration.job import MigrationJob, MigrationState
+from node.slot_migration.jobs import MigrationJobs
 from node.slot_migration.ownership import owned
 from node.slot_migration.staging import Propagate, Staging, StagingError
-from node.slot_migration.takeover_recovery import Succession
-from node.slot_migration.target import Target
+from node.slot_migration.takeover_recovery import TakeoverRecovery
+from node.slot_migration.target import MigrationTarget
 
 POLL_MS = 50
 
 
 @dataclass
-class Tracked:
+class TrackedImport:
     """One import. Without `staging` it has succeeded, at the monotonic time `ended_s`."""
 
-    job: Job
+    job: MigrationJob
     source: str
     staging: Staging | None
     ended_s: float = 0.0
 
 
-class Tracking:
+class ImportTracker:
     """All tracked imports. While any is open, this sees the requests of the primary's client first.
 
     `target` publishes and deletes staged keys.
@@ -48,9 +48,9 @@ class Tracking:
         self,
         cluster: Cluster,
         *,
-        jobs: Jobs,
-        target: Target,
-        succession: Succession,
+        jobs: MigrationJobs,
+        target: MigrationTarget,
+        succession: TakeoverRecovery,
         propagate: Propagate,
         timers: Timers,
     ) -> None:
@@ -61,14 +61,14 @@ class Tracking:
         self._propagate = propagate
         self._timers = timers
         self._link: Client | None = None
-        self._tracked: dict[bytes, Tracked] = {}
+        self._tracked: dict[bytes, TrackedImport] = {}
         self._queued: list[tuple[Staging, Database, list[bytes]]] = []
 
     @property
     def is_staging(self) -> bool:
         return bool(self._open_ones())
 
-    def _open_ones(self) -> list[Tracked]:
+    def _open_ones(self) -> list[TrackedImport]:
         return [each for each in self._tracked.values() if each.staging is not None]
 
     # The primary's stream
@@ -112,7 +112,9 @@ class Tracking:
     def establish(self, client: Client, args: list[bytes]) -> None:
         """ESTABLISH: our primary starts an import. Raises CommandError."""
         order = protocol.read_establish(args, lambda _slot: None)
-        job = self._jobs.add(order.name, order.slots, State.ON_PRIMARY, imports=True, source="", target="")
+        job = self._jobs.add(
+            order.name, order.slots, MigrationState.ON_PRIMARY, imports=True, source="", target=""
+        )
         self.add(job, order.source, self._target.new_staging(order.slots))
         self.follow(client)
         self._propagate(0, args)
@@ -136,26 +138,28 @@ class Tracking:
             if task.state in ("completed", "failed"):
                 self._end(tracked, success=task.state == "completed", why="")
         elif task.imports and task.state not in ("completed", "failed"):
-            job = self._jobs.add(task.name, task.slots, State.ON_PRIMARY, imports=True, source="", target="")
+            job = self._jobs.add(
+                task.name, task.slots, MigrationState.ON_PRIMARY, imports=True, source="", target=""
+            )
             self.add(job, task.source, self._target.new_staging(task.slots))
         self._propagate(0, args)
 
-    def add(self, job: Job, source: str, staging: Staging) -> None:
+    def add(self, job: MigrationJob, source: str, staging: Staging) -> None:
         """Tracks an import whose end the primary will report."""
-        self._tracked[job.name] = Tracked(job, source, staging)
+        self._tracked[job.name] = TrackedImport(job, source, staging)
         self._choose()
 
-    def _end(self, tracked: Tracked, *, success: bool, why: str) -> None:
+    def _end(self, tracked: TrackedImport, *, success: bool, why: str) -> None:
         """Ends an import, on FINISH or an equivalent event."""
         staging, tracked.staging = tracked.staging, None
         assert staging is not None
         tracked.ended_s = time.monotonic()
         if success:
             tracked.job.keys = self._target.publish(staging)
-            tracked.job.finish(State.SUCCESS, why)
+            tracked.job.finish(MigrationState.SUCCESS, why)
         else:
             self._tracked.pop(tracked.job.name, None)
-            tracked.job.finish(State.FAILED, why)
+            tracked.job.finish(MigrationState.FAILED, why)
         self._choose()
 
     # Events
@@ -206,7 +210,7 @@ class Tracking:
             else:
                 self._tracked[job.name] = tracked
 
-    def _take_all(self) -> list[Tracked]:
+    def _take_all(self) -> list[TrackedImport]:
         """Removes and returns all tracked imports, and forgets the primary's client."""
         tracked = list(self._tracked.values())
         self._tracked.clear()

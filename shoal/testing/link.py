@@ -21,7 +21,7 @@ class Error(Exception):
     """The nodes could not do what was asked, or did not do it in time."""
 
 
-class Link:
+class SupervisorLink:
     """Starts a supervisor for this `kind` of setup: `node`, `cluster` or `sentinel`."""
 
     def __init__(self, kind: str) -> None:
@@ -78,5 +78,5 @@ def _disown_all() -> None:
         link.disown()
 
 
-_open: set[Link] = set()
+_open: set[SupervisorLink] = set()
 os.register_at_fork(after_in_child=_disown_all)

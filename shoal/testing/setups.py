@@ -9,7 +9,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Any, Self
 
-from shoal.testing.link import Error, Link
+from shoal.testing.link import Error, SupervisorLink
 from shoal.testing.options import Config, NodeOptions, Options, Program, Tls
 
 HOST = "127.0.0.1"
@@ -26,7 +26,7 @@ class Setup:
         self._servers = tuple(Server(self, offset) for offset in range(len(options.nodes)))
         self._by_offset = dict(enumerate(self._servers))  # also those that were added later
         self._directory: Path | None = None
-        self._link: Link | None = None
+        self._link: SupervisorLink | None = None
 
     def __enter__(self) -> Self:
         return self.start()
@@ -45,7 +45,7 @@ class Setup:
         """Starts the processes, and returns once they serve clients."""
         if self._link and self._link.is_open:
             raise Error(f"this {type(self).__name__} has been started already")
-        self._link = Link(self._kind)
+        self._link = SupervisorLink(self._kind)
         try:
             self._first_port, self._directory = self._ask("start", self._options)
         except Error:

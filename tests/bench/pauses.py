@@ -254,7 +254,7 @@ def serve(argv: list[str]) -> int:
     import trio
 
     from node import __main__ as entry
-    from node.persistence.child import Forks
+    from node.persistence.child import ChildProcesses
 
     directory = Path(argv[argv.index("--dir") + 1])
 
@@ -285,15 +285,15 @@ def serve(argv: list[str]) -> int:
             return int(os.pread(self.scheduled, 100, 0).split()[1])
 
     steps = Steps()
-    fork = Forks.fork
+    fork = ChildProcesses.fork
 
-    def timed(self: Forks) -> int:
+    def timed(self: ChildProcesses) -> int:
         start_ns = time.monotonic_ns()
         pid = fork(self)
         steps.forked_ns += time.monotonic_ns() - start_ns
         return pid
 
-    Forks.fork = timed  # type: ignore[method-assign]
+    ChildProcesses.fork = timed  # type: ignore[method-assign]
     run = trio.run
     trio.run = lambda *args, **options: run(*args, **options, instruments=[steps])  # type: ignore[assignment]
     return entry.start(argv)

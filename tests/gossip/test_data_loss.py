@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from gossip.admin import FailoverMode
-from gossip.health import Down
+from gossip.health import DownReason
 from gossip.messages import Fail
 from gossip.testing.instant import SETTINGS, InstantCluster, Resident
 
@@ -17,7 +17,7 @@ def come_back_empty(cluster: InstantCluster, node: Resident) -> Resident:
 
 def until_it_waits(cluster: InstantCluster, node: Resident) -> None:
     """It would serve now, if there were no replicas to ask."""
-    assert 1_990 <= cluster.until(lambda: node.core.down is Down.EMPTY, 6_000) <= 2_010
+    assert 1_990 <= cluster.until(lambda: node.core.down is DownReason.EMPTY, 6_000) <= 2_010
     assert node.logged("This master was restarted without its data")
 
 
@@ -26,7 +26,7 @@ def test_an_emptied_primary_does_not_serve_before_its_replica_answers(cluster: I
     again = come_back_empty(cluster, a)
     until_it_waits(cluster, again)
     cluster.run(2_900)
-    assert (again.core.ok, again.core.down) == (False, Down.EMPTY)
+    assert (again.core.ok, again.core.down) == (False, DownReason.EMPTY)
     again.host.in_step = 1
     assert cluster.until(lambda: again.core.ok, 1_000) <= 110
     assert again.logged("No replica has more data than this master")
@@ -39,7 +39,7 @@ def test_every_replica_has_to_answer(cluster: InstantCluster) -> None:
     until_it_waits(cluster, again)
     again.host.in_step = 1
     cluster.run(1_000)
-    assert again.core.down is Down.EMPTY
+    assert again.core.down is DownReason.EMPTY
     again.host.in_step = 2
     cluster.until(lambda: again.core.ok, 1_000)
 
@@ -51,7 +51,7 @@ def test_a_replica_that_takes_over_ends_the_wait(cluster: InstantCluster) -> Non
     cluster.order(replica, replica.core.failover, FailoverMode.FORCE)
     cluster.until(lambda: again.me.is_replica, 1_000)
     cluster.run(100)
-    assert again.core.down is Down.NOT
+    assert again.core.down is DownReason.NOT
     assert replica.me.is_primary
     assert replica.core.ok
 

@@ -114,7 +114,7 @@ def test_an_answer_to_an_earlier_ping_does_not_count(cluster: InstantCluster) ->
     """Its sender had not seen our claim."""
     a, b, c = cluster.cluster(3)
     for other in (a, c):
-        b.core._speaker.ping(b.sees(other).link)
+        b.core._outgoing.ping(b.sees(other).link)
     cluster.carry_out(b)
     answers = confirmed(cluster, b)
     handover = b.core._handover

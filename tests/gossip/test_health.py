@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from random import Random
 
-from gossip.health import LATE_MS, Down
+from gossip.health import LATE_MS, DownReason
 from gossip.messages import Fail
 from gossip.settings import Settings
 from gossip.slots import SLOT_COUNT
@@ -14,11 +14,11 @@ from gossip.testing.instant import SETTINGS, InstantCluster
 
 def test_a_new_cluster_is_up_as_soon_as_all_slots_are_served(cluster: InstantCluster) -> None:
     a = cluster.add()
-    assert (a.core.ok, a.core.down) == (False, Down.UNCOVERED)
+    assert (a.core.ok, a.core.down) == (False, DownReason.UNCOVERED)
     cluster.order(a, a.core.add_slots, range(SLOT_COUNT - 1))
     assert not a.core.ok
     cluster.order(a, a.core.add_slots, [SLOT_COUNT - 1])
-    assert (a.core.ok, a.core.down) == (True, Down.NOT)
+    assert (a.core.ok, a.core.down) == (True, DownReason.NOT)
     assert a.logged("Cluster state changed: ok")
 
 
@@ -33,7 +33,7 @@ def test_without_full_coverage_assigned_slots_are_served(cluster: InstantCluster
 def test_a_failed_owner_leaves_its_slots_uncovered(cluster: InstantCluster) -> None:
     a, b, c = cluster.cluster(3)
     cluster.say(b, a, Fail(b.header(), c.id))
-    assert (a.core.ok, a.core.down) == (False, Down.UNCOVERED)
+    assert (a.core.ok, a.core.down) == (False, DownReason.UNCOVERED)
     assert a.logged("Cluster state changed: fail")
 
 
@@ -42,7 +42,7 @@ def test_the_minority_side_stops(cluster: InstantCluster) -> None:
     a, b, c = cluster.cluster(3, settings=SETTINGS.replace(require_full_coverage=False))
     cluster.isolate(a)
     cluster.until(lambda: not a.core.ok, 2_500)
-    assert a.core.down is Down.MINORITY
+    assert a.core.down is DownReason.MINORITY
     assert b.core.ok
     assert c.core.ok
 
@@ -53,7 +53,7 @@ def test_silence_of_the_majority_is_enough(cluster: InstantCluster) -> None:
     cluster.isolate(a)
     waited_ms = cluster.until(lambda: not a.core.ok, 2_500)
     assert SETTINGS.node_timeout_ms // 2 <= waited_ms <= SETTINGS.node_timeout_ms + 10
-    assert a.core.down is Down.MINORITY
+    assert a.core.down is DownReason.MINORITY
     assert not (a.sees(b).pfail and a.sees(c).pfail)
 
 
@@ -114,10 +114,10 @@ def test_back_from_a_minority_a_primary_waits_before_it_serves(cluster: InstantC
     """The node timeout, between 0.5 and 5 seconds, for news of a failover to arrive."""
     a, _b, _c = cluster.cluster(3)
     cluster.isolate(a)
-    cluster.until(lambda: a.core.down is Down.MINORITY, 2_500)
+    cluster.until(lambda: a.core.down is DownReason.MINORITY, 2_500)
     cluster.heal()
-    cluster.until(lambda: a.core.down is not Down.MINORITY, 2_500)
-    assert a.core.down is Down.REJOINING
+    cluster.until(lambda: a.core.down is not DownReason.MINORITY, 2_500)
+    assert a.core.down is DownReason.REJOINING
     assert 990 <= cluster.until(lambda: a.core.ok, 6_000) <= 1_010
 
 
@@ -125,7 +125,7 @@ def test_a_restarted_primary_waits_for_two_seconds_and_a_majority(cluster: Insta
     """It may have been replaced while it was away."""
     a, *_ = cluster.cluster(3)
     again = cluster.restart(a)
-    assert (again.core.ok, again.core.down) == (False, Down.REJOINING)
+    assert (again.core.ok, again.core.down) == (False, DownReason.REJOINING)
     assert 1_990 <= cluster.until(lambda: again.core.ok, 6_000) <= 2_010
 
 
@@ -136,7 +136,7 @@ def test_a_restarted_primary_that_reaches_nobody_does_not_serve(cluster: Instant
     cluster.kill(c)
     again = cluster.restart(a)
     cluster.run(10_000)
-    assert (again.core.ok, again.core.down) == (False, Down.REJOINING)
+    assert (again.core.ok, again.core.down) == (False, DownReason.REJOINING)
 
 
 def test_a_replica_elected_soon_after_its_restart_serves_at_once(cluster: InstantCluster) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from gossip.effects import RoutesChanged
-from gossip.health import Down
+from gossip.health import DownReason
 from gossip.messages import Fail, GossipEntry, MessageType, NodeFlag, Ping
 from gossip.testing.instant import SETTINGS, InstantCluster, Resident
 
@@ -23,7 +23,7 @@ def test_a_stopped_primary_refuses_at_once_when_it_runs_again(cluster: InstantCl
     cluster.freeze(a)
     cluster.run(SETTINGS.node_timeout_ms + 1)
     assert wake(cluster, a)
-    assert (a.core.ok, a.core.down) == (False, Down.PAUSED)
+    assert (a.core.ok, a.core.down) == (False, DownReason.PAUSED)
     assert RoutesChanged() in a.batches[-1]
 
 
@@ -85,12 +85,12 @@ def test_answers_from_before_the_pause_do_not_count(cluster: InstantCluster) -> 
         link = a.sees(peer).link
         assert link is not None
         a.core.receive(link.id, Ping(peer.header(), MessageType.PONG), cluster.now_ms)
-    assert a.core.down is Down.PAUSED
+    assert a.core.down is DownReason.PAUSED
     for peer in (b, c):
         link = a.sees(peer).link
         assert link is not None
         a.core.receive(link.id, Ping(peer.header(), MessageType.PONG), cluster.now_ms)
-    assert a.core.down is not Down.PAUSED
+    assert a.core.down is not DownReason.PAUSED
 
 
 @pytest.mark.parametrize("flag", [NodeFlag.PFAIL, NodeFlag.FAIL])
@@ -105,7 +105,7 @@ def test_a_peer_that_reports_us_failing_does_not_confirm_us(cluster: InstantClus
     assert link is not None
     for _ in range(5):
         a.core.receive(link.id, Ping(b.header(), MessageType.PONG, (entry,)), cluster.now_ms)
-    assert a.core.down is Down.PAUSED
+    assert a.core.down is DownReason.PAUSED
 
 
 def test_an_election_meanwhile_adds_the_rejoin_delay(cluster: InstantCluster) -> None:
@@ -121,9 +121,9 @@ def test_an_election_meanwhile_adds_the_rejoin_delay(cluster: InstantCluster) ->
         header = peer.header()._replace(current_epoch=50)
         for _ in range(5):
             a.core.receive(link.id, Ping(header, MessageType.PONG), cluster.now_ms)
-    assert a.core.down is Down.PAUSED
+    assert a.core.down is DownReason.PAUSED
     cluster.thaw(a)
-    took_ms = cluster.until(lambda: a.core.down is not Down.PAUSED, 3_000)
+    took_ms = cluster.until(lambda: a.core.down is not DownReason.PAUSED, 3_000)
     assert took_ms == SETTINGS.rejoin_delay_ms
 
 
@@ -133,7 +133,7 @@ def test_a_failed_primary_with_no_replica_is_confirmed_when_it_is_taken_back(clu
     cluster.until(lambda: b.sees(a).failed and c.sees(a).failed, 5_000)
     wake(cluster, a)
     cluster.run(100)
-    assert a.core.down is Down.PAUSED
+    assert a.core.down is DownReason.PAUSED
     cluster.until(lambda: a.core.ok and b.core.ok, 10_000)
 
 
@@ -155,7 +155,7 @@ def test_a_stopped_replica_has_nothing_to_confirm(cluster: InstantCluster) -> No
     cluster.freeze(replica)
     cluster.run(5_000)
     assert wake(cluster, replica)
-    assert replica.core.down is not Down.PAUSED
+    assert replica.core.down is not DownReason.PAUSED
 
 
 def test_an_only_primary_has_nobody_to_ask(cluster: InstantCluster) -> None:
@@ -163,7 +163,7 @@ def test_an_only_primary_has_nobody_to_ask(cluster: InstantCluster) -> None:
     cluster.freeze(a)
     cluster.run(5_000)
     wake(cluster, a)
-    assert a.core.down is not Down.PAUSED
+    assert a.core.down is not DownReason.PAUSED
 
 
 def test_a_failed_receiver_is_notified_of_its_failure(cluster: InstantCluster) -> None:

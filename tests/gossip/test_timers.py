@@ -2,11 +2,11 @@ from __future__ import annotations
 
 from random import Random
 
-from gossip.timers import Timers
+from gossip.timers import DeadlineHeap
 
 
 def test_timers_fire_once_and_in_order() -> None:
-    timers: Timers[str] = Timers()
+    timers: DeadlineHeap[str] = DeadlineHeap()
     for key, due_ms in (("c", 30), ("a", 10), ("b", 20)):
         timers.at(key, due_ms)
     assert timers.next_ms() == 10
@@ -15,7 +15,7 @@ def test_timers_fire_once_and_in_order() -> None:
 
 
 def test_a_deadline_can_move_both_ways_but_by_only_makes_it_earlier() -> None:
-    timers: Timers[str] = Timers()
+    timers: DeadlineHeap[str] = DeadlineHeap()
     timers.at("a", 10)
     timers.by("a", 20)
     assert timers.next_ms() == 10
@@ -26,7 +26,7 @@ def test_a_deadline_can_move_both_ways_but_by_only_makes_it_earlier() -> None:
 
 
 def test_a_cancelled_timer_does_not_fire() -> None:
-    timers: Timers[str] = Timers()
+    timers: DeadlineHeap[str] = DeadlineHeap()
     timers.at("a", 10)
     timers.cancel("a")
     assert timers.next_ms() is None
@@ -35,7 +35,7 @@ def test_a_cancelled_timer_does_not_fire() -> None:
 
 def test_timers_match_a_dictionary_model() -> None:
     rng = Random(1)
-    timers: Timers[int] = Timers()
+    timers: DeadlineHeap[int] = DeadlineHeap()
     plain: dict[int, int] = {}
     for now_ms in range(2_000):
         key = rng.randrange(20)

@@ -32,7 +32,7 @@ SCRIPT = "redis.call('INCR', 'n') redis.call('RPUSH', 'l', 'a')"
 SLOW_LOG = "node.observe.commandlog:CommandLog.hear_slow"
 MODULE_FAILURE = "node.modules.loader:described"  # turns a module's exception into an error reply
 DRAW = "node.commands.lolwut_art:draw"  # called by LOLWUT, and by the reader that BUG.SINK adds
-UNKNOWN_COMMAND = "node.registry.registry:Table.lookup"  # called to word the error
+UNKNOWN_COMMAND = "node.registry.registry:CommandTable.lookup"  # called to word the error
 OUTPUT_LIMIT = "node.app.admission:Server.output_limit"  # called for a long push, and when a socket is full
 LONG = "x" * 20_000  # a push that contains it is long
 
@@ -318,7 +318,7 @@ def test_a_time_out_fails(subject: Subject) -> None:
     ("function", "request_"),
     [
         ("node.client.long_replies:_Building.run_slice", "COMMAND DOCS"),
-        ("node.key_migration.service:Moving._attempts", "MIGRATE 127.0.0.1 {port} kept 1 1000"),
+        ("node.key_migration.service:KeyMigrator._attempts", "MIGRATE 127.0.0.1 {port} kept 1 1000"),
     ],
 )
 def test_work_in_the_background_fails(subject: Subject, function: str, request_: str) -> None:
@@ -331,14 +331,14 @@ def test_work_in_the_background_fails(subject: Subject, function: str, request_:
 def test_loading_a_big_payload_fails(subject: Subject) -> None:
     subject.other.call("SADD", "big", *(os.urandom(1000) for _ in range(1000)))
     request = hiredis.pack_command(("RESTORE", "copy", 0, subject.other.call("DUMP", "big")))
-    subject.break_once("node.key_migration.restore_jobs:Loads._outcome")
+    subject.break_once("node.key_migration.restore_jobs:RestoreJobs._outcome")
     assert subject.victim.lines(request) == [ERROR]
     subject.check()
 
 
 def test_a_snapshot_for_a_replica_fails(subject: Subject) -> None:
     subject.other.call("SET", "big", os.urandom(4 << 20))
-    subject.break_once("node.replication.transfer:Transfer._run")
+    subject.break_once("node.replication.transfer:SnapshotTransfer._run")
     subject.victim.send(packed("SYNC"))
     assert subject.victim.is_closed()
     subject.check()

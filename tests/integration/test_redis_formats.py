@@ -17,10 +17,10 @@ STREAM = ("_FT._CREATEIFNX i LANGUAGE chinese SCHEMA t TEXT", "_FT._ALIASADDIFNX
 # Makes a node start a migration with the commands that Redis's search module adds.
 SOURCE = '''
 from node.modules.api import *
-from node.slot_migration.redis_export import PulledExport
+from node.slot_migration.redis_export import RedisExport
 
-start = PulledExport.__init__
-PulledExport.__init__ = lambda *args: start(*args[:-1], args[-1] + %r)
+start = RedisExport.__init__
+RedisExport.__init__ = lambda *args: start(*args[:-1], args[-1] + %r)
 
 
 @command(b"SOURCE.PING", arity=1, group="module", since="1.0.0", flags=READONLY)

@@ -83,7 +83,7 @@ def test_the_newest_start_from_our_files(start: Start, peer: str, arguments: tup
 
 def test_older_servers_start_from_files_with_newer_streams(start: Start) -> None:
     source = start(SHOAL, "--rdb-field-expiry", "redis-7")
-    fill(source, field_expiry=False, newest=True)
+    fill(source, dialect=False, newest=True)
     expected = contents(source)
     source.save()
     assert contents(start(OLD_REDIS, files=end(source))) == expected
@@ -93,7 +93,7 @@ def test_older_servers_start_from_files_with_newer_streams(start: Start) -> None
 def test_older_servers_start_from_commands_that_make_newer_streams(start: Start, older: str) -> None:
     keeping = ("--appendonly", "yes")
     source = start(SHOAL, *keeping, "--rdb-field-expiry", "valkey", "--aof-use-rdb-preamble", "no")
-    fill(source, field_expiry=False, newest=True)
+    fill(source, dialect=False, newest=True)
     source.bgrewriteaof()
     wait_until(lambda: not source.info("persistence")["aof_rewrite_in_progress"], "the base is written")
     expected = contents(source)
@@ -102,7 +102,7 @@ def test_older_servers_start_from_commands_that_make_newer_streams(start: Start,
 
 def test_without_expiring_fields_everybody_starts_from_our_files(start: Start) -> None:
     source = start(SHOAL, "--rdb-field-expiry", "valkey")
-    fill(source, field_expiry=False)
+    fill(source, dialect=False)
     expected = contents(source)
     source.save()
     files = end(source)
@@ -143,7 +143,7 @@ def test_older_replicas_have_what_streams_gained_later(start: Start, older: str)
     """All entries, and those that were given back. A newer one beside them has the same."""
     source = start(SHOAL)
     port = source.server.port  # type: ignore[attr-defined]
-    fill(source, field_expiry=False, newest=True)
+    fill(source, dialect=False, newest=True)
     replicas = [start(name, "--replicaof", f"127.0.0.1 {port}") for name in (older, SHOAL)]
     for replica in replicas:
         wait_until(lambda replica=replica: in_step(source, replica), "the replica is in step")
@@ -308,10 +308,10 @@ def test_replicas_of_any_version_get_what_others_dumped(start: Start, replica: s
     """A replica that cannot read a payload goes on without the key. Redis 8.8 alone keeps all of streams."""
     primary = start(SHOAL, "--appendonly", "yes")
     follower = start(replica, "--replicaof", f"127.0.0.1 {primary.server.port}")  # type: ignore[attr-defined]
-    field_expiry, newest = replica != OLD_REDIS, replica in (REDIS, SHOAL)
+    dialect, newest = replica != OLD_REDIS, replica in (REDIS, SHOAL)
     for peer in (*PEERS, SHOAL):
         source = start(peer)
-        fill(source, newest=newest and peer == REDIS, field_expiry=field_expiry)
+        fill(source, newest=newest and peer == REDIS, dialect=dialect)
         for key in source.scan_iter():
             deadline_ms = max(source.pexpiretime(key), 0)
             primary.restore(peer.encode() + key, deadline_ms, source.dump(key), absttl=True)

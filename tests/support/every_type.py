@@ -17,7 +17,7 @@ import redis
 FAR_MS = 4_102_444_800_000  # the year 2100
 
 
-def fill(client: redis.Redis, *, field_expiry: bool = True, newest: bool = False) -> None:
+def fill(client: redis.Redis, *, dialect: bool = True, newest: bool = False) -> None:
     """Some fifty keys. `newest`: streams with what Redis 8.8 keeps in them."""
     rng = random.Random(5)
     args = [rng.randbytes(rng.randrange(1, 40)) for _ in range(600)]
@@ -45,7 +45,7 @@ def fill(client: redis.Redis, *, field_expiry: bool = True, newest: bool = False
     for number in range(9):
         ask("SET", f"expiring:{number}", number, "PXAT", FAR_MS + number)
     ask("PEXPIREAT", "hash:big", FAR_MS)
-    if field_expiry:
+    if dialect:
         _expiring_fields(ask, args, numbered)
     if newest:
         ask("XADD", "producer", "IDMP", "p", "1", "*", "f", "v")

@@ -12,13 +12,13 @@ from ctl.simulate.plan.scenario import Scenario
 from ctl.snapshot import Member
 from gossip import nodes_conf
 from gossip.effects import Effect, Log, LogLevel, RoutesChanged, Send
-from gossip.health import Down
+from gossip.health import DownReason
 from gossip.messages import NodeFlag
 from gossip.settings import StreamState
 from gossip.testing.cluster import BUS_PORT, PORT, Cluster, Life
 from gossip.testing.network import Weather
 
-_CAUSES: dict[Down, Cause] = {Down.UNCOVERED: "coverage", Down.MINORITY: "minority"}
+_CAUSES: dict[DownReason, Cause] = {DownReason.UNCOVERED: "coverage", DownReason.MINORITY: "minority"}
 _SAID_BY_MANY: frozenset[Kind] = frozenset(("pfail", "fail", "vote", "denied", "state", "cleared"))
 _LEFT_OUT: frozenset[Kind] = frozenset(("fail-heard", "unable"))
 

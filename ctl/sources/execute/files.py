@@ -32,7 +32,7 @@ from ctl.sources.execute.replay import replay
 from ctl.sources.plan.origin import DataSource, FileContents
 from ctl.sources.plan.stream import IGNORED, Argv, database, databases
 from node.formats.aof_manifest import Manifest, ManifestError, parse
-from node.formats.aof_scan import AofFormatError, Batch, Scanner, ends_in_zeros
+from node.formats.aof_scan import AofFormatError, AofScanner, CommandBatch, ends_in_zeros
 from node.formats.rdb.errors import RdbError, RdbTruncatedError
 from node.formats.rdb.file import HEADER_BYTES, is_rdb
 from node.resp.client import encode_command
@@ -237,13 +237,13 @@ class _FileChecker:
 
     def _read_commands(self, path: Path, pieces: Iterator[bytes], offset: int) -> int:
         """Counts the commands and returns their end offset. An unfinished transaction is left out."""
-        scanner = Scanner(offset, skips_empty_lines=True)
+        scanner = AofScanner(offset, skips_empty_lines=True)
         waiting: list[Argv] = []  # since MULTI
-        begun: tuple[Batch, int] | None = None
+        begun: tuple[CommandBatch, int] | None = None
         try:
             for piece in pieces:
                 for item in scanner.feed(piece):
-                    if not isinstance(item, Batch):
+                    if not isinstance(item, CommandBatch):
                         continue
                     for index, argv in enumerate(item.commands):
                         name = argv[0].lower()

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from dataclasses import fields, replace
 from itertools import islice
 
-from gossip.sentinel.conf import GLOBAL_SETTINGS, Refusal, set_global, set_option, value_of
+from gossip.sentinel.conf import GLOBAL_SETTINGS, InvalidValue, set_global, set_option, value_of
 from gossip.sentinel.messages import is_master_name
-from gossip.sentinel.model import NO_FAILURE, Failure
+from gossip.sentinel.model import NO_FAILURE, SimulatedFailure
 from gossip.sentinel.settings import MasterSettings, Periods
 from node.base.errors import CommandError
 from node.base.integers import parse_integer
@@ -22,7 +22,7 @@ from node.registry.help import help_reply
 from node.registry.spec import ADMIN, FOR_SENTINELS, command
 from node.resp.encode import OK, array, bulk, bulks, error, simple
 from node.resp.encode import integer as number
-from node.sentinel.service import Sentinels
+from node.sentinel.service import SentinelService
 
 _LOOKUP_MS = 5_000
 _SCRIPTS = ("notification-script", "client-reconfig-script")
@@ -40,9 +40,9 @@ _CONFIG_USAGE = b"ERR Only SENTINEL CONFIG GET <option> / SET <option> <value> a
 
 @command(
     b"SENTINEL|MONITOR", arity=6, group="sentinel", since="2.8.4", flags=ADMIN, among=FOR_SENTINELS,
-    needs=(Sentinels, Clients), complexity="O(1)", waits=True,
+    needs=(SentinelService, Clients), complexity="O(1)", waits=True,
 )  # fmt: skip
-def monitor(sentinels: Sentinels, clients: Clients, client: Client, argv: list[bytes]) -> bytes | Block:
+def monitor(sentinels: SentinelService, clients: Clients, client: Client, argv: list[bytes]) -> bytes | Block:
     """Starts to watch a master."""
     name, host = text_of(argv[2]), text_of(argv[3])
     quorum, port = parse_integer(argv[5]), parse_integer(argv[4])
@@ -70,7 +70,7 @@ def monitor(sentinels: Sentinels, clients: Clients, client: Client, argv: list[b
     return OK
 
 
-def _wait_for_name(sentinels: Sentinels, clients: Clients, client: Client, host: str) -> Block:
+def _wait_for_name(sentinels: SentinelService, clients: Clients, client: Client, host: str) -> Block:
     """Blocks the request until the DNS lookup finishes, then retries it. Raises CommandError if no lookup was
     started or the host is unknown.
     """
@@ -89,7 +89,7 @@ def _wait_for_name(sentinels: Sentinels, clients: Clients, client: Client, host:
 
 
 @subcommand(b"REMOVE", arity=3, since="2.8.4")
-def remove(sentinels: Sentinels, _client: Client, argv: list[bytes]) -> bytes:
+def remove(sentinels: SentinelService, _client: Client, argv: list[bytes]) -> bytes:
     """Stops monitoring a master."""
     with sentinels.order() as now_ms:
         sentinels.core.remove(text_of(argv[2]), now_ms)
@@ -97,7 +97,7 @@ def remove(sentinels: Sentinels, _client: Client, argv: list[bytes]) -> bytes:
 
 
 @subcommand(b"RESET", arity=3, since="2.8.4", complexity="O(N) where N is the number of monitored masters")
-def reset(sentinels: Sentinels, _client: Client, argv: list[bytes]) -> bytes:
+def reset(sentinels: SentinelService, _client: Client, argv: list[bytes]) -> bytes:
     """Forgets the replicas, the sentinels and the failover of all masters whose name matches."""
     names = [name for name in sentinels.core.state.masters if glob_matches(argv[2], bytes_of(name))]
     with sentinels.order() as now_ms:
@@ -106,7 +106,7 @@ def reset(sentinels: Sentinels, _client: Client, argv: list[bytes]) -> bytes:
 
 
 @subcommand(b"FAILOVER", arity=3, since="2.8.4")
-def failover(sentinels: Sentinels, _client: Client, argv: list[bytes]) -> bytes:
+def failover(sentinels: SentinelService, _client: Client, argv: list[bytes]) -> bytes:
     """Forces a failover, even if the master is healthy."""
     with sentinels.order() as now_ms:
         sentinels.core.failover(text_of(argv[2]), now_ms)
@@ -114,7 +114,7 @@ def failover(sentinels: Sentinels, _client: Client, argv: list[bytes]) -> bytes:
 
 
 @subcommand(b"FLUSHCONFIG", arity=2, since="2.8.4")
-def flushconfig(sentinels: Sentinels, _client: Client, _argv: list[bytes]) -> bytes:
+def flushconfig(sentinels: SentinelService, _client: Client, _argv: list[bytes]) -> bytes:
     """Rewrites the configuration file."""
     with sentinels.order() as now_ms:
         sentinels.core.flush_config(now_ms)
@@ -127,7 +127,7 @@ def flushconfig(sentinels: Sentinels, _client: Client, _argv: list[bytes]) -> by
 
 
 @subcommand(b"SET", arity=-5, since="2.8.4")
-def set_(sentinels: Sentinels, _client: Client, argv: list[bytes]) -> bytes:
+def set_(sentinels: SentinelService, _client: Client, argv: list[bytes]) -> bytes:
     """Changes the configuration of a master: all of the options, or none."""
     before = find_master(sentinels, argv[2]).settings
     settings = replace(before, renamed_commands=dict(before.renamed_commands))
@@ -138,7 +138,7 @@ def set_(sentinels: Sentinels, _client: Client, argv: list[bytes]) -> bytes:
     return OK
 
 
-def _set_one(sentinels: Sentinels, settings: MasterSettings, name: str, args: Iterator[str]) -> str:
+def _set_one(sentinels: SentinelService, settings: MasterSettings, name: str, args: Iterator[str]) -> str:
     """Consumes one option's values from `args`; returns the text of its event. Raises CommandError."""
     option = name.lower()
     count = 2 if option == "rename-command" else 1
@@ -149,7 +149,7 @@ def _set_one(sentinels: Sentinels, settings: MasterSettings, name: str, args: It
         raise CommandError(_SCRIPTS_DENIED)
     try:
         known = set_option(settings, option, values, sentinels.file.is_program)
-    except Refusal:
+    except InvalidValue:
         raise CommandError(f"ERR Invalid argument '{values[0]}' for SENTINEL SET '{name}'".encode()) from None
     if not known:
         raise CommandError(f"ERR Unknown option or number of arguments for SENTINEL SET '{name}'".encode())
@@ -161,9 +161,9 @@ def _set_one(sentinels: Sentinels, settings: MasterSettings, name: str, args: It
 
 @command(
     b"SENTINEL|CONFIG", arity=-3, group="sentinel", since="6.2.0", flags=ADMIN, among=FOR_SENTINELS,
-    needs=(Sentinels, Config), complexity="O(N) when N is the number of parameters",
+    needs=(SentinelService, Config), complexity="O(N) when N is the number of parameters",
 )  # fmt: skip
-def config(sentinels: Sentinels, directives: Config, client: Client, argv: list[bytes]) -> bytes:
+def config(sentinels: SentinelService, directives: Config, client: Client, argv: list[bytes]) -> bytes:
     """Reads or changes the settings of this sentinel."""
     what = argv[2].lower()
     if what == b"get" and len(argv) == 4 and argv[3].lower().startswith(b"tls-"):
@@ -189,7 +189,7 @@ def _is_certificate_file(name: bytes) -> bool:
     return name.lower() in _CERTIFICATE_FILES
 
 
-def _set_globals(sentinels: Sentinels, args: list[str]) -> None:
+def _set_globals(sentinels: SentinelService, args: list[str]) -> None:
     """Applies all of the settings or none. Raises CommandError."""
     settings = sentinels.core.settings
     wanted = replace(settings)
@@ -198,7 +198,7 @@ def _set_globals(sentinels: Sentinels, args: list[str]) -> None:
             raise CommandError(f"ERR Invalid argument '{name}' to SENTINEL CONFIG SET".encode())
         try:
             set_global(wanted, name.lower(), value)
-        except Refusal:
+        except InvalidValue:
             text = f"ERR Invalid value '{value}' to SENTINEL CONFIG SET '{name}'"
             raise CommandError(text.encode()) from None
     before = (settings.sentinel_user, settings.sentinel_pass)
@@ -210,7 +210,7 @@ def _set_globals(sentinels: Sentinels, args: list[str]) -> None:
 
 
 @subcommand(b"DEBUG", arity=-2, since="7.0.0", complexity="O(N) where N is the number of parameters")
-def debug(sentinels: Sentinels, client: Client, argv: list[bytes]) -> bytes:
+def debug(sentinels: SentinelService, client: Client, argv: list[bytes]) -> bytes:
     """Reads or changes the periods and timeouts of this sentinel, in milliseconds."""
     periods = sentinels.core.state.periods
     names = {field.name.replace("_", "-").encode(): field.name for field in fields(Periods)}
@@ -238,9 +238,13 @@ def debug(sentinels: Sentinels, client: Client, argv: list[bytes]) -> bytes:
 
 
 @subcommand(b"SIMULATE-FAILURE", arity=-3, since="3.2.0")
-def simulate_failure(sentinels: Sentinels, _client: Client, argv: list[bytes]) -> bytes:
+def simulate_failure(sentinels: SentinelService, _client: Client, argv: list[bytes]) -> bytes:
     """Makes this sentinel crash during the next failover that it leads."""
-    kinds = {failure.name.lower().replace("_", "-").encode(): failure for failure in Failure if failure.name}
+    kinds = {
+        failure.name.lower().replace("_", "-").encode(): failure
+        for failure in SimulatedFailure
+        if failure.name
+    }
     wanted = NO_FAILURE
     for arg in argv[2:]:
         if arg.lower() == b"help":
@@ -254,7 +258,7 @@ def simulate_failure(sentinels: Sentinels, _client: Client, argv: list[bytes]) -
 
 
 @subcommand(b"PENDING-SCRIPTS", arity=2, since="2.8.4")
-def pending_scripts(sentinels: Sentinels, client: Client, _argv: list[bytes]) -> bytes:
+def pending_scripts(sentinels: SentinelService, client: Client, _argv: list[bytes]) -> bytes:
     """Lists the running and scheduled scripts."""
     now_ms = sentinels.now_ms()
     descriptions = []
@@ -276,7 +280,7 @@ def pending_scripts(sentinels: Sentinels, client: Client, _argv: list[bytes]) ->
 
 
 @subcommand(b"HELP", arity=2, since="6.2.0")
-def help_(_sentinels: Sentinels, _client: Client, _argv: list[bytes]) -> bytes:
+def help_(_sentinels: SentinelService, _client: Client, _argv: list[bytes]) -> bytes:
     """Returns helpful text about the subcommands."""
     return help_reply("SENTINEL", _HELP)
 

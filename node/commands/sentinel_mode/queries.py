@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from gossip.sentinel.messages import HELLO_CHANNEL, Question
+from gossip.sentinel.messages import HELLO_CHANNEL, IsDownRequest
 from gossip.sentinel.model import Address, Instance
 from node.base.errors import CommandError
 from node.client.client import Client
@@ -17,8 +17,8 @@ from node.registry.args import NOT_INTEGER, integer
 from node.registry.spec import ADMIN, FAST, FOR_SENTINELS, LOADING, PUBSUB, STALE, Trait, command, container
 from node.resp.encode import ONE, array, bulk, bulks, simple
 from node.resp.encode import integer as number
-from node.sentinel.service import Sentinels
-from node.sentinel.views import Views
+from node.sentinel.service import SentinelService
+from node.sentinel.views import SentinelViews
 
 container(
     b"SENTINEL",
@@ -30,31 +30,33 @@ container(
 )
 
 
-def _listed(sentinels: Sentinels, client: Client, instances: Iterable[Instance]) -> bytes:
-    views = Views(sentinels.core, sentinels.now_ms())
+def _listed(sentinels: SentinelService, client: Client, instances: Iterable[Instance]) -> bytes:
+    views = SentinelViews(sentinels.core, sentinels.now_ms())
     return array([_described(views, client, each) for each in instances])
 
 
-def _described(views: Views, client: Client, instance: Instance) -> bytes:
+def _described(views: SentinelViews, client: Client, instance: Instance) -> bytes:
     return client.reply.map(
         [(bulk(bytes_of(name)), bulk(bytes_of(value))) for name, value in views.fields(instance)]
     )
 
 
 @subcommand(b"MASTERS", arity=2, since="2.8.4", complexity="O(N) where N is the number of masters")
-def masters(sentinels: Sentinels, client: Client, _argv: list[bytes]) -> bytes:
+def masters(sentinels: SentinelService, client: Client, _argv: list[bytes]) -> bytes:
     """Returns a list of monitored masters and their state."""
     return _listed(sentinels, client, sentinels.core.state.masters.values())
 
 
 @subcommand(b"MASTER", arity=3, since="2.8.4")
-def master(sentinels: Sentinels, client: Client, argv: list[bytes]) -> bytes:
+def master(sentinels: SentinelService, client: Client, argv: list[bytes]) -> bytes:
     """Returns the state of a master."""
-    return _described(Views(sentinels.core, sentinels.now_ms()), client, find_master(sentinels, argv[2]))
+    return _described(
+        SentinelViews(sentinels.core, sentinels.now_ms()), client, find_master(sentinels, argv[2])
+    )
 
 
 @subcommand(b"REPLICAS", arity=3, since="5.0.0", complexity="O(N) where N is the number of replicas")
-def replicas(sentinels: Sentinels, client: Client, argv: list[bytes]) -> bytes:
+def replicas(sentinels: SentinelService, client: Client, argv: list[bytes]) -> bytes:
     """Returns a list of the monitored replicas of a master."""
     found = find_master(sentinels, argv[2]).replicas.values()
     return _listed(sentinels, client, [each for each in found if each.announced])
@@ -68,19 +70,19 @@ def replicas(sentinels: Sentinels, client: Client, argv: list[bytes]) -> bytes:
     deprecated_since="5.0.0",
     replaced_by="`SENTINEL REPLICAS`",
 )
-def slaves(sentinels: Sentinels, client: Client, argv: list[bytes]) -> bytes:
+def slaves(sentinels: SentinelService, client: Client, argv: list[bytes]) -> bytes:
     """Returns a list of the monitored replicas of a master."""
     return replicas(sentinels, client, argv)
 
 
 @subcommand(b"SENTINELS", arity=3, since="2.8.4", complexity="O(N) where N is the number of Sentinels")
-def others(sentinels: Sentinels, client: Client, argv: list[bytes]) -> bytes:
+def others(sentinels: SentinelService, client: Client, argv: list[bytes]) -> bytes:
     """Returns a list of the other sentinels that watch a master."""
     return _listed(sentinels, client, find_master(sentinels, argv[2]).peers.values())
 
 
 @subcommand(b"GET-MASTER-ADDR-BY-NAME", arity=3, since="2.8.4")
-def get_master_addr_by_name(sentinels: Sentinels, client: Client, argv: list[bytes]) -> bytes:
+def get_master_addr_by_name(sentinels: SentinelService, client: Client, argv: list[bytes]) -> bytes:
     """Returns the address of the master with this name."""
     found = sentinels.core.state.masters.get(text_of(argv[2]))
     if found is None:
@@ -89,26 +91,26 @@ def get_master_addr_by_name(sentinels: Sentinels, client: Client, argv: list[byt
 
 
 @subcommand(b"IS-MASTER-DOWN-BY-ADDR", arity=6, since="2.8.4")
-def is_master_down_by_addr(sentinels: Sentinels, _client: Client, argv: list[bytes]) -> bytes:
+def is_master_down_by_addr(sentinels: SentinelService, _client: Client, argv: list[bytes]) -> bytes:
     """Reports whether this sentinel sees a master as down, and votes for a leader if asked."""
     port, epoch = integer(argv[3], NOT_INTEGER), integer(argv[4], NOT_INTEGER)
     candidate = "" if argv[5] == b"*" else text_of(argv[5])
-    answer = sentinels.asked(Question(Address(text_of(argv[2]), port), epoch, candidate))
+    answer = sentinels.asked(IsDownRequest(Address(text_of(argv[2]), port), epoch, candidate))
     leader = bulk(bytes_of(answer.leader or "*"))
     return array([number(int(answer.is_down)), leader, number(answer.leader_epoch)])
 
 
 @subcommand(b"MYID", arity=2, since="6.2.0")
-def myid(sentinels: Sentinels, _client: Client, _argv: list[bytes]) -> bytes:
+def myid(sentinels: SentinelService, _client: Client, _argv: list[bytes]) -> bytes:
     """Returns the id of this sentinel."""
     return bulk(sentinels.run_id.encode())
 
 
 @command(
-    b"PUBLISH", arity=3, group="sentinel", since="2.0.0", among=FOR_SENTINELS, needs=Sentinels,
+    b"PUBLISH", arity=3, group="sentinel", since="2.0.0", among=FOR_SENTINELS, needs=SentinelService,
     flags=PUBSUB | LOADING | STALE | FAST, complexity="O(1)", traits=Trait.ONE_CHANNEL,
 )  # fmt: skip
-def publish(sentinels: Sentinels, _client: Client, argv: list[bytes]) -> bytes:
+def publish(sentinels: SentinelService, _client: Client, argv: list[bytes]) -> bytes:
     """Takes the hello message of another sentinel."""
     if argv[1] != HELLO_CHANNEL.encode():
         raise CommandError(b"ERR Only HELLO messages are accepted by Sentinel instances.")
@@ -118,10 +120,10 @@ def publish(sentinels: Sentinels, _client: Client, argv: list[bytes]) -> bytes:
 
 @command(
     b"ROLE", arity=1, group="sentinel", since="2.8.12", flags=LOADING | STALE | FAST,
-    among=FOR_SENTINELS, needs=Sentinels,
+    among=FOR_SENTINELS, needs=SentinelService,
     categories=["admin", "dangerous"], complexity="O(1)", traits=Trait.QUIET,
 )  # fmt: skip
-def role(sentinels: Sentinels, _client: Client, _argv: list[bytes]) -> bytes:
+def role(sentinels: SentinelService, _client: Client, _argv: list[bytes]) -> bytes:
     """Returns the word sentinel, and the names of all masters that it watches."""
     names = [bytes_of(name) for name in sentinels.core.state.masters]
     return array([bulk(b"sentinel"), bulks(names)])
@@ -137,7 +139,7 @@ def info(info: Info, client: Client, argv: list[bytes]) -> bytes:
 
 
 @subcommand(b"CKQUORUM", arity=3, since="2.8.4")
-def ckquorum(sentinels: Sentinels, _client: Client, argv: list[bytes]) -> bytes:
+def ckquorum(sentinels: SentinelService, _client: Client, argv: list[bytes]) -> bytes:
     """Checks whether enough sentinels are up to declare a master down and to replace it."""
     with sentinels.order():
         usable, for_quorum, for_majority = sentinels.core.check_quorum(text_of(argv[2]))
@@ -152,7 +154,7 @@ def ckquorum(sentinels: Sentinels, _client: Client, argv: list[bytes]) -> bytes:
 
 
 @subcommand(b"INFO-CACHE", arity=-3, since="3.2.0", complexity="O(N) where N is the number of instances")
-def info_cache(sentinels: Sentinels, client: Client, argv: list[bytes]) -> bytes:
+def info_cache(sentinels: SentinelService, client: Client, argv: list[bytes]) -> bytes:
     """Returns the last INFO of masters and of their replicas, and how old it is."""
     masters = [sentinels.core.state.masters.get(text_of(name)) for name in argv[2:]]
     now_ms = sentinels.now_ms()

@@ -175,7 +175,7 @@ def is_registered(int code, bint is_valkeys=False):
 cdef class ValueWriter:
     """Writes a value that is not a string: each `step()` returns the next bytes, and `goes_on` says whether there are more.
 
-    `reader` is the target server for hashes with field expiries: `node.formats.rdb.primitives.FieldExpiry`. The
+    `reader` is the target server for hashes with field expiries: `node.formats.rdb.primitives.RdbDialect`. The
     value must not change between steps; `step()` raises RuntimeError if it has grown or shrunk.
     """
 

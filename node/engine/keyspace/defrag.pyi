@@ -1,6 +1,6 @@
 from typing import Any
 
-class Walk:
+class DefragCycle:
     hits: int
     misses: int
     key_hits: int

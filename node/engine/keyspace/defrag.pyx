@@ -26,7 +26,7 @@ cdef enum:
     UNTIMED_STEPS = 16  # the clock is read after this many steps that move nothing
 
 
-cdef class Walk:
+cdef class DefragCycle:
     """One cycle. With `moves_all`, every block is moved. The counters are those of the last `run`."""
 
     cdef list _databases

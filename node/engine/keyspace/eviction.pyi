@@ -3,7 +3,7 @@ from collections.abc import Sequence
 from node.base.state import ServerState
 from node.engine.keyspace.database import Keyspace
 
-class Victims:
+class KeyEvictor:
     spared: int
     def __init__(self, databases: Sequence[Keyspace], state: ServerState, seed: int) -> None: ...
     def choose(self, policy: str) -> None: ...

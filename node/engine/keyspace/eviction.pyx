@@ -12,7 +12,7 @@ We check for removal but not for use, since samples are seldom old. The ttl orde
 key with the nearest expiry would be evicted by the next write; sampling gives it time to be used.
 
 A sample comes from one slot, since hashing puts keys of all ages into each: from its table, or from its index
-of expiry times if a volatile policy finds no candidate there. The slot is drawn from a `Lottery`. So a sample costs the same however
+of expiry times if a volatile policy finds no candidate there. A `SlotSampler` draws the slot. So a sample costs the same however
 few keys have an expiry time, and however unevenly hash tags fill the slots.
 
 Source: https://redis.io/docs/reference/eviction/, "Approximated LRU algorithm".
@@ -53,7 +53,7 @@ cdef struct Candidate:
     int db, slot
 
 
-cdef class Lottery:
+cdef class SlotSampler:
     """Tickets for the slots of a database, in proportion to their candidates.
 
     Dealing them visits every slot, so they are kept until an eighth of the keys may have changed. Keys in a slot
@@ -69,7 +69,7 @@ cdef class Lottery:
         free(self.tickets)
 
 
-cdef class Victims:
+cdef class KeyEvictor:
     """`seed` decides all random choices. Keys of reserved slots are spared; `spared` counts those of the last call."""
 
     cdef list _databases
@@ -139,18 +139,18 @@ cdef class Victims:
         """Offers about `_samples` keys to the pool; False if the database has none."""
         cdef const char* records[SAMPLES_MAX]
         cdef Py_ssize_t keys = self._candidates_in(db)
-        cdef Lottery lottery = self._lotteries.get(db.index)
+        cdef SlotSampler sampler = self._lotteries.get(db.index)
         cdef int slot, count, number, found = 0, misses = 0
         if not keys:
             return False
-        if lottery is None:
-            lottery = self._lotteries[db.index] = Lottery()
+        if sampler is None:
+            sampler = self._lotteries[db.index] = SlotSampler()
         while found < min(<Py_ssize_t> self._samples, keys):
-            if lottery.draws_left <= 0 or misses == MISSES_MAX or abs(keys - lottery.keys) > lottery.keys // 8:
-                self._deal(db, lottery)
+            if sampler.draws_left <= 0 or misses == MISSES_MAX or abs(keys - sampler.keys) > sampler.keys // 8:
+                self._deal(db, sampler)
                 misses = 0
-            lottery.draws_left -= not found
-            slot = self._draw_slot(db, lottery)
+            sampler.draws_left -= not found
+            slot = self._draw_slot(db, sampler)
             count = self._draw_timed(db, slot, records) if self._volatile else self._draw(db, slot, records)
             for number in range(count):
                 self._offer(records[number], db.index, slot)
@@ -158,22 +158,22 @@ cdef class Victims:
             misses = 0 if count else misses + 1
         return True
 
-    cdef int _draw_slot(self, Keyspace db, Lottery lottery) noexcept:
+    cdef int _draw_slot(self, Keyspace db, SlotSampler sampler) noexcept:
         """Slots are drawn a few samples ahead, so that each pointer on the way to their keys can be prefetched."""
-        cdef int slot = lottery.drawn[0]
+        cdef int slot = sampler.drawn[0]
         cdef Table* table
         cdef size_t at
-        memmove(lottery.drawn, &lottery.drawn[1], (AHEAD - 1) * sizeof(int))
-        cdef int last = lottery.tickets[below(&self._random, lottery.ticket_count)]
-        lottery.drawn[AHEAD - 1] = last
+        memmove(sampler.drawn, &sampler.drawn[1], (AHEAD - 1) * sizeof(int))
+        cdef int last = sampler.tickets[below(&self._random, sampler.ticket_count)]
+        sampler.drawn[AHEAD - 1] = last
         prefetch(&db.slots.pages[last >> PAGE_BITS][last & (PAGE_SLOTS - 1)])
-        if (table := table_at(db.slots, lottery.drawn[5])) != NULL:
+        if (table := table_at(db.slots, sampler.drawn[5])) != NULL:
             prefetch(table)
             prefetch(&table.count)
-        if (table := table_at(db.slots, lottery.drawn[2])) != NULL:
+        if (table := table_at(db.slots, sampler.drawn[2])) != NULL:
             prefetch(table.directory[0])
             prefetch(<char*> table.directory[0] + 64)
-        if (table := table_at(db.slots, lottery.drawn[0])) != NULL and table.directory[0].capacity <= SMALL_BUCKET:
+        if (table := table_at(db.slots, sampler.drawn[0])) != NULL and table.directory[0].capacity <= SMALL_BUCKET:
             for at in range(table.directory[0].capacity):
                 if table.directory[0].entries[at]:
                     prefetch(record_at(&table.directory[0].entries[at]))
@@ -189,7 +189,7 @@ cdef class Victims:
             keys = 0 if (table := table_at(db.slots, slot)) == NULL else table.count
         return max(keys, <size_t> self._samples) if keys else 0
 
-    cdef void _deal(self, Keyspace db, Lottery lottery) noexcept:
+    cdef void _deal(self, Keyspace db, SlotSampler sampler) noexcept:
         """Tickets go to the slots at even steps through their weights, from a random start."""
         cdef size_t total = 0, filled = 0, ticket = 0
         cdef double step, position
@@ -201,20 +201,20 @@ cdef class Victims:
             weights[filled], slots[filled] = self._weight(db, slot), slot
             total += weights[filled]
             filled += weights[filled] != 0
-        lottery.ticket_count = min(8 * filled, <size_t> SLOTS)
-        lottery.tickets = <uint16_t*> resized(lottery.tickets, lottery.ticket_count * sizeof(uint16_t))
-        step = <double> total / lottery.ticket_count
+        sampler.ticket_count = min(8 * filled, <size_t> SLOTS)
+        sampler.tickets = <uint16_t*> resized(sampler.tickets, sampler.ticket_count * sizeof(uint16_t))
+        step = <double> total / sampler.ticket_count
         position, total = step * below(&self._random, 1024) / 1024, 0
         for number in range(filled):
             total += weights[number]
-            while position < total and ticket < lottery.ticket_count:
-                lottery.tickets[ticket] = slots[number]
+            while position < total and ticket < sampler.ticket_count:
+                sampler.tickets[ticket] = slots[number]
                 ticket += 1
                 position += step
-        lottery.ticket_count, lottery.keys = ticket, self._candidates_in(db)
-        lottery.draws_left = lottery.keys // 8 + 1
+        sampler.ticket_count, sampler.keys = ticket, self._candidates_in(db)
+        sampler.draws_left = sampler.keys // 8 + 1
         for slot in range(AHEAD):
-            lottery.drawn[slot] = lottery.tickets[below(&self._random, ticket)]
+            sampler.drawn[slot] = sampler.tickets[below(&self._random, ticket)]
 
     cdef int _draw(self, Keyspace db, int slot, const char** records) noexcept:
         """Takes neighbouring keys from a random position in the slot's table; returns how many."""

@@ -27,7 +27,7 @@ cdef enum:
     STEP_PARTS = 2048
     ID_BYTES = 16
 
-    FOR_OLDER_REDIS = 3  # a reader in addition to those in values.pxd: `node.formats.rdb.primitives.FieldExpiry`
+    FOR_OLDER_REDIS = 3  # a reader in addition to those in values.pxd: `node.formats.rdb.primitives.RdbDialect`
 
     # Written for a stream without producers, as in Redis; the loader does not treat them as explicit settings
     IDMP_DURATION_S = 100

@@ -24,14 +24,14 @@ from node.formats.rdb.errors import RdbEmptyError, RdbError, RdbTruncatedError, 
 from node.formats.rdb.foreign import ModuleAux
 from node.formats.rdb.key_writer import TableWriter
 from node.formats.rdb.long_string import LongString
-from node.formats.rdb.primitives import INT8, LZF, STRING_BYTES_MAX, FieldExpiry, Reader, Writer
+from node.formats.rdb.primitives import INT8, LZF, STRING_BYTES_MAX, RdbDialect, Reader, Writer
 from node.formats.rdb.value import (
     REDIS,
     STRING,
     VALKEY,
     WRITTEN_VERSION,
     WRITTEN_VERSIONS,
-    Dialect,
+    DialectCodes,
     Value,
     dialect_of,
     read_value,
@@ -216,23 +216,23 @@ def read_header(header: bytes, *, relaxed: bool = False) -> int:
 class RdbWriter:
     """Makes an RDB file. Every method returns the bytes that come next; `end()` returns the last ones.
 
-    `compress` and `checksum` are the directives rdbcompression and rdbchecksum. `field_expiry` names the kind
+    `compress` and `checksum` are the directives rdbcompression and rdbchecksum. `dialect` names the kind
     of server that will read the file. With `has_field_expiries` (some hash has field expiries), the header
     carries that server's RDB version; otherwise it carries a version that every server reads.
     """
 
-    __slots__ = ("_checksum", "_crc", "_field_expiry", "_version", "_writer")
+    __slots__ = ("_checksum", "_crc", "_dialect", "_version", "_writer")
 
     def __init__(
         self,
         *,
         compress: bool = True,
         checksum: bool = True,
-        field_expiry: FieldExpiry = FieldExpiry.REDIS,
+        dialect: RdbDialect = RdbDialect.REDIS,
         has_field_expiries: bool = False,
     ) -> None:
-        self._version = WRITTEN_VERSIONS[field_expiry] if has_field_expiries else WRITTEN_VERSION
-        self._field_expiry = field_expiry
+        self._version = WRITTEN_VERSIONS[dialect] if has_field_expiries else WRITTEN_VERSION
+        self._dialect = dialect
         self._writer = Writer(compress=compress)
         self._checksum = checksum
         self._crc = 0
@@ -293,7 +293,7 @@ class RdbWriter:
 
         `usage` decodes the keys' access statistics. `wrote` is called with the number of newly written keys.
         """
-        writer = TableWriter(slots, self._writer.compress, self._field_expiry.reader, usage)
+        writer = TableWriter(slots, self._writer.compress, self._dialect.reader, usage)
         while writer.goes_on:
             yield self._summed(writer.step(_PIECE_BYTES))
             wrote(writer.keys)
@@ -362,7 +362,7 @@ class RdbReader:
 
     def __init__(
         self,
-        dialect: Dialect = REDIS,
+        dialect: DialectCodes = REDIS,
         limits: Limits = DEFAULT,
         *,
         batches: bool = False,
@@ -387,7 +387,7 @@ class RdbReader:
         self._long: tuple[Key, LongString] | None = None  # a key whose value still lacks bytes
         self._cut_at = -1
         self._tries = 0
-        self._templates = templates.Templates()
+        self._templates = templates.HashTemplates()
         self._crc = 0
         self._db = 0
 

@@ -122,7 +122,7 @@ cdef class TableWriter:
 
     Each `step()` returns the next bytes; `goes_on` says whether there may be more, and `keys` how many keys
     the step started. `reader` selects the format for hashes with expiring fields: see
-    `node.formats.rdb.primitives.FieldExpiry`. `usage` decodes a key's LRU/LFU data.
+    `node.formats.rdb.primitives.RdbDialect`. `usage` decodes a key's LRU/LFU data.
     """
 
     cdef Slots _slots

@@ -31,7 +31,7 @@ STRING_BYTES_MAX = 1 << 40
 COMPRESS_BYTES_MAX = 1 << 20
 
 
-class FieldExpiry(Enum):
+class RdbDialect(Enum):
     """The kind of server that will read the data. It matters for hashes with field expiries: Redis and
     Valkey each have their own type, and neither reads the other's. It also matters for streams with features
     of Redis 8.6 and 8.8: other servers get only the parts they know. Every server can read everything else.
@@ -49,10 +49,10 @@ class FieldExpiry(Enum):
 
 
 _READERS = {
-    FieldExpiry.REDIS: 0,
-    FieldExpiry.VALKEY: 1,
-    FieldExpiry.APART: 2,
-    FieldExpiry.REDIS_7: 3,
+    RdbDialect.REDIS: 0,
+    RdbDialect.VALKEY: 1,
+    RdbDialect.APART: 2,
+    RdbDialect.REDIS_7: 3,
 }
 
 

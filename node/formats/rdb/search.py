@@ -62,7 +62,7 @@ _RULE_OPTIONS = (b"FILTER", b"LANGUAGE_FIELD", b"SCORE_FIELD", b"PAYLOAD_FIELD")
 _SHOWN_BYTES = 64
 
 
-class Index(NamedTuple):
+class SavedIndex(NamedTuple):
     """The definition of an index in a file.
 
     `arguments` follow the name in FT.CREATE. `synonyms` has the groups of each term.
@@ -75,13 +75,13 @@ class Index(NamedTuple):
 
 
 @dataclass
-class Definitions:
+class SavedDefinitions:
     """The search definitions in a file.
 
     `losses` are clauses about what cannot be read. `notes` are sentences about what was converted.
     """
 
-    indexes: list[Index] = field(default_factory=list)
+    indexes: list[SavedIndex] = field(default_factory=list)
     dictionaries: dict[bytes, Argv] = field(default_factory=dict)
     losses: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
@@ -91,9 +91,9 @@ def shown(name: bytes) -> str:
     return repr(name[:_SHOWN_BYTES].decode(errors="backslashreplace"))
 
 
-def read_definitions(record: ModuleAux) -> Definitions:
+def read_definitions(record: ModuleAux) -> SavedDefinitions:
     """Reads any module's record. What precedes damage is kept."""
-    found, items = Definitions(), ModuleItems(record.data)
+    found, items = SavedDefinitions(), ModuleItems(record.data)
     if record.is_empty:
         return found
     try:
@@ -111,7 +111,7 @@ def read_definitions(record: ModuleAux) -> Definitions:
     return found
 
 
-def read_index(data: bytes, version: int) -> Index:
+def read_index(data: bytes, version: int) -> SavedIndex:
     """Reads a single definition, as a slot migration sends it. Raises RdbError."""
     _check_version(INDEXES, version)
     return _IndexReader(ModuleItems(data), version, []).read()
@@ -166,7 +166,7 @@ class _IndexReader:
         self._notes = notes
         self._name = _name(items)
 
-    def read(self) -> Index:
+    def read(self) -> SavedIndex:
         items = self._items
         flags = items.integer()
         fields = [arg for _ in range(items.integer()) for arg in self._field()]
@@ -178,7 +178,7 @@ class _IndexReader:
         }
         if 0 < (idle_ms := items.integer()) < 1 << 63:
             options += [b"TEMPORARY", b"%d" % max(idle_ms // 1000, 1)]
-        return Index(self._name, [*options, b"SCHEMA", *fields], _names(items), synonyms)
+        return SavedIndex(self._name, [*options, b"SCHEMA", *fields], _names(items), synonyms)
 
     def _rule(self) -> Argv:
         items = self._items

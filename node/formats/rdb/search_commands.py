@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from node.base.errors import CommandError
 from node.base.integers import parse_integer
 from node.formats.rdb.errors import RdbError
-from node.formats.rdb.search import Argv, Index, read_index, shown
+from node.formats.rdb.search import Argv, SavedIndex, read_index, shown
 
 UNSUPPORTED = b"ERR unsupported search definition in "
 _INTERNAL = re.compile(rb"^_|(?<=\.)_(?=.*IFN?X$)|IFN?X$")
@@ -23,7 +23,7 @@ _DONE_BEFORE = ("already exists", "unknown index name", "does not exist", "dupli
 _OF_ALL_VECTORS = (b"TYPE", b"DIM", b"DISTANCE_METRIC")
 
 
-def commands_of(index: Index) -> Iterator[Argv]:
+def commands_of(index: SavedIndex) -> Iterator[Argv]:
     yield [b"FT.CREATE", index.name, *index.arguments]
     yield from ([b"FT.ALIASADD", alias, index.name] for alias in index.aliases)
     for term, groups in index.synonyms.items():

@@ -17,7 +17,7 @@ from node.engine.files.value import ValueWriter, version_of
 from node.engine.hashes.object import Hash
 from node.formats.rdb.crc64 import crc64
 from node.formats.rdb.errors import DumpFooterError, RdbError
-from node.formats.rdb.primitives import FieldExpiry, Reader, Writer
+from node.formats.rdb.primitives import RdbDialect, Reader, Writer
 from node.formats.rdb.value import (
     FOOTER_BYTES,
     WRITTEN_TYPE_MAX,
@@ -42,7 +42,7 @@ def portable_slices(payload: bytes, value: Value) -> Steps[bytes]:
     It does not include a hash's field expiries.
     """
     if type(value) is Hash and value.next_expiry() is not None:
-        return b"".join((yield from dump_slices(value, FieldExpiry.APART)))
+        return b"".join((yield from dump_slices(value, RdbDialect.APART)))
     if int.from_bytes(payload[-FOOTER_BYTES:-8], "little") <= WRITTEN_VERSION:
         return payload
     if payload[0] > WRITTEN_TYPE_MAX:
@@ -51,10 +51,10 @@ def portable_slices(payload: bytes, value: Value) -> Steps[bytes]:
     return b"%b%b" % (body, (yield from _checksum([body])))
 
 
-def dump_slices(value: Value, field_expiry: FieldExpiry = FieldExpiry.REDIS) -> Steps[list[bytes]]:
+def dump_slices(value: Value, dialect: RdbDialect = RdbDialect.REDIS) -> Steps[list[bytes]]:
     """DUMP's reply, in pieces of a few hundred kilobytes (a single piece for a small value)."""
-    pieces = yield from _body(value, field_expiry)
-    pieces[-1] += version_of(pieces[0][0], field_expiry.reader).to_bytes(2, "little")
+    pieces = yield from _body(value, dialect)
+    pieces[-1] += version_of(pieces[0][0], dialect.reader).to_bytes(2, "little")
     pieces[-1] += yield from _checksum(pieces)
     return pieces
 
@@ -70,13 +70,13 @@ def _checksum(pieces: list[bytes]) -> Steps[bytes]:
     return crc.to_bytes(8, "little")
 
 
-def _body(value: Value, field_expiry: FieldExpiry) -> Steps[list[bytes]]:
+def _body(value: Value, dialect: RdbDialect) -> Steps[list[bytes]]:
     """Type code and body."""
     if isinstance(value, bytes | int):
         out = Writer(compress=False)
         code = write_value(value, out)
         return [bytes([code]) + out.out]
-    writer = ValueWriter(value, False, field_expiry.reader, in_steps=True)
+    writer = ValueWriter(value, False, dialect.reader, in_steps=True)
     pieces: list[bytes] = []
     made = [writer.step()]
     made.insert(0, bytes([writer.code]))

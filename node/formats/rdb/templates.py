@@ -24,7 +24,7 @@ _LISTPACK_HEADER_BYTES = 6
 _INTEGER_BYTES = {0xF1: 2, 0xF2: 3, 0xF3: 4, 0xF4: 8}
 
 
-class Templates:
+class HashTemplates:
     """The templates of one file. The methods raise RdbError."""
 
     def __init__(self) -> None:

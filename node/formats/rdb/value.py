@@ -2,7 +2,7 @@
 
 Each type of the engine reads and writes its own bodies. Values are written in RDB version 10 (type codes up
 to 19), so that Redis 7.0 and Valkey load them; only hashes with field expiries need a type code of Redis 7.4
-or Valkey 9 (`FieldExpiry`). A payload carries the oldest version that knows its type code, so that an older
+or Valkey 9 (`RdbDialect`). A payload carries the oldest version that knows its type code, so that an older
 server can report a useful error.
 """
 
@@ -48,17 +48,17 @@ from node.formats.rdb.foreign import (
     pass_over_metadata,
     unsupported_kind,
 )
-from node.formats.rdb.primitives import FieldExpiry, Reader, Writer
+from node.formats.rdb.primitives import RdbDialect, Reader, Writer
 
 # A key's value: bytes or int for a string, otherwise an object of its engine type.
 Value: TypeAlias = object
 
 WRITTEN_VERSION = 10
 WRITTEN_VERSIONS = {
-    FieldExpiry.REDIS: 12,
-    FieldExpiry.REDIS_7: 12,
-    FieldExpiry.VALKEY: 80,
-    FieldExpiry.APART: WRITTEN_VERSION,
+    RdbDialect.REDIS: 12,
+    RdbDialect.REDIS_7: 12,
+    RdbDialect.VALKEY: 80,
+    RdbDialect.APART: WRITTEN_VERSION,
 }
 """The RDB version written for data that includes a hash with field expiries."""
 _VALKEYS_VERSION_MIN = 80
@@ -112,7 +112,7 @@ _VALKEY_TYPE_NAMES = {
 FOOTER_BYTES = 10
 
 
-class Dialect(NamedTuple):
+class DialectCodes(NamedTuple):
     """The meaning of type codes: `names` has all known codes, and `foreign` the codes of values that can only
     be skipped (`node.formats.rdb.foreign`).
     """
@@ -122,11 +122,11 @@ class Dialect(NamedTuple):
     foreign: frozenset[int] = frozenset((MODULE_PRE_RELEASE, MODULE))
 
 
-REDIS = Dialect(TYPE_NAMES)
-VALKEY = Dialect(_VALKEY_TYPE_NAMES, is_valkeys=True)
+REDIS = DialectCodes(TYPE_NAMES)
+VALKEY = DialectCodes(_VALKEY_TYPE_NAMES, is_valkeys=True)
 
 
-def dialect_of(version: int, *, relaxed: bool = False) -> Dialect | None:
+def dialect_of(version: int, *, relaxed: bool = False) -> DialectCodes | None:
     """The dialect of an RDB version; None if it is unknown, unless `relaxed` accepts newer versions.
 
     Valkey numbers its versions from 80 since its release 9.0.
@@ -136,20 +136,20 @@ def dialect_of(version: int, *, relaxed: bool = False) -> Dialect | None:
     return VALKEY if version >= _VALKEYS_VERSION_MIN else REDIS
 
 
-def write_value(value: Value, out: Writer, field_expiry: FieldExpiry = FieldExpiry.REDIS) -> int:
+def write_value(value: Value, out: Writer, dialect: RdbDialect = RdbDialect.REDIS) -> int:
     """Appends the body of `value` to `out`; returns its type code, which goes before the key."""
     if isinstance(value, bytes):
         out.write_string(value)
     elif isinstance(value, int):
         out.write_integer(value)
     else:
-        writer = ValueWriter(value, out.compress, field_expiry.reader, in_steps=False)
+        writer = ValueWriter(value, out.compress, dialect.reader, in_steps=False)
         out.out += writer.step()
         return writer.code
     return STRING
 
 
-def read_value(type_code: int, reader: Reader, dialect: Dialect = REDIS) -> Value:
+def read_value(type_code: int, reader: Reader, dialect: DialectCodes = REDIS) -> Value:
     """Reads a value of type `type_code` whose body starts at the reader's position.
 
     Raises RdbUnsupportedError for a type that only other servers support, and RdbError for an unknown type or
@@ -158,7 +158,9 @@ def read_value(type_code: int, reader: Reader, dialect: Dialect = REDIS) -> Valu
     return at_once(read_steps(type_code, reader, dialect, in_steps=False))
 
 
-def read_steps(type_code: int, reader: Reader, dialect: Dialect, *, in_steps: bool = True) -> Steps[Value]:
+def read_steps(
+    type_code: int, reader: Reader, dialect: DialectCodes, *, in_steps: bool = True
+) -> Steps[Value]:
     """Like `read_value`, but in steps. The body must be complete."""
     if type_code == STRING:
         return reader.read_scalar()
@@ -184,20 +186,18 @@ def read_steps(type_code: int, reader: Reader, dialect: Dialect, *, in_steps: bo
     raise RdbUnsupportedError(reader.offset, kind)
 
 
-def dump_payload(
-    value: Value, *, compress: bool = True, field_expiry: FieldExpiry = FieldExpiry.REDIS
-) -> bytes:
+def dump_payload(value: Value, *, compress: bool = True, dialect: RdbDialect = RdbDialect.REDIS) -> bytes:
     """DUMP's reply: type code, body, RDB version (2 bytes) and CRC-64 (8 bytes), both little-endian."""
     writer = Writer(compress=compress)
     out = writer.out
     out.append(0)
-    out[0] = write_value(value, writer, field_expiry)
-    out += version_of(out[0], field_expiry.reader).to_bytes(2, "little")
+    out[0] = write_value(value, writer, dialect)
+    out += version_of(out[0], dialect.reader).to_bytes(2, "little")
     out += crc64(out).to_bytes(8, "little")
     return bytes(out)
 
 
-def payload_dialect(payload: bytes, *, relaxed: bool) -> Dialect:
+def payload_dialect(payload: bytes, *, relaxed: bool) -> DialectCodes:
     """The dialect of the version in a payload's footer. Raises DumpFooterError."""
     if len(payload) < FOOTER_BYTES:
         raise DumpFooterError(0, f"a DUMP payload of {len(payload)} bytes has no footer")
@@ -208,7 +208,7 @@ def payload_dialect(payload: bytes, *, relaxed: bool) -> Dialect:
     return dialect
 
 
-def read_type(reader: Reader, dialect: Dialect) -> int:
+def read_type(reader: Reader, dialect: DialectCodes) -> int:
     """Reads a payload's type code, skipping any module metadata before it. Raises RdbError."""
     code = reader.read_byte()
     if code == KEY_METADATA and dialect is REDIS:

@@ -25,7 +25,7 @@ from node.base.integers import parse_integer
 from node.base.plurals import plural
 from node.formats import aof_manifest as manifests
 from node.formats.aof_manifest import AofFile, Manifest, ManifestError
-from node.formats.aof_scan import Annotation, AofFormatError, Batch, Scanner
+from node.formats.aof_scan import Annotation, AofFormatError, AofScanner, CommandBatch
 from node.formats.rdb.errors import RdbError
 from node.formats.rdb.file import HEADER_BYTES, ForeignKey, Item, Key, RdbReader, is_rdb
 from node.persistence.aof import salvage
@@ -45,7 +45,7 @@ Ask = Callable[[str], bool]
 
 
 @dataclass(slots=True)
-class Finding:
+class FileResult:
     """The result for one file: `valid_bytes` of `size_bytes` are intact. `problem` is "" for a valid file.
 
     `cuttable` is true if nothing of value follows. `later_at` is the offset of the first data that is newer
@@ -66,9 +66,9 @@ class Finding:
     later_at: int | None = None
 
 
-def examine(path: str, until_s: int | None = None) -> Finding:
+def examine(path: str, until_s: int | None = None) -> FileResult:
     """Reads a whole AOF file. With `until_s` (Unix time), also looks for newer data. Raises OSError."""
-    found = Finding(path, size_bytes=os.stat(path).st_size)
+    found = FileResult(path, size_bytes=os.stat(path).st_size)
     with open(path, "rb") as file:
         begins_with_rdb = is_rdb(file.read(HEADER_BYTES))
         file.seek(0)
@@ -85,7 +85,7 @@ def examine(path: str, until_s: int | None = None) -> Finding:
     return found
 
 
-def _read_rdb(found: Finding, file: BinaryIO) -> bytes:
+def _read_rdb(found: FileResult, file: BinaryIO) -> bytes:
     """Returns the bytes that were read after the RDB part."""
     found.has_rdb = True
     reader = RdbReader()
@@ -100,7 +100,7 @@ def _read_rdb(found: Finding, file: BinaryIO) -> bytes:
     return reader.rest
 
 
-def _count_keys(found: Finding, items: Iterable[Item]) -> None:
+def _count_keys(found: FileResult, items: Iterable[Item]) -> None:
     for item in items:
         if type(item) is Key:
             found.keys += 1
@@ -111,10 +111,10 @@ def _count_keys(found: Finding, items: Iterable[Item]) -> None:
 class _Commands:
     """Checks the command part of a file, starting at `offset`."""
 
-    def __init__(self, found: Finding, offset: int, until_s: int | None) -> None:
+    def __init__(self, found: FileResult, offset: int, until_s: int | None) -> None:
         self._found = found
         self._until_s = until_s
-        self._scanner = Scanner(offset)
+        self._scanner = AofScanner(offset)
         self._multi_at: int | None = None  # offset of the open transaction's MULTI
         self.damaged_at: int | None = None  # offset of bytes that no server would write
         self.broken_at: int | None = None  # `damaged_at`, or the offset of an incomplete command
@@ -122,7 +122,7 @@ class _Commands:
     def feed(self, data: bytes) -> None:
         try:
             for item in self._scanner.feed(data):
-                if type(item) is Batch:
+                if type(item) is CommandBatch:
                     self._batch(item)
                 elif type(item) is Annotation:
                     self._annotation(item)
@@ -136,7 +136,7 @@ class _Commands:
             self.damaged_at = self.broken_at = offset
             self._found.problem = f"{text}, at offset {offset}"
 
-    def _batch(self, batch: Batch) -> None:
+    def _batch(self, batch: CommandBatch) -> None:
         self._found.commands += len(batch.commands)
         for index, argv in enumerate(batch.commands):
             if len(argv) != 1:
@@ -184,7 +184,7 @@ class _Commands:
 
 
 @dataclass(frozen=True, slots=True)
-class Order:
+class CheckOptions:
     """The parsed command line."""
 
     path: str
@@ -198,7 +198,7 @@ class Order:
 
 
 @dataclass(frozen=True, slots=True)
-class Location:
+class ManifestPosition:
     """A file's position in a multi-part AOF: the manifest, and the files that are loaded after it."""
 
     manifest_path: str
@@ -206,7 +206,7 @@ class Location:
     followers: tuple[AofFile, ...]
 
 
-def parse_order(args: Sequence[str]) -> Order | None:
+def parse_order(args: Sequence[str]) -> CheckOptions | None:
     """Returns None on a usage error."""
     rest = list(args)
     fix, salvaging, until_s = False, False, None
@@ -220,7 +220,7 @@ def parse_order(args: Sequence[str]) -> Order | None:
             until_s = int(rest.pop(0))
         else:
             return None
-    return Order(rest[0], fix, salvaging, until_s) if len(rest) == 1 else None
+    return CheckOptions(rest[0], fix, salvaging, until_s) if len(rest) == 1 else None
 
 
 def main(args: Sequence[str], say: Say, ask: Ask) -> int:
@@ -261,7 +261,7 @@ def _is_manifest(path: str) -> bool:
         return path.endswith(".manifest") or file.read(5) == b"file "
 
 
-def _check_manifest(order: Order, say: Say, ask: Ask) -> int:
+def _check_manifest(order: CheckOptions, say: Say, ask: Ask) -> int:
     manifest = manifests.read(order.path)
     assert manifest is not None, "it has just been looked into"
     directory = os.path.dirname(order.path)
@@ -273,7 +273,7 @@ def _check_manifest(order: Order, say: Say, ask: Ask) -> int:
             break  # salvaging took it out
         path = os.path.join(directory, file.name)
         try:
-            good &= _check_file(order, path, say, ask, Location(order.path, manifest, files[number:]))
+            good &= _check_file(order, path, say, ask, ManifestPosition(order.path, manifest, files[number:]))
             manifest = manifests.read(order.path) or manifest
         except OSError as failed:
             say(f"{path}: {_reason(failed)}")
@@ -285,7 +285,9 @@ def _check_manifest(order: Order, say: Say, ask: Ask) -> int:
     return int(not good)
 
 
-def _check_file(order: Order, path: str, say: Say, ask: Ask, location: Location | None = None) -> bool:
+def _check_file(
+    order: CheckOptions, path: str, say: Say, ask: Ask, location: ManifestPosition | None = None
+) -> bool:
     """Returns whether the file is valid afterwards. Raises OSError, ManifestError."""
     found = examine(path, order.until_s)
     what = f"RDB with {plural(found.keys, 'key')}, " if found.has_rdb else ""
@@ -311,7 +313,7 @@ def _time(stamp_s: int) -> str:
     return f"{stamp_s} ({time.strftime('%Y-%m-%d %H:%M:%S', time.gmtime(stamp_s))} UTC)"
 
 
-def _offer_salvage(found: Finding, location: Location | None, say: Say, ask: Ask) -> bool:
+def _offer_salvage(found: FileResult, location: ManifestPosition | None, say: Say, ask: Ask) -> bool:
     """Cuts the AOF where the damage starts, if the user agrees; True if the AOF is valid afterwards."""
     at = found.valid_bytes
     if found.has_rdb and not at:
@@ -343,7 +345,7 @@ def _commands(lost: Counter[str]) -> str:
     return plural(lost.total(), "complete command") + (f" ({names})" if names else "")
 
 
-def _offer_cut(order: Order, found: Finding, at: int, say: Say, ask: Ask, *, is_last: bool) -> bool:
+def _offer_cut(order: CheckOptions, found: FileResult, at: int, say: Say, ask: Ask, *, is_last: bool) -> bool:
     """Truncates a file if that is safe and the user agrees; True if the file is valid afterwards."""
     size_bytes = found.size_bytes - at
     wanted = order.fix if found.problem else True

@@ -22,7 +22,7 @@ from node.engine.files.module_values import ModuleValue
 from node.engine.hashes.object import Hash
 from node.engine.keyspace.key_expiry import KeyExpiries
 from node.engine.streams.object import Group, Producers, Stream, format_id
-from node.formats.rdb.primitives import FieldExpiry
+from node.formats.rdb.primitives import RdbDialect
 from node.formats.rdb.value import dump_payload
 
 _PIECE_BYTES = 64 * 1024
@@ -33,32 +33,33 @@ _encode: Callable[[tuple[bytes, ...]], bytes] = hiredis.pack_command  # type: ig
 
 def data_set_commands(
     databases: Sequence[Database],
-    keyless: Iterable[Argv] = (),
+    aux_data: Iterable[Argv] = (),
     stamp_s: int | None = None,
     wrote: Callable[[int], None] = lambda _keys: None,
-    reader: FieldExpiry = FieldExpiry.REDIS,
+    dialect: RdbDialect = RdbDialect.REDIS,
 ) -> Iterator[bytes]:
     """Yields the bytes of an AOF in pieces; with `stamp_s` (Unix time), the first piece is an annotation.
 
-    The commands in `keyless` come first. `wrote` is called with the number of newly written keys.
-    `reader` is the kind of server that will read them. The data must not change until the last piece is read.
+    The commands in `aux_data` come first. `wrote` is called with the number of newly written keys.
+    `dialect` is the kind of server that will read them. The data must not change until the last piece is
+    read.
     """
     if stamp_s is not None:
         yield b"#TS:%d\r\n" % stamp_s
-    for argv in keyless:
+    for argv in aux_data:
         yield _encode(tuple(argv))
     for database in databases:
         if not database.count:
             continue
         yield _encode((b"SELECT", b"%d" % database.index))
         for partition in database.partitions():
-            for piece, keys in slot_commands(partition, database.expiries, reader):
+            for piece, keys in slot_commands(partition, database.expiries, dialect):
                 yield piece
                 wrote(keys)
 
 
 def slot_commands(
-    partition: Partition, expiries: KeyExpiries, reader: FieldExpiry = FieldExpiry.REDIS
+    partition: Partition, expiries: KeyExpiries, dialect: RdbDialect = RdbDialect.REDIS
 ) -> Iterator[tuple[bytes, int]]:
     """Yields the commands for a slot's keys and expiry times in pieces, each with the number of keys it ends.
 
@@ -66,7 +67,7 @@ def slot_commands(
     """
     waiting: list[bytes] = []
     waiting_bytes = keys = 0
-    for data, count in _keys(partition, expiries, reader):
+    for data, count in _keys(partition, expiries, dialect):
         waiting.append(data)
         waiting_bytes += len(data)
         keys += count
@@ -78,25 +79,25 @@ def slot_commands(
         yield b"".join(waiting), keys
 
 
-def _keys(partition: Partition, expiries: KeyExpiries, reader: FieldExpiry) -> Iterator[tuple[bytes, int]]:
+def _keys(partition: Partition, expiries: KeyExpiries, dialect: RdbDialect) -> Iterator[tuple[bytes, int]]:
     """Yields the commands that recreate a partition's keys. Most types come straight from their records."""
     compiled = KeyCommands(partition)
     while compiled.goes_on:
         data, count, key = compiled.step(_PIECE_BYTES)
         yield data, count
         if key is not None:
-            for args in value_commands(key, partition.read(key), reader):
+            for args in value_commands(key, partition.read(key), dialect):
                 yield _encode(tuple(args)), 0
             expire_at_ms = expiries.get(key)
             yield b"" if expire_at_ms is None else _encode((b"PEXPIREAT", key, b"%d" % expire_at_ms)), 1
 
 
-def value_commands(key: bytes, value: Value, reader: FieldExpiry = FieldExpiry.REDIS) -> Iterator[Argv]:
+def value_commands(key: bytes, value: Value, dialect: RdbDialect = RdbDialect.REDIS) -> Iterator[Argv]:
     """The commands that create `value` at a missing `key`, for values that `KeyCommands` does not handle."""
     kind = type(value)
     if kind is Stream:
         commands = _stream(key, value)
-        yield from commands if reader is FieldExpiry.REDIS else filter(None, map(known_to_older, commands))
+        yield from commands if dialect is RdbDialect.REDIS else filter(None, map(known_to_older, commands))
     elif kind is Hash:
         args = (arg for name, text, _ in value.fields() for arg in (name, text))
         yield from _chunked(b"HMSET", key, args, 2)

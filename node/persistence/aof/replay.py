@@ -32,17 +32,17 @@ import trio
 from node.client.client import Client
 from node.context import NodeContext
 from node.dispatch.dispatcher import Dispatcher
-from node.formats.aof_scan import AofFormatError, Batch, Scanner, ends_in_zeros
+from node.formats.aof_scan import AofFormatError, AofScanner, CommandBatch, ends_in_zeros
 from node.formats.rdb.errors import RdbError
 from node.formats.rdb.file import is_rdb
 from node.formats.rdb.search_commands import UNSUPPORTED
-from node.observe.access import Accesses
+from node.observe.access import AccessRecorder
 from node.persistence.aof.directory import AofDirectory
 from node.persistence.aof.errors import AofError
-from node.persistence.aof.runner import Runner
+from node.persistence.aof.runner import AofCommandRunner
 from node.persistence.aof.salvage import commands_behind, copy_tail, tail_name
 from node.persistence.files import keep_aside
-from node.persistence.loading import Loading
+from node.persistence.loading import LoadProgress
 from node.persistence.rdb_loader import LoadError, Losses, RdbLoader, log_left_out
 from node.registry.foreign import is_foreign
 
@@ -71,9 +71,9 @@ class Replay:
         client: Client,
         dispatch: Dispatcher,
         progress: Callable[[int], None],
-        take_keyless: Callable[[RdbLoader], None],
+        take_aux_data: Callable[[RdbLoader], None],
         losses: Losses,
-        accesses: Accesses | None = None,
+        accesses: AccessRecorder | None = None,
         at_once: bool = False,
         skip_modules: bool = False,
         panics: bool = False,
@@ -81,13 +81,13 @@ class Replay:
     ) -> None:
         self._client = client
         self._dispatch = dispatch
-        self._runner = Runner(client, dispatch)
+        self._runner = AofCommandRunner(client, dispatch)
         self._changes = context.changes
         self._policy = context.policy
         self._log = context.log
         self._stats = context.stats
         self._progress = progress
-        self.take_keyless = take_keyless
+        self.take_aux_data = take_aux_data
         self._losses = losses
         self._accesses = accesses
         self._skip_modules = skip_modules
@@ -168,7 +168,7 @@ class Replay:
             self._policy.expires = False  # a role change may have turned it on
             self._slice_end_s = time.monotonic() + SLICE_S
 
-    async def run(self, path: str, batch: Batch, end: int) -> None:
+    async def run(self, path: str, batch: CommandBatch, end: int) -> None:
         """Runs the batch up to the file offset `end`. Raises AofError."""
         at, size = 0, end - batch.offset
         self._policy.from_primary = True
@@ -243,11 +243,11 @@ class _FileReading:
     def __init__(self, replay: Replay, path: str) -> None:
         self._replay = replay
         self._path = path
-        self._scanner: Scanner | None = None
+        self._scanner: AofScanner | None = None
         self._rdb: RdbLoader | None = None
         self._fed_bytes = 0
         self._head = b""
-        self._held: list[Batch] = []  # the open transaction, from its MULTI on
+        self._held: list[CommandBatch] = []  # the open transaction, from its MULTI on
         self._damage: AofFormatError | None = None
 
     async def feed(self, block: bytes) -> None:
@@ -262,13 +262,13 @@ class _FileReading:
             if begins_with_rdb:
                 self._rdb = self._replay.new_rdb_loader()
             else:
-                self._scanner = Scanner()
+                self._scanner = AofScanner()
         if self._rdb is not None:
             block = await self._feed_rdb(self._rdb, block)
         if self._scanner is not None and block and self._damage is None:
             try:
                 for item in self._scanner.feed(block):
-                    if type(item) is Batch:
+                    if type(item) is CommandBatch:
                         await self._run(item, self._scanner.multi_at)
             except AofFormatError as bad:
                 self._damage = bad
@@ -284,13 +284,13 @@ class _FileReading:
             return b""
         rest = rdb.rest
         self._end_rdb(rdb)
-        self._scanner = Scanner(self._fed_bytes - len(rest))
+        self._scanner = AofScanner(self._fed_bytes - len(rest))
         return rest
 
     def _bad_rdb(self, bad: RdbError) -> AofError:
         return AofError(f"Error reading the RDB part of the append only file {self._path}: {bad}")
 
-    async def _run(self, batch: Batch, multi_at: int | None) -> None:
+    async def _run(self, batch: CommandBatch, multi_at: int | None) -> None:
         """Runs the batch, but holds back the transaction that is still open, which starts at `multi_at`."""
         end = batch.end if multi_at is None else multi_at
         if end > batch.offset:
@@ -301,7 +301,7 @@ class _FileReading:
         if end <= batch.offset:
             self._held.append(batch)
         elif end < batch.end:
-            self._held.append(Batch(end, bytes(batch.data)[end - batch.offset :]))
+            self._held.append(CommandBatch(end, bytes(batch.data)[end - batch.offset :]))
 
     async def end(self) -> TornTail | None:
         """Returns None if the file is intact. Raises AofError."""
@@ -333,11 +333,11 @@ class _FileReading:
     def _end_rdb(self, rdb: RdbLoader) -> None:
         self._rdb = None
         self._replay.log_left_out(rdb, self._path)
-        self._replay.take_keyless(rdb)
+        self._replay.take_aux_data(rdb)
 
 
 async def load_directory(
-    directory: AofDirectory, loading: Loading, replay: Replay, *, cut_torn_tail: bool
+    directory: AofDirectory, loading: LoadProgress, replay: Replay, *, cut_torn_tail: bool
 ) -> bool:
     """Loads the files in the manifest; False if there is no AOF at all. The caller must end `loading`.
 

@@ -2,7 +2,7 @@ from node.client.client import Client
 from node.dispatch.dispatcher import Dispatcher
 from node.formats.aof_framing import LongCommand
 
-class Runner:
+class AofCommandRunner:
     def __init__(self, client: Client, dispatcher: Dispatcher) -> None: ...
     def run(
         self, data: bytes | LongCommand, at: int, end: int

@@ -14,7 +14,7 @@ cdef enum:
     COMMANDS_PER_RUN = 64
 
 
-cdef class Runner:
+cdef class AofCommandRunner:
     """Skips MULTI and EXEC: the caller passes a transaction only when it is known to be complete."""
 
     cdef Client _client

@@ -18,7 +18,7 @@ from itertools import chain, count
 
 from node.formats import aof_manifest as manifests
 from node.formats.aof_manifest import AofFile, Manifest
-from node.formats.aof_scan import AofFormatError, Batch, Request, Scanner
+from node.formats.aof_scan import AofFormatError, AofScanner, CommandBatch, Request
 from node.persistence.files import keep_aside, sync_directory
 
 BLOCK_BYTES = 1 << 20
@@ -37,11 +37,11 @@ def commands_behind(path: str, offset: int) -> Iterator[Request]:
 
 def _run_of_commands(data: mmap.mmap, offset: int) -> Generator[Request, None, int]:
     """Yields consecutive commands; returns the offset at which to search for more."""
-    scanner = Scanner(offset)
+    scanner = AofScanner(offset)
     try:
         for start in range(offset, len(data), BLOCK_BYTES):
             for item in scanner.feed(data[start : start + BLOCK_BYTES]):
-                if type(item) is Batch:
+                if type(item) is CommandBatch:
                     yield from item.commands
     except AofFormatError:
         pass

@@ -20,15 +20,15 @@ from node.config import table as directives
 from node.config.directive import ConfigError
 from node.context import NodeContext
 from node.dispatch.propagation import PropagationLog
-from node.formats.rdb.primitives import FieldExpiry
+from node.formats.rdb.primitives import RdbDialect
 from node.persistence import files
 from node.persistence.aof.commands import data_set_commands
 from node.persistence.aof.directory import AofDirectory
 from node.persistence.aof.errors import AofError
 from node.persistence.aof.rewrites import BackOff, RewriteFigures
-from node.persistence.aof.states import NEXT, Event, State
+from node.persistence.aof.states import NEXT, AofEvent, AofState
 from node.persistence.aof.writer import AofWriter
-from node.persistence.child import Child, ChildError, Forks, Reporter
+from node.persistence.child import Child, ChildError, ChildProcesses, Reporter
 from node.persistence.snapshot import Snapshots
 
 CHILD_KIND = "aof"
@@ -44,7 +44,7 @@ class Aof:
         context: NodeContext,
         *,
         propagation: PropagationLog,
-        forks: Forks,
+        forks: ChildProcesses,
         snapshots: Snapshots,
         writer: AofWriter,
         is_importing: Callable[[], bool],
@@ -65,7 +65,7 @@ class Aof:
             context.config[directives.APPENDFILENAME],
             context.log.notice,
         )
-        self.state = State.OFF
+        self.state = AofState.OFF
         self._child: Child | None = None
         self._nursery: trio.Nursery | None = None
         self.rewrites = RewriteFigures()
@@ -74,7 +74,7 @@ class Aof:
         self.base_bytes = 0
         context.config.on_change(directives.APPENDONLY, self._switch)
 
-    def _pass(self, event: Event) -> None:
+    def _pass(self, event: AofEvent) -> None:
         """Moves to the next state according to the transition table."""
         self.state = NEXT[self.state][event]
 
@@ -84,23 +84,23 @@ class Aof:
 
     def _pieces(self, as_rdb: bool, wrote: Callable[[int], None]) -> Iterator[bytes]:
         """The data set as RDB or as commands; `wrote` gets the number of newly written keys."""
-        field_expiry = FieldExpiry(self._config[directives.RDB_FIELD_EXPIRY])
+        dialect = RdbDialect(self._config[directives.RDB_FIELD_EXPIRY])
         if as_rdb:
-            return self._snapshots.pieces(aof_base=True, field_expiry=field_expiry, wrote=wrote)
+            return self._snapshots.pieces(aof_base=True, dialect=dialect, wrote=wrote)
         stamp_s = self._clock.now_ms // 1000 if self._config[directives.AOF_TIMESTAMP_ENABLED] else None
-        keyless = self._snapshots.keyless_commands()
-        return data_set_commands(self._databases, keyless, stamp_s, wrote, field_expiry)
+        aux_data = self._snapshots.aux_commands()
+        return data_set_commands(self._databases, aux_data, stamp_s, wrote, dialect)
 
     # Queries
 
     @property
     def is_on(self) -> bool:
-        return self.state is not State.OFF
+        return self.state is not AofState.OFF
 
     @property
     def holds_all(self) -> bool:
         """Whether the files would restore all data in memory after a crash of just this process."""
-        return self.state is State.ON
+        return self.state is AofState.ON
 
     @property
     def syncs_always(self) -> bool:
@@ -111,12 +111,12 @@ class Aof:
     @property
     def is_starting(self) -> bool:
         """Whether the first base is still being made: until then nothing on disk holds the data."""
-        return self.state is State.STARTING
+        return self.state is AofState.STARTING
 
     @property
     def is_first_base_coming(self) -> bool:
         """Whether the first base is scheduled or in progress. False after a failure: do not wait for it."""
-        return self.state is State.STARTING and (self.scheduled or self._child is not None)
+        return self.state is AofState.STARTING and (self.scheduled or self._child is not None)
 
     @property
     def rewriting(self) -> bool:
@@ -124,19 +124,19 @@ class Aof:
 
     def is_safe(self, fed: int) -> bool:
         """Whether the changes up to `fed`, an earlier `writer.fed`, would survive a power failure now."""
-        return self.state is State.ON and self.writer.synced.fed >= fed
+        return self.state is AofState.ON and self.writer.synced.fed >= fed
 
     def synced_offset(self) -> int | None:
         """The replication offset that is synced to disk; None without an AOF, 0 until the first base."""
-        if self.state is State.OFF:
+        if self.state is AofState.OFF:
             return None
-        if self.state is State.STARTING:
+        if self.state is AofState.STARTING:
             return 0
         return self.writer.synced.offset
 
     def write_all(self) -> None:
         """Writes out all that was fed. Raises AofError if there are no files yet, or the write fails."""
-        if self.state is not State.ON:
+        if self.state is not AofState.ON:
             raise AofError("There is no append-only file, or its first base file is not complete yet")
         if self._in_unit():
             raise AofError("A transaction or a migration is in progress, and its changes are in no file yet")
@@ -162,9 +162,9 @@ class Aof:
     def _has_grown(self) -> bool:
         config = self._config
         percentage = config[directives.AUTO_AOF_REWRITE_PERCENTAGE]
-        if self.state is State.STARTING:
+        if self.state is AofState.STARTING:
             return not self.back_off.holds()
-        if self.state is State.OFF or not percentage:
+        if self.state is AofState.OFF or not percentage:
             return False
         if self.writer.size_bytes <= config[directives.AUTO_AOF_REWRITE_MIN_SIZE]:
             return False
@@ -208,8 +208,8 @@ class Aof:
 
     def _begin_rewrite(self) -> None:
         self.directory.open()
-        first = self.state is State.STARTING
-        if self.state is State.ON:
+        first = self.state is AofState.STARTING
+        if self.state is AofState.ON:
             if refusal := self.writer.write_out():
                 raise AofError(f"pending changes could not be written first: {refusal}")
             self.writer.go_on_in(self.directory.new_increment("background rewrite"))
@@ -250,7 +250,7 @@ class Aof:
             self.rewrites.ended(not failure)
             if failure:
                 self.back_off.failed()
-                if self.state is State.STARTING:
+                if self.state is AofState.STARTING:
                     self._detach()
             else:
                 self.back_off.reset()
@@ -265,14 +265,14 @@ class Aof:
 
     def _install(self, path: str, suffix: str) -> str:
         """Makes a rewrite's file the base; returns an error message, or "" on success."""
-        first = self.state is State.STARTING
+        first = self.state is AofState.STARTING
         try:
             base_bytes = os.stat(path).st_size
-            self.directory.install_base(path, suffix, first=first, keep=int(self.state is not State.OFF))
+            self.directory.install_base(path, suffix, first=first, keep=int(self.state is not AofState.OFF))
         except (AofError, OSError) as failed:
             return str(failed)
-        self._pass(Event.REWRITTEN)
-        if self.state is State.ON:
+        self._pass(AofEvent.REWRITTEN)
+        if self.state is AofState.ON:
             self.base_bytes = self.writer.size_bytes = base_bytes + self.writer.increment_bytes
         if first:
             self.writer.notify_synced()
@@ -312,19 +312,19 @@ class Aof:
         self.writer.size_bytes = sum(size for _, size in sizes)
         self.base_bytes = sum(size for file, size in sizes if file is directory.manifest.base)
         self.writer.attach(appender)
-        self._pass(Event.LOADED)
+        self._pass(AofEvent.LOADED)
 
     def _detach(self) -> None:
         """Stops writing, and deletes the temporary increment that was to follow the first base."""
         self.writer.detach()
-        if self.state is State.STARTING:
+        if self.state is AofState.STARTING:
             self.directory.drop_temporary_increment()
 
     def _switch(self, on: bool) -> None:
         """CONFIG SET appendonly."""
-        if on and self.state is State.OFF:
+        if on and self.state is AofState.OFF:
             self._start()
-        elif not on and self.state is not State.OFF:
+        elif not on and self.state is not AofState.OFF:
             self._stop()
 
     def _start(self) -> None:
@@ -333,7 +333,7 @@ class Aof:
         except AofError as failed:
             self._log.warning(str(failed))
             raise ConfigError(f"Unable to turn on AOF: {failed}") from failed
-        self._pass(Event.SWITCHED_ON)
+        self._pass(AofEvent.SWITCHED_ON)
         self.back_off.reset()
         if self._child is not None:
             self._log.notice(
@@ -351,14 +351,14 @@ class Aof:
         try:
             self.rewrite()
         except AofError as failed:
-            self._pass(Event.SWITCHED_OFF)
+            self._pass(AofEvent.SWITCHED_OFF)
             raise ConfigError(f"Unable to turn on AOF: {failed}") from failed
 
     def _stop(self) -> None:
         self.writer.write_out()
         self._abandon_rewrite()
         self._detach()
-        self._pass(Event.SWITCHED_OFF)
+        self._pass(AofEvent.SWITCHED_OFF)
         self.scheduled = False
         self.writer.notify_synced()
 
@@ -371,11 +371,11 @@ class Aof:
 
     def start_anew(self) -> None:
         """Starts over with a new base, because the data set was replaced and the files no longer match it."""
-        if self.state is State.OFF:
+        if self.state is AofState.OFF:
             return
         self._abandon_rewrite()
         self._detach()
-        self._pass(Event.DATA_REPLACED)
+        self._pass(AofEvent.DATA_REPLACED)
         self.scheduled = True
 
     def close(self) -> None:

@@ -17,13 +17,13 @@ from collections.abc import Mapping
 from enum import Enum
 
 
-class State(Enum):
+class AofState(Enum):
     OFF = "off"
     STARTING = "starting"
     ON = "on"
 
 
-class Event(Enum):
+class AofEvent(Enum):
     LOADED = "the node has started with its files, or has made the first ones"
     SWITCHED_ON = "CONFIG SET appendonly yes"
     SWITCHED_OFF = "CONFIG SET appendonly no, or there was no starting"
@@ -31,25 +31,25 @@ class Event(Enum):
     DATA_REPLACED = "another data set took the place of the one that the files hold"
 
 
-NEXT: Mapping[State, Mapping[Event, State]] = {
-    State.OFF: {
-        Event.LOADED: State.ON,
-        Event.SWITCHED_ON: State.STARTING,
-        Event.SWITCHED_OFF: State.OFF,
-        Event.REWRITTEN: State.OFF,
-        Event.DATA_REPLACED: State.OFF,
+NEXT: Mapping[AofState, Mapping[AofEvent, AofState]] = {
+    AofState.OFF: {
+        AofEvent.LOADED: AofState.ON,
+        AofEvent.SWITCHED_ON: AofState.STARTING,
+        AofEvent.SWITCHED_OFF: AofState.OFF,
+        AofEvent.REWRITTEN: AofState.OFF,
+        AofEvent.DATA_REPLACED: AofState.OFF,
     },
-    State.STARTING: {
-        Event.SWITCHED_ON: State.STARTING,
-        Event.SWITCHED_OFF: State.OFF,
-        Event.REWRITTEN: State.ON,
-        Event.DATA_REPLACED: State.STARTING,
+    AofState.STARTING: {
+        AofEvent.SWITCHED_ON: AofState.STARTING,
+        AofEvent.SWITCHED_OFF: AofState.OFF,
+        AofEvent.REWRITTEN: AofState.ON,
+        AofEvent.DATA_REPLACED: AofState.STARTING,
     },
-    State.ON: {
-        Event.SWITCHED_ON: State.ON,
-        Event.SWITCHED_OFF: State.OFF,
-        Event.REWRITTEN: State.ON,
-        Event.DATA_REPLACED: State.STARTING,
+    AofState.ON: {
+        AofEvent.SWITCHED_ON: AofState.ON,
+        AofEvent.SWITCHED_OFF: AofState.OFF,
+        AofEvent.REWRITTEN: AofState.ON,
+        AofEvent.DATA_REPLACED: AofState.STARTING,
     },
 }
 """LOADED happens once, while the AOF is off."""

@@ -35,14 +35,14 @@ from node.context import NodeContext
 from node.dispatch.propagation import PropagationLog, Sink
 from node.persistence.aof.appender import Appender
 from node.persistence.aof.buffer import AofBuffer
-from node.persistence.child import Forks
+from node.persistence.child import ChildProcesses
 
 SYNC_PERIOD_S = 1.0
 POSTPONED_MAX_S = 2.0
 ERROR_LOG_PERIOD_S = 30.0
 
 
-class Position(NamedTuple):
+class AofPosition(NamedTuple):
     """A position in the log: commands fed since startup, and the matching replication offset."""
 
     fed: int
@@ -61,7 +61,7 @@ class AofWriter(AofBuffer):
         self,
         context: NodeContext,
         *,
-        forks: Forks,
+        forks: ChildProcesses,
         propagation: PropagationLog,
         faults: Faults,
         stream: Sink,
@@ -78,7 +78,7 @@ class AofWriter(AofBuffer):
         self._stream = stream
         self._is_replica = is_replica
         self.on_synced: list[Callable[[], None]] = []
-        self._synced = Position(0, 0)
+        self._synced = AofPosition(0, 0)
         self._retired: list[Appender] = []  # to be synced and closed
         self._fsync = "everysec"
         self._is_durable = self._may_postpone = False
@@ -114,8 +114,8 @@ class AofWriter(AofBuffer):
         )
 
     @property
-    def _written(self) -> Position:
-        return Position(self.written_fed, self.written_offset)
+    def _written(self) -> AofPosition:
+        return AofPosition(self.written_fed, self.written_offset)
 
     # Writing
 
@@ -236,7 +236,7 @@ class AofWriter(AofBuffer):
                 self._sync_soon()
             self._loop.end_turn()
 
-    def _synced_up_to(self, position: Position) -> None:
+    def _synced_up_to(self, position: AofPosition) -> None:
         if position.fed >= self._synced.fed:
             self._synced = position
         self.notify_synced()
@@ -270,10 +270,10 @@ class AofWriter(AofBuffer):
     # Queries
 
     @property
-    def synced(self) -> Position:
+    def synced(self) -> AofPosition:
         """The position up to which all changes would survive a power failure."""
         if self._synced.fed == self.fed:
-            return Position(self.fed, self._stream.offset)  # the stream since then changed no data
+            return AofPosition(self.fed, self._stream.offset)  # the stream since then changed no data
         return self._synced
 
     @property
@@ -311,7 +311,7 @@ class AofWriter(AofBuffer):
         """Starts writing changes to this file; all earlier changes are safe in other files."""
         self.appender = appender
         self.begin_file()
-        self._synced = Position(self.fed, self._stream.offset)
+        self._synced = AofPosition(self.fed, self._stream.offset)
         self.written_fed, self.written_offset = self._synced
         if self not in self._propagation.sinks:
             self._propagation.sinks.append(self)

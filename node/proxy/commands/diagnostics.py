@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from itertools import accumulate
 
-from node.observe.latency import Event
+from node.observe.latency import LatencyEvent
 from node.proxy.commands.survey import Survey, name_of, replies_of, sending, surveys
 from node.proxy.forwarding.frames import elements, text
-from node.proxy.sessions.gathering import Cluster, least_of
+from node.proxy.sessions.gathering import ClusterClient, least_of
 from node.proxy.sessions.handlers import gathers
 from node.resp.encode import OK, Encoder, array, bulk, integer
 
@@ -95,7 +95,7 @@ async def _latest_spikes(survey: Survey, argv: list[bytes]) -> bytes:
 
 @surveys(b"LATENCY|HISTORY")
 async def _spikes(survey: Survey, argv: list[bytes]) -> bytes:
-    event = Event()
+    event = LatencyEvent()
     for spike in sorted(list(map(_number, elements(each))) for each in await _entries(survey, argv)):
         event.add(*spike)
     return array([array(list(map(integer, spike))) for spike in event.spikes])
@@ -107,7 +107,7 @@ async def _forget_spikes(survey: Survey, argv: list[bytes]) -> bytes:
 
 
 @gathers(b"LATENCY|HISTOGRAM")
-async def _histograms(cluster: Cluster, argv: list[bytes]) -> bytes:
+async def _histograms(cluster: ClusterClient, argv: list[bytes]) -> bytes:
     calls: dict[bytes, Counter[int]] = defaultdict(Counter)  # by command and bucket
     for reply in await cluster.ask_shards(argv):
         for name, about in _fields(reply).items():
@@ -139,7 +139,7 @@ async def _reports(survey: Survey, argv: list[bytes]) -> bytes:
 
 
 @gathers(b"MEMORY|STATS")
-async def _memory(cluster: Cluster, argv: list[bytes]) -> bytes:
+async def _memory(cluster: ClusterClient, argv: list[bytes]) -> bytes:
     encoder = cluster.encoder
     total = _added(encoder, await cluster.ask_shards(argv))
 
@@ -170,10 +170,10 @@ def _added(encoder: Encoder, maps: list[bytes]) -> dict[bytes, bytes]:
 
 
 @gathers(b"LASTSAVE")
-async def _oldest_save(cluster: Cluster, argv: list[bytes]) -> bytes:
+async def _oldest_save(cluster: ClusterClient, argv: list[bytes]) -> bytes:
     return least_of(await cluster.ask_shards(argv))
 
 
 @gathers(b"ROLE")
-async def _role(_cluster: Cluster, _argv: list[bytes]) -> bytes:
+async def _role(_cluster: ClusterClient, _argv: list[bytes]) -> bytes:
     return array([bulk(b"master"), integer(0), array([])])

@@ -20,7 +20,7 @@ from node.config import table as directives
 from node.observe.info import GATHERED, SHARE, title_of
 from node.proxy.commands import info_fields
 from node.proxy.commands.info_fields import NEVER_RESET, OFFSET, Report, Section
-from node.proxy.commands.survey import Answer, Survey, call, work_of
+from node.proxy.commands.survey import NodeReply, Survey, call, work_of
 from node.proxy.forwarding.frames import text
 from node.proxy.forwarding.reply_order import Place
 from node.proxy.peers.pool import PoolLink
@@ -68,7 +68,7 @@ async def _info(survey: Survey, argv: list[bytes]) -> bytes:
         await last.ended.wait()
         if last.is_reusable:
             return survey.encoder.verbatim(last.text())
-    gathering = Gathering(survey, argv)
+    gathering = InfoCollector(survey, argv)
     if may_share:
         deps.last_info = gathering
         deps.info_due_s = min(max(deps.info_due_s, now_s), now_s + BURST * INTERVAL_S) + INTERVAL_S
@@ -79,7 +79,7 @@ async def _info(survey: Survey, argv: list[bytes]) -> bytes:
     return survey.encoder.verbatim(gathering.text())
 
 
-class Gathering:
+class InfoCollector:
     """The nodes' reports for one request."""
 
     def __init__(self, survey: Survey, argv: list[bytes]) -> None:
@@ -92,7 +92,7 @@ class Gathering:
         self._primaries = set(survey.deps.state.voters())
         self._of_all = [name for name in names if name in _OF_ALL_NODES]
         self._of_primaries = [name for name in names if name in _OF_PRIMARIES]
-        self._reports: list[tuple[Answer, Report]] = []
+        self._reports: list[tuple[NodeReply, Report]] = []
         self._missing: set[Member] = set()
         self._text, self._counted = b"", (-1, -1)
         self.ended = trio.Event()
@@ -107,7 +107,7 @@ class Gathering:
         answers = await survey.ask(linked, self._ask, is_brief=not is_slow)
         if me in asked - linked:
             own = survey.deps.info.reply(self._sections(me, is_native=True), survey.encoder)
-            answers.append(Answer(me, True, own))
+            answers.append(NodeReply(me, True, own))
         is_refused = any(each.reply.startswith(b"-") for each in answers)
         answers = [each for each in answers if not each.reply.startswith(b"-")]
         self._reports = [(each, info_fields.parse(text(each.reply))) for each in answers]

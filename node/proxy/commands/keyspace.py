@@ -27,7 +27,7 @@ from node.proxy.peers.pool import NoLinkError, PoolLink
 from node.proxy.peers.refusals import refusal_in
 from node.proxy.peers.retries import UNKNOWN
 from node.proxy.peers.topology import Address
-from node.proxy.sessions.gathering import Cluster, PartFailedError, checked, union_of
+from node.proxy.sessions.gathering import ClusterClient, PartFailedError, checked, union_of
 from node.proxy.sessions.handlers import gathers
 from node.resp.encode import OK, command, integer
 
@@ -49,13 +49,13 @@ class _Sweep:
     """Runs one request on all shards; an empty one only finds them. The methods raise PartFailedError."""
 
     def __init__(
-        self, cluster: Cluster, argv: list[bytes], *, with_digests: bool = False, harmless: bytes = b""
+        self, cluster: ClusterClient, argv: list[bytes], *, with_digests: bool = False, harmless: bytes = b""
     ) -> None:
         self._cluster = cluster
         self._requests = [command(argv)] if argv else []
         self._with_digests = with_digests
         self._harmless = harmless
-        self._patience = cluster.courier.patience()
+        self._retry_budget = cluster.sender.retry_budget()
         self._fenced: set[PoolLink] = set()
         self.owners: list[_Part] = []
         self.importers: list[_Part] = []
@@ -66,7 +66,7 @@ class _Sweep:
         return self.owners + self.importers
 
     async def pause(self) -> None:
-        if not await self._cluster.courier.pause(self._cluster.pool, self._patience):
+        if not await self._cluster.sender.pause(self._cluster.pool, self._retry_budget):
             raise PartFailedError(_NOT_SERVED)
 
     async def attempt(self) -> bool:
@@ -86,9 +86,9 @@ class _Sweep:
     async def _fence(self, primaries: list[Address]) -> bool:
         """Goes in the same order as transactions do. False if a node has failed to answer."""
         cluster = self._cluster
-        request = cluster.pool.requests.encode(b"_RESERVE", b"FENCE", b"%d" % cluster.courier.lease_ms())
+        request = cluster.pool.requests.encode(b"_RESERVE", b"FENCE", b"%d" % cluster.sender.lease_ms())
         for node in sorted(primaries, key=cluster.topology.node_ids().__getitem__):
-            link = await cluster.courier.reach(cluster.pool, node, self._patience)
+            link = await cluster.sender.reach(cluster.pool, node, self._retry_budget)
             if link is None:
                 return False
             if isinstance(link, PoolLink) and link.is_native:
@@ -132,7 +132,7 @@ class _Sweep:
     async def _ask(self, node: Address, imported: list[bytes]) -> _Part:
         """Runs the request at one node. Also raises NoLinkError."""
         cluster, requests = self._cluster, self._requests
-        link = await cluster.courier.reach(cluster.pool, node, self._patience)
+        link = await cluster.sender.reach(cluster.pool, node, self._retry_budget)
         if link is None or isinstance(link, bytes):
             raise NoLinkError(link)
         if link.is_native:
@@ -162,7 +162,7 @@ class _Sweep:
 
 
 @gathers(b"DBSIZE")
-async def _dbsize(cluster: Cluster, argv: list[bytes]) -> bytes:
+async def _dbsize(cluster: ClusterClient, argv: list[bytes]) -> bytes:
     sweep = _Sweep(cluster, argv, with_digests=True)
     moving = {digest for part in await sweep.complete() for digest in part.digests}
     counts = [int(part.reply[1:]) if part.key_count is None else part.key_count for part in sweep.owners]
@@ -170,12 +170,12 @@ async def _dbsize(cluster: Cluster, argv: list[bytes]) -> bytes:
 
 
 @gathers(b"KEYS")
-async def _keys(cluster: Cluster, argv: list[bytes]) -> bytes:
+async def _keys(cluster: ClusterClient, argv: list[bytes]) -> bytes:
     return union_of([part.reply for part in await _Sweep(cluster, argv).complete()])
 
 
 @gathers(b"RANDOMKEY")
-async def _randomkey(cluster: Cluster, argv: list[bytes]) -> bytes:
+async def _randomkey(cluster: ClusterClient, argv: list[bytes]) -> bytes:
     parts = [part for part in await _Sweep(cluster, argv).complete() if part.reply != cluster.encoder.null]
     if not parts:
         return cluster.encoder.null
@@ -184,11 +184,11 @@ async def _randomkey(cluster: Cluster, argv: list[bytes]) -> bytes:
 
 
 @gathers(b"FLUSHDB", b"FLUSHALL")
-async def _flush(cluster: Cluster, argv: list[bytes]) -> bytes:
+async def _flush(cluster: ClusterClient, argv: list[bytes]) -> bytes:
     return (await change_every_shard(cluster, argv))[0]
 
 
-async def change_every_shard(cluster: Cluster, argv: list[bytes], harmless: bytes = b"") -> list[bytes]:
+async def change_every_shard(cluster: ClusterClient, argv: list[bytes], harmless: bytes = b"") -> list[bytes]:
     """Runs a request that may be repeated. Raises PartFailedError for any error but `harmless`.
 
     Each attempt waits until all shards answer, so that an outage does not flush the others again and again.

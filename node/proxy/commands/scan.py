@@ -16,8 +16,8 @@ from node.engine.core.crc16 import key_slot
 from node.proxy.forwarding.frames import elements, text
 from node.proxy.forwarding.routing import slot_tag
 from node.proxy.peers.requests import DISABLED
-from node.proxy.peers.retries import Parcel
-from node.proxy.sessions.gathering import Cluster, PartFailedError
+from node.proxy.peers.retries import SlotRequest
+from node.proxy.sessions.gathering import ClusterClient, PartFailedError
 from node.proxy.sessions.handlers import gathers
 from node.resp.encode import array, bulk
 
@@ -29,7 +29,7 @@ _NEEDS_SHOAL = b"-ERR SCAN on a proxy port needs Shoal on every primary\r\n"
 
 
 @gathers(b"SCAN")
-async def scan(cluster: Cluster, argv: list[bytes]) -> bytes:
+async def scan(cluster: ClusterClient, argv: list[bytes]) -> bytes:
     if not argv[1].isdigit() or len(argv[1]) > 20 or int(argv[1]) >= 1 << 64:
         return b"-ERR invalid cursor\r\n"
     cursor, options, count = await _as_text(cluster, int(argv[1])), argv[2:], _FIRST_COUNT
@@ -47,12 +47,12 @@ async def scan(cluster: Cluster, argv: list[bytes]) -> bytes:
         options, count = [*argv[2:], b"COUNT", b"%d" % count], count * _COUNT_FACTOR
 
 
-async def _step(cluster: Cluster, cursor: bytes, options: list[bytes]) -> tuple[bytes, list[bytes]]:
+async def _step(cluster: ClusterClient, cursor: bytes, options: list[bytes]) -> tuple[bytes, list[bytes]]:
     """The next cursor and the encoded keys. Raises PartFailedError."""
     request = cluster.pool.requests.encode(b"CLUSTERSCAN", b"!" + cursor, *options)
     # While a slot moves key by key, neither node has all its keys.
-    parcel = Parcel(key_slot(cursor), request, follows_ask=False)
-    reply = (await cluster.courier.deliver(cluster.pool, parcel)).reply
+    slot_request = SlotRequest(key_slot(cursor), request, follows_ask=False)
+    reply = (await cluster.sender.deliver(cluster.pool, slot_request)).reply
     if reply.startswith(b"-"):
         is_unknown = reply.startswith(b"-ERR unknown command") and DISABLED not in reply
         raise PartFailedError(_NEEDS_SHOAL if is_unknown else reply)
@@ -74,7 +74,7 @@ def _as_number(slot: int, mark: bytes, order: int) -> int:
     return ((checksum << length | index) * (_ORDER_BITS + 1) + length) * SLOT_COUNT + slot
 
 
-async def _as_text(cluster: Cluster, number: int) -> bytes:
+async def _as_text(cluster: ClusterClient, number: int) -> bytes:
     """Inside a slot, a short step from its start reveals the owner's mark."""
     rest, slot = divmod(number, SLOT_COUNT)
     rest, length = divmod(rest, _ORDER_BITS + 1)

@@ -8,8 +8,8 @@ import trio
 
 from node.base.errors import CommandError
 from node.proxy.commands.keyspace import change_every_shard
-from node.proxy.peers.retries import Parcel
-from node.proxy.sessions.gathering import Cluster, Gather, PartFailedError, least_of
+from node.proxy.peers.retries import SlotRequest
+from node.proxy.sessions.gathering import ClusterClient, Gather, PartFailedError, least_of
 from node.proxy.sessions.handlers import gathers, serves
 from node.proxy.sessions.session import Plan, Session
 from node.registry.command import Command
@@ -20,41 +20,41 @@ _NOT_FOUND = b"-ERR Library not found\r\n"
 _PARTLY_LOADED = b"-UNCONFIRMED Not every shard has loaded the library. Repeat the request with REPLACE: "
 
 
-async def _tell_slotless(cluster: Cluster, argv: list[bytes], *, with_replicas: bool) -> list[bytes]:
+async def _tell_slotless(cluster: ClusterClient, argv: list[bytes], *, with_replicas: bool) -> list[bytes]:
     """Sends a request to the nodes that may get slots later. Returns the replies that come in time."""
     others = cluster.topology.others(with_replicas=with_replicas)
-    return await cluster.courier.try_all(cluster.pool, others, command(argv), SLOTLESS_TIMEOUT_S)
+    return await cluster.sender.try_all(cluster.pool, others, command(argv), SLOTLESS_TIMEOUT_S)
 
 
 @gathers(b"SCRIPT|LOAD", b"SCRIPT|FLUSH", b"FUNCTION|FLUSH")
-async def _everywhere(cluster: Cluster, argv: list[bytes]) -> bytes:
+async def _everywhere(cluster: ClusterClient, argv: list[bytes]) -> bytes:
     replies = await change_every_shard(cluster, argv)
     await _tell_slotless(cluster, argv, with_replicas=not cluster.is_write)
     return replies[0]
 
 
 @gathers(b"SCRIPT|EXISTS")
-async def _exists(cluster: Cluster, argv: list[bytes]) -> bytes:
+async def _exists(cluster: ClusterClient, argv: list[bytes]) -> bytes:
     return least_of(await cluster.ask_shards(argv))
 
 
 @gathers(b"SCRIPT|SHOW", b"FUNCTION|LIST", b"FUNCTION|DUMP")
-async def _at_first_shard(cluster: Cluster, argv: list[bytes]) -> bytes:
+async def _at_first_shard(cluster: ClusterClient, argv: list[bytes]) -> bytes:
     return (await cluster.ask_slots({0: argv}))[0]
 
 
 @gathers(b"FUNCTION|LOAD")
-async def _load_library(cluster: Cluster, argv: list[bytes]) -> bytes:
+async def _load_library(cluster: ClusterClient, argv: list[bytes]) -> bytes:
     return await _add_libraries(cluster, argv, [*argv[:2], b"REPLACE", argv[-1]])
 
 
 @gathers(b"FUNCTION|RESTORE")
-async def _restore_libraries(cluster: Cluster, argv: list[bytes]) -> bytes:
+async def _restore_libraries(cluster: ClusterClient, argv: list[bytes]) -> bytes:
     is_flush = argv[-1].upper() == b"FLUSH"
     return await _add_libraries(cluster, argv, argv if is_flush else [*argv[:3], b"REPLACE"])
 
 
-async def _add_libraries(cluster: Cluster, argv: list[bytes], replacing: list[bytes]) -> bytes:
+async def _add_libraries(cluster: ClusterClient, argv: list[bytes], replacing: list[bytes]) -> bytes:
     """Adds function libraries on all shards.
 
     One shard decides whether the request succeeds, so that of two clients only one adds a library.
@@ -69,7 +69,7 @@ async def _add_libraries(cluster: Cluster, argv: list[bytes], replacing: list[by
 
 
 @gathers(b"FUNCTION|DELETE")
-async def _delete_library(cluster: Cluster, argv: list[bytes]) -> bytes:
+async def _delete_library(cluster: ClusterClient, argv: list[bytes]) -> bytes:
     replies = await change_every_shard(cluster, argv, harmless=_NOT_FOUND)
     await _tell_slotless(cluster, argv, with_replicas=False)
     return OK if OK in replies else _NOT_FOUND
@@ -78,22 +78,22 @@ async def _delete_library(cluster: Cluster, argv: list[bytes]) -> bytes:
 # Commands about the running script
 
 
-async def _kill(cluster: Cluster, argv: list[bytes]) -> bytes:
+async def _kill(cluster: ClusterClient, argv: list[bytes]) -> bytes:
     replies: list[bytes] = []
 
-    async def kill_at(parcel: Parcel) -> None:
-        replies.append((await cluster.courier.deliver(cluster.pool, parcel)).reply)
+    async def kill_at(slot_request: SlotRequest) -> None:
+        replies.append((await cluster.sender.deliver(cluster.pool, slot_request)).reply)
         if OK in replies:
             nursery.cancel_scope.cancel()
 
     async with trio.open_nursery() as nursery:
         for slot in cluster.topology.shard_slots() or [0]:
-            nursery.start_soon(kill_at, Parcel(slot, command(argv)))
+            nursery.start_soon(kill_at, SlotRequest(slot, command(argv)))
         replies.extend(await _tell_slotless(cluster, argv, with_replicas=True))
     return OK if OK in replies else min(replies, key=lambda reply: reply.startswith(b"-NOTBUSY"))
 
 
-async def _stats(cluster: Cluster, argv: list[bytes]) -> bytes:
+async def _stats(cluster: ClusterClient, argv: list[bytes]) -> bytes:
     """The reply of a shard that runs a function, if any does."""
     return max(await cluster.ask_shards(argv), key=len)
 

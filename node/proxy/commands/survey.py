@@ -17,7 +17,7 @@ from node.base.errors import CommandError
 from node.client.client import Client
 from node.proxy.peers.pool import NoLinkError, PoolLink
 from node.proxy.sessions.base import ServerDeps
-from node.proxy.sessions.gathering import Cluster, PartFailedError, checked
+from node.proxy.sessions.gathering import ClusterClient, PartFailedError, checked
 from node.proxy.sessions.handlers import serves
 from node.proxy.sessions.session import Plan, Session, Work
 from node.registry.command import Command
@@ -28,7 +28,7 @@ BRIEF_TIMEOUT_S = 1.0  # for requests that can do without a node
 SILENT_S, SILENT_TIMEOUT_S = 5.0, 0.1  # for so long after a node has timed out, such requests wait even less
 
 
-class Answer(NamedTuple):
+class NodeReply(NamedTuple):
     member: Member
     is_native: bool  # as in `PoolLink`
     reply: bytes
@@ -52,7 +52,7 @@ def sending(argv: list[bytes]) -> Ask:
 class Survey:
     """One request of one client. `silent` has the nodes that did not answer in time."""
 
-    def __init__(self, deps: ServerDeps, client: Client, cmd: Command, cluster: Cluster) -> None:
+    def __init__(self, deps: ServerDeps, client: Client, cmd: Command, cluster: ClusterClient) -> None:
         self.deps = deps
         self.client = client
         self.command = cmd
@@ -61,15 +61,15 @@ class Survey:
         self.members = [each for each in deps.state.members.values() if not each.handshake]
         self.silent: list[Member] = []
 
-    async def ask(self, members: Iterable[Member], ask: Ask, *, is_brief: bool = False) -> list[Answer]:
+    async def ask(self, members: Iterable[Member], ask: Ask, *, is_brief: bool = False) -> list[NodeReply]:
         """Asks them side by side, and returns the answers in the order of their node IDs."""
-        answers: list[Answer] = []
+        answers: list[NodeReply] = []
         async with trio.open_nursery() as nursery:
             for member in members:
                 nursery.start_soon(self._ask_one, member, ask, is_brief, answers)
         return sorted(answers, key=lambda each: each.member.node_id)
 
-    async def _ask_one(self, member: Member, ask: Ask, is_brief: bool, answers: list[Answer]) -> None:
+    async def _ask_one(self, member: Member, ask: Ask, is_brief: bool, answers: list[NodeReply]) -> None:
         if (node := self.cluster.topology.address_of_node(member.node_id)) is None:
             return
         silent_until_s = self.deps.silent_until_s
@@ -78,10 +78,10 @@ class Survey:
         with trio.move_on_after(brief_s if is_brief else TIMEOUT_S):
             try:
                 link = await self.cluster.pool.link_to(node, self.client)
-                answers.append(Answer(member, link.is_native, await ask(member, link)))
+                answers.append(NodeReply(member, link.is_native, await ask(member, link)))
             except NoLinkError as failed:
                 if failed.reply is not None:
-                    answers.append(Answer(member, False, failed.reply))
+                    answers.append(NodeReply(member, False, failed.reply))
                 elif member.myself or member.run is not None:  # the bus still reaches it
                     self.silent.append(member)
             silent_until_s.pop(member.node_id, None)
@@ -105,13 +105,13 @@ class Survey:
         self.require_all()
         return replies
 
-    async def catch_up(self, answers: Iterable[Answer]) -> None:
+    async def catch_up(self, answers: Iterable[NodeReply]) -> None:
         """Waits until the nodes that gave these answers have the same shared state as this one."""
         peers = [each.member.node_id for each in answers if each.is_native and not each.member.myself]
         await self.deps.shared.catch_up(peers)
 
 
-def replies_of(answers: list[Answer]) -> list[bytes]:
+def replies_of(answers: list[NodeReply]) -> list[bytes]:
     """Returns the replies, except of other servers that lack the command. Raises PartFailedError."""
     return checked([each.reply for each in answers if each.is_native or not each.reply.startswith(_LACKING)])
 
@@ -127,7 +127,7 @@ Handler = Callable[[Survey, list[bytes]], Awaitable[bytes]]
 
 
 def work_of(handler: Handler, session: Session, cmd: Command, argv: list[bytes]) -> Work:
-    async def gather(cluster: Cluster, argv: list[bytes]) -> bytes:
+    async def gather(cluster: ClusterClient, argv: list[bytes]) -> bytes:
         try:
             return await handler(Survey(session.server, session.client, cmd, cluster), argv)
         except CommandError as refused:

@@ -1,8 +1,8 @@
 from node.client.client import Client
 from node.client.table import ClientTable
 from node.proxy.forwarding.reply_order import ReplyOrder
-from node.proxy.peers.requests import Requests
-from node.proxy.sessions.transactions import Watch
+from node.proxy.peers.requests import InternalRequests
+from node.proxy.sessions.transactions import WatchedKeys
 
 def slot_tag(slot: int) -> bytes: ...
 
@@ -27,7 +27,12 @@ class Routing(ReplyOrder):
     skips_tracking: bool
     is_in_rounds: bool
     tracked_requests: int
-    watch: Watch | None
+    watch: WatchedKeys | None
     def __init__(
-        self, client: Client, clients: ClientTable, owners: Owners, written: WrittenSlots, requests: Requests
+        self,
+        client: Client,
+        clients: ClientTable,
+        owners: Owners,
+        written: WrittenSlots,
+        requests: InternalRequests,
     ) -> None: ...

@@ -28,7 +28,7 @@ from node.proxy.forwarding.routing import NumberedLinks
 from node.proxy.peers.acceptor import LINKS, Acceptor, challenge_prefix
 from node.proxy.peers.login import Login
 from node.proxy.peers.refusals import UNPROVEN_LOGIN
-from node.proxy.peers.requests import Requests
+from node.proxy.peers.requests import InternalRequests
 from node.proxy.peers.topology import SELF, Address, Topology
 from node.resp.stream import LinkError, connect
 from node.tls.contexts import Tls
@@ -58,7 +58,7 @@ class NoLinkError(Exception):
 
 
 class PoolLink(Link):
-    pool: Pool
+    pool: LinkPool
     node: Address
     _awaited: trio.Event | None = None
     was_ready = False
@@ -96,7 +96,7 @@ class PoolLink(Link):
             duplicate.shutdown(socket.SHUT_WR)
 
 
-class Attempts(dict[Address, tuple[trio.Event, list[NoLinkError]]]):
+class ConnectAttempts(dict[Address, tuple[trio.Event, list[NoLinkError]]]):
     """The attempts to connect that are under way."""
 
     async def share(self, node: Address, attempt: Callable[[], Awaitable[None]]) -> None:
@@ -118,7 +118,7 @@ class Attempts(dict[Address, tuple[trio.Event, list[NoLinkError]]]):
             done.set()
 
 
-class Links:
+class LinkManager:
     """Opens links and trunks, and has all that are open."""
 
     def __init__(
@@ -129,7 +129,7 @@ class Links:
         tls: Tls,
         cluster: Cluster,
         topology: Topology,
-        requests: Requests,
+        requests: InternalRequests,
     ) -> None:
         self._config = context.config
         self._loop = context.loop
@@ -143,9 +143,9 @@ class Links:
         self._plain: set[PoolLink] = set()
         self._trunks: dict[Address, Trunk] = {}
         self._plain_until_ms: dict[Address, int] = {}
-        self._attempts = Attempts()
+        self._attempts = ConnectAttempts()
 
-    def open_native(self, pool: Pool, node: Address, client: Client) -> PoolLink | None:
+    def open_native(self, pool: LinkPool, node: Address, client: Client) -> PoolLink | None:
         """Opens a link without waiting; None if there is no trunk to the node."""
         if node == SELF:
             stream, far_end = Stream.pair()
@@ -160,7 +160,7 @@ class Links:
         self.open.add(link)
         return link
 
-    async def connect(self, pool: Pool, node: Address, client: Client) -> PoolLink:
+    async def connect(self, pool: LinkPool, node: Address, client: Client) -> PoolLink:
         """Opens a link, which has yet to send the requests of its `Login`. Raises NoLinkError."""
         while (link := self.open_native(pool, node, client)) is None:
             if self._clients.clock.update_steady() < self._plain_until_ms.get(node, 0):
@@ -170,12 +170,12 @@ class Links:
             await self._attempts.share(node, partial(self._open_trunk, pool, node, client))
         return link
 
-    def _new_link(self, pool: Pool, node: Address, client: Client) -> PoolLink:
+    def _new_link(self, pool: LinkPool, node: Address, client: Client) -> PoolLink:
         link = PoolLink(next(self._clients.next_ids), client.databases, client.changes, client.served)
         link.pool, link.node = pool, node
         return link
 
-    async def _open_trunk(self, pool: Pool, node: Address, client: Client) -> None:
+    async def _open_trunk(self, pool: LinkPool, node: Address, client: Client) -> None:
         """Opens a trunk, or learns that the node takes none. Raises NoLinkError."""
         try:
             self.requests.require(b"HELLO")  # the other node's error would quote a plain link's password
@@ -213,7 +213,7 @@ class Links:
         if link.closing or not answered.is_set():
             raise NoLinkError
 
-    async def _open_plain(self, pool: Pool, node: Address, client: Client) -> PoolLink:
+    async def _open_plain(self, pool: LinkPool, node: Address, client: Client) -> PoolLink:
         link = self._new_link(pool, node, client)
         link.address = f"{node[0]}:{node[1]}".encode()
         link.last_seen_ms = self._clients.clock.update_steady()
@@ -284,21 +284,25 @@ class Links:
                 link.close("idle")
 
 
-class Listener(NamedTuple):
+class PoolCallbacks(NamedTuple):
     """What the owner of a pool learns of its links."""
 
     pushed: Callable[[PoolLink, bytes], None]
     lost: Callable[[PoolLink], None]
 
 
-class Pool(NumberedLinks):
+class LinkPool(NumberedLinks):
     """A client's links, at most one to each node.
 
     `links` are those that are ready. Given its `client`, `ready_for` opens native links by itself.
     """
 
     def __init__(
-        self, links: Links, login: Login, listener: Listener | None = None, client: Client | None = None
+        self,
+        links: LinkManager,
+        login: Login,
+        listener: PoolCallbacks | None = None,
+        client: Client | None = None,
     ) -> None:
         self._all = links
         self._client = client
@@ -306,7 +310,7 @@ class Pool(NumberedLinks):
         self.login = login
         self.listener = listener
         self.links: dict[Address, PoolLink] = {}
-        self._attempts = Attempts()
+        self._attempts = ConnectAttempts()
         self._was_refused = False
         self.is_closed = False
 

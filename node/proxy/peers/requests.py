@@ -7,14 +7,14 @@ this node's names.
 from __future__ import annotations
 
 from node.base.errors import CommandError
-from node.registry.registry import Table
+from node.registry.registry import CommandTable
 from node.resp.encode import command
 
 DISABLED = b" (disabled by rename-command)"
 
 
-class Requests:
-    def __init__(self, table: Table) -> None:
+class InternalRequests:
+    def __init__(self, table: CommandTable) -> None:
         self._table = table
         self.greeting = self.encode(b"HELLO")  # every user may send it, and it changes nothing
         self.asking = self.encode(b"ASKING")

@@ -16,7 +16,7 @@ import trio
 from node.client.client import Client
 from node.config import table as directives
 from node.config.config import Config
-from node.proxy.peers.pool import NoLinkError, Pool, PoolLink
+from node.proxy.peers.pool import LinkPool, NoLinkError, PoolLink
 from node.proxy.peers.refusals import Refusal, outcome, refusal_in
 from node.proxy.peers.topology import Address, Topology
 
@@ -31,7 +31,7 @@ LEASES_PER_TIMEOUT, LEASE_MS_MIN = 10, 500
 _LOGIN_REFUSED = (b"-WRONGPASS", b"-NOAUTH")
 
 
-class Parcel(NamedTuple):
+class SlotRequest(NamedTuple):
     """An encoded request. A transaction has several replies."""
 
     slot: int
@@ -41,7 +41,7 @@ class Parcel(NamedTuple):
     follows_ask: bool = True
 
 
-class Receipt(NamedTuple):
+class SlotReply(NamedTuple):
     """The final reply to a request.
 
     `link` has given the reply; None if the reply is the proxy's own error.
@@ -52,7 +52,7 @@ class Receipt(NamedTuple):
 
 
 @dataclass(slots=True)
-class Patience:
+class RetryBudget:
     """How much longer a request may wait. `changed` is the topology's event as of its last pause."""
 
     left_s: float
@@ -60,7 +60,7 @@ class Patience:
     pause_s: float = PAUSE_S_MIN
 
 
-class Courier:
+class RetryingSender:
     """Works for one client. Once `is_stopped`, `deliver` sends nothing more."""
 
     def __init__(self, config: Config, topology: Topology, client: Client) -> None:
@@ -70,66 +70,80 @@ class Courier:
         self._gave_up_s = -GIVEN_UP_S
         self.is_stopped = False
 
-    async def deliver(self, pool: Pool, parcel: Parcel, refusal: Refusal | None = None) -> Receipt:
+    async def deliver(
+        self, pool: LinkPool, slot_request: SlotRequest, refusal: Refusal | None = None
+    ) -> SlotReply:
         """Sends a request until the owner of its slot takes it, or the time is up.
 
         `refusal` is the answer to an earlier attempt.
         """
-        patience, redirects = self.patience(), 0
+        retry_budget, redirects = self.retry_budget(), 0
         while True:
-            named = self._named_by(refusal, parcel)
-            node, asks = named or self._topology.owner(parcel.slot), bool(named and refusal and refusal.asks)
-            link, refusal = await self.reach(pool, node, patience), None
+            named = self._named_by(refusal, slot_request)
+            node, asks = (
+                named or self._topology.owner(slot_request.slot),
+                bool(named and refusal and refusal.asks),
+            )
+            link, refusal = await self.reach(pool, node, retry_budget), None
             if isinstance(link, bytes):
-                return Receipt(link)
+                return SlotReply(link)
             if link is not None:
-                if asks and parcel.request.startswith(pool.requests.untracked):  # each would cancel the other
-                    request = parcel.request.removeprefix(pool.requests.untracked)
-                    parcel = parcel._replace(request=request, reply_count=parcel.reply_count - 1)
-                request = pool.requests.asking * asks + parcel.request
-                replies = await link.call(request, asks + parcel.reply_count)
-                if replies is None and parcel.is_write:
-                    return Receipt(UNKNOWN)
-                refusal = None if replies is None else refusal_in(outcome(replies), parcel.slot)
+                if asks and slot_request.request.startswith(
+                    pool.requests.untracked
+                ):  # each would cancel the other
+                    request = slot_request.request.removeprefix(pool.requests.untracked)
+                    slot_request = slot_request._replace(
+                        request=request, reply_count=slot_request.reply_count - 1
+                    )
+                request = pool.requests.asking * asks + slot_request.request
+                replies = await link.call(request, asks + slot_request.reply_count)
+                if replies is None and slot_request.is_write:
+                    return SlotReply(UNKNOWN)
+                refusal = None if replies is None else refusal_in(outcome(replies), slot_request.slot)
                 if link.refusal is not None and refusal is None:
-                    return Receipt(self._refused_login(link.refusal))
+                    return SlotReply(self._refused_login(link.refusal))
                 if replies is not None and refusal is None:
-                    return Receipt(outcome(replies), link)
-            redirects = redirects + 1 if self._named_by(refusal, parcel) else 0
+                    return SlotReply(outcome(replies), link)
+            redirects = redirects + 1 if self._named_by(refusal, slot_request) else 0
             if 0 < redirects <= REDIRECTS_MAX:
                 continue
-            if not await self.pause(pool, patience):
-                return Receipt(not_served(parcel.slot, refusal))
+            if not await self.pause(pool, retry_budget):
+                return SlotReply(not_served(slot_request.slot, refusal))
             refusal, redirects = None, 0
 
     def lease_ms(self) -> int:
         """How long another node may keep a reservation."""
         return max(self._config[directives.CLUSTER_PROXY_TIMEOUT] // LEASES_PER_TIMEOUT, LEASE_MS_MIN)
 
-    def patience(self) -> Patience:
+    def retry_budget(self) -> RetryBudget:
         """Returns the retry budget for a new request."""
         has_given_up = trio.current_time() < self._gave_up_s + GIVEN_UP_S
         left_s = 0 if has_given_up else self._config[directives.CLUSTER_PROXY_TIMEOUT] / 1000
-        return Patience(left_s, self._topology.changed)
+        return RetryBudget(left_s, self._topology.changed)
 
-    async def pause(self, pool: Pool, patience: Patience) -> bool:
+    async def pause(self, pool: LinkPool, retry_budget: RetryBudget) -> bool:
         """Waits a little, or until the cluster changes. False if the request has to give up instead."""
         began_s = trio.current_time()
-        if patience.left_s <= 0 or pool.is_closed or self.is_stopped:
+        if retry_budget.left_s <= 0 or pool.is_closed or self.is_stopped:
             self._gave_up_s = began_s
             return False
-        with trio.move_on_after(min(patience.pause_s, patience.left_s)):
-            await patience.changed.wait()
-        patience.left_s -= max(trio.current_time() - began_s, PAUSE_S_MIN)
-        patience.pause_s, patience.changed = min(2 * patience.pause_s, PAUSE_S_MAX), self._topology.changed
+        with trio.move_on_after(min(retry_budget.pause_s, retry_budget.left_s)):
+            await retry_budget.changed.wait()
+        retry_budget.left_s -= max(trio.current_time() - began_s, PAUSE_S_MIN)
+        retry_budget.pause_s, retry_budget.changed = (
+            min(2 * retry_budget.pause_s, PAUSE_S_MAX),
+            self._topology.changed,
+        )
         return True
 
-    def _named_by(self, refusal: Refusal | None, parcel: Parcel) -> Address | None:
-        if refusal is None or refusal.node is None or (refusal.asks and not parcel.follows_ask):
+    def _named_by(self, refusal: Refusal | None, slot_request: SlotRequest) -> Address | None:
+        if refusal is None or refusal.node is None or (refusal.asks and not slot_request.follows_ask):
             return None
         return self._topology.named(*refusal.node)
 
-    async def reach(self, pool: Pool, node: Address | None, patience: Patience) -> PoolLink | bytes | None:
+    async def reach(
+        self, pool: LinkPool, node: Address | None, retry_budget: RetryBudget
+    ) -> PoolLink | bytes | None:
         """Returns the link, or the error if the node refuses the login, or None if it cannot be reached."""
         if node is None or self.is_stopped:
             return None
@@ -137,7 +151,7 @@ class Courier:
         try:
             return await pool.link_to(node, self._client)
         except NoLinkError as failed:
-            patience.left_s -= trio.current_time() - began_s
+            retry_budget.left_s -= trio.current_time() - began_s
             return None if failed.reply is None else self._refused_login(failed.reply)
 
     def _refused_login(self, reply: bytes) -> bytes:
@@ -149,20 +163,20 @@ class Courier:
             self._client.close_after_reply()
         return reply
 
-    async def deliver_all(self, pool: Pool, parcels: Sequence[Parcel]) -> list[bytes]:
+    async def deliver_all(self, pool: LinkPool, slot_requests: Sequence[SlotRequest]) -> list[bytes]:
         """Delivers them side by side; returns their replies."""
-        replies = [b""] * len(parcels)
+        replies = [b""] * len(slot_requests)
 
         async def deliver_one(at: int) -> None:
-            replies[at] = (await self.deliver(pool, parcels[at])).reply
+            replies[at] = (await self.deliver(pool, slot_requests[at])).reply
 
         async with trio.open_nursery() as nursery:
-            for at in range(len(parcels)):
+            for at in range(len(slot_requests)):
                 nursery.start_soon(deliver_one, at)
         return replies
 
     async def try_all(
-        self, pool: Pool, nodes: Sequence[Address], request: bytes, timeout_s: float = math.inf
+        self, pool: LinkPool, nodes: Sequence[Address], request: bytes, timeout_s: float = math.inf
     ) -> list[bytes]:
         """The replies of those nodes that answer at the first attempt."""
         replies: list[bytes] = []

@@ -14,21 +14,21 @@ from node.client.registry import Clients
 from node.config.config import Config
 from node.observe.info import Info
 from node.proxy.forwarding.routing import Routing
-from node.proxy.peers.pool import Links, Pool
-from node.proxy.peers.requests import Requests
-from node.proxy.peers.retries import Courier
+from node.proxy.peers.pool import LinkManager, LinkPool
+from node.proxy.peers.requests import InternalRequests
+from node.proxy.peers.retries import RetryingSender
 from node.proxy.sessions.lineages import Lineages
-from node.proxy.sessions.topology_watchers import Followers
+from node.proxy.sessions.topology_watchers import TopologyWatchers
 from node.proxy.shared_state import SharedState
-from node.scripting.supervision import Runs
+from node.scripting.supervision import ScriptSupervisor
 
 
 class SessionDeps(NamedTuple):
     config: Config
     clients: Clients
-    links: Links
+    links: LinkManager
     start: Callable[[Callable[[], Awaitable[None]]], None]  # a task
-    followers: Followers
+    watchers: TopologyWatchers
     lineages: Lineages
 
 
@@ -50,7 +50,7 @@ class ServerDeps:
     state: ClusterState
     info: Info
     shared: SharedState
-    runs: Runs
+    runs: ScriptSupervisor
     silent_until_s: dict[str, float] = field(default_factory=dict)  # by node ID
     last_info: SharedInfo | None = None  # for INFO without arguments, like the next
     info_due_s: float = -math.inf  # when the gatherings so far would end at the permitted rate
@@ -60,6 +60,6 @@ class BaseSession(Routing):
     """What transactions and tracking use of a `Session`."""
 
     deps: SessionDeps
-    requests: Requests
-    courier: Courier
-    pool: Pool
+    requests: InternalRequests
+    sender: RetryingSender
+    pool: LinkPool

@@ -11,17 +11,17 @@ from typing import NamedTuple
 import trio
 
 from node.proxy.forwarding.frames import elements
-from node.proxy.peers.pool import Pool
-from node.proxy.peers.retries import Courier, Parcel
+from node.proxy.peers.pool import LinkPool
+from node.proxy.peers.retries import RetryingSender, SlotRequest
 from node.proxy.peers.topology import Topology
 from node.resp.encode import Encoder, array, command
 
 
-class Cluster(NamedTuple):
+class ClusterClient(NamedTuple):
     """The cluster as one client sees it. `is_write` describes the current request."""
 
-    courier: Courier
-    pool: Pool
+    sender: RetryingSender
+    pool: LinkPool
     topology: Topology
     encoder: Encoder
     is_write: bool
@@ -29,8 +29,8 @@ class Cluster(NamedTuple):
 
     async def ask_slots(self, requests: dict[int, list[bytes]]) -> list[bytes]:
         """Sends each request to the owner of its slot. Raises PartFailedError."""
-        parcels = [Parcel(slot, command(argv), self.is_write) for slot, argv in requests.items()]
-        return checked(await self.courier.deliver_all(self.pool, parcels))
+        slot_requests = [SlotRequest(slot, command(argv), self.is_write) for slot, argv in requests.items()]
+        return checked(await self.sender.deliver_all(self.pool, slot_requests))
 
     async def ask_shards(self, argv: list[bytes]) -> list[bytes]:
         """Sends a request to every shard. Raises PartFailedError."""
@@ -38,18 +38,18 @@ class Cluster(NamedTuple):
 
     async def try_everyone(self, argv: list[bytes]) -> list[bytes]:
         """The replies of all nodes that are not known to be down. Raises PartFailedError."""
-        patience = self.courier.patience()
+        retry_budget = self.sender.retry_budget()
         while True:
             nodes, began_s = self.topology.everyone(), trio.current_time()
-            replies = await self.courier.try_all(self.pool, nodes, command(argv))
+            replies = await self.sender.try_all(self.pool, nodes, command(argv))
             if len(replies) == len(nodes):
                 return replies
-            patience.left_s -= trio.current_time() - began_s
-            if not await self.courier.pause(self.pool, patience):
+            retry_budget.left_s -= trio.current_time() - began_s
+            if not await self.sender.pause(self.pool, retry_budget):
                 raise PartFailedError(b"-CLUSTERDOWN Not every node has answered. Try again later.\r\n")
 
 
-Gather = Callable[[Cluster, list[bytes]], Awaitable[bytes]]
+Gather = Callable[[ClusterClient, list[bytes]], Awaitable[bytes]]
 
 
 class PartFailedError(Exception):

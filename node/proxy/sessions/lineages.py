@@ -14,7 +14,7 @@ from gossip.slots import SlotSet
 from gossip.state import ClusterState
 
 
-class Transfer(NamedTuple):
+class SlotTransfer(NamedTuple):
     """A move of slots to `lineage`. Their `bitmap` is made once for all listeners."""
 
     slots: SlotSet
@@ -58,9 +58,9 @@ class Lineages:
     def __init__(self, state: ClusterState) -> None:
         self._state = state
         self._holdings: dict[int | str, _Holding] = {}
-        self.listeners: set[Callable[[Transfer], None]] = set()
+        self.listeners: set[Callable[[SlotTransfer], None]] = set()
 
-    def listen(self, listener: Callable[[Transfer], None]) -> None:
+    def listen(self, listener: Callable[[SlotTransfer], None]) -> None:
         if not self.listeners:
             self._compare()
         self.listeners.add(listener)
@@ -93,7 +93,7 @@ class Lineages:
             else:
                 self._holdings[earlier] = held._replace(slots=held.slots - part)
             is_lossless = earlier == to.node_id or not (held.is_in_shard_of(to) or held.primary.failed)
-            transfer = Transfer(part, part.bitmap(), lineage, is_lossless)
+            transfer = SlotTransfer(part, part.bitmap(), lineage, is_lossless)
             for listener in self.listeners:
                 listener(transfer)
 

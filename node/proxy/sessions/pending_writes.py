@@ -14,8 +14,8 @@ from gossip.member import NO_SLOTS, Member
 from gossip.slots import SlotSet
 from node.proxy.forwarding.frames import elements
 from node.proxy.forwarding.routing import WrittenSlots
-from node.proxy.sessions.gathering import Cluster, PartFailedError, checked, least_of
-from node.proxy.sessions.lineages import Lineages, Transfer, lineage_of
+from node.proxy.sessions.gathering import ClusterClient, PartFailedError, checked, least_of
+from node.proxy.sessions.lineages import Lineages, SlotTransfer, lineage_of
 from node.resp.encode import command
 
 _POLL_S = 0.01
@@ -47,7 +47,7 @@ class PendingWrites(WrittenSlots):
     def _slots(self) -> SlotSet:
         return SlotSet.from_bitmap(self.bitmap())
 
-    def _transferred(self, transfer: Transfer) -> None:
+    def _transferred(self, transfer: SlotTransfer) -> None:
         if not self.has_any(transfer.bitmap):
             return
         self._has_moved = True
@@ -59,7 +59,7 @@ class PendingWrites(WrittenSlots):
             if self._waiting is not None:
                 self._waiting.cancel()
 
-    async def wait(self, patience_s: float, db_slot: int, cluster: Cluster, argv: list[bytes]) -> bytes:
+    async def wait(self, patience_s: float, db_slot: int, cluster: ClusterClient, argv: list[bytes]) -> bytes:
         """Serves WAIT or WAITAOF.
 
         A failure is repeated until the client writes again. Raises PartFailedError.
@@ -79,7 +79,7 @@ class PendingWrites(WrittenSlots):
         return _MAY_BE_LOST
 
     async def _confirm(
-        self, patience_s: float, db_slot: int, cluster: Cluster, argv: list[bytes]
+        self, patience_s: float, db_slot: int, cluster: ClusterClient, argv: list[bytes]
     ) -> bytes | None:
         """Asks the shards that were written to; None if a write may have been lost.
 
@@ -101,11 +101,11 @@ class PendingWrites(WrittenSlots):
                     self._forget()
                 return reply
 
-    async def _ask_importers(self, cluster: Cluster, argv: list[bytes]) -> list[bytes]:
+    async def _ask_importers(self, cluster: ClusterClient, argv: list[bytes]) -> list[bytes]:
         """The replies of primaries that have taken a write, but own no slot yet. Raises PartFailedError."""
         ids = [each.node_id for each in self._importers() if each is not None and not each.slots]
         nodes = list(filter(None, map(cluster.topology.address_of_node, ids)))
-        replies = await cluster.courier.try_all(cluster.pool, nodes, command(argv)) if nodes else []
+        replies = await cluster.sender.try_all(cluster.pool, nodes, command(argv)) if nodes else []
         if len(replies) < len(ids):
             raise PartFailedError(_MAY_BE_LOST)
         return checked(replies)

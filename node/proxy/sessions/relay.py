@@ -27,7 +27,7 @@ from node.engine.core.crc16 import key_slot
 from node.proxy.forwarding.frames import elements, text
 from node.proxy.forwarding.reply_order import Place
 from node.proxy.peers.login import Login
-from node.proxy.peers.pool import Listener, NoLinkError, Pool, PoolLink
+from node.proxy.peers.pool import LinkPool, NoLinkError, PoolCallbacks, PoolLink
 from node.proxy.peers.topology import SELF, Address
 from node.proxy.sessions.base import SessionDeps
 
@@ -118,21 +118,21 @@ class _Round:
 
 
 class _Relay:
-    """A `node.proxy.sessions.topology_watchers.Follower`."""
+    """A `node.proxy.sessions.topology_watchers.TopologyWatcher`."""
 
     def __init__(self, client: Client, deps: SessionDeps) -> None:
         self._client = client
         self._deps = deps
         self._topology = deps.links.topology
         login = Login(client.user, client.secret, protocol=3, no_evict=client.no_evict)
-        self._pool = Pool(deps.links, login, Listener(self._pushed, self._lost))
+        self._pool = LinkPool(deps.links, login, PoolCallbacks(self._pushed, self._lost))
         self.wanted: set[Subscription] = set()
         self._feeds: dict[Address, _Feed] = {}
         self.rounds: list[_Round] = []  # the one under way, and the next
         self._interrupted: set[Address | None] = set()  # sources whose links were lost
         self._deaf_since_ms: int | None = None
         self._is_standby_due = False
-        deps.followers.add(self)
+        deps.watchers.add(self)
         self.follow()
 
     def change(self, changes: set[Subscription], subscribes: bool, hold: Callable[[], Place]) -> None:
@@ -164,7 +164,7 @@ class _Relay:
             feed = None if node is None else self._feeds.get(node)
             if feed is None or feed.link is None:
                 if current.subscribes:
-                    self._deps.followers.retry(self)
+                    self._deps.watchers.retry(self)
                     return
             elif feed.is_busy:
                 return
@@ -209,7 +209,7 @@ class _Relay:
             self._deaf_since_ms = None
             return
         self._deaf_since_ms = self._deaf_since_ms or now_ms
-        self._deps.followers.retry(self)
+        self._deps.watchers.retry(self)
         if now_ms - self._deaf_since_ms > self._deps.config[directives.CLUSTER_PROXY_TIMEOUT]:
             self._give_up(_UNREACHABLE)
 
@@ -267,7 +267,7 @@ class _Relay:
             self._interrupted.add(feed.node)
         if feed.link is not None:
             feed.link.close()
-        self._deps.followers.retry(self)
+        self._deps.watchers.retry(self)
         if error is not None and not error.startswith(_TEMPORARY) and feed.node in self._sources(self.wanted):
             self._give_up(error)
         self._end_round_if_done()
@@ -286,7 +286,7 @@ class _Relay:
                 self._client.push(frame if self._client.protocol == 3 else b"*" + frame[1:])
         elif event == b"sunsubscribe" and (feed := self._feeds.get(link.node)) is not None:
             feed.made.discard((_SHARD_CHANNEL, name))  # its slot may have moved
-            self._deps.followers.retry(self)
+            self._deps.watchers.retry(self)
 
     def _give_up(self, error: bytes) -> None:
         """Disconnects the client. It gets the error if it is waiting for a confirmation."""
@@ -298,7 +298,7 @@ class _Relay:
         self.close()
 
     def close(self) -> None:
-        self._deps.followers.remove(self)
+        self._deps.watchers.remove(self)
         self._feeds.clear()
         self.wanted.clear()
         self._pool.close()

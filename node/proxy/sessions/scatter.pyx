@@ -17,7 +17,7 @@ from node.proxy.forwarding.splitting cimport Part, Pieces
 from functools import partial
 from time import monotonic
 
-from node.proxy.peers.retries import UNKNOWN, Parcel, not_served
+from node.proxy.peers.retries import UNKNOWN, SlotRequest, not_served
 from node.proxy.sessions.gathering import PartFailedError, checked
 from node.proxy.peers.refusals import aborted_by, outcome, refusal_in
 from node.proxy.forwarding.rounds import send
@@ -40,7 +40,7 @@ cdef bytes _FOREIGN_OWNER = (
 cdef class Scatter:
     """`command` and `transaction` are work for a `RoundRunner`. Their steps raise PartFailedError with the client's reply."""
 
-    cdef object _session, _requests, _patience
+    cdef object _session, _requests, _retry_budget
     cdef Pieces _pieces
     cdef bint _is_write, _is_untracked, _is_transaction, _has_run
     cdef public dict redirects  # the node of some slots
@@ -67,7 +67,7 @@ cdef class Scatter:
         yield reply
 
     def transaction(self, watch, bint has_one_slot):
-        """Serves EXEC. `watch` is a `node.proxy.sessions.transactions.Watch`, or None."""
+        """Serves EXEC. `watch` is a `node.proxy.sessions.transactions.WatchedKeys`, or None."""
         reply, self._is_transaction = None, True
         try:
             while reply is None:
@@ -97,9 +97,9 @@ cdef class Scatter:
 
     async def _connect(self, slot):
         session = self._session
-        self._patience = self._patience or session.courier.patience()
+        self._retry_budget = self._retry_budget or session.sender.retry_budget()
         node = self.redirects.get(slot) or session.deps.links.topology.owner(slot)
-        found = await session.courier.reach(session.pool, node, self._patience)
+        found = await session.sender.reach(session.pool, node, self._retry_budget)
         session.deps.lineages.refresh()  # a new link may lead to a new process
         if isinstance(found, bytes):
             raise PartFailedError(found)
@@ -107,8 +107,8 @@ cdef class Scatter:
             await self._pause(slot, None)
 
     async def _pause(self, slot, refusal):
-        self.redirects, self.asks, self._patience = {}, False, self._patience or self._session.courier.patience()
-        if not await self._session.courier.pause(self._session.pool, self._patience):
+        self.redirects, self.asks, self._retry_budget = {}, False, self._retry_budget or self._session.sender.retry_budget()
+        if not await self._session.sender.pause(self._session.pool, self._retry_budget):
             raise PartFailedError(not_served(slot, refusal))
 
     def _recover(self, Part part, refusal):
@@ -166,7 +166,7 @@ cdef class Scatter:
     async def _run_by_key(self, Part whole):
         """For keys on both ends of a migration."""
         for part in whole.by_key():
-            part.answer(*checked([await self._session.deliver(Parcel(part.slot, part.encode(b""), self._is_write))]), False)
+            part.answer(*checked([await self._session.deliver(SlotRequest(part.slot, part.encode(b""), self._is_write))]), False)
             self._has_run = True
 
     # As transactions
@@ -209,7 +209,7 @@ cdef class Scatter:
         """Reserves all parts, with at least half of each lease left, or none. Returns which."""
         cdef Part part
         cdef list queued = [self._queued(part) for part in parts]
-        cdef Py_ssize_t at, lease_ms = self._session.courier.lease_ms()
+        cdef Py_ssize_t at, lease_ms = self._session.sender.lease_ms()
         cdef double since_s = monotonic()
         for requests in queued:
             lease_ms += len(<bytes> requests) // BYTES_PER_LEASE_MS

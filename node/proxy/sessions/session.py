@@ -16,12 +16,12 @@ from node.client.table import INTERNAL_ERROR
 from node.proxy.forwarding.link import Forwarded
 from node.proxy.forwarding.reply_order import Place
 from node.proxy.peers.login import Login
-from node.proxy.peers.pool import Pool, PoolLink
+from node.proxy.peers.pool import LinkPool, PoolLink
 from node.proxy.peers.refusals import Refusal, outcome, refusal_in
-from node.proxy.peers.retries import UNKNOWN, Courier, Parcel
+from node.proxy.peers.retries import UNKNOWN, RetryingSender, SlotRequest
 from node.proxy.sessions import errors, transactions
 from node.proxy.sessions.base import BaseSession, ServerDeps, SessionDeps
-from node.proxy.sessions.gathering import Cluster, Gather, PartFailedError
+from node.proxy.sessions.gathering import ClusterClient, Gather, PartFailedError
 from node.proxy.sessions.pending_writes import PendingWrites
 from node.proxy.sessions.relay import Relays
 from node.proxy.sessions.scatter import plan_split
@@ -53,9 +53,9 @@ class Session(BaseSession):
             client, deps.clients, deps.links.topology, PendingWrites(deps.lineages), self.requests
         )
         self.deps = deps
-        self.courier = Courier(deps.config, deps.links.topology, client)
+        self.sender = RetryingSender(deps.config, deps.links.topology, client)
         self._login: Login | None = None
-        self._pools: dict[Login, Pool] = {}  # without their passwords
+        self._pools: dict[Login, LinkPool] = {}  # without their passwords
         self._returned: list[Forwarded] = []
         self.relays = Relays(client, deps)
         self.tracker: Tracker | None = None
@@ -78,9 +78,9 @@ class Session(BaseSession):
         if not self.client.is_connected:
             self._close_pools()
 
-    def _new_pool(self, login: Login) -> Pool:
+    def _new_pool(self, login: Login) -> LinkPool:
         if not login.tracking:
-            return Pool(self.deps.links, login, client=self.client)
+            return LinkPool(self.deps.links, login, client=self.client)
         if self.tracker is not None:
             return self.tracker.another_pool(login)
         self.tracker = Tracker(self, login, self.choose_pool)
@@ -93,7 +93,7 @@ class Session(BaseSession):
             self.tracker.close()
             self.tracker = None
 
-    def _pool(self) -> Pool:
+    def _pool(self) -> LinkPool:
         if self.is_stale:
             self.choose_pool()
         return self.pool
@@ -103,12 +103,12 @@ class Session(BaseSession):
         self._is_draining = True
         self.client.close_after_reply()
         if self.client.blocks_remotely:
-            self.courier.is_stopped = True
+            self.sender.is_stopped = True
             for link in self._pool().links.values():
                 link.hang_up()
 
     def close(self) -> None:
-        self.courier.is_stopped = self._is_draining
+        self.sender.is_stopped = self._is_draining
         self.relays.close()
         self.written.close()
         self.watch = None
@@ -135,16 +135,16 @@ class Session(BaseSession):
 
     async def _repeat(self, request: Forwarded) -> bytes:
         refusal = request.replies and refusal_in(outcome(request.replies), request.slot)
-        parcel = Parcel(request.slot, request.request, request.is_write, request.reply_count)
-        reply = await self.deliver(parcel, refusal or None)
+        slot_request = SlotRequest(request.slot, request.request, request.is_write, request.reply_count)
+        reply = await self.deliver(slot_request, refusal or None)
         return self._unknown(request) if reply is UNKNOWN else reply
 
-    async def deliver(self, parcel: Parcel, refusal: Refusal | None = None) -> bytes:
-        """Like `Courier.deliver`, and records a write for WAIT."""
-        receipt = await self.courier.deliver(self._pool(), parcel, refusal)
+    async def deliver(self, slot_request: SlotRequest, refusal: Refusal | None = None) -> bytes:
+        """Like `RetryingSender.deliver`, and records a write for WAIT."""
+        receipt = await self.sender.deliver(self._pool(), slot_request, refusal)
         self.deps.lineages.refresh()  # a new link may lead to a new process
-        if parcel.is_write and receipt.link is not None:
-            self.note_write(parcel.slot, receipt.link)
+        if slot_request.is_write and receipt.link is not None:
+            self.note_write(slot_request.slot, receipt.link)
         return receipt.reply
 
     def note_write(self, slot: int, link: PoolLink) -> None:
@@ -210,8 +210,8 @@ class Session(BaseSession):
         pool = self._pool()
         try:
             return await gather(
-                Cluster(
-                    self.courier,
+                ClusterClient(
+                    self.sender,
                     pool,
                     self.deps.links.topology,
                     self.client.reply,

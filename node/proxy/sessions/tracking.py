@@ -14,7 +14,7 @@ from collections.abc import Callable
 import trio
 
 from node.proxy.peers.login import Login
-from node.proxy.peers.pool import Listener, Pool, PoolLink
+from node.proxy.peers.pool import LinkPool, PoolCallbacks, PoolLink
 from node.proxy.peers.topology import SELF, Address
 from node.proxy.sessions.base import BaseSession
 
@@ -30,32 +30,32 @@ class Tracker:
         self._client = client = session.client
         self._deps = deps = session.deps
         self._broadcasts = client.tracked is not None and client.tracked.broadcasts
-        self.pool = Pool(deps.links, login, Listener(self._pushed, self._lost), client)
+        self.pool = LinkPool(deps.links, login, PoolCallbacks(self._pushed, self._lost), client)
         self._heard: set[tuple[Address, PoolLink | None]] | None = None
         self._is_connecting = False
         self._delayed: list[bytes] = []
         self._flushes: Counter[int] = Counter()  # by link ID, since the client last read
         self._flushed_at: tuple[int, bool] | None = None
         if self._broadcasts or login.protocol == 2:
-            deps.followers.add(self)
-            deps.followers.retry(self)
+            deps.watchers.add(self)
+            deps.watchers.retry(self)
 
-    def another_pool(self, login: Login) -> Pool:
+    def another_pool(self, login: Login) -> LinkPool:
         if self._broadcasts:
-            return Pool(self._deps.links, login._replace(tracking=()), client=self._client)
-        return Pool(self._deps.links, login, self.pool.listener, self._client)
+            return LinkPool(self._deps.links, login._replace(tracking=()), client=self._client)
+        return LinkPool(self._deps.links, login, self.pool.listener, self._client)
 
     def close(self) -> None:
-        self._deps.followers.remove(self)
+        self._deps.watchers.remove(self)
         self._push(_FORGET_ALL)
 
     def follow(self) -> None:
         if self.pool.login.protocol == 2:  # such links bring nothing, and HELLO 3 does not replace them
-            self._deps.followers.retry(self)
+            self._deps.watchers.retry(self)
             if self._client.protocol == 3:
                 self._choose_pool()
         elif self._is_connecting:
-            self._deps.followers.retry(self)
+            self._deps.watchers.retry(self)
         else:
             self._deps.start(self.connect)
 
@@ -65,13 +65,13 @@ class Tracker:
             return
         pool, primaries = self.pool, set(self._deps.links.topology.primaries()) - {SELF}
         self._is_connecting = True
-        await self._session.courier.try_all(pool, list(primaries - set(pool.links)), pool.requests.greeting)
+        await self._session.sender.try_all(pool, list(primaries - set(pool.links)), pool.requests.greeting)
         self._is_connecting = False
         before, self._heard = self._heard, {(node, pool.links.get(node)) for node in primaries}
         if before is not None and not self._heard <= before and not pool.is_closed:
             self._push(_FORGET_ALL)
         if not primaries <= set(pool.links):
-            self._deps.followers.retry(self)
+            self._deps.watchers.retry(self)
 
     def flushed(self, link_id: int = 0) -> None:
         """Reports a flush at a link's node, or at this one.
@@ -93,7 +93,7 @@ class Tracker:
             self._push(frame)
 
     def _lost(self, _link: PoolLink) -> None:
-        self._deps.followers.retry(self)
+        self._deps.watchers.retry(self)
         self._push(_FORGET_ALL)
 
     def _would_overtake(self) -> bool:

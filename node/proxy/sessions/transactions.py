@@ -23,7 +23,7 @@ from node.proxy.sessions.scatter import Scatter
 _NO_SLOT = -1
 
 
-class Watch:
+class WatchedKeys:
     """The keys that a client watches, and where."""
 
     def __init__(self) -> None:
@@ -49,7 +49,7 @@ def spans_slots(session: BaseSession) -> bool:
 
 def plan_watch(session: BaseSession, pieces: Pieces) -> Iterator[object]:
     """Returns the rounds that serve WATCH. Raises CommandError."""
-    watch, keys = session.watch or Watch(), pieces.keys()
+    watch, keys = session.watch or WatchedKeys(), pieces.keys()
     if not spans_slots(session) and len({*watch.links, *keys.values()}) > 1:
         raise across_slots([*watch.keys, *keys], needs_directive=True)
     scatter = Scatter(session, pieces, False)
@@ -57,7 +57,7 @@ def plan_watch(session: BaseSession, pieces: Pieces) -> Iterator[object]:
     return scatter.command()
 
 
-def _record(session: BaseSession, watch: Watch, part: Part, has_asked: bool) -> None:
+def _record(session: BaseSession, watch: WatchedKeys, part: Part, has_asked: bool) -> None:
     session.watch, session.client.watches_remotely = watch, True
     watch.used.add(part.link)
     for key, slot in part.keys().items():

@@ -10,21 +10,21 @@ from node.base.integers import INT64_MAX
 from node.base.steps import Steps, drained, joined
 from node.client.client import Client
 from node.config.table import SEARCH_MAX_AGGREGATE_RESULTS
-from node.fanout.query import OldNodeError, Scope, Shards
+from node.fanout.query import KeyScope, OldNodeError, Shards
 from node.registry.args import SYNTAX
 from node.resp.encode import integer
 from node.search.aggregation.cursors import Cursor, Paging
-from node.search.aggregation.plan import Plan, Request, Section
+from node.search.aggregation.plan import PipelinePlan, PipelineRequest, Section
 from node.search.aggregation.replies import encoded_rows, page
-from node.search.aggregation.tables import KEYS, Charge, Table
+from node.search.aggregation.tables import KEYS, Charge, RowBatch
 from node.search.arguments import Arguments
 from node.search.budget import REPLY_COPIES, Budget
 from node.search.functions import bytes_of
 from node.search.glide import encoder_for
 from node.search.query import tree
-from node.search.query.options import Options
+from node.search.query.options import QueryOptions
 from node.search.query.parser import parse_query
-from node.search.query.rounds import DEEP_OFFSET, KEYS_MAX, RANKS, ROWS, Round, gather_statistics
+from node.search.query.rounds import DEEP_OFFSET, KEYS_MAX, RANKS, ROWS, RoundRequest, gather_statistics
 from node.search.query.selection import SCORE
 from node.search.service import Search
 
@@ -34,15 +34,15 @@ WINDOW_KEYS = 16384  # that an unsorted cursor gets at a time
 class PipelineQuery:
     """A `node.fanout.query.Query`, once a subclass has set `_plan` and added the two methods."""
 
-    _plan: Plan
+    _plan: PipelinePlan
 
     def __init__(self, search: Search, client: Client, command: bytes, index: bytes) -> None:
         self._index = search.find(client, command, index)
         self._budget = Budget(search.memory, client)
         self._exported = Charge(self._budget)  # this node's parts, until they are merged
         self._schema = self._index.schema
-        self._options = Options(search.config)
-        self._request = Request()
+        self._options = QueryOptions(search.config)
+        self._request = PipelineRequest()
 
     @property
     def timeout_ms(self) -> int:
@@ -60,10 +60,10 @@ class PipelineQuery:
     def _differs_from_earlier_releases(self) -> bool:
         return self._options.differs_from_earlier_releases or self._plan.computes_with_json
 
-    def _round(self, scope: Scope) -> Round:
+    def _round(self, scope: KeyScope) -> RoundRequest:
         if scope.argument is None and self._differs_from_earlier_releases():
             raise OldNodeError
-        return Round.of(scope)
+        return RoundRequest.of(scope)
 
     def _signed(self, part: Any) -> Any:
         """Columns go by numbers, which mean the same only to nodes that agree on the schema."""
@@ -75,20 +75,20 @@ class PipelineQuery:
         return [part[2] for part in parts]
 
 
-class Totals:
+class RowTotals:
     """Counts the groups of the last GROUPBY, or else the documents: all, and those that reached a LIMIT."""
 
     def __init__(self, found: int) -> None:
         self.found = found
         self.passed: int | None = None
 
-    def count(self, section: Section, rows: int, results: list[Table]) -> None:
+    def count(self, section: Section, rows: int, results: list[RowBatch]) -> None:
         if section.bounds is None:
             self.found, self.passed = sum(table.rows for table in results), None
         elif self.passed is None:
             self.passed = rows
 
-    def run(self, sections: list[Section], tables: list[Table], budget: Budget) -> Steps[list[Table]]:
+    def run(self, sections: list[Section], tables: list[RowBatch], budget: Budget) -> Steps[list[RowBatch]]:
         for section in sections:
             collector, rows = yield from section.run(drained(tables), budget)
             tables = yield from collector.finish()
@@ -112,7 +112,7 @@ class AggregateQuery(PipelineQuery):
             raise CommandError(b"LIMIT exceeds maximum of %d" % limit)
         self._index.dialects.add(self._options.dialect)
         self._tree = parse_query(argv[2], self._schema, self._options)
-        plan = self._plan = Plan(self._schema, self._options.params)
+        plan = self._plan = PipelinePlan(self._schema, self._options.params)
         for name in tree.distances_of(self._tree):
             plan.define(name, plan.read(name))
         if self._adds_scores:
@@ -144,7 +144,7 @@ class AggregateQuery(PipelineQuery):
                 case _ if not (self._request.take(keyword, args) or self._options.take(keyword, args)):
                     raise args.unknown()
 
-    def _first_section(self, wanted: Round) -> tuple[Section, Iterable[int]]:
+    def _first_section(self, wanted: RoundRequest) -> tuple[Section, Iterable[int]]:
         """Returns what each node runs in a round, and the columns of documents that it sends."""
         plan = self._plan
         first, *others = plan.sections
@@ -167,7 +167,7 @@ class AggregateQuery(PipelineQuery):
 
     # On each node
 
-    def part(self, _client: Client, scope: Scope) -> Steps[Any]:
+    def part(self, _client: Client, scope: KeyScope) -> Steps[Any]:
         plan, wanted, budget = self._plan, self._round(scope), self._budget
         if wanted.goal < RANKS:
             return (yield from wanted.scoring_part(self._index, self._tree, self._options, scope, budget))
@@ -210,12 +210,12 @@ class AggregateQuery(PipelineQuery):
         try:
             if SCORE in self._plan.read_names and (shards.are_several or not cursor.has_rows):
                 cursor.statistics = yield from gather_statistics(shards, self._tree, self._options)
-            wanted = Round(ROWS if cursor.has_rows else RANKS, cursor.statistics)
+            wanted = RoundRequest(ROWS if cursor.has_rows else RANKS, cursor.statistics)
             parts = yield from shards.ask(wanted)
         except OldNodeError:
             if self._differs_from_earlier_releases():
                 raise
-            cursor.has_rows, wanted = True, Round()
+            cursor.has_rows, wanted = True, RoundRequest()
             parts = yield from shards.ask()
         tables, totals = yield from self._results(wanted, parts)
         cursor.total = totals.passed if self._counts and totals.passed is not None else totals.found
@@ -227,23 +227,23 @@ class AggregateQuery(PipelineQuery):
             cursor.extend((yield from self._encoded(cursor, [table], Charge(self._budget))))
         return cursor
 
-    def _merged(self, wanted: Round, parts: list[Any]) -> Steps[list[Table]]:
+    def _merged(self, wanted: RoundRequest, parts: list[Any]) -> Steps[list[RowBatch]]:
         section, _ = self._first_section(wanted)
         tables = yield from section.merged([part[2] for part in self._verified(parts)], self._budget)
         self._exported.set(0)
         return tables
 
-    def _results(self, wanted: Round, parts: list[Any]) -> Steps[tuple[list[Table], Totals]]:
+    def _results(self, wanted: RoundRequest, parts: list[Any]) -> Steps[tuple[list[RowBatch], RowTotals]]:
         first, *others = self._plan.sections
         tables, parts = (yield from self._merged(wanted, parts)), self._verified(parts)
         if isinstance(self._tree, tree.Nearest):
-            totals = Totals(sum(table.rows for table in tables))
+            totals = RowTotals(sum(table.rows for table in tables))
         else:
-            totals = Totals(sum(found for found, _, _ in parts))
+            totals = RowTotals(sum(found for found, _, _ in parts))
             totals.count(first, sum(rows for _, rows, _ in parts), tables)
         return (yield from totals.run(others, tables, self._budget)), totals
 
-    def _add_keys(self, cursor: Cursor, tables: list[Table]) -> Steps[None]:
+    def _add_keys(self, cursor: Cursor, tables: list[RowBatch]) -> Steps[None]:
         """Takes the results of RANKS. The cursor is valid between any two steps."""
         start, end = self._bounds[0]
         is_last = not self._has_windows or sum(table.rows for table in tables) < WINDOW_KEYS
@@ -261,7 +261,7 @@ class AggregateQuery(PipelineQuery):
         rows: list[bytes] = []
         while size := min(count - len(rows), KEYS_MAX):
             while len(cursor.items) <= used + size and cursor.last_key is not None:
-                wanted = Round(RANKS, cursor.statistics, after=cursor.last_key)
+                wanted = RoundRequest(RANKS, cursor.statistics, after=cursor.last_key)
                 parts = yield from shards.ask(wanted)
                 yield from self._add_keys(cursor, (yield from self._merged(wanted, parts)))
             if not (batch := cursor.items[used : used + size]):
@@ -285,11 +285,11 @@ class AggregateQuery(PipelineQuery):
         self, shards: Shards, cursor: Cursor, keys: list[bytes], charge: Charge
     ) -> Steps[list[bytes]]:
         """Leaves out the documents that no longer match."""
-        wanted = Round(ROWS, cursor.statistics, keys)
+        wanted = RoundRequest(ROWS, cursor.statistics, keys)
         tables = yield from self._merged(wanted, (yield from shards.ask(wanted)))
         found = [key for table in tables for key in table[KEYS]]
         rows = dict(zip(found, (yield from self._encoded(cursor, tables, charge)), strict=True))
         return [rows[key] for key in keys if key in rows]
 
-    def _encoded(self, cursor: Cursor, tables: list[Table], charge: Charge) -> Steps[list[bytes]]:
+    def _encoded(self, cursor: Cursor, tables: list[RowBatch], charge: Charge) -> Steps[list[bytes]]:
         return encoded_rows(cursor.encoder, self._plan.layout(), tables, charge)

@@ -21,7 +21,7 @@ from node.search.arguments import Arguments
 from node.search.functions import VALUE_BYTES
 from node.search.glide import encoder_for
 from node.search.index.schema import Schema
-from node.search.query.statistics import Statistics
+from node.search.query.statistics import ScoringStatistics
 
 _FOREVER_MS = 1 << 53  # a timer can still hold it
 _NOT_FOUND = b"Cursor not found, id: %d"
@@ -58,7 +58,7 @@ class Cursor:
     charge: Charge
     items: list[bytes] = field(default_factory=list)
     has_rows: bool = False
-    statistics: Statistics | None = None
+    statistics: ScoringStatistics | None = None
     last_key: bytes | None = None  # if more keys may follow those in `items`
     ranked: int = 0  # keys up to that one
     total: int = 0

@@ -12,7 +12,7 @@ from typing import Any
 from node.base.errors import CommandError
 from node.base.steps import Steps, drained
 from node.search.aggregation.reducers import Reducer, scalars
-from node.search.aggregation.tables import BATCH, RANK, Charge, Table
+from node.search.aggregation.tables import BATCH, RANK, Charge, RowBatch
 from node.search.budget import Budget
 from node.search.functions import VALUE_BYTES, Column, bytes_of
 from node.search.query.ordering import rank_of
@@ -43,7 +43,7 @@ class Groups:
         starts = [reducer.start() for reducer in reducers.values()]
         self._states_bytes = sum(getsizeof(state) + bytes_of(state) for state in starts)
 
-    def add(self, table: Table) -> Steps[None]:
+    def add(self, table: RowBatch) -> Steps[None]:
         yield from table.load([*(number for number, _ in self._keys), *self._inputs])
         columns = [table[number] for number, _ in self._keys]
         for number in self._inputs:
@@ -97,10 +97,10 @@ class Groups:
             if done % _STEP_GROUPS == 0:
                 yield
 
-    def finish(self) -> Steps[list[Table]]:
+    def finish(self) -> Steps[list[RowBatch]]:
         yield from self._summarize()
         numbers = [RANK, *(number for _, number in self._keys), *self._reducers]
-        tables: list[Table] = []
+        tables: list[RowBatch] = []
         while self._states:
             rows, left = [], len(self._states)
             for _ in range(min(len(self._states), _STEP_GROUPS)):
@@ -114,7 +114,7 @@ class Groups:
                 rows.append(row)
             self._charge.set(self._charge.size_bytes * len(self._states) // left)
             columns = zip(numbers, map(list, zip(*rows, strict=True)), strict=True)
-            tables.append(Table(len(rows), Charge(self._charge.budget), columns))
+            tables.append(RowBatch(len(rows), Charge(self._charge.budget), columns))
             yield
         return tables
 

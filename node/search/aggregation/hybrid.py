@@ -14,20 +14,20 @@ from node.base.errors import CommandError
 from node.base.integers import parse_integer
 from node.base.steps import Steps, drained, joined
 from node.client.client import Client
-from node.fanout.query import OldNodeError, Scope, Shards
+from node.fanout.query import KeyScope, OldNodeError, Shards
 from node.resp.encode import bulk, integer
-from node.search.aggregation.aggregating import PipelineQuery, Totals
-from node.search.aggregation.plan import Plan, Section
+from node.search.aggregation.aggregating import PipelineQuery, RowTotals
+from node.search.aggregation.plan import PipelinePlan, Section
 from node.search.aggregation.replies import encoded_rows, warnings
 from node.search.aggregation.stages import Sort
-from node.search.aggregation.tables import KEYS, RANK, Charge, Table
+from node.search.aggregation.tables import KEYS, RANK, Charge, RowBatch
 from node.search.arguments import Arguments, shown
 from node.search.budget import REPLY_COPIES
 from node.search.glide import encoder_for
 from node.search.index.schema import KEY
 from node.search.query import tree
 from node.search.query.parser import parse_query
-from node.search.query.rounds import RANKS, ROWS, Round, gather_statistics
+from node.search.query.rounds import RANKS, ROWS, RoundRequest, gather_statistics
 from node.search.query.selection import SCORE
 from node.search.service import Search
 
@@ -150,13 +150,13 @@ class HybridQuery(PipelineQuery):
                 case _ if not (self._request.take(keyword, args) or self._options.take(keyword, args)):
                     raise args.unknown()
 
-    def _parsed(self, text: bytes) -> tree.Node:
+    def _parsed(self, text: bytes) -> tree.QueryNode:
         node = parse_query(text, self._schema, self._options)
         if isinstance(node, tree.Nearest):
             raise CommandError(b"KNN is not allowed in the SEARCH or FILTER of FT.HYBRID")
         return node
 
-    def _vector_query(self, name: bytes, vector: bytes) -> tree.Node:
+    def _vector_query(self, name: bytes, vector: bytes) -> tree.QueryNode:
         field, method = self._schema.by_name.get(name), self._method
         if field is None or field.vector is None:
             raise CommandError(b"Expected a VECTOR field in VSIM, not `%b`" % shown(name))
@@ -180,7 +180,7 @@ class HybridQuery(PipelineQuery):
         return tree.Nearest(among, field, _VECTOR, self._nearest, _DISTANCE, effort, policy == b"ADHOC")
 
     def _make_plan(self) -> None:
-        plan = self._plan = Plan(self._schema, self._options.params)
+        plan = self._plan = PipelinePlan(self._schema, self._options.params)
         request = self._request
         has_defaults = not request.loads and not request.loads_all
         self._key = plan.define(KEY, plan.read(KEY), is_shown=has_defaults)
@@ -200,7 +200,7 @@ class HybridQuery(PipelineQuery):
             request.steps.append(lambda plan: plan.limit(0, 10))
         plan.follow(request)
 
-    def part(self, _client: Client, scope: Scope) -> Steps[Any]:
+    def part(self, _client: Client, scope: KeyScope) -> Steps[Any]:
         lists, wanted, plan, budget = [], self._round(scope), self._plan, self._budget
         if wanted.goal < RANKS:
             return (yield from wanted.scoring_part(self._index, self._trees[0], self._options, scope, budget))
@@ -219,14 +219,14 @@ class HybridQuery(PipelineQuery):
         try:
             if shards.are_several:
                 statistics = yield from gather_statistics(shards, self._trees[0], self._options)
-            parts = yield from shards.ask(Round(ROWS, statistics))
+            parts = yield from shards.ask(RoundRequest(ROWS, statistics))
         except OldNodeError:
             if self._differs_from_earlier_releases():
                 raise
             parts = yield from shards.ask()
         tables = yield from self._combined(self._verified(parts))
         totals, charge, is_partial = (
-            Totals(sum(table.rows for table in tables)),
+            RowTotals(sum(table.rows for table in tables)),
             Charge(budget),
             shards.is_partial,
         )
@@ -248,7 +248,7 @@ class HybridQuery(PipelineQuery):
         ]
         return (yield from joined(results, b"%b*%d\r\n" % (b"".join(head), len(results)), b"".join(tail)))
 
-    def _combined(self, parts: list[Any]) -> Steps[list[Table]]:
+    def _combined(self, parts: list[Any]) -> Steps[list[RowBatch]]:
         """Joins the two lists by their keys, and adds the combined scores."""
         rows: dict[bytes, dict[int, Any]] = {}
         for side, section in enumerate(self._sides):
@@ -277,7 +277,7 @@ class HybridQuery(PipelineQuery):
         while batch := [rows.popitem()[1] for _ in range(min(len(rows), _STEP_ROWS))]:
             self._exported.set(self._exported.size_bytes * len(rows) // (len(rows) + len(batch)))
             columns = [(number, [row.get(number) for row in batch]) for number in numbers]
-            tables.append(Table(len(batch), Charge(self._budget), columns))
+            tables.append(RowBatch(len(batch), Charge(self._budget), columns))
             yield
         return tables
 

@@ -21,14 +21,14 @@ from node.base.steps import Steps
 from node.search.aggregation.groups import Groups
 from node.search.aggregation.reducers import STATISTICS, Count, Distinct, First, Quantile, Reducer
 from node.search.aggregation.stages import Apply, Collector, Layout, Limit, Pack, Sort, Stage
-from node.search.aggregation.tables import DOCUMENT, KEYS, RANK, STEP_BYTES, Charge, Table
+from node.search.aggregation.tables import DOCUMENT, KEYS, RANK, STEP_BYTES, Charge, RowBatch
 from node.search.aggregation.values import first_values
 from node.search.arguments import Arguments, shown
 from node.search.budget import Budget
 from node.search.expressions import parse_expression
 from node.search.functions import Column
 from node.search.index.reading import Source
-from node.search.index.schema import KEY, Kind, Schema
+from node.search.index.schema import KEY, FieldType, Schema
 from node.search.query.selection import SCORE, Selection
 
 STEPS_MAX = 128
@@ -58,7 +58,7 @@ class Section:
     def limited(cls, stages: list[Stage], start: int, end: int, needed: set[int] | None = None) -> Section:
         return cls(stages, partial(Limit, start, end, needed=needed), (start, end))
 
-    def run(self, tables: Iterable[Table], budget: Budget) -> Steps[tuple[Collector, int]]:
+    def run(self, tables: Iterable[RowBatch], budget: Budget) -> Steps[tuple[Collector, int]]:
         """Runs the stages. Returns the collector, and how many rows it got."""
         collector, rows = self.collector(budget), 0
         for table in tables:
@@ -70,7 +70,7 @@ class Section:
             yield
         return collector, rows
 
-    def merged(self, parts: Iterable[Any], budget: Budget) -> Steps[list[Table]]:
+    def merged(self, parts: Iterable[Any], budget: Budget) -> Steps[list[RowBatch]]:
         """The results, from what the collectors of all nodes exported."""
         collector = self.collector(budget)
         for part in parts:
@@ -78,13 +78,13 @@ class Section:
         return (yield from collector.finish())
 
 
-class Request:
+class PipelineRequest:
     """The steps as they were given. They are planned later, since the parameters may follow them."""
 
     def __init__(self) -> None:
         self.loads: list[tuple[bytes, bytes]] = []  # what to read, and its name
         self.loads_all = False
-        self.steps: list[Callable[[Plan], None]] = []
+        self.steps: list[Callable[[PipelinePlan], None]] = []
         self.limit_end: int | None = None
         self.largest_limit = 0
         self._limit_at: int | None = None
@@ -137,7 +137,7 @@ class Request:
     def _take_sort(self, args: Arguments) -> None:
         """Parses SORTBY. A LIMIT right before it applies after it: clients send the two in either order."""
         order = _order(args.counted(b"SORTBY"))
-        steps: list[Callable[[Plan], None]] = [lambda plan: plan.sort(order)]
+        steps: list[Callable[[PipelinePlan], None]] = [lambda plan: plan.sort(order)]
         if args.skips(b"MAX") and (end := args.integer(b"MAX")):
             steps.append(lambda plan: plan.limit(0, end))
         at = len(self.steps) - (self._limit_at == len(self.steps) - 1)
@@ -174,7 +174,7 @@ def _order(words: list[bytes]) -> Order:
     return order
 
 
-class Plan:
+class PipelinePlan:
     """Builds a pipeline.
 
     The methods add to the pipeline, and raise CommandError. `sources` read the columns of documents.
@@ -203,7 +203,7 @@ class Plan:
 
     def tables(
         self, selection: Selection, budget: Budget, after: bytes | None = None, *, scores: bool = True
-    ) -> Iterator[Table]:
+    ) -> Iterator[RowBatch]:
         """Streams the matches whose keys sort `after` one. The larger the rows, the fewer a table has."""
 
         def read(number: int, docs: list[int]) -> Iterator[Column]:
@@ -219,7 +219,7 @@ class Plan:
                 docs, left = left[:size], left[size:]
                 if removed := set(selection.view.removed(docs)):
                     docs = [doc for doc in docs if doc not in removed]
-                table = Table(len(docs), Charge(budget), (), read)
+                table = RowBatch(len(docs), Charge(budget), (), read)
                 table[DOCUMENT] = docs
                 for number in self._scores if scores else ():  # the stream keeps only those of this batch
                     table.put(number, self.sources[number](selection, docs))
@@ -232,7 +232,7 @@ class Plan:
     def layout(self) -> Layout:
         return Layout(dict(self._shown), frozenset(self._optional), self._contents)
 
-    def follow(self, request: Request) -> None:
+    def follow(self, request: PipelineRequest) -> None:
         """Adds all steps, and a last section that puts the rows in order."""
         if request.loads_all:
             self._contents = self._new_source(Selection.contents)
@@ -258,7 +258,7 @@ class Plan:
         """A new column with what `Selection.values` gives."""
         self.read_names.append(name)
         field = self._schema.by_name.get(name)
-        if self._schema.is_json and field is not None and field.kind is not Kind.NUMERIC:
+        if self._schema.is_json and field is not None and field.kind is not FieldType.NUMERIC:
             return self._read_json(name)
         number = self._new_source(lambda selection, docs: selection.values(docs, name))
         if name == SCORE:
@@ -326,7 +326,7 @@ class Plan:
         text = self._new_source(lambda selection, docs: selection.texts(docs, source))
         if self._schema.is_json:
             self._json_sources[text] = source
-        return self.read(source) if field is not None and field.kind is Kind.NUMERIC else text, text
+        return self.read(source) if field is not None and field.kind is FieldType.NUMERIC else text, text
 
     def _column(self, name: bytes) -> int:
         """Returns the column of a property. A field of the schema is loaded by its first use."""

@@ -7,7 +7,7 @@ from itertools import chain
 from node.base.steps import Steps, drained
 from node.resp.encode import Encoder, array, simple
 from node.search.aggregation.stages import Layout
-from node.search.aggregation.tables import STEP_BYTES, Charge, Table
+from node.search.aggregation.tables import STEP_BYTES, Charge, RowBatch
 from node.search.functions import VALUE_BYTES, Column, Value, text_of
 from node.search.index.reading import encode_strings
 from node.search.query.page import PARTIAL
@@ -49,7 +49,9 @@ class _Writer:
         return piece
 
 
-def encoded_rows(encoder: Encoder, layout: Layout, tables: list[Table], charge: Charge) -> Steps[list[bytes]]:
+def encoded_rows(
+    encoder: Encoder, layout: Layout, tables: list[RowBatch], charge: Charge
+) -> Steps[list[bytes]]:
     """Turns each row into a map, and empties `tables`. Raises CommandError."""
     writer, rows = _Writer(encoder, charge), []
     for table in drained(tables):

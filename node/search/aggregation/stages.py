@@ -10,7 +10,7 @@ from operator import add, itemgetter
 from typing import Any, Protocol
 
 from node.base.steps import Steps, drained
-from node.search.aggregation.tables import BATCH, DOCUMENT, RANK, STEP_BYTES, Charge, Reader, Table
+from node.search.aggregation.tables import BATCH, DOCUMENT, RANK, STEP_BYTES, Charge, Reader, RowBatch
 from node.search.budget import Budget
 from node.search.expressions import Expression
 from node.search.functions import VALUE_BYTES, Column, Value, bytes_of
@@ -24,14 +24,14 @@ class Stage(Protocol):
     def reads(self) -> Iterable[int]:
         """The numbers of the columns that must be loaded for it."""
 
-    def run(self, table: Table) -> Steps[None]:
+    def run(self, table: RowBatch) -> Steps[None]:
         """Changes `table`."""
 
 
 class Collector(Protocol):
     """A stage that needs all rows. It gets either tables, or the parts that other collectors exported."""
 
-    def add(self, table: Table) -> Steps[None]: ...
+    def add(self, table: RowBatch) -> Steps[None]: ...
 
     def export(self, unread: Iterable[int], charge: Charge, /) -> Steps[Any]:
         """Exports the collected rows for another node.
@@ -42,7 +42,7 @@ class Collector(Protocol):
     def merge(self, part: Any) -> Steps[None]:
         """Empties `part`."""
 
-    def finish(self) -> Steps[list[Table]]: ...
+    def finish(self) -> Steps[list[RowBatch]]: ...
 
 
 @dataclass
@@ -57,7 +57,7 @@ class Apply:
     def reads(self) -> Iterable[int]:
         return self.inputs.values()
 
-    def run(self, table: Table) -> Steps[None]:
+    def run(self, table: RowBatch) -> Steps[None]:
         columns = {name: table[number] for name, number in self.inputs.items()}
         results = yield from self.expression.evaluate(columns, table.rows, Charge(table.charge.budget).set)
         if self.target is None:
@@ -77,7 +77,7 @@ class Sort:
     def reads(self) -> Iterable[int]:
         return [RANK, *(number for number, _ in self.by)]
 
-    def run(self, table: Table) -> Steps[None]:
+    def run(self, table: RowBatch) -> Steps[None]:
         ranks = table[RANK]
         for number, is_descending in reversed(self.by):
             ranks = list(map(add, ranks_of(table[number], is_descending), ranks))
@@ -97,7 +97,7 @@ class Layout:
     def reads(self) -> Iterable[int]:
         return [*self.columns.values(), *([] if self.contents is None else [self.contents])]
 
-    def records(self, table: Table) -> Iterator[Record]:
+    def records(self, table: RowBatch) -> Iterator[Record]:
         optional = [name for name, number in self.columns.items() if number in self.optional]
         contents = repeat(None, table.rows) if self.contents is None else table[self.contents]
         for pairs, *values in zip(contents, *map(table.__getitem__, self.columns.values()), strict=True):
@@ -119,7 +119,7 @@ class Pack:
     def reads(self) -> Iterable[int]:
         return self.layout.reads
 
-    def run(self, table: Table) -> Steps[None]:
+    def run(self, table: RowBatch) -> Steps[None]:
         records: Column = []
         for record in self.layout.records(table):
             records.append(record)
@@ -143,7 +143,7 @@ class Limit:
         self._charge = Charge(budget)
         self._worst: bytes | None = None if end else b""
 
-    def add(self, table: Table) -> Steps[None]:
+    def add(self, table: RowBatch) -> Steps[None]:
         yield from table.load([RANK])
         if (worst := self._worst) is not None:
             yield from table.keep([row for row, rank in enumerate(table[RANK]) if rank < worst])
@@ -178,19 +178,19 @@ class Limit:
 
     def merge(self, part: Any) -> Steps[None]:
         for rows, columns in drained(part):
-            yield from self.add(Table(rows, Charge(self._budget), columns))
+            yield from self.add(RowBatch(rows, Charge(self._budget), columns))
             yield
 
-    def finish(self) -> Steps[list[Table]]:
+    def finish(self) -> Steps[list[RowBatch]]:
         return self._cut(self._start)
 
-    def _held_rows(self, table: Table) -> Iterator[tuple[Any, ...]]:
+    def _held_rows(self, table: RowBatch) -> Iterator[tuple[Any, ...]]:
         columns = [table[number] for number in self._numbers]
         self._charge.add(sum(map(bytes_of, columns)) + VALUE_BYTES * table.rows)
         self._rows += table.rows
         return zip(*columns, strict=True)
 
-    def _cut(self, start: int, *, sorts: bool = True) -> Steps[list[Table]]:
+    def _cut(self, start: int, *, sorts: bool = True) -> Steps[list[RowBatch]]:
         """Takes all rows away, and returns the best. Without `sorts`, they may be in any order."""
         runs, total, self._runs, self._rows = list(map(drained, self._runs)), self._rows, [], 0
         row_bytes = self._charge.size_bytes // max(total, 1)
@@ -202,7 +202,7 @@ class Limit:
             self._charge.add(-row_bytes * min(size, end - at))
             if batch:
                 columns = zip(self._numbers, map(list, zip(*batch, strict=True)), strict=True)
-                tables.append(Table(len(batch), Charge(self._budget), columns, self._read))
+                tables.append(RowBatch(len(batch), Charge(self._budget), columns, self._read))
             yield
         rows = chain(*runs)
         while list(islice(rows, size)):

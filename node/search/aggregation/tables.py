@@ -42,7 +42,7 @@ class Charge:
         self.add(size_bytes - self.size_bytes)
 
 
-class Table(dict[int, Column]):
+class RowBatch(dict[int, Column]):
     """Columns by their numbers. The methods raise CommandError."""
 
     def __init__(

@@ -33,7 +33,7 @@ REMEMBERED_MS = 30 * DAY_MS
 Key = tuple[bytes, ...]
 
 
-class Entry(NamedTuple):
+class CatalogEntry(NamedTuple):
     """One of these keys and values:
 
     (INDEX, name): the arguments of FT.CREATE
@@ -54,16 +54,16 @@ def _hash(data: object) -> bytes:
     return blake2b(msgpack.packb(data), digest_size=8).digest()
 
 
-def encode(entries: Iterable[Entry], clock_ms: int = 0) -> bytes:
+def encode(entries: Iterable[CatalogEntry], clock_ms: int = 0) -> bytes:
     packed: bytes = msgpack.packb((FORMAT, clock_ms, list(entries)))
     return packed
 
 
-def decode(data: bytes) -> tuple[list[Entry], int]:
+def decode(data: bytes) -> tuple[list[CatalogEntry], int]:
     """The arguments of `encode`. Raises ValueError."""
     try:
         version, clock_ms, rows = msgpack.unpackb(data, use_list=False)
-        entries = [Entry(*row) for row in rows] if version == FORMAT else None
+        entries = [CatalogEntry(*row) for row in rows] if version == FORMAT else None
         if entries is None or not _is_time(clock_ms) or not all(map(_is_valid, entries)):
             raise ValueError("unknown format")
     except (ValueError, TypeError, LookupError, CommandError, msgpack.UnpackException) as wrong:
@@ -75,7 +75,7 @@ def _is_time(value: Any) -> bool:
     return type(value) is int and 0 <= value < 1 << 62
 
 
-def _is_valid(entry: Entry) -> bool:
+def _is_valid(entry: CatalogEntry) -> bool:
     key, created_ms, identity, is_removed, changed_ms, value = entry
     key_size, value_size = _SHAPES[key[0]]
     if (type(key), type(value), type(is_removed)) != (tuple, tuple, bool) or len(key) != key_size:
@@ -91,7 +91,7 @@ def _is_valid(entry: Entry) -> bool:
     return is_removed or value_size in (None, len(value))
 
 
-class Owner(Protocol):
+class CatalogOwner(Protocol):
     """What a catalog, its exchange and its files need of `node.search.service.Search`."""
 
     indexes: dict[bytes, Index]
@@ -117,10 +117,10 @@ class Catalog:
     that must not depend on time.
     """
 
-    def __init__(self, search: Owner, *, remembers_removals: bool) -> None:
+    def __init__(self, search: CatalogOwner, *, remembers_removals: bool) -> None:
         self._search = search
         self._remembers_removals = remembers_removals
-        self._entries: dict[Key, Entry] = {}
+        self._entries: dict[Key, CatalogEntry] = {}
         self._hashes: dict[Key, int] = {}
         self._aliases: dict[bytes, set[bytes]] = {}  # this and the next two by identity
         self._synonyms: dict[bytes, dict[bytes, tuple[bytes, ...]]] = {}
@@ -132,7 +132,7 @@ class Catalog:
     def __len__(self) -> int:
         return len(self._entries)
 
-    def get(self, *key: bytes) -> Entry | None:
+    def get(self, *key: bytes) -> CatalogEntry | None:
         entry = self._entries.get(key)
         return None if entry is None or entry.is_removed else entry
 
@@ -144,10 +144,10 @@ class Catalog:
         schema = index.schema
         return b"%x-%x" % (self._hashes[INDEX, schema.name], self._synonym_digests.get(schema.identity, 0))
 
-    def present(self) -> list[Entry]:
+    def present(self) -> list[CatalogEntry]:
         return [entry for entry in self._entries.values() if not entry.is_removed]
 
-    def differing_from(self, digests: Sequence[int]) -> list[Entry]:
+    def differing_from(self, digests: Sequence[int]) -> list[CatalogEntry]:
         """Includes all entries that a catalog with these digests lacks."""
         differs = [ours != theirs for ours, theirs in zip(self.digests, digests, strict=True)]
         if not any(differs):
@@ -156,29 +156,29 @@ class Catalog:
 
     # New entries
 
-    def made(self, key: Key, value: Sequence[bytes], now_ms: int, salt: bytes = b"") -> Entry:
+    def made(self, key: Key, value: Sequence[bytes], now_ms: int, salt: bytes = b"") -> CatalogEntry:
         """Builds the entry for a new definition.
 
         `salt` tells apart the indexes that two nodes create in the same millisecond.
         """
         at_ms = self._next_ms(now_ms)
         identity = _hash((key, value, at_ms, salt)) if key[0] == INDEX else b""
-        return Entry(key, at_ms, identity, False, at_ms, tuple(value))
+        return CatalogEntry(key, at_ms, identity, False, at_ms, tuple(value))
 
-    def changed(self, entry: Entry, value: Sequence[bytes], now_ms: int) -> Entry:
+    def changed(self, entry: CatalogEntry, value: Sequence[bytes], now_ms: int) -> CatalogEntry:
         return entry._replace(changed_ms=self._next_ms(now_ms), value=tuple(value))
 
-    def removed(self, entry: Entry, now_ms: int) -> Entry:
+    def removed(self, entry: CatalogEntry, now_ms: int) -> CatalogEntry:
         return entry._replace(is_removed=True, changed_ms=self._next_ms(now_ms), value=())
 
     def _next_ms(self, now_ms: int) -> int:
         return max(now_ms, self.clock_ms + 1)
 
-    def parts_of(self, schema: Schema) -> list[Entry]:
+    def parts_of(self, schema: Schema) -> list[CatalogEntry]:
         """The entries of an index, with its aliases and synonyms."""
         return [self._entries[key] for key in _values_of(schema)]
 
-    def check_room(self, entries: Sequence[Entry]) -> None:
+    def check_room(self, entries: Sequence[CatalogEntry]) -> None:
         """Raises CommandError if the entries would exceed the catalog's limit."""
         added = sum(not entry.is_removed and self.get(*entry.key) is None for entry in entries)
         if added and self._present_count + added > ENTRIES_MAX:
@@ -207,13 +207,13 @@ class Catalog:
         parse_definition(schema.name, arguments)
         identity = _hash((schema.name, arguments))
         self.merge(
-            Entry(key, 1, identity if key[0] == INDEX else b"", False, 1, value)
+            CatalogEntry(key, 1, identity if key[0] == INDEX else b"", False, 1, value)
             for key, value in _values_of(replace(schema, identity=identity)).items()
         )
 
     def add_words(self, dictionary: bytes, words: Iterable[bytes]) -> None:
         """Adds words to a dictionary, like `add`."""
-        self.merge(Entry((WORD, dictionary, word), 1, b"", False, 1, ()) for word in words)
+        self.merge(CatalogEntry((WORD, dictionary, word), 1, b"", False, 1, ()) for word in words)
 
     def clear(self) -> None:
         """Forgets everything, also the removals. Other nodes keep their definitions."""
@@ -226,7 +226,7 @@ class Catalog:
 
     # Merging
 
-    def merge(self, entries: Iterable[Entry], *, scans: bool = True) -> list[Entry]:
+    def merge(self, entries: Iterable[CatalogEntry], *, scans: bool = True) -> list[CatalogEntry]:
         """Returns the entries that were news. Without `scans`, a new index ignores the keys that exist."""
         news, names, day = [], dict[bytes, None](), self.clock_ms // DAY_MS
         for entry in entries:
@@ -246,12 +246,12 @@ class Catalog:
             self._show(name, scans=scans)
         return news
 
-    def _is_forgettable(self, entry: Entry) -> bool:
+    def _is_forgettable(self, entry: CatalogEntry) -> bool:
         """Depends on the latest entry and not on this node's clock, so that all nodes forget the same."""
         horizon_ms = self.clock_ms // DAY_MS * DAY_MS - REMEMBERED_MS
         return entry.is_removed and (not self._remembers_removals or entry.changed_ms < horizon_ms)
 
-    def _account(self, entry: Entry, names: dict[bytes, None], *, is_added: bool) -> None:
+    def _account(self, entry: CatalogEntry, names: dict[bytes, None], *, is_added: bool) -> None:
         """Adds an entry or takes it out. `names` gets the index that this changes."""
         key = entry.key
         if is_added:

@@ -1,6 +1,6 @@
 """Runs the commands that change definitions. They raise CommandError.
 
-In a cluster a node first takes the lock of `Exchange`, so that it judges the command by the current
+In a cluster a node first takes the lock of `CatalogExchange`, so that it judges the command by the current
 definitions. It replies when the others have the change. A transaction or a script cannot wait, and only sends
 it. A change that loses against one without the lock is judged again.
 """
@@ -17,12 +17,12 @@ from node.client.client import Client
 from node.client.registry import Clients
 from node.dataset.changes import EventClass
 from node.fanout.query import PART
-from node.fanout.service import SpanningQueries
+from node.fanout.service import FanoutQueries
 from node.formats.rdb.search_commands import check_done_before, ordinary_commands
 from node.resp.encode import OK
-from node.search.catalog.catalog import INDEX, Entry
+from node.search.catalog.catalog import INDEX, CatalogEntry
 from node.search.catalog.definitions import parse_definition
-from node.search.catalog.deleting import BatchQuery, Progress
+from node.search.catalog.deleting import BatchQuery, DeletionProgress
 from node.search.catalog.edits import COMMANDS, Edit, Editor, schema_named
 from node.search.service import Search
 
@@ -33,14 +33,14 @@ _INDEX_AT |= {b"FT.ALIASADD": slice(2, 3), b"FT.ALIASUPDATE": slice(1, 3)}
 _OF_ANY_DATABASE = (b"FT.DICTADD", b"FT.DICTDEL")
 
 
-class Change:
+class DefinitionChange:
     """One request. `name` is the command's declared one."""
 
     def __init__(
         self,
         name: bytes,
         *,
-        queries: SpanningQueries,
+        queries: FanoutQueries,
         search: Search,
         acl: Acl,
         clients: Clients,
@@ -59,7 +59,7 @@ class Change:
         search, client = self._search, self._client
         if client.db.index and self._name not in _OF_ANY_DATABASE and not client.from_primary:
             raise CommandError(b"Cannot create index on db != 0")
-        if client.is_loader and self._argv == [b"FT._MERGE", b""]:  # see `Exchange.forget`
+        if client.is_loader and self._argv == [b"FT._MERGE", b""]:  # see `CatalogExchange.forget`
             search.open_catalog().clear()
             return OK
         if search.exchange is None:
@@ -168,15 +168,15 @@ class Change:
 
     async def _delete_documents(self) -> None:
         self._check_deleting()
-        progress = Progress(schema_named(self._search, self._argv[1]).identity)
+        progress = DeletionProgress(schema_named(self._search, self._argv[1]).identity)
         while progress.left:
             await self._queries.gather(self._client, self._argv, partial(self._batch_query, progress))
             await self._queries.delete(self._client, progress.keys)
 
-    def _batch_query(self, progress: Progress | None, argv: list[bytes]) -> BatchQuery:
+    def _batch_query(self, progress: DeletionProgress | None, argv: list[bytes]) -> BatchQuery:
         return BatchQuery(self._search.find(self._client, self._name, argv[1]), progress)
 
-    def _has_lost(self, edit: Edit, entry: Entry) -> bool:
+    def _has_lost(self, edit: Edit, entry: CatalogEntry) -> bool:
         """Whether a simultaneous change has replaced this entry with one that lacks the edit."""
         kept = self._search.open_catalog().get(*entry.key)
         if kept is None or entry.is_removed:

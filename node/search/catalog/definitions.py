@@ -12,7 +12,7 @@ from node.search.expressions import parse_expression
 from node.search.index.languages import language_named
 from node.search.index.phonetics import MATCHERS
 from node.search.index.reading import Source
-from node.search.index.schema import FIELDS_MAX, TEXT_FIELDS_MAX, Field, Kind, Schema, VectorOptions
+from node.search.index.schema import FIELDS_MAX, TEXT_FIELDS_MAX, Field, FieldType, Schema, VectorOptions
 from node.search.index.tokens import fold
 
 DEFINITION_BYTES_MAX = 1 << 20
@@ -28,19 +28,19 @@ _TEXTS = {
     b"SCORE_FIELD": "score_field",
     b"PAYLOAD_FIELD": "payload_field",
 }
-_WORDS = (Kind.TEXT, Kind.TAG)
-FIELD_FLAGS: dict[bytes, tuple[str, bool, tuple[Kind, ...]]] = {
-    b"CASESENSITIVE": ("is_case_sensitive", True, (Kind.TAG,)),
-    b"SORTABLE": ("is_sortable", True, tuple(Kind)),
-    b"UNF": ("is_unnormalized", True, tuple(Kind)),
-    b"NOSTEM": ("is_stemmed", False, (Kind.TEXT,)),
+_WORDS = (FieldType.TEXT, FieldType.TAG)
+FIELD_FLAGS: dict[bytes, tuple[str, bool, tuple[FieldType, ...]]] = {
+    b"CASESENSITIVE": ("is_case_sensitive", True, (FieldType.TAG,)),
+    b"SORTABLE": ("is_sortable", True, tuple(FieldType)),
+    b"UNF": ("is_unnormalized", True, tuple(FieldType)),
+    b"NOSTEM": ("is_stemmed", False, (FieldType.TEXT,)),
     b"WITHSUFFIXTRIE": ("has_suffix_trie", True, _WORDS),
     b"INDEXEMPTY": ("indexes_empty", True, _WORDS),
-    b"INDEXMISSING": ("indexes_missing", True, tuple(Kind)),
-    b"NOINDEX": ("is_indexed", False, tuple(Kind)),
+    b"INDEXMISSING": ("indexes_missing", True, tuple(FieldType)),
+    b"NOINDEX": ("is_indexed", False, tuple(FieldType)),
 }
 """The attribute that a flag sets, its value, and the kinds that take it; in the order of FT.INFO."""
-_KINDS = {kind.value: kind for kind in Kind}
+_KINDS = {kind.value: kind for kind in FieldType}
 _VECTOR_CHOICES = {
     b"TYPE": ("element", (b"FLOAT32", b"FLOAT64", b"BFLOAT16", b"FLOAT16", b"INT8", b"UINT8")),
     b"DISTANCE_METRIC": ("metric", (b"L2", b"IP", b"COSINE")),
@@ -87,7 +87,7 @@ def with_fields(schema: Schema, args: Arguments) -> Schema:
         if len(fields) == FIELDS_MAX:
             raise CommandError(b"Schema is limited to %d fields" % FIELDS_MAX)
         fields[field.name] = field
-    if sum(field.kind is Kind.TEXT for field in fields.values()) > TEXT_FIELDS_MAX:
+    if sum(field.kind is FieldType.TEXT for field in fields.values()) > TEXT_FIELDS_MAX:
         raise CommandError(b"Schema is limited to %d TEXT fields" % TEXT_FIELDS_MAX)
     return replace(schema, fields=tuple(fields.values()))
 
@@ -171,11 +171,11 @@ def _field(schema: Schema, args: Arguments) -> Field:
         raise CommandError(b"Invalid field type for field `%b`" % shown(name))
     _check_path(schema, identifier, name)
     found: dict[str, Any] = {}
-    if kind is Kind.VECTOR:
+    if kind is FieldType.VECTOR:
         found["vector"] = _vector(args)
-    elif kind is Kind.GEOSHAPE:
+    elif kind is FieldType.GEOSHAPE:
         found["is_spherical"] = args.skips(b"SPHERICAL") or not args.skips(b"FLAT")
-    elif kind is Kind.TAG and schema.is_json:
+    elif kind is FieldType.TAG and schema.is_json:
         found["separator"] = b""
     while args and _take_field_option(kind, args, found):
         pass
@@ -189,7 +189,7 @@ def _field(schema: Schema, args: Arguments) -> Field:
     return field
 
 
-def _take_field_option(kind: Kind, args: Arguments, found: dict[str, Any]) -> bool:
+def _take_field_option(kind: FieldType, args: Arguments, found: dict[str, Any]) -> bool:
     """Parses one option of a field. Returns False if the next argument starts another field."""
     keyword = args.keyword()
     following = args.argv[args.at].upper() if args else b""
@@ -198,15 +198,15 @@ def _take_field_option(kind: Kind, args: Arguments, found: dict[str, Any]) -> bo
     if keyword in FIELD_FLAGS and kind in FIELD_FLAGS[keyword][2]:
         attribute, value, _ = FIELD_FLAGS[keyword]
         found[attribute] = value
-    elif (kind, keyword) == (Kind.TEXT, b"WEIGHT"):
+    elif (kind, keyword) == (FieldType.TEXT, b"WEIGHT"):
         found["weight"] = _number(args, keyword)
-    elif (kind, keyword) == (Kind.TEXT, b"NOSUFFIXTRIE"):
+    elif (kind, keyword) == (FieldType.TEXT, b"NOSUFFIXTRIE"):
         found["has_suffix_trie"] = False
-    elif (kind, keyword) == (Kind.TEXT, b"PHONETIC"):
+    elif (kind, keyword) == (FieldType.TEXT, b"PHONETIC"):
         if args.text(keyword) not in MATCHERS:
             raise CommandError(b"The matcher of PHONETIC must be one of " + b", ".join(MATCHERS))
         found["is_phonetic"] = True
-    elif (kind, keyword) == (Kind.TAG, b"SEPARATOR"):
+    elif (kind, keyword) == (FieldType.TAG, b"SEPARATOR"):
         found["separator"] = args.text(keyword)
         if len(found["separator"]) != 1:
             raise CommandError(
@@ -301,11 +301,11 @@ def _settings_of(field: Field) -> list[bytes]:
                 pairs += [keyword, b"%d" % getattr(vector, attribute)]
             pairs += [b"EPSILON", b"%a" % vector.epsilon]
         return [vector.algorithm, *_counted(pairs)]
-    if field.kind is Kind.GEOSHAPE:
+    if field.kind is FieldType.GEOSHAPE:
         return [b"SPHERICAL" if field.is_spherical else b"FLAT"]
-    if field.kind is Kind.TEXT:
+    if field.kind is FieldType.TEXT:
         return [b"WEIGHT", b"%a" % field.weight] + [b"PHONETIC", MATCHERS[0]] * field.is_phonetic
-    return [b"SEPARATOR", field.separator] if field.kind is Kind.TAG and field.separator else []
+    return [b"SEPARATOR", field.separator] if field.kind is FieldType.TAG and field.separator else []
 
 
 def _counted(values: list[bytes]) -> list[bytes]:

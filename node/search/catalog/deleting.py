@@ -18,7 +18,7 @@ from node.base.timers import Timers
 from node.client.blocks import POSTPONED, Block
 from node.client.client import Client
 from node.client.registry import Clients
-from node.fanout.query import OldNodeError, Scope, Shards
+from node.fanout.query import KeyScope, OldNodeError, Shards
 from node.registry.args import SYNTAX
 from node.resp.encode import OK
 from node.search.index.index import Index
@@ -37,7 +37,7 @@ class _Batch(NamedTuple):
 
 
 @dataclass
-class Progress:
+class DeletionProgress:
     """The progress of one FT.DROPINDEX DD.
 
     A batch grows by what other clients have added, so the deletion always ends.
@@ -67,7 +67,9 @@ class Deletions:
 
     def __init__(self, timers: Timers) -> None:
         self._timers = timers
-        self._running: dict[Client, tuple[int, Progress]] = {}  # with the number of the client's request
+        self._running: dict[
+            Client, tuple[int, DeletionProgress]
+        ] = {}  # with the number of the client's request
 
     def next_keys(self, client: Client, index: Index) -> tuple[Sequence[bytes], bool]:
         """Returns the keys to delete now, and whether they are the last. Raises CommandError."""
@@ -76,7 +78,7 @@ class Deletions:
             return index.keys(), True
         if progress is None or request != client.total_commands:  # an error has ended the earlier one
             self._running = {other: each for other, each in self._running.items() if not other.closing}
-            progress = Progress(index.schema.identity)
+            progress = DeletionProgress(index.schema.identity)
         size, progress.keys = progress.batch_size(index), ()
         if next(index.scanned(), True):
             progress.advance([_read_batch(index, _ALL_SLOTS, index.documents.count, progress.position, size)])
@@ -104,11 +106,11 @@ class BatchQuery:
     timeout_ms = 0
     allows_partial = False
 
-    def __init__(self, index: Index, progress: Progress | None) -> None:
+    def __init__(self, index: Index, progress: DeletionProgress | None) -> None:
         self._index = index
         self._progress = progress
 
-    def part(self, _client: Client, scope: Scope) -> Steps[Any]:
+    def part(self, _client: Client, scope: KeyScope) -> Steps[Any]:
         view, slots = (yield from self._index.view_for(set, scope)), scope.slots or _ALL_SLOTS
         match scope.argument:
             case None:

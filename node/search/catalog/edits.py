@@ -9,7 +9,7 @@ from typing import NamedTuple
 from node.base.errors import CommandError
 from node.resp.encode import OK, integer
 from node.search.arguments import Arguments, shown
-from node.search.catalog.catalog import ALIAS, INDEX, SYNONYM, WORD, Entry, Key, decode
+from node.search.catalog.catalog import ALIAS, INDEX, SYNONYM, WORD, CatalogEntry, Key, decode
 from node.search.catalog.definitions import arguments_of, parse_definition, with_fields
 from node.search.index.schema import Field, Schema
 from node.search.index.tokens import fold
@@ -20,7 +20,7 @@ TERMS_MAX = 20_000
 
 
 class Edit(NamedTuple):
-    entries: list[Entry]
+    entries: list[CatalogEntry]
     reply: bytes = OK
     scans: bool = True
     added_fields: tuple[Field, ...] = ()
@@ -110,11 +110,11 @@ class Editor:
         except ValueError as wrong:
             raise CommandError(b"ERR %b" % str(wrong).encode()) from None
 
-    def _missing(self, keys: Sequence[Key], value: tuple[bytes, ...]) -> list[Entry]:
+    def _missing(self, keys: Sequence[Key], value: tuple[bytes, ...]) -> list[CatalogEntry]:
         missing = [key for key in dict.fromkeys(keys) if self._catalog.get(*key) is None]
         return [self._catalog.made(key, value, self._now_ms) for key in missing]
 
-    def _removed(self, entries: list[Entry]) -> list[Entry]:
+    def _removed(self, entries: list[CatalogEntry]) -> list[CatalogEntry]:
         return [self._catalog.removed(entry, self._now_ms) for entry in entries]
 
 

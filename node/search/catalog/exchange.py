@@ -41,7 +41,7 @@ from node.base.state import StateFlag
 from node.cluster.service import Cluster
 from node.context import NodeContext
 from node.dispatch.propagation import TO_FILES, PropagationLog
-from node.search.catalog.catalog import BUCKETS, Entry, Owner, decode, encode
+from node.search.catalog.catalog import BUCKETS, CatalogEntry, CatalogOwner, decode, encode
 
 WAIT_S_MAX = 5.0
 RESEND_S = 0.25
@@ -66,11 +66,11 @@ class _Flush(NamedTuple):
     catalog_ms: int
 
 
-class Exchange:
+class CatalogExchange:
     """Keeps the catalogs of all nodes equal. It is created at the first definition or message."""
 
     def __init__(
-        self, context: NodeContext, *, search: Owner, cluster: Cluster, propagation: PropagationLog
+        self, context: NodeContext, *, search: CatalogOwner, cluster: Cluster, propagation: PropagationLog
     ) -> None:
         self._search = search
         self._cluster = cluster
@@ -91,13 +91,13 @@ class Exchange:
         voters = self._cluster.core.state.voters()
         return 2 * sum(each.unreachable for each in voters) > len(voters)
 
-    def apply(self, entries: Sequence[Entry], *, scans: bool = True) -> None:
+    def apply(self, entries: Sequence[CatalogEntry], *, scans: bool = True) -> None:
         """Merges entries here."""
         if entries and (news := self._search.open_catalog().merge(entries, scans=scans)):
             self._changes.total += 1
             self._propagation.propagate(0, [b"FT._MERGE", encode(news)], TO_FILES)
 
-    def announce(self, entries: Sequence[Entry], *, scans: bool = True) -> None:
+    def announce(self, entries: Sequence[CatalogEntry], *, scans: bool = True) -> None:
         """Merges entries here, and sends them to all nodes without waiting."""
         if entries:
             self.apply(entries, scans=scans)
@@ -151,7 +151,7 @@ class Exchange:
                 while self._deferred:
                     self.received(*self._deferred.popitem())
 
-    async def round(self, entries: Sequence[Entry] = (), *, scans: bool = True) -> None:
+    async def round(self, entries: Sequence[CatalogEntry] = (), *, scans: bool = True) -> None:
         """Afterwards this node and each one that has answered in time have what the other had.
 
         Without new entries it asks only primaries. It also waits for first contacts, since a node that has
@@ -161,7 +161,7 @@ class Exchange:
         await self._round(random.randrange(1, _TICKET), members, entries, scans=scans)
 
     async def _round(
-        self, number: int, members: list[Member], entries: Sequence[Entry] = (), *, scans: bool = True
+        self, number: int, members: list[Member], entries: Sequence[CatalogEntry] = (), *, scans: bool = True
     ) -> None:
         ended, timeout = trio.Event(), trio.move_on_at(trio.current_time() + WAIT_S_MAX)
         awaited = {each.node_id for each in members if _may_answer(each)}
@@ -233,7 +233,13 @@ class Exchange:
         return [each for each in self._cluster.core.state.others() if each.run and not each.unreachable]
 
     def _send(
-        self, members: list[Member], step: int, number: int, entries: Sequence[Entry], *, scans: bool = True
+        self,
+        members: list[Member],
+        step: int,
+        number: int,
+        entries: Sequence[CatalogEntry],
+        *,
+        scans: bool = True,
     ) -> None:
         payload = _HEAD.pack(step, number, scans, *self._digests()) + (encode(entries) if entries else b"")
         self._cluster.order(lambda core, now_ms: core.send_note(members, payload, now_ms))

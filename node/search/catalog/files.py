@@ -16,9 +16,9 @@ from node.formats.rdb import search as layout
 from node.formats.rdb.file import Aux, RdbWriter
 from node.formats.rdb.foreign import BEFORE_KEYS, CATALOG, DICTIONARIES, GRAPH, INDEXES, ModuleAux
 from node.observe.log import Log
-from node.search.catalog.catalog import BUCKETS, Owner, decode
+from node.search.catalog.catalog import BUCKETS, CatalogOwner, decode
 from node.search.catalog.definitions import arguments_of, flags_of, parse_definition
-from node.search.index.schema import Field, Kind, Schema, VectorOptions
+from node.search.index.schema import Field, FieldType, Schema, VectorOptions
 from node.search.index.tokens import fold
 
 Items = Iterator[int | float | bytes]
@@ -26,11 +26,11 @@ Items = Iterator[int | float | bytes]
 _TAG_FLAGS = 6
 _CAPACITY = 1024
 _NOT_TEMPORARY_MS = -1000
-_KIND_CODES = {Kind(name): code for code, name in layout.KINDS.items()}
+_KIND_CODES = {FieldType(name): code for code, name in layout.KINDS.items()}
 _ELEMENT_BYTES = (4, 8, 2, 2, 1, 1)
 
 
-def saved_records(search: Owner, writer: RdbWriter, when: int, is_for_redis: bool) -> Iterator[bytes]:
+def saved_records(search: CatalogOwner, writer: RdbWriter, when: int, is_for_redis: bool) -> Iterator[bytes]:
     if when == BEFORE_KEYS:
         yield writer.aux(CATALOG, search.open_catalog().dump())
         if is_for_redis and search.indexes:
@@ -62,7 +62,7 @@ def losses_of(record: Aux | ModuleAux) -> Iterator[str]:
             yield f"the search index {layout.shown(index.name)} cannot be created: {why}"
 
 
-def take_records(search: Owner, records: Sequence[Aux | ModuleAux], log: Log) -> None:
+def take_records(search: CatalogOwner, records: Sequence[Aux | ModuleAux], log: Log) -> None:
     """Replaces all definitions. What `losses_of` has named is left out.
 
     A node of a cluster may have heard of changes since the snapshot, and keeps those.
@@ -74,7 +74,7 @@ def take_records(search: Owner, records: Sequence[Aux | ModuleAux], log: Log) ->
     catalog.merge(known)
 
 
-def _take(search: Owner, records: Sequence[Aux | ModuleAux], log: Log) -> None:
+def _take(search: CatalogOwner, records: Sequence[Aux | ModuleAux], log: Log) -> None:
     own = [record for record in records if isinstance(record, Aux)]
     for record in own:
         if record.name == CATALOG:
@@ -90,7 +90,7 @@ def _take(search: Owner, records: Sequence[Aux | ModuleAux], log: Log) -> None:
             _take_definitions(search, layout.read_definitions(theirs), log)
 
 
-def _take_graphs(search: Owner, values: list[bytes], log: Log) -> None:
+def _take_graphs(search: CatalogOwner, values: list[bytes], log: Log) -> None:
     damaged: set[tuple[bytes, bytes]] = set()
     for value in values:
         name = field = b""
@@ -106,7 +106,7 @@ def _take_graphs(search: Owner, values: list[bytes], log: Log) -> None:
             log.warning(f"A vector graph of {layout.shown(name)} is damaged, and is built again: {wrong}.")
 
 
-def _take_definitions(search: Owner, found: layout.Definitions, log: Log) -> None:
+def _take_definitions(search: CatalogOwner, found: layout.SavedDefinitions, log: Log) -> None:
     catalog = search.open_catalog()
     for note in found.notes:
         log.warning(note)
@@ -155,7 +155,7 @@ def _indexes(schemas: list[Schema]) -> Items:
         for field in schema.fields:
             yield from _field(field, schema, sortable_count if field.is_sortable else -1, text_count)
             sortable_count += field.is_sortable
-            text_count += field.kind is Kind.TEXT
+            text_count += field.kind is FieldType.TEXT
         yield b"JSON\0" if schema.is_json else b"HASH\0"
         yield from _names(schema.prefixes)
         for text in (schema.filter, schema.language_field, schema.score_field, schema.payload_field):
@@ -175,16 +175,16 @@ def _indexes(schemas: list[Schema]) -> Items:
 
 
 def _field(field: Field, schema: Schema, sortable_at: int, text_at: int) -> Items:
-    flags = flags_of(field) + [b"UNF"] * (field.is_sortable and field.kind is Kind.NUMERIC)
+    flags = flags_of(field) + [b"UNF"] * (field.is_sortable and field.kind is FieldType.NUMERIC)
     yield field.name + b"\0"
     yield from _optional(None if field.identifier == field.name else field.identifier)
     options = sum(layout.OPTIONS.get(flag, 0) for flag in set(flags)) | layout.PHONETIC * field.is_phonetic
     yield from (_KIND_CODES[field.kind], options, sortable_at)
-    if field.kind is Kind.TEXT:
+    if field.kind is FieldType.TEXT:
         yield from (text_at, float(field.weight))
-    elif field.kind is Kind.TAG:
+    elif field.kind is FieldType.TAG:
         yield from (_TAG_FLAGS | layout.CASE_SENSITIVE * field.is_case_sensitive, field.separator or b"\0")
-    elif field.kind is Kind.GEOSHAPE:
+    elif field.kind is FieldType.GEOSHAPE:
         yield int(field.is_spherical)
     elif field.vector is not None:
         has_several = schema.is_json and any(mark in field.identifier for mark in (b"*", b"..", b"?"))

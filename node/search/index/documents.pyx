@@ -210,7 +210,7 @@ cdef inline bytes _key(const Document* document):
 @cython.final
 @cython.no_gc
 cdef class View:
-    """`slots` and `excluded` are those of `node.fanout.query.Scope`."""
+    """`slots` and `excluded` are those of `node.fanout.query.KeyScope`."""
 
     def __cinit__(self, Documents documents not None, int64_t now_ms, bytes slots, excluded):
         cdef uint32_t doc

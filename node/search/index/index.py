@@ -18,7 +18,7 @@ from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.base.steps import Steps, at_once
 from node.dataset.database import Database
-from node.fanout.query import REPORTED, Scope
+from node.fanout.query import REPORTED, KeyScope
 from node.search.budget import Budget
 from node.search.index.documents import Documents, View
 from node.search.index.expansion import matching_terms, similar_terms
@@ -26,10 +26,10 @@ from node.search.index.indexer import Column, Indexer
 from node.search.index.iterators import Everything, Term
 from node.search.index.languages import Stems
 from node.search.index.numbers import Numbers
-from node.search.index.phonetics import Sounds
+from node.search.index.phonetics import PhoneticIndex
 from node.search.index.reading import Source
-from node.search.index.rules import Rules
-from node.search.index.schema import TEXT_FIELDS_MAX, Field, Kind, Schema
+from node.search.index.rules import IndexRules
+from node.search.index.schema import TEXT_FIELDS_MAX, Field, FieldType, Schema
 from node.search.index.shapes import parse_geometry
 from node.search.index.sort_keys import SortKeys
 from node.search.index.terms import Terms
@@ -59,14 +59,14 @@ class Index:
         self.words = Terms(self.documents, True)
         self.missing = Terms(self.documents, False)
         self.stems = Stems()
-        self.sounds = Sounds()
+        self.sounds = PhoneticIndex()
         self.partial_kinds: set[int] = set()  # those that leave out some TEXT field
         self.sort_keys: dict[bytes, SortKeys] = {}
         self.tags: dict[bytes, Terms] = {}
         self.numbers: dict[bytes, Numbers] = {}
         self.vectors: dict[bytes, Vectors] = {}
         self.sources: dict[bytes, Source] = {}
-        self.indexer = Indexer(schema, Rules(schema), self.stems, self.documents, self.missing, clock)
+        self.indexer = Indexer(schema, IndexRules(schema), self.stems, self.documents, self.missing, clock)
         self.failures = self.indexer.failures
         self._database = database
         self._clock = clock
@@ -101,19 +101,19 @@ class Index:
     def _add_field(self, field: Field) -> None:
         source = self.sources[field.name] = Source(field.identifier, self.schema.is_json)
         store: object = parse_geometry
-        if field.kind is Kind.TEXT:
+        if field.kind is FieldType.TEXT:
             store = self.words
             self.text_fields.append(field)
             self.partial_kinds |= {kind for kind, weight in enumerate(_weights_of(field)) if weight < 0}
             self._weights.clear()
-        elif field.kind is Kind.TAG:
+        elif field.kind is FieldType.TAG:
             store = self.tags[field.name] = Terms(self.documents, False)
-        elif field.kind in (Kind.NUMERIC, Kind.GEO):
+        elif field.kind in (FieldType.NUMERIC, FieldType.GEO):
             store = self.numbers[field.name] = Numbers(self.documents)
         elif field.vector is not None:
             store = self.vectors[field.name] = Vectors(self.documents, field.vector)
         column = Column(field, source, store, len(self.text_fields) - 1)
-        if field.is_sortable and field.kind in (Kind.TEXT, Kind.TAG):
+        if field.is_sortable and field.kind in (FieldType.TEXT, FieldType.TAG):
             folds = not field.is_unnormalized and not field.is_case_sensitive
             column.sort_keys = self.sort_keys[field.name] = SortKeys(self.documents, folds)
         if field.is_phonetic:
@@ -122,14 +122,14 @@ class Index:
 
     # Queries
 
-    def view_for(self, names: Callable[[], set[bytes]], scope: Scope) -> Steps[View]:
+    def view_for(self, names: Callable[[], set[bytes]], scope: KeyScope) -> Steps[View]:
         """Waits until all keys and the fields with these names are indexed. Raises CommandError."""
         while self._lacks_keys or (self._added and not self._added.isdisjoint(names())):
             self._scan_some()
             yield
         return self._view(scope)
 
-    def count(self, _options: object, scope: Scope) -> Steps[int]:
+    def count(self, _options: object, scope: KeyScope) -> Steps[int]:
         """The documents in scope. It waits for the scan of slots that have moved, but not for a full one."""
         while self._lacks_keys and not self._lacks_all:
             self._scan_some()
@@ -143,7 +143,7 @@ class Index:
             self._scan_some()
             yield
 
-    def tag_values(self, name: bytes, scope: Scope, budget: Budget) -> Steps[list[bytes]]:
+    def tag_values(self, name: bytes, scope: KeyScope, budget: Budget) -> Steps[list[bytes]]:
         """Returns the tags in use, sorted."""
         yield from self.scanned()
         view, tags, used = self._view(scope), self.tags[name], []
@@ -155,7 +155,7 @@ class Index:
         return used
 
     def similar_terms(
-        self, word: bytes, distance: int, scope: Scope, budget: Budget
+        self, word: bytes, distance: int, scope: KeyScope, budget: Budget
     ) -> Steps[dict[bytes, int]]:
         """The words within an edit distance, each with the number of documents that have it."""
         yield from self.scanned()
@@ -203,7 +203,7 @@ class Index:
             "unscanned_slots": min(len(self._unscanned) + self._slots_left, SLOT_COUNT),
         }
 
-    def _view(self, scope: Scope) -> View:
+    def _view(self, scope: KeyScope) -> View:
         now_ms = self._clock.now_ms
         if self.indexer.field_expiries:
             for key in list(self.indexer.field_expiries.due(now_ms)):

@@ -2,16 +2,16 @@ from node.base.clock import Clock
 from node.engine.keyspace.field_expiry import FieldExpiries
 from node.search.index.documents import Documents
 from node.search.index.languages import Stems
-from node.search.index.phonetics import Sounds
+from node.search.index.phonetics import PhoneticIndex
 from node.search.index.reading import Source
-from node.search.index.rules import Rules
+from node.search.index.rules import IndexRules
 from node.search.index.schema import Field, Schema
 from node.search.index.sort_keys import SortKeys
 from node.search.index.terms import Terms
 
 class Column:
     sort_keys: SortKeys | None
-    sounds: Sounds | None
+    sounds: PhoneticIndex | None
     def __init__(self, field: Field, source: Source, store: object, number: int) -> None: ...
 
 class Indexer:
@@ -21,7 +21,13 @@ class Indexer:
     failures: dict[bytes, tuple[int, bytes, bytes]]
     field_expiries: FieldExpiries
     def __init__(
-        self, schema: Schema, rules: Rules, stems: Stems, documents: Documents, missing: Terms, clock: Clock
+        self,
+        schema: Schema,
+        rules: IndexRules,
+        stems: Stems,
+        documents: Documents,
+        missing: Terms,
+        clock: Clock,
     ) -> None: ...
     def update_some(self, keys: list[bytes]) -> None: ...
     def update(self, key: bytes) -> None: ...

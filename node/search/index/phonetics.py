@@ -21,7 +21,7 @@ def sound_of(word: bytes) -> bytes:
     return code.encode()
 
 
-class Sounds:
+class PhoneticIndex:
     """The words of PHONETIC fields, by their codes."""
 
     def __init__(self) -> None:

@@ -9,7 +9,7 @@ from node.search.index.reading import Source
 from node.search.index.schema import KEY, Schema
 
 
-class Rules:
+class IndexRules:
     """Decides which keys an index covers.
 
     No prefix starts with another. `decide` takes the values of `inputs`, and is not asked without any.

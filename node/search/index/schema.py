@@ -17,7 +17,7 @@ STOP_WORDS = frozenset(
 )
 
 
-class Kind(Enum):
+class FieldType(Enum):
     TEXT = b"TEXT"
     TAG = b"TAG"
     NUMERIC = b"NUMERIC"
@@ -47,7 +47,7 @@ class Field:
 
     identifier: bytes
     name: bytes
-    kind: Kind
+    kind: FieldType
     is_sortable: bool = False
     is_unnormalized: bool = False  # UNF
     is_indexed: bool = True

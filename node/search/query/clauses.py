@@ -13,7 +13,18 @@ from node.base.errors import CommandError
 from node.base.integers import parse_integer
 from node.search.arguments import parse_number, shown
 from node.search.index.schema import Field
-from node.search.query.tree import And, Circle, Nearest, Node, Not, Pattern, Range, VectorRange, Word, walk
+from node.search.query.tree import (
+    And,
+    Circle,
+    Nearest,
+    Not,
+    NumericRange,
+    Pattern,
+    QueryNode,
+    VectorRange,
+    Word,
+    walk,
+)
 
 Attributes = Iterable[tuple[bytes, bytes]]
 
@@ -43,7 +54,7 @@ def pattern_of(text: bytes, wildcards: bytes, fields: frozenset[bytes] | None = 
     return Pattern(unescaped(literal[0]), glob, fields)
 
 
-def range_of(field: Field, low: bytes, high: bytes) -> Range:
+def range_of(field: Field, low: bytes, high: bytes) -> NumericRange:
     """A bound that starts with `(` is excluded."""
     excludes_low, excludes_high = low[:1] == b"(", high[:1] == b"("
     lowest, highest = parse_number(low[excludes_low:]), parse_number(high[excludes_high:])
@@ -51,16 +62,16 @@ def range_of(field: Field, low: bytes, high: bytes) -> Range:
         raise CommandError(b"Bad lower range: %b" % shown(low))
     if highest is None:
         raise CommandError(b"Bad upper range: %b" % shown(high))
-    return Range(field, lowest, highest, excludes_low, excludes_high)
+    return NumericRange(field, lowest, highest, excludes_low, excludes_high)
 
 
-def comparison_of(field: Field, operator: bytes, value: bytes) -> Node:
+def comparison_of(field: Field, operator: bytes, value: bytes) -> QueryNode:
     number = _number(value, field.name, -math.inf, math.inf)
     if operator[:1] == b"<":
-        return Range(field, -math.inf, number, excludes_high=operator == b"<")
+        return NumericRange(field, -math.inf, number, excludes_high=operator == b"<")
     if operator[:1] == b">":
-        return Range(field, number, math.inf, excludes_low=operator == b">")
-    equal = Range(field, number, number)
+        return NumericRange(field, number, math.inf, excludes_low=operator == b">")
+    equal = NumericRange(field, number, number)
     return equal if operator == b"==" else Not(equal)
 
 
@@ -81,11 +92,11 @@ def vector_range_of(field: Field, radius: bytes, parameter: bytes) -> VectorRang
     return VectorRange(field, parameter, _number(radius, b"radius", -math.inf, math.inf))
 
 
-def nearest_of(among: Node, field: Field, count: bytes, parameter: bytes) -> Nearest:
+def nearest_of(among: QueryNode, field: Field, count: bytes, parameter: bytes) -> Nearest:
     return Nearest(among, field, parameter, _integer(count, b"K", 0), b"__%b_score" % field.name)
 
 
-def set_attributes(node: Node, attributes: Attributes) -> None:
+def set_attributes(node: QueryNode, attributes: Attributes) -> None:
     for name, value in attributes:
         match name.lower():
             case b"weight":

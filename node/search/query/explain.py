@@ -11,7 +11,7 @@ from node.search.arguments import Arguments
 from node.search.index.languages import stemmer_of
 from node.search.index.schema import Schema
 from node.search.query import tree
-from node.search.query.options import Options
+from node.search.query.options import QueryOptions
 from node.search.query.parser import parse_query
 
 BYTES_MAX = 16 << 20
@@ -20,7 +20,7 @@ _LINES_PER_STEP = 64
 
 def explain(schema: Schema, config: Config, argv: list[bytes]) -> Steps[bytes]:
     """Returns the text of FT.EXPLAIN. Raises CommandError."""
-    options, args = Options(config), Arguments(argv, 3)
+    options, args = QueryOptions(config), Arguments(argv, 3)
     while args:
         # Clients send the arguments of FT.SEARCH, most of which do not bear on the tree.
         options.take(args.keyword(), args)
@@ -36,10 +36,10 @@ def explain(schema: Schema, config: Config, argv: list[bytes]) -> Steps[bytes]:
 
 
 class _Explainer:
-    def __init__(self, schema: Schema, options: Options) -> None:
+    def __init__(self, schema: Schema, options: QueryOptions) -> None:
         self._schema, self._options = schema, options
 
-    def lines(self, node: tree.Node) -> Iterator[bytes]:
+    def lines(self, node: tree.QueryNode) -> Iterator[bytes]:
         head, inside = self._parts(node)
         if inside is None:
             yield head + _attributes(node)
@@ -48,7 +48,7 @@ class _Explainer:
             yield from (b"  " + line for line in inside)
             yield b"}" + _attributes(node)
 
-    def _parts(self, node: tree.Node) -> tuple[bytes, Iterable[bytes] | None]:
+    def _parts(self, node: tree.QueryNode) -> tuple[bytes, Iterable[bytes] | None]:
         """The first line, and those that follow it in braces."""
         match node:
             case tree.And(children) | tree.Or(children):
@@ -81,7 +81,7 @@ def _tag(value: bytes | tree.Pattern) -> bytes:
     return (value or b'""') if isinstance(value, bytes) else leaf_text(value)
 
 
-def leaf_text(node: tree.Node) -> bytes:
+def leaf_text(node: tree.QueryNode) -> bytes:
     match node:
         case tree.Word(text, fields):
             return _label(fields) + (text or b'""')
@@ -89,7 +89,7 @@ def leaf_text(node: tree.Node) -> bytes:
             return _label(fields) + (b"PREFIX{%b}" if glob == prefix + b"*" else b"WILDCARD{%b}") % glob
         case tree.Fuzzy(text, distance, fields):
             return _label(fields) + b"FUZZY{%b}" % text.center(len(text) + 2 * distance, b"%")
-        case tree.Range(field, low, high, excludes_low, excludes_high):
+        case tree.NumericRange(field, low, high, excludes_low, excludes_high):
             above, below = b"<" if excludes_low else b"<=", b"<" if excludes_high else b"<="
             return b"NUMERIC {%f %b @%b %b %f}" % (low, above, field.name, below, high)
         case tree.Circle(field, longitude, latitude, radius_m):
@@ -103,7 +103,7 @@ def leaf_text(node: tree.Node) -> bytes:
     return b"<WILDCARD>" if isinstance(node, tree.Everything) else b"<empty>"
 
 
-def _attributes(node: tree.Node) -> bytes:
+def _attributes(node: tree.QueryNode) -> bytes:
     if isinstance(node, tree.Nearest):
         return b" => {K=%d nearest in @%b AS `%b`}" % (node.count, node.field.name, node.distance_name)
     shown = [b"$weight: %g;" % node.weight] if node.weight != 1 else []

@@ -9,7 +9,7 @@ from operator import itemgetter
 
 from node.base.errors import CommandError
 from node.search.arguments import Arguments
-from node.search.index.schema import Kind, Schema
+from node.search.index.schema import FieldType, Schema
 from node.search.index.tokens import words_in
 
 MARK_BYTES_MAX = 256
@@ -116,7 +116,7 @@ def _covers(fields: frozenset[bytes] | None, schema: Schema, name: bytes) -> boo
     if name in fields:
         return True
     return any(
-        each.kind is Kind.TEXT
+        each.kind is FieldType.TEXT
         and name in (each.name, each.identifier)
         and (not fields or each.name in fields)
         for each in schema.fields

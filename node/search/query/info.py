@@ -11,13 +11,13 @@ from gossip.slots import SLOT_COUNT
 from node.base.errors import CommandError
 from node.base.steps import Steps
 from node.client.client import Client
-from node.fanout.query import Scope
+from node.fanout.query import KeyScope
 from node.resp.encode import Encoder, array, bulk, bulks, integer, simple, status
 from node.search.arguments import Arguments, shown
 from node.search.catalog.definitions import flags_of
 from node.search.glide import encoder_for
-from node.search.index.schema import Field, Kind, Schema
-from node.search.query.options import Options
+from node.search.index.schema import Field, FieldType, Schema
+from node.search.query.options import QueryOptions
 from node.search.service import Search
 
 MB = 1 << 20
@@ -49,7 +49,7 @@ class InfoQuery:
             raise CommandError(b"Unknown index name: index '%b' not found" % shown(argv[1]))
         self._index = search.find(client, b"FT.INFO", argv[1])
         self._cursors = search.cursors
-        self._options = Options(search.config)
+        self._options = QueryOptions(search.config)
         self.allows_partial = self._options.allows_partial
         args = Arguments(argv, 2)
         while args:
@@ -59,7 +59,7 @@ class InfoQuery:
             elif keyword not in _ALWAYS_SO and (keyword != b"LOCAL" or search.exchange is not None):
                 raise args.unknown()
 
-    def part(self, _client: Client, scope: Scope) -> Steps[Any]:
+    def part(self, _client: Client, scope: KeyScope) -> Steps[Any]:
         index = self._index
         own = {f"dialect_{dialect}": 1 for dialect in index.dialects}
         own |= {f"memory of {name!r}": vectors.memory_bytes() for name, vectors in index.vectors.items()}
@@ -181,7 +181,7 @@ class _Writer:
 
     def _attribute(self, field: Field) -> bytes:
         pairs = [*_names(field), (b"type", simple(field.kind.value)), *self._settings(field)]
-        if field.is_sortable and (field.kind is Kind.NUMERIC or field.is_case_sensitive):
+        if field.is_sortable and (field.kind is FieldType.NUMERIC or field.is_case_sensitive):
             field = replace(field, is_unnormalized=True)
         flags = [*map(simple, flags_of(field))]
         if self._reply.version == 3:
@@ -198,11 +198,11 @@ class _Writer:
             ]
             graph = [(b"M", integer(vector.links)), (b"ef_construction", integer(vector.ef_construction))]
             return pairs + graph if vector.algorithm == b"HNSW" else pairs
-        if field.kind is Kind.GEOSHAPE:
+        if field.kind is FieldType.GEOSHAPE:
             return [(b"coord_system", simple(b"SPHERICAL" if field.is_spherical else b"FLAT"))]
-        if field.kind is Kind.TEXT:
+        if field.kind is FieldType.TEXT:
             return [(b"WEIGHT", self._reply.double(field.weight))]
-        return [(b"SEPARATOR", status(field.separator))] if field.kind is Kind.TAG else []
+        return [(b"SEPARATOR", status(field.separator))] if field.kind is FieldType.TAG else []
 
 
 def _names(field: Field) -> Pairs:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 
 from node.base.steps import Steps
-from node.fanout.query import Scope
+from node.fanout.query import KeyScope
 from node.search.budget import Budget
 from node.search.index.documents import Scorer, View
 from node.search.index.expansion import matching_terms
@@ -31,9 +31,9 @@ from node.search.index.numbers import Numbers, ranges_around
 from node.search.index.shapes import geometries_in, is_related
 from node.search.index.windows import windows
 from node.search.query import nearest, tree
-from node.search.query.options import Options
+from node.search.query.options import QueryOptions
 from node.search.query.selection import Selection
-from node.search.query.statistics import Statistics
+from node.search.query.statistics import ScoringStatistics
 from node.search.query.words import Text, document_frequency, groups_of, leaves_of, terms_of
 
 _SCORERS = {
@@ -47,18 +47,24 @@ _STEP_ITERATORS = 32
 _ITERATOR_BYTES = 512
 _HIT_BYTES = 32  # in a list that has just doubled
 _COLLECT_WORK = 8  # collecting a number takes as long as checking so many
-_LATER: dict[type, int] = {tree.Range: 1, tree.Not: 1, tree.Optional: 1, tree.VectorRange: 2, tree.Shape: 3}
+_LATER: dict[type, int] = {
+    tree.NumericRange: 1,
+    tree.Not: 1,
+    tree.Optional: 1,
+    tree.VectorRange: 2,
+    tree.Shape: 3,
+}
 """Clauses that are cheaper among the matches of the others."""
 
 
 def select(
     index: Index,
-    root: tree.Node,
-    options: Options,
-    scope: Scope,
+    root: tree.QueryNode,
+    options: QueryOptions,
+    scope: KeyScope,
     budget: Budget,
     scores: bool = True,
-    statistics: Statistics | None = None,
+    statistics: ScoringStatistics | None = None,
     matcher: type[Matcher] | None = None,
 ) -> Steps[Selection]:
     """Opens the stream of a query's matches. Raises CommandError.
@@ -73,8 +79,8 @@ def select(
 
 
 def statistics_of(
-    index: Index, root: tree.Node, options: Options, scope: Scope, budget: Budget
-) -> Steps[Statistics]:
+    index: Index, root: tree.QueryNode, options: QueryOptions, scope: KeyScope, budget: Budget
+) -> Steps[ScoringStatistics]:
     """Returns this node's share of the statistics that a query is scored with. Raises CommandError."""
     view = yield from _view_for(index, root, scope)
     frequencies = {}
@@ -84,10 +90,10 @@ def statistics_of(
                 budget.charge(_ITERATOR_BYTES + len(label))
                 frequencies[label] = yield from document_frequency(index, view, group)
             yield
-    return Statistics(int(view.count), view.total_length, frequencies)
+    return ScoringStatistics(int(view.count), view.total_length, frequencies)
 
 
-def _view_for(index: Index, root: tree.Node, scope: Scope) -> Steps[View]:
+def _view_for(index: Index, root: tree.QueryNode, scope: KeyScope) -> Steps[View]:
     return index.view_for(lambda: tree.fields_of(root, [field.name for field in index.text_fields]), scope)
 
 
@@ -102,10 +108,10 @@ class Matcher:
         index: Index,
         view: View,
         *,
-        options: Options,
+        options: QueryOptions,
         budget: Budget,
         scores: bool,
-        statistics: Statistics | None,
+        statistics: ScoringStatistics | None,
     ) -> None:
         self._index = index
         self._view = view
@@ -122,7 +128,7 @@ class Matcher:
         self._clauses = 0
         self._uncharged = 0  # iterators made in this step
 
-    def select(self, root: tree.Node) -> Steps[Selection]:
+    def select(self, root: tree.QueryNode) -> Steps[Selection]:
         view, options = self._view, self._options
         among: list[Matches] = (
             [] if options.in_keys is None else [self._listed(view.with_keys(options.in_keys))]
@@ -191,7 +197,7 @@ class Matcher:
             return frequencies
         return Scored(frequencies, self._view.score, self._scorer, weight, having)
 
-    def _match(self, node: tree.Node, among: list[Matches]) -> Steps[Matches]:
+    def _match(self, node: tree.QueryNode, among: list[Matches]) -> Steps[Matches]:
         index, view = self._index, self._view
         self._clauses += 1
         match node:
@@ -201,7 +207,7 @@ class Matcher:
                 matches = yield from self._all(node, among)
             case tree.Tags():
                 matches = yield from self._tags(node)
-            case tree.Range() if node.field.is_indexed:
+            case tree.NumericRange() if node.field.is_indexed:
                 matches = yield from self._range(node, among)
             case tree.Everything():
                 matches = self._scored(Everything(view), 1, 0)
@@ -255,7 +261,7 @@ class Matcher:
             else matches
         )
 
-    def _range(self, node: tree.Range, among: list[Matches]) -> Steps[Matches]:
+    def _range(self, node: tree.NumericRange, among: list[Matches]) -> Steps[Matches]:
         numbers = self._index.numbers[node.field.name]
         low = math.nextafter(node.low, math.inf) if node.excludes_low else node.low
         high = math.nextafter(node.high, -math.inf) if node.excludes_high else node.high

@@ -16,7 +16,7 @@ SCORERS = (
 _DIALECTS = {b"1": 1, b"2": 2, b"3": 3, b"4": 4}
 
 
-class Options:
+class QueryOptions:
     """The options that all queries share. The class attributes are the defaults."""
 
     params: dict[bytes, bytes] = {}

@@ -15,9 +15,9 @@ from node.base.steps import Steps
 from node.search.index.documents import View
 from node.search.index.hits import Hits
 from node.search.index.reading import strings_bytes
-from node.search.index.schema import Kind
+from node.search.index.schema import FieldType
 from node.search.query.selection import Selection
-from node.search.query.top import Top
+from node.search.query.top import TopRows
 
 RowT = TypeVar("RowT", bound=Sequence[Any])
 Ranked = tuple[bool, Any, bytes, int]
@@ -45,7 +45,7 @@ def merged(runs: list[list[RowT]], count: int) -> Steps[list[RowT]]:
 
 def first_hits(view: View, hits: Hits, count: int, sign: float) -> Steps[list[Ranked]]:
     """Returns the first of a list, by their scores times `sign`."""
-    top = Top(view, min(count, len(hits)), sign)
+    top = TopRows(view, min(count, len(hits)), sign)
     if len(hits) <= _STEP_POPS:
         return top.first_of(hits, 0)
     for start in range(0, len(hits), _STEP_HITS):
@@ -68,8 +68,11 @@ def first_matches(
     index, budget, charged = selection.index, selection.budget, 0
     sort_keys, is_text = None, False
     if name is not None and name not in selection.distances:
-        sort_keys, is_text = index.sort_keys.get(name), index.schema.by_name[name].kind is not Kind.NUMERIC
-    top = Top(selection.view, end, -1 if name is None or is_descending else 1, sort_keys)
+        sort_keys, is_text = (
+            index.sort_keys.get(name),
+            index.schema.by_name[name].kind is not FieldType.NUMERIC,
+        )
+    top = TopRows(selection.view, end, -1 if name is None or is_descending else 1, sort_keys)
     if not is_text and (hits := selection.only_window()) is not None:
         return top.first_of(hits if name is None else _valued(selection, hits, name), start)
     for number, _ in enumerate(_fill(top, selection, name, is_text)):
@@ -105,7 +108,7 @@ def _valued(selection: Selection, hits: Hits, name: bytes) -> Hits:
     return selection.index.numbers[name].for_sorting(hits)
 
 
-def _fill(top: Top, selection: Selection, name: bytes | None, is_text: bool) -> Iterator[None]:
+def _fill(top: TopRows, selection: Selection, name: bytes | None, is_text: bool) -> Iterator[None]:
     """Adds one batch of matches in each step."""
     for hits in selection.windows():
         if name is None or (is_text and name in selection.index.sort_keys):

@@ -20,24 +20,24 @@ from typing import cast
 
 from node.base.errors import CommandError
 from node.search.arguments import shown
-from node.search.index.schema import Field, Kind, Schema
+from node.search.index.schema import Field, FieldType, Schema
 from node.search.index.shapes import RELATIONS, parse_geometry
 from node.search.index.tokens import fold, words_in
 from node.search.query import clauses
 from node.search.query.clauses import escaped, pattern_of, set_attributes, unescaped
-from node.search.query.options import Options
+from node.search.query.options import QueryOptions
 from node.search.query.tree import (
     DEPTH_MAX,
     And,
     Everything,
     Fuzzy,
     Missing,
-    Node,
     Not,
     Nothing,
     Optional,
     Or,
     Pattern,
+    QueryNode,
     Shape,
     Tags,
     Word,
@@ -99,7 +99,7 @@ _ENDS_INTERSECTION = frozenset(("end", "close", "or", "knn"))
 _DOLLAR, _STAR, _HYPHEN, _BACKSLASH = b"$*-\\"
 
 
-def parse_query(text: bytes, schema: Schema, options: Options) -> Node:
+def parse_query(text: bytes, schema: Schema, options: QueryOptions) -> QueryNode:
     """Parses a query into its tree. Raises CommandError."""
     if len(text) > QUERY_BYTES_MAX:
         raise _too_long()
@@ -114,11 +114,11 @@ def parse_query(text: bytes, schema: Schema, options: Options) -> Node:
     )
 
 
-def _with_parameters(text: bytes, schema: Schema, options: Options) -> Node:
+def _with_parameters(text: bytes, schema: Schema, options: QueryOptions) -> QueryNode:
     """Parses a query, or reuses a cached tree whose parameters have the same values."""
     settings = options.dialect, options.names_dialect, options.has_stop_words, options.in_fields
     key = text, settings, options.affix_min, *options.params
-    kept: tuple[Node, dict[bytes, bytes]] | None = schema.trees.get(key)
+    kept: tuple[QueryNode, dict[bytes, bytes]] | None = schema.trees.get(key)
     if kept is not None and kept[1].items() <= options.params.items():
         return kept[0]
     parser = _Parser(text, schema, options)
@@ -136,7 +136,7 @@ def _too_long() -> CommandError:
     return CommandError(b"Query is too long: the limit is %d bytes" % QUERY_BYTES_MAX)
 
 
-def _joined(kind: type[And] | type[Or], nodes: list[Node | None]) -> Node | None:
+def _joined(kind: type[And] | type[Or], nodes: list[QueryNode | None]) -> QueryNode | None:
     children = [node for node in nodes if node is not None]
     return kind(children) if len(children) > 1 else children[0] if children else None
 
@@ -147,7 +147,7 @@ class _Parser:
     `token` is the next one, which has not been consumed, and `kind` the name of its group.
     """
 
-    def __init__(self, text: bytes, schema: Schema, options: Options) -> None:
+    def __init__(self, text: bytes, schema: Schema, options: QueryOptions) -> None:
         self.text, self.schema, self.options = text, schema, options
         # Valkey's clients send vector queries without a dialect.
         self.is_old = options.dialect == 1 and (options.names_dialect or not _HAS_VECTOR_CLAUSE.search(text))
@@ -158,7 +158,7 @@ class _Parser:
         self.is_bare = False  # the query is an intersection without parentheses
         self._scan(0)
 
-    def query(self) -> Node:
+    def query(self) -> QueryNode:
         if self.kind == "end":
             return Nothing()
         node = self._group(self.options.in_fields) or Nothing()
@@ -228,7 +228,7 @@ class _Parser:
         number = before + self._value(dollar + name)
         return number.replace(b"--", b"+").replace(b"+-", b"-").replace(b"-+", b"-").replace(b"++", b"+")
 
-    def _field(self, name: bytes, at: int, *kinds: Kind) -> Field | None:
+    def _field(self, name: bytes, at: int, *kinds: FieldType) -> Field | None:
         """Looks up a field; None if nothing can match."""
         field = self.schema.by_name.get(name) or self.schema.by_name.get(unescaped(name))
         if field is not None and field.kind in kinds:
@@ -239,13 +239,13 @@ class _Parser:
 
     # Operators
 
-    def _group(self, fields: Fields) -> Node | None:
+    def _group(self, fields: Fields) -> QueryNode | None:
         if self.kind == "star":
             self._scan(self.token.end())
             return Everything()
         return self._intersection(fields) if self.is_old else self._union(fields)
 
-    def _union(self, fields: Fields) -> Node | None:
+    def _union(self, fields: Fields) -> QueryNode | None:
         operand = self._clause if self.is_old else self._intersection
         node = operand(fields)
         if self.kind != "or":
@@ -256,7 +256,7 @@ class _Parser:
             nodes.append(operand(fields))
         return _joined(Or, nodes)
 
-    def _intersection(self, fields: Fields) -> Node | None:
+    def _intersection(self, fields: Fields) -> QueryNode | None:
         operand = self._union if self.is_old else self._clause
         node = operand(fields)
         if self.kind in _ENDS_INTERSECTION:
@@ -267,7 +267,7 @@ class _Parser:
         self.is_bare = self.depth == 0
         return _joined(And, nodes)
 
-    def _clause(self, fields: Fields) -> Node | None:
+    def _clause(self, fields: Fields) -> QueryNode | None:
         self._count()
         self.depth += 1
         if self.depth > DEPTH_MAX:
@@ -294,14 +294,14 @@ class _Parser:
         self.depth -= 1
         return node
 
-    def _adjacent_words(self, first: Node | None, fields: Fields) -> Node | None:
+    def _adjacent_words(self, first: QueryNode | None, fields: Fields) -> QueryNode | None:
         nodes = [first]
         while self.kind == "word":
             self._count()
             nodes.append(self._term(fields))
         return _joined(And, nodes)
 
-    def _attributes(self, node: Node) -> None:
+    def _attributes(self, node: QueryNode) -> None:
         at = self.token.end()
         while found := _ATTRIBUTE.match(self.text, at):
             at = found.end()
@@ -313,10 +313,10 @@ class _Parser:
 
     # Text
 
-    def _term(self, fields: Fields) -> Node | None:
+    def _term(self, fields: Fields) -> QueryNode | None:
         token, kind = self.token, self.kind
         text = token[kind]
-        node: Node | None
+        node: QueryNode | None
         if kind == "word" and text[0] != _DOLLAR:
             word = fold(unescaped(text))
             is_dropped = self.options.has_stop_words and word in self.schema.stop_words
@@ -349,7 +349,7 @@ class _Parser:
     def _wildcards(self, text: bytes) -> bytes:
         return self._value(text) if self._is_parameter(text) else text
 
-    def _words(self, text: bytes, fields: Fields, *, is_phrase: bool) -> Node | None:
+    def _words(self, text: bytes, fields: Fields, *, is_phrase: bool) -> QueryNode | None:
         """Splits the text as that of a document is split."""
         if not text:
             by_name = self.schema.by_name
@@ -365,15 +365,15 @@ class _Parser:
 
     # Fields
 
-    def _predicate(self, token: Found) -> Node | None:
+    def _predicate(self, token: Found) -> QueryNode | None:
         names, bracket, operator = token.group("names", "bracket", "operator")
         at = token.start("field")
         if bracket == b"{":
-            return self._tags(self._field(names, at, Kind.TAG), token.end())
+            return self._tags(self._field(names, at, FieldType.TAG), token.end())
         if bracket:
             return self._bracketed(names, at)
         if operator:
-            field = self._field(names, at, Kind.NUMERIC)
+            field = self._field(names, at, FieldType.NUMERIC)
             operand = _OPERAND.match(self.text, token.end())
             if operand is None:
                 raise self._error(token.end())
@@ -381,19 +381,19 @@ class _Parser:
             return clauses.comparison_of(field, operator, self._number(operand[1])) if field else Nothing()
         listed = [names] if unescaped(names) in self.schema.by_name else names.split(b"|")
         self._count(len(listed) - 1)
-        fields = frozenset(field.name for name in listed if (field := self._field(name, at, Kind.TEXT)))
+        fields = frozenset(field.name for name in listed if (field := self._field(name, at, FieldType.TEXT)))
         if self.options.in_fields is not None:
             fields &= self.options.in_fields
         self._scan(token.end())
         return self._union(fields) if self.is_old else self._clause(fields)
 
-    def _missing(self, name: bytes, at: int) -> Node:
-        field = self._field(name, at, *Kind)
+    def _missing(self, name: bytes, at: int) -> QueryNode:
+        field = self._field(name, at, *FieldType)
         if field is not None and not field.indexes_missing:
             raise self._error(at, b"'ismissing' requires defining the field with 'INDEXMISSING'")
         return Missing(field) if field else Nothing()
 
-    def _tags(self, field: Field | None, at: int) -> Node:
+    def _tags(self, field: Field | None, at: int) -> QueryNode:
         values: list[bytes | Pattern] = []
         folded = bytes if field is None or field.is_case_sensitive else fold
         while found := _TAG.match(self.text, at):
@@ -450,33 +450,33 @@ class _Parser:
         self._scan(end + 1)
         return self.text[start:end].replace(b",", b" ").replace(b"( ", b"(").split()
 
-    def _bracketed(self, name: bytes, at: int) -> Node:
+    def _bracketed(self, name: bytes, at: int) -> QueryNode:
         start = self.token.end()
         words = self._words_in_brackets()
         first = words[0].upper() if words else b""
         if len(words) == 2 and first in RELATIONS and words[1][0] == _DOLLAR:
-            if field := self._field(name, at, Kind.GEOSHAPE):
+            if field := self._field(name, at, FieldType.GEOSHAPE):
                 return Shape(field, first, parse_geometry(self._value(words[1])))
         elif len(words) == 2 or (len(words) == 1 and first[:1] != b"("):
-            if field := self._field(name, at, Kind.NUMERIC):
+            if field := self._field(name, at, FieldType.NUMERIC):
                 return clauses.range_of(field, self._number(words[0]), self._number(words[-1]))
         elif len(words) == 3 and first == b"VECTOR_RANGE" and words[2][0] == _DOLLAR:
-            if field := self._field(name, at, Kind.VECTOR):
+            if field := self._field(name, at, FieldType.VECTOR):
                 return clauses.vector_range_of(field, self._number(words[1]), self._vector(words[2]))
         elif len(words) == 4:
-            if field := self._field(name, at, Kind.GEO):
+            if field := self._field(name, at, FieldType.GEO):
                 return clauses.circle_of(field, *map(self._number, words))
         else:
             raise self._error(start)
         return Nothing()
 
-    def _nearest(self, among: Node) -> Node:
+    def _nearest(self, among: QueryNode) -> QueryNode:
         start = self.token.end()
         words = self._words_in_brackets()
         is_complete = len(words) >= 4 and len(words) % 2 == 0
         if not is_complete or words[0].upper() != b"KNN" or words[2][:1] != b"@" or words[3][0] != _DOLLAR:
             raise self._error(start)
-        field = self._field(words[2][1:], self.text.find(b"@", start), Kind.VECTOR)
+        field = self._field(words[2][1:], self.text.find(b"@", start), FieldType.VECTOR)
         if field is None:
             return Nothing()
         node = clauses.nearest_of(among, field, self._value(words[1]), self._vector(words[3]))

@@ -16,16 +16,16 @@ from typing import Any, NamedTuple
 
 from node.base.errors import CommandError
 from node.base.steps import Steps
-from node.fanout.query import Scope, Shards
+from node.fanout.query import KeyScope, Shards
 from node.registry.args import SYNTAX
 from node.search.budget import Budget
 from node.search.index.index import Index
 from node.search.index.schema import KEY
 from node.search.query import tree
 from node.search.query.matching import select, statistics_of
-from node.search.query.options import Options
+from node.search.query.options import QueryOptions
 from node.search.query.selection import SCORE, Selection
-from node.search.query.statistics import Statistics
+from node.search.query.statistics import ScoringStatistics
 from node.search.query.tracing import TracingMatcher
 
 STATISTICS, HIGHEST, RANKS, ROWS = range(4)
@@ -37,21 +37,21 @@ _STEP_TERMS = 4096
 _SCORED = (tree.Word, tree.Pattern, tree.Fuzzy, tree.Everything)
 
 
-class Round(NamedTuple):
+class RoundRequest(NamedTuple):
     """The argument of a round. It is only about `keys`, or about the keys that sort `after` one."""
 
     goal: int = ROWS
-    statistics: Statistics | None = None
+    statistics: ScoringStatistics | None = None
     keys: list[bytes] | None = None
     after: bytes | None = None
 
     @classmethod
-    def of(cls, scope: Scope) -> Round:
+    def of(cls, scope: KeyScope) -> RoundRequest:
         """Validates and decodes the scope's argument. Raises CommandError."""
         match scope.argument:
             case None:
                 return _PLAIN
-            case Round():
+            case RoundRequest():
                 return scope.argument
             case [int(goal), statistics, None | list() as keys, None | bytes() as after] if (
                 STATISTICS <= goal <= ROWS and {*map(type, keys or ())} <= {bytes}
@@ -60,7 +60,13 @@ class Round(NamedTuple):
         raise CommandError(SYNTAX)
 
     def select(
-        self, index: Index, root: tree.Node, options: Options, scope: Scope, budget: Budget, scores: bool
+        self,
+        index: Index,
+        root: tree.QueryNode,
+        options: QueryOptions,
+        scope: KeyScope,
+        budget: Budget,
+        scores: bool,
     ) -> Steps[Selection]:
         if self.keys is not None:
             options = copy(options)
@@ -69,7 +75,7 @@ class Round(NamedTuple):
         return select(index, root, options, scope, budget, scores, self.statistics, matcher)
 
     def scoring_part(
-        self, index: Index, root: tree.Node, options: Options, scope: Scope, budget: Budget
+        self, index: Index, root: tree.QueryNode, options: QueryOptions, scope: KeyScope, budget: Budget
     ) -> Steps[Any]:
         """Returns this node's part in a round before RANKS."""
         if self.goal == STATISTICS:
@@ -85,19 +91,19 @@ class Round(NamedTuple):
         return rows
 
 
-_PLAIN = Round()
+_PLAIN = RoundRequest()
 
 
-def _checked(statistics: Any) -> Statistics:
+def _checked(statistics: Any) -> ScoringStatistics:
     match statistics:
         case [documents, float(total_length), dict(frequencies), None | float() as highest]:
             counts = [documents, *frequencies.values()]
             if {*map(type, counts)} == {int} and min(counts) >= 0 and max(counts) < 1 << 53:
-                return Statistics(documents, total_length, frequencies, highest)
+                return ScoringStatistics(documents, total_length, frequencies, highest)
     raise CommandError(SYNTAX)
 
 
-def needs_statistics(root: tree.Node, options: Options) -> bool:
+def needs_statistics(root: tree.QueryNode, options: QueryOptions) -> bool:
     """Whether the score of a match depends on other documents."""
     return options.scorer not in (b"DISMAX", b"DOCSCORE") and any(
         type(node) in _SCORED for node in tree.walk(root)
@@ -105,13 +111,13 @@ def needs_statistics(root: tree.Node, options: Options) -> bool:
 
 
 def gather_statistics(
-    shards: Shards, root: tree.Node, options: Options, parts: list[Any] | None = None
-) -> Steps[Statistics | None]:
+    shards: Shards, root: tree.QueryNode, options: QueryOptions, parts: list[Any] | None = None
+) -> Steps[ScoringStatistics | None]:
     """Runs the rounds before RANKS, if they are needed. `parts` are those of the first, if it has run."""
     if parts is None:
         if not needs_statistics(root, options):
             return None
-        parts = yield from shards.ask(Round(STATISTICS))
+        parts = yield from shards.ask(RoundRequest(STATISTICS))
     documents, total_length, frequencies = 0, 0.0, dict[bytes, int]()
     for count, length, terms, _ in parts:
         documents, total_length = documents + count, total_length + length
@@ -120,8 +126,10 @@ def gather_statistics(
             if not done % _STEP_TERMS:
                 yield
     if options.scorer != b"BM25STD.NORM":
-        return Statistics(documents, total_length, frequencies)
-    scores = yield from shards.ask(Round(HIGHEST, Statistics(documents, total_length, frequencies, 1.0)))
+        return ScoringStatistics(documents, total_length, frequencies)
+    scores = yield from shards.ask(
+        RoundRequest(HIGHEST, ScoringStatistics(documents, total_length, frequencies, 1.0))
+    )
     if type(root) is tree.Nearest:
         scores = [score for _, _, score in sorted(chain(*scores))[: root.count]]
-    return Statistics(documents, total_length, frequencies, float(max(scores, default=0)))
+    return ScoringStatistics(documents, total_length, frequencies, float(max(scores, default=0)))

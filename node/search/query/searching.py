@@ -13,19 +13,19 @@ from node.base.errors import CommandError
 from node.base.steps import Steps
 from node.client.client import Client
 from node.config import table as directives
-from node.fanout.query import Scope
+from node.fanout.query import KeyScope
 from node.search.arguments import Arguments, shown
 from node.search.budget import Budget
 from node.search.glide import encoder_for, is_glide
-from node.search.index.schema import FIELDS_MAX, Kind
+from node.search.index.schema import FIELDS_MAX, FieldType
 from node.search.query import tree
 from node.search.query.clauses import circle_of, range_of
 from node.search.query.highlight import Highlighter
-from node.search.query.options import Options
+from node.search.query.options import QueryOptions
 from node.search.query.ordering import Ranked, first_matches, merged
 from node.search.query.page import Page
 from node.search.query.parser import parse_query
-from node.search.query.rounds import Round
+from node.search.query.rounds import RoundRequest
 from node.search.query.selection import Selection
 from node.search.query.tracing import explanations
 from node.search.service import Search
@@ -52,9 +52,9 @@ class SearchQuery:
     def __init__(self, search: Search, client: Client, argv: list[bytes]) -> None:
         self._index = search.find(client, b"FT.SEARCH", argv[1])
         self._budget = Budget(search.memory, client)
-        self._options = options = Options(search.config)
+        self._options = options = QueryOptions(search.config)
         self._flags: set[bytes] = set()
-        self._filters: list[tree.Node] = []
+        self._filters: list[tree.QueryNode] = []
         args = Arguments(argv, 3)
         while args:
             keyword = args.keyword()
@@ -106,12 +106,12 @@ class SearchQuery:
             return keyword in (b"WITHCOUNT", b"WITHOUTCOUNT")  # the count is always exact
         return True
 
-    def _filter(self, keyword: bytes, args: Arguments) -> tree.Node:
-        kind = Kind.NUMERIC if keyword == b"FILTER" else Kind.GEO
+    def _filter(self, keyword: bytes, args: Arguments) -> tree.QueryNode:
+        kind = FieldType.NUMERIC if keyword == b"FILTER" else FieldType.GEO
         field = self._index.schema.by_name.get(name := args.text(keyword))
         if field is None or field.kind is not kind:
             raise CommandError(b"Expected a %b field near %b" % (kind.value, shown(name)))
-        if kind is Kind.NUMERIC:
+        if kind is FieldType.NUMERIC:
             return range_of(field, args.text(keyword), args.text(keyword))
         return circle_of(field, *[args.text(keyword) for _ in range(4)])
 
@@ -133,10 +133,10 @@ class SearchQuery:
         self._options.traces = []
         return self._options.traces
 
-    def part(self, _client: Client, scope: Scope) -> Steps[Any]:
-        return self._rows_part(Round.of(scope), scope)
+    def part(self, _client: Client, scope: KeyScope) -> Steps[Any]:
+        return self._rows_part(RoundRequest.of(scope), scope)
 
-    def _select(self, asked: Round, scope: Scope) -> Steps[Selection]:
+    def _select(self, asked: RoundRequest, scope: KeyScope) -> Steps[Selection]:
         if self._sort_name in self._index.schema.by_name:
             yield from self._index.wait_for([self._sort_name])
         return (
@@ -145,7 +145,7 @@ class SearchQuery:
             )
         )
 
-    def _rows_part(self, asked: Round, scope: Scope) -> Steps[tuple[int, list[_Row]]]:
+    def _rows_part(self, asked: RoundRequest, scope: KeyScope) -> Steps[tuple[int, list[_Row]]]:
         """Returns the count, and the sorted rows."""
         selection = yield from self._select(asked, scope)
         if not selection.matches.estimate:

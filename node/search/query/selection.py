@@ -12,7 +12,7 @@ from node.search.index.hits import Hits, hits_of
 from node.search.index.index import Index
 from node.search.index.iterators import Matches
 from node.search.index.reading import Source, contents
-from node.search.index.schema import KEY, Kind
+from node.search.index.schema import KEY, FieldType
 from node.search.index.tokens import fold
 from node.search.index.windows import STEP_WORK, windows
 
@@ -127,7 +127,7 @@ class Selection:
         if (scores := self.distances.get(name)) is not None:
             return [*scores.scores(docs)]
         field = self.index.schema.by_name.get(name)
-        if field is not None and field.kind is Kind.NUMERIC:
+        if field is not None and field.kind is FieldType.NUMERIC:
             return [*self.index.numbers[name].values(docs)]
         if field is None:
             return [*self.texts(docs, name)]

@@ -13,9 +13,9 @@ from typing import Any
 
 from node.base.steps import Steps, drained
 from node.client.client import Client
-from node.fanout.query import OldNodeError, Scope, Shards
+from node.fanout.query import KeyScope, OldNodeError, Shards
 from node.search.index.reading import strings_bytes
-from node.search.index.schema import Kind
+from node.search.index.schema import FieldType
 from node.search.query import tree
 from node.search.query.ordering import first_matches
 from node.search.query.rounds import (
@@ -25,15 +25,15 @@ from node.search.query.rounds import (
     RANKS,
     ROWS,
     STATISTICS,
-    Round,
+    RoundRequest,
     gather_statistics,
     needs_statistics,
 )
 from node.search.query.searching import SearchQuery
-from node.search.query.statistics import Statistics
+from node.search.query.statistics import ScoringStatistics
 
 _FEW_CANDIDATES = 256
-_QUICK = (tree.Word, tree.Tags, tree.Range, tree.And, tree.Or, tree.Not)  # to turn into iterators
+_QUICK = (tree.Word, tree.Tags, tree.NumericRange, tree.And, tree.Or, tree.Not)  # to turn into iterators
 _LONG_PAGE = 128  # rows; beyond it, another round costs less than a whole page from each shard
 _STEP_ROWS = 1024
 _ORDER, _KEY = itemgetter(0, 1, 2), itemgetter(2)
@@ -42,8 +42,8 @@ _ORDER, _KEY = itemgetter(0, 1, 2), itemgetter(2)
 class ShardedSearchQuery(SearchQuery):
     # On each node
 
-    def part(self, _client: Client, scope: Scope) -> Steps[Any]:
-        wanted = Round.of(scope)
+    def part(self, _client: Client, scope: KeyScope) -> Steps[Any]:
+        wanted = RoundRequest.of(scope)
         if wanted.goal == STATISTICS:
             return self._statistics_part(wanted, scope)
         if wanted.goal == HIGHEST:
@@ -60,9 +60,9 @@ class ShardedSearchQuery(SearchQuery):
             return True
         schema = self._index.schema
         field = schema.by_name.get(self._sort_name or b"")
-        return schema.is_json and field is not None and field.kind is not Kind.NUMERIC
+        return schema.is_json and field is not None and field.kind is not FieldType.NUMERIC
 
-    def _statistics_part(self, wanted: Round, scope: Scope) -> Steps[Any]:
+    def _statistics_part(self, wanted: RoundRequest, scope: KeyScope) -> Steps[Any]:
         """Returns the count if it is 0 or 1 and cheap to find, that row, and the statistics."""
         index, root, options, budget = self._index, self._tree, self._options, self._budget
         statistics = yield from wanted.scoring_part(index, root, options, scope, budget)
@@ -82,7 +82,7 @@ class ShardedSearchQuery(SearchQuery):
                     return 1, (yield from self._loaded(selection, [ranked])), statistics
         return None, [], statistics
 
-    def _ranks_part(self, wanted: Round, scope: Scope) -> Steps[Any]:
+    def _ranks_part(self, wanted: RoundRequest, scope: KeyScope) -> Steps[Any]:
         selection, end = (yield from self._select(wanted, scope)), self._offset + self._count
         ranked = yield from first_matches(selection, self._sort_name, self._is_descending, 0, max(end, 1))
         return (yield from selection.count()), ranked
@@ -93,7 +93,7 @@ class ShardedSearchQuery(SearchQuery):
         statistics = None
         try:
             if self._has_scores and shards.are_several and needs_statistics(self._tree, self._options):
-                parts = yield from shards.ask(Round(STATISTICS))
+                parts = yield from shards.ask(RoundRequest(STATISTICS))
                 counts = [part[0] for part in parts]
                 if None not in counts and (total := sum(counts)) <= 1:
                     rows = [row for part in parts for row in part[1]][self._offset :][: self._count]
@@ -108,17 +108,21 @@ class ShardedSearchQuery(SearchQuery):
                 return (yield from self._encoded(client, total, rows, shards.is_partial))
             if statistics is not None:
                 keeps = _is_empty if statistics.highest is None else None  # else the last round was HIGHEST
-                parts = yield from shards.ask(Round(ROWS, statistics), keeps)
+                parts = yield from shards.ask(RoundRequest(ROWS, statistics), keeps)
             else:
-                parts = yield from shards.ask(Round() if self._differs_from_earlier_releases() else None)
+                parts = yield from shards.ask(
+                    RoundRequest() if self._differs_from_earlier_releases() else None
+                )
         except OldNodeError:
             if self._differs_from_earlier_releases():
                 raise
             parts = yield from shards.ask()
         return (yield from self.reply(client, [part[:2] for part in parts if part[0]], shards.is_partial))
 
-    def _deep_page(self, shards: Shards, statistics: Statistics | None) -> Steps[tuple[int, list[Any]]]:
-        parts = yield from shards.ask(Round(RANKS, statistics))
+    def _deep_page(
+        self, shards: Shards, statistics: ScoringStatistics | None
+    ) -> Steps[tuple[int, list[Any]]]:
+        parts = yield from shards.ask(RoundRequest(RANKS, statistics))
         total, runs = sum(count for count, _ in parts), [drained(run) for _, run in parts]
         ranked, end, keys, rows = merge(*runs, key=_ORDER), min(self._offset + self._count, total), [], []
         for at in range(0, end, _STEP_ROWS):
@@ -127,7 +131,7 @@ class ShardedSearchQuery(SearchQuery):
         while list(islice(chain(*runs), _STEP_ROWS)):  # frees the rest in steps
             yield
         for at in range(0, len(keys), KEYS_MAX):
-            parts = yield from shards.ask(Round(ROWS, statistics, some := keys[at : at + KEYS_MAX]))
+            parts = yield from shards.ask(RoundRequest(ROWS, statistics, some := keys[at : at + KEYS_MAX]))
             found = {_KEY(row): row for _, run in parts for row in run}
             rows += [found[key] for key in some if key in found]
             self._budget.charge(strings_bytes(list(found.values())))

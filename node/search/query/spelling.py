@@ -11,15 +11,15 @@ from typing import Any
 from node.base.errors import CommandError
 from node.base.steps import Steps, drained, joined
 from node.client.client import Client
-from node.fanout.query import Scope
+from node.fanout.query import KeyScope
 from node.resp.encode import array, bulk, simple
 from node.search.arguments import Arguments, shown
 from node.search.budget import REPLY_COPIES, Budget
 from node.search.index.reading import encode_strings
-from node.search.index.schema import Kind
+from node.search.index.schema import FieldType
 from node.search.index.tokens import distance_between, fold
 from node.search.query import tree
-from node.search.query.options import Options
+from node.search.query.options import QueryOptions
 from node.search.query.parser import parse_query
 from node.search.service import Search
 
@@ -30,7 +30,7 @@ _TERMS_PER_STEP = 1024
 class _TermsQuery:
     def __init__(self, search: Search, client: Client, command: bytes, index: bytes) -> None:
         self._index = search.find(client, command, index)
-        self._options = Options(search.config)
+        self._options = QueryOptions(search.config)
         self._budget = Budget(search.memory, client)
 
     @property
@@ -51,10 +51,10 @@ class TagValuesQuery(_TermsQuery):
                 raise args.unknown()
             self._options.take(b"TIMEOUT", args)
         field = self._index.schema.by_name.get(self._name)
-        if field is None or field.kind is not Kind.TAG:
+        if field is None or field.kind is not FieldType.TAG:
             raise CommandError(b"No such field" if field is None else b"Not a tag field")
 
-    def part(self, _client: Client, scope: Scope) -> Steps[list[bytes]]:
+    def part(self, _client: Client, scope: KeyScope) -> Steps[list[bytes]]:
         return self._index.tag_values(self._name, scope, self._budget)
 
     def reply(self, client: Client, parts: list[list[bytes]], _is_partial: bool) -> Steps[bytes]:
@@ -94,13 +94,13 @@ class SpellCheckQuery(_TermsQuery):
                 raise args.unknown()
         self._words = list(dict.fromkeys(_words(parse_query(argv[2], self._index.schema, self._options))))
 
-    def part(self, _client: Client, scope: Scope) -> Steps[Any]:
+    def part(self, _client: Client, scope: KeyScope) -> Steps[Any]:
         yield from self._index.scanned()
         documents = yield from self._index.count(self._options, scope)
         similar = []
         for word in self._words:
             # Only the first selection reports its keys.
-            same = Scope(scope.slots, scope.excluded)
+            same = KeyScope(scope.slots, scope.excluded)
             terms = yield from self._index.similar_terms(word, 0, same, self._budget)
             terms = terms or (yield from self._index.similar_terms(word, self._distance, same, self._budget))
             similar.append(list(terms.items()))
@@ -142,7 +142,7 @@ class SpellCheckQuery(_TermsQuery):
         return near
 
 
-def _words(node: tree.Node) -> Iterator[bytes]:
+def _words(node: tree.QueryNode) -> Iterator[bytes]:
     match node:
         case tree.Word(text) if text:
             yield text

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 
-class Statistics(NamedTuple):
+class ScoringStatistics(NamedTuple):
     """The statistics that scores depend on, for one node or summed over all.
 
     It survives msgpack as a list.

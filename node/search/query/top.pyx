@@ -30,7 +30,7 @@ cdef struct Row:
 
 @cython.final
 @cython.no_gc
-cdef class Top:
+cdef class TopRows:
     """`sign` is -1 for a descending order. After adding, call `settle_some` until it returns False."""
 
     cdef View _view

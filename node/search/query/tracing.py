@@ -18,7 +18,7 @@ _SHOWN_BYTES = 128
 _TYPES: dict[type, bytes] = {
     tree.And: b"INTERSECT", tree.Or: b"UNION", tree.Not: b"NOT", tree.Optional: b"OPTIONAL",
     tree.Word: b"UNION", tree.Pattern: b"UNION", tree.Fuzzy: b"UNION", tree.Tags: b"TAG",
-    tree.Range: b"NUMERIC", tree.Circle: b"GEO", tree.Shape: b"GEOSHAPE", tree.Missing: b"MISSING",
+    tree.NumericRange: b"NUMERIC", tree.Circle: b"GEO", tree.Shape: b"GEOSHAPE", tree.Missing: b"MISSING",
     tree.VectorRange: b"VECTOR", tree.Nearest: b"VECTOR", tree.Everything: b"WILDCARD",
 }  # fmt: skip
 
@@ -45,15 +45,15 @@ class Clause:
 
 
 class TracingMatcher(Matcher):
-    """Appends the root clause to `Options.traces`."""
+    """Appends the root clause to `QueryOptions.traces`."""
 
-    def select(self, root: tree.Node) -> Steps[Selection]:
+    def select(self, root: tree.QueryNode) -> Steps[Selection]:
         assert self._options.traces is not None
         self._siblings: list[Clause] = self._options.traces
         self._named_words = 0
         return super().select(root)
 
-    def _match(self, node: tree.Node, among: list[Matches]) -> Steps[Matches]:
+    def _match(self, node: tree.QueryNode, among: list[Matches]) -> Steps[Matches]:
         siblings, self._siblings = self._siblings, []
         matches = yield from super()._match(node, among)
         children, self._siblings = self._siblings, siblings
@@ -82,7 +82,7 @@ class TracingMatcher(Matcher):
         return Scored(clause.matches, clause.counted)
 
 
-def _text_of(node: tree.Node) -> bytes:
+def _text_of(node: tree.QueryNode) -> bytes:
     if isinstance(node, tree.Tags | tree.Nearest):
         return b"@" + node.field.name
     return b"" if isinstance(node, tree.And | tree.Or | tree.Not | tree.Optional) else leaf_text(node)

@@ -20,22 +20,22 @@ DEPTH_MAX = 64
 
 
 @dataclass(slots=True)
-class Node:
+class QueryNode:
     weight: float = field(default=1.0, kw_only=True)
 
 
 @dataclass(slots=True)
-class Everything(Node):
+class Everything(QueryNode):
     pass
 
 
 @dataclass(slots=True)
-class Nothing(Node):
+class Nothing(QueryNode):
     """A query of stop words, or of an unknown field in dialect 1."""
 
 
 @dataclass(slots=True)
-class Word(Node):
+class Word(QueryNode):
     text: bytes
     fields: frozenset[bytes] | None = None
     is_verbatim: bool = False  # neither its other forms nor its synonyms match
@@ -43,7 +43,7 @@ class Word(Node):
 
 
 @dataclass(slots=True)
-class Pattern(Node):
+class Pattern(QueryNode):
     """The terms that start with `prefix` and match `glob`, a pattern as in KEYS."""
 
     prefix: bytes
@@ -52,14 +52,14 @@ class Pattern(Node):
 
 
 @dataclass(slots=True)
-class Fuzzy(Node):
+class Fuzzy(QueryNode):
     text: bytes
     distance: int
     fields: frozenset[bytes] | None = None
 
 
 @dataclass(slots=True)
-class Tags(Node):
+class Tags(QueryNode):
     """Any of the values."""
 
     field: Field
@@ -67,7 +67,7 @@ class Tags(Node):
 
 
 @dataclass(slots=True)
-class Range(Node):
+class NumericRange(QueryNode):
     field: Field
     low: float
     high: float
@@ -76,7 +76,7 @@ class Range(Node):
 
 
 @dataclass(slots=True)
-class Circle(Node):
+class Circle(QueryNode):
     field: Field
     longitude: float
     latitude: float
@@ -84,19 +84,19 @@ class Circle(Node):
 
 
 @dataclass(slots=True)
-class Shape(Node):
+class Shape(QueryNode):
     field: Field
     relation: bytes  # WITHIN, CONTAINS, INTERSECTS or DISJOINT
     geometry: Geometry
 
 
 @dataclass(slots=True)
-class Missing(Node):
+class Missing(QueryNode):
     field: Field
 
 
 @dataclass(slots=True)
-class VectorRange(Node):
+class VectorRange(QueryNode):
     """Matches the vectors within a radius.
 
     The vector is the value of `parameter`; its size is checked when the query runs.
@@ -110,10 +110,10 @@ class VectorRange(Node):
 
 
 @dataclass(slots=True)
-class Nearest(Node):
+class Nearest(QueryNode):
     """KNN among the matches of `among`. Only the root of a tree can be one."""
 
-    among: Node
+    among: QueryNode
     field: Field
     parameter: bytes
     count: int
@@ -123,35 +123,35 @@ class Nearest(Node):
 
 
 @dataclass(slots=True)
-class And(Node):
+class And(QueryNode):
     """Matches what all its children match.
 
     An exact phrase has verbatim words, in order and without slop. None: as the query's options say.
     """
 
-    children: list[Node]
+    children: list[QueryNode]
     slop: int | None = None
     in_order: bool | None = None
 
 
 @dataclass(slots=True)
-class Or(Node):
-    children: list[Node]
+class Or(QueryNode):
+    children: list[QueryNode]
 
 
 @dataclass(slots=True)
-class Not(Node):
-    child: Node
+class Not(QueryNode):
+    child: QueryNode
 
 
 @dataclass(slots=True)
-class Optional(Node):
+class Optional(QueryNode):
     """Matches everything, and adds the score of its child."""
 
-    child: Node
+    child: QueryNode
 
 
-def walk(root: Node) -> list[Node]:
+def walk(root: QueryNode) -> list[QueryNode]:
     """Each node, and then its descendants."""
     nodes = [root]
     if type(root) is Nearest:
@@ -164,7 +164,7 @@ def walk(root: Node) -> list[Node]:
     return nodes
 
 
-def distances_of(root: Node) -> list[bytes]:
+def distances_of(root: QueryNode) -> list[bytes]:
     """The names under which its vector clauses yield distances."""
     return [
         node.distance_name
@@ -173,12 +173,12 @@ def distances_of(root: Node) -> list[bytes]:
     ]
 
 
-def fields_of(root: Node, text_fields: list[bytes]) -> set[bytes]:
+def fields_of(root: QueryNode, text_fields: list[bytes]) -> set[bytes]:
     """The names of the fields that it reads."""
     names: set[bytes] = set()
     for node in walk(root):
         if isinstance(node, Word | Pattern | Fuzzy):
             names.update(text_fields if node.fields is None else node.fields)
-        elif isinstance(node, Tags | Range | Circle | Shape | Missing | VectorRange | Nearest):
+        elif isinstance(node, Tags | NumericRange | Circle | Shape | Missing | VectorRange | Nearest):
             names.add(node.field.name)
     return names

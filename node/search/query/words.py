@@ -15,7 +15,7 @@ from node.search.index.iterators import Matches, Term, union_of
 from node.search.index.languages import stemmer_of
 from node.search.index.phonetics import sound_of
 from node.search.query import tree
-from node.search.query.options import Options
+from node.search.query.options import QueryOptions
 
 Text = tree.Word | tree.Pattern | tree.Fuzzy
 
@@ -23,7 +23,7 @@ Group = tuple[Sequence[bytes], int, float, bytes]
 """Words that are scored as one; the kind of fields that count; their weight; their label in statistics."""
 
 
-def groups_of(index: Index, options: Options, node: Text, budget: Budget) -> Steps[Iterator[Group]]:
+def groups_of(index: Index, options: QueryOptions, node: Text, budget: Budget) -> Steps[Iterator[Group]]:
     if isinstance(node, tree.Word):
         return _groups_of_word(index, options, node)
     if isinstance(node, tree.Pattern):
@@ -33,7 +33,7 @@ def groups_of(index: Index, options: Options, node: Text, budget: Budget) -> Ste
     return (([term], ALL_FIELDS, node.weight, b"=" + term) for term in terms)
 
 
-def _groups_of_word(index: Index, options: Options, node: tree.Word) -> Iterator[Group]:
+def _groups_of_word(index: Index, options: QueryOptions, node: tree.Word) -> Iterator[Group]:
     """Yields the groups of terms that a word expands to.
 
     As in Redis, the weight of a word does not apply to its other forms.
@@ -76,7 +76,7 @@ def document_frequency(index: Index, view: View, group: Group, matches: Matches 
     return count
 
 
-def leaves_of(node: tree.Node) -> Iterator[Text]:
+def leaves_of(node: tree.QueryNode) -> Iterator[Text]:
     """Yields the text whose positions stand for a clause."""
     if isinstance(node, Text):
         yield node

@@ -18,7 +18,7 @@ _OF_ALL = (
 
 
 @dataclass(frozen=True, slots=True)
-class Condition:
+class ServerFingerprint:
     """What `empty` does not restore."""
 
     run_id: str
@@ -27,17 +27,19 @@ class Condition:
     settings: list[Reply]
 
 
-async def condition_of(fleet: Fleet, server: Address) -> Condition:
+async def condition_of(fleet: Fleet, server: Address) -> ServerFingerprint:
     """Reads the state of a server that `empty` does not restore. Raises LinkError, ReplyError."""
     text = await fleet.call(server, "INFO", "server", "replication")
     replies = await fleet.pipeline(server, _SETTINGS)  # a server may lack some of these commands
     settings: list[Reply] = [reply for reply in replies if not isinstance(reply, ReplyError)]
     assert isinstance(text, bytes), text
     info = parse_info(text.decode(errors="replace"))
-    return Condition(info["run_id"], info["role"] == "master", int(info["connected_slaves"]), settings)
+    return ServerFingerprint(
+        info["run_id"], info["role"] == "master", int(info["connected_slaves"]), settings
+    )
 
 
-async def empty(fleet: Fleet, server: Address, condition: Condition) -> None:
+async def empty(fleet: Fleet, server: Address, condition: ServerFingerprint) -> None:
     """Empties a server.
 
     For a primary, this returns when its replicas are empty too. Raises LinkError, ReplyError.

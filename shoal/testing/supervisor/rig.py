@@ -36,7 +36,7 @@ from node.resp.client import LinkError, Reply, ReplyError
 from shoal.testing.link import Error
 from shoal.testing.options import NodeOptions, Options
 from shoal.testing.setups import HOST, TIMEOUT_S
-from shoal.testing.supervisor.cleaning import Condition, condition_of, empty
+from shoal.testing.supervisor.cleaning import ServerFingerprint, condition_of, empty
 from shoal.testing.supervisor.ports import reserve
 
 STOPPED_EVERY_S = 0.001
@@ -62,7 +62,7 @@ class Rig(ABC):
         self._reserved = ExitStack()
         self._options = Options(NodeOptions.of({}), (), None)
         self._first_port = 0
-        self._pristine: tuple[object, dict[Address, Condition]] | None = None
+        self._pristine: tuple[object, dict[Address, ServerFingerprint]] | None = None
         self._paused: set[Process | None] = set()
         self._imposed: dict[Process | None, tuple[Command, Command]] = {}
         self._offset_ms = 0
@@ -124,8 +124,8 @@ class Rig(ABC):
         async with self._fleet() as fleet:
             self._pristine = await self._state(fleet)
 
-    async def _state(self, fleet: Fleet) -> tuple[object, dict[Address, Condition]]:
-        conditions: dict[Address, Condition] = {}
+    async def _state(self, fleet: Fleet) -> tuple[object, dict[Address, ServerFingerprint]]:
+        conditions: dict[Address, ServerFingerprint] = {}
 
         async def look(server: Address) -> None:
             conditions[server] = await condition_of(fleet, server)

@@ -141,7 +141,7 @@ def test_the_same_commands_give_equal_data_on_other_servers(
     server = start(peer, *" ".join(LARGE_ENCODINGS).split())
     for port in (server.port, cluster.proxy_port):
         with Redis(port=port) as client:
-            fill(client, field_expiry="/" in peer)
+            fill(client, dialect="/" in peer)
         if peer.startswith("redis-8"):
             send(
                 port,

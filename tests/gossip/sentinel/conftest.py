@@ -8,16 +8,16 @@ from random import Random
 import pytest
 
 from gossip.sentinel import effects
-from gossip.sentinel.conf import Outside, read
+from gossip.sentinel.conf import Environment, read
 from gossip.sentinel.core import Sentinel
-from gossip.sentinel.info import Report
-from gossip.sentinel.messages import Answer, Hello, Question
-from gossip.sentinel.model import Address, Link, Master, Role
+from gossip.sentinel.info import InfoReport
+from gossip.sentinel.messages import Hello, IsDownReply, IsDownRequest
+from gossip.sentinel.model import Address, InstanceLink, Master, Role
 
 NAME = "main"
 PRIMARY = Address("10.0.0.1", 6379)
 REPLICAS = (Address("10.0.0.2", 6379), Address("10.0.0.3", 6379))
-OUTSIDE = Outside(lambda host, _may_ask: Address(host, 0), lambda path: path == "/bin/true")
+OUTSIDE = Environment(lambda host, _may_ask: Address(host, 0), lambda path: path == "/bin/true")
 
 
 class Watch:
@@ -33,15 +33,15 @@ class Watch:
         self.silent: set[Address] = set()  # they take what is sent, and say nothing
         self.dead: set[Address] = set()
         self.replies: dict[Address, str] = {}  # to PING, where it is not PONG
-        self.reports: dict[Address, Report] = {
-            PRIMARY: Report("a" * 40, Role.MASTER, REPLICAS),
+        self.reports: dict[Address, InfoReport] = {
+            PRIMARY: InfoReport("a" * 40, Role.MASTER, REPLICAS),
             **{
-                at: Report(f"{number:b>40}", Role.REPLICA, (), PRIMARY, link_up=True, offset=100)
+                at: InfoReport(f"{number:b>40}", Role.REPLICA, (), PRIMARY, link_up=True, offset=100)
                 for number, at in enumerate(REPLICAS)
             },
         }
         self.others = [f"{number:a>40}" for number in range(1, others + 1)]
-        self.answer: Callable[[str, Question], Answer] = lambda _peer, _question: Answer(False)
+        self.answer: Callable[[str, IsDownRequest], IsDownReply] = lambda _peer, _question: IsDownReply(False)
         self.carry_out()
         self.advance(100)
         for number, run_id in enumerate(self.others):
@@ -97,10 +97,10 @@ class Watch:
         elif isinstance(effect, effects.Follow):
             self._follow(link, effect.address)
 
-    def _follow(self, link: Link, address: Address | None) -> None:
+    def _follow(self, link: InstanceLink, address: Address | None) -> None:
         run_id = self.reports[link.address].run_id
         role = Role.MASTER if address is None else Role.REPLICA
-        self.reports[link.address] = Report(run_id, role, (), address, link_up=True, offset=100)
+        self.reports[link.address] = InfoReport(run_id, role, (), address, link_up=True, offset=100)
 
     def kill(self, address: Address) -> None:
         self.dead.add(address)
@@ -111,7 +111,7 @@ class Watch:
 
     def agree(self) -> None:
         """The others find the primary down, too, and vote for whoever asks."""
-        self.answer = lambda _peer, question: Answer(True, question.candidate, question.epoch)
+        self.answer = lambda _peer, question: IsDownReply(True, question.candidate, question.epoch)
 
     def events(self) -> list[str]:
         """Types of events since the last call."""

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from gossip.sentinel.effects import AskOther, KillScript, Log
-from gossip.sentinel.info import Report
-from gossip.sentinel.messages import Answer
+from gossip.sentinel.info import InfoReport
+from gossip.sentinel.messages import IsDownReply
 from gossip.sentinel.model import Address, Role
 
 PRIMARY = Address("10.0.0.1", 6379)
@@ -73,7 +73,7 @@ def test_a_primary_that_loads_for_too_long_after_a_restart_is_down(new_watch):
     watch = new_watch("down-after-milliseconds main 1000\nmaster-reboot-down-after-period main 3000")
     watch.events()
     watch.replies[PRIMARY] = "LOADING x"
-    watch.reports[PRIMARY] = Report("c" * 40, Role.MASTER)
+    watch.reports[PRIMARY] = InfoReport("c" * 40, Role.MASTER)
     watch.advance(7_000)
     assert watch.events() == ["+reboot"]
     watch.advance(3_100)
@@ -82,7 +82,7 @@ def test_a_primary_that_loads_for_too_long_after_a_restart_is_down(new_watch):
 
 def test_a_primary_that_says_for_long_that_it_is_a_replica_is_down(watch):
     watch.events()
-    watch.reports[PRIMARY] = Report("a" * 40, Role.REPLICA, (), Address("10.0.0.9", 1))
+    watch.reports[PRIMARY] = InfoReport("a" * 40, Role.REPLICA, (), Address("10.0.0.9", 1))
     watch.advance(10_100)
     assert watch.events() == ["-role-change"]
     watch.advance(21_100)
@@ -94,7 +94,7 @@ def test_down_by_quorum_when_others_agree(watch):
     watch.advance(500)
     assert "+odown" not in watch.events()
     asked = watch.now_ms
-    watch.answer = lambda peer, _question: Answer(peer == watch.others[0])
+    watch.answer = lambda peer, _question: IsDownReply(peer == watch.others[0])
     watch.advance(1_000)
     assert watch.effects_of(AskOther), "they are asked again and again"
     assert "+odown" in watch.events()

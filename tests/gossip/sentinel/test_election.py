@@ -7,8 +7,8 @@ from random import Random
 import pytest
 
 from gossip.sentinel.effects import Persist
-from gossip.sentinel.messages import Answer, Question
-from gossip.sentinel.model import Address, State
+from gossip.sentinel.messages import IsDownReply, IsDownRequest
+from gossip.sentinel.model import Address, SentinelState
 
 PRIMARY = Address("10.0.0.1", 6379)
 ONE, TWO = "1" * 40, "2" * 40
@@ -16,17 +16,17 @@ ONE, TWO = "1" * 40, "2" * 40
 
 def test_the_first_requester_gets_and_keeps_the_vote(watch):
     watch.advance(10_100)
-    assert watch.core.asked(Question(PRIMARY, 5, ONE), watch.now_ms) == Answer(False, ONE, 5)
+    assert watch.core.asked(IsDownRequest(PRIMARY, 5, ONE), watch.now_ms) == IsDownReply(False, ONE, 5)
     assert isinstance(watch.core.drain()[0], Persist), "on disk before the answer leaves"
-    assert watch.core.asked(Question(PRIMARY, 5, TWO), watch.now_ms) == Answer(False, ONE, 5)
+    assert watch.core.asked(IsDownRequest(PRIMARY, 5, TWO), watch.now_ms) == IsDownReply(False, ONE, 5)
     assert watch.core.drain() == []
-    assert watch.core.asked(Question(PRIMARY, 4, TWO), watch.now_ms) == Answer(False, ONE, 5)
-    assert watch.core.asked(Question(PRIMARY, 6, TWO), watch.now_ms) == Answer(False, TWO, 6)
+    assert watch.core.asked(IsDownRequest(PRIMARY, 4, TWO), watch.now_ms) == IsDownReply(False, ONE, 5)
+    assert watch.core.asked(IsDownRequest(PRIMARY, 6, TWO), watch.now_ms) == IsDownReply(False, TWO, 6)
 
 
 def test_a_down_query_costs_no_vote_and_unknown_senders_get_neither(watch):
-    assert watch.core.asked(Question(PRIMARY, 5), watch.now_ms) == Answer(False)
-    assert watch.core.asked(Question(Address("10.9.9.9", 1), 5, ONE), watch.now_ms) == Answer(False)
+    assert watch.core.asked(IsDownRequest(PRIMARY, 5), watch.now_ms) == IsDownReply(False)
+    assert watch.core.asked(IsDownRequest(Address("10.9.9.9", 1), 5, ONE), watch.now_ms) == IsDownReply(False)
     assert watch.core.state.current_epoch == 0
 
 
@@ -42,20 +42,22 @@ class TestOldFile:
         )
 
     def test_it_does_not_vote_before_it_has_heard_of_the_others(self, watch):
-        assert watch.core.asked(Question(PRIMARY, 7, ONE), watch.now_ms) == Answer(False, "", 3)
+        assert watch.core.asked(IsDownRequest(PRIMARY, 7, ONE), watch.now_ms) == IsDownReply(False, "", 3)
         watch.hear(TWO, 1, epoch=7)
-        assert watch.core.asked(Question(PRIMARY, 7, ONE), watch.now_ms) == Answer(False, "", 3)
-        assert watch.core.asked(Question(PRIMARY, 8, ONE), watch.now_ms) == Answer(False, ONE, 8)
+        assert watch.core.asked(IsDownRequest(PRIMARY, 7, ONE), watch.now_ms) == IsDownReply(False, "", 3)
+        assert watch.core.asked(IsDownRequest(PRIMARY, 8, ONE), watch.now_ms) == IsDownReply(False, ONE, 8)
 
     def test_it_does_when_any_election_it_may_have_voted_in_is_over(self, watch):
         watch.advance(10_000)
-        watch.core.asked(Question(PRIMARY, 7, ONE), watch.now_ms)
-        assert watch.core.asked(Question(PRIMARY, 8, ONE), watch.now_ms).leader == ONE
+        watch.core.asked(IsDownRequest(PRIMARY, 7, ONE), watch.now_ms)
+        assert watch.core.asked(IsDownRequest(PRIMARY, 8, ONE), watch.now_ms).leader == ONE
 
 
 def test_without_a_majority_there_is_no_leader(watch):
     """Both others find the primary down and vote for somebody else."""
-    watch.answer = lambda _peer, question: Answer(True, TWO if question.candidate else "", question.epoch)
+    watch.answer = lambda _peer, question: IsDownReply(
+        True, TWO if question.candidate else "", question.epoch
+    )
     watch.kill(PRIMARY)
     watch.advance(300)
     events = watch.events()
@@ -87,7 +89,7 @@ class TestWaitingForALeader:
         watch.advance(10_000)
         watch.agree()
         watch.kill(PRIMARY)
-        watch.core.asked(Question(PRIMARY, 5, watch.others[0]), watch.now_ms)
+        watch.core.asked(IsDownRequest(PRIMARY, 5, watch.others[0]), watch.now_ms)
         watch.carry_out()
         watch.events()
         return watch
@@ -105,6 +107,6 @@ class TestWaitingForALeader:
 
 
 def test_a_new_sentinel_has_an_id_of_its_own():
-    ids = {State.fresh(Random(seed)).run_id for seed in range(10)}
+    ids = {SentinelState.fresh(Random(seed)).run_id for seed in range(10)}
     assert len(ids) == 10
     assert {len(run_id) for run_id in ids} == {40}

@@ -8,8 +8,8 @@ import pytest
 
 from gossip.sentinel.effects import Follow, HandOver, Log, ReconfigureClients
 from gossip.sentinel.errors import SentinelError
-from gossip.sentinel.info import Report
-from gossip.sentinel.messages import Question
+from gossip.sentinel.info import InfoReport
+from gossip.sentinel.messages import IsDownRequest
 from gossip.sentinel.model import Address, Role
 
 PRIMARY = Address("10.0.0.1", 6379)
@@ -109,8 +109,8 @@ class TestOtherReplicas:
     def test_parallel_syncs_limits_resynchronization(self, new_watch):
         watch = new_watch("down-after-milliseconds main 1000\nparallel-syncs main 1")
         fourth = Address("10.0.0.4", 6379)
-        watch.reports[fourth] = Report("d" * 40, Role.REPLICA, (), PRIMARY, link_up=True, offset=10)
-        watch.reports[PRIMARY] = Report("a" * 40, Role.MASTER, (SECOND, THIRD, fourth))
+        watch.reports[fourth] = InfoReport("d" * 40, Role.REPLICA, (), PRIMARY, link_up=True, offset=10)
+        watch.reports[PRIMARY] = InfoReport("a" * 40, Role.MASTER, (SECOND, THIRD, fourth))
         watch.advance(10_000)
         watch.agree()
         follow = watch._follow
@@ -126,7 +126,7 @@ class TestOtherReplicas:
     def test_a_replica_missed_by_a_dead_leader_is_reconfigured(self, watch):
         """We only heard of the new configuration."""
         watch.advance(10_000)
-        watch.reports[SECOND] = Report("b" * 40, Role.MASTER, (PRIMARY,))
+        watch.reports[SECOND] = InfoReport("b" * 40, Role.MASTER, (PRIMARY,))
         watch.kill(PRIMARY)
         watch.events()
         watch.hear(watch.others[0], 0, epoch=7, master=SECOND)
@@ -183,8 +183,8 @@ class TestByOrder:
         assert order.replica == SECOND
         assert orders(watch) == []
         watch.reports[PRIMARY], watch.reports[SECOND] = (
-            Report("a" * 40, Role.REPLICA, (), SECOND, link_up=True),
-            Report("b" * 40, Role.MASTER, (PRIMARY,)),
+            InfoReport("a" * 40, Role.REPLICA, (), SECOND, link_up=True),
+            InfoReport("b" * 40, Role.MASTER, (PRIMARY,)),
         )
         watch.advance(50)
         assert watch.master.address == SECOND
@@ -223,8 +223,8 @@ class TestNews:
     def test_a_replica_that_another_sentinel_promotes_is_left_alone(self, watch):
         """It says that it is a primary before the news of that has come."""
         watch.advance(10_000)
-        watch.core.asked(Question(PRIMARY, 5, watch.others[0]), watch.now_ms)
-        watch.reports[SECOND] = Report("b" * 40, Role.MASTER)
+        watch.core.asked(IsDownRequest(PRIMARY, 5, watch.others[0]), watch.now_ms)
+        watch.reports[SECOND] = InfoReport("b" * 40, Role.MASTER)
         watch.events()
         watch.advance(7_000)
         assert orders(watch) == []
@@ -240,7 +240,7 @@ class TestNews:
     def test_a_name_that_has_another_address_is_the_same_replica(self, watch):
         for ip in ("10.0.0.7", "10.0.0.8"):
             moved = Address(ip, 6379, "replica.example")
-            watch.reports[moved] = Report("7" * 40, Role.REPLICA, (), PRIMARY, link_up=True)
-            watch.reports[PRIMARY] = Report("a" * 40, Role.MASTER, (moved,))
+            watch.reports[moved] = InfoReport("7" * 40, Role.REPLICA, (), PRIMARY, link_up=True)
+            watch.reports[PRIMARY] = InfoReport("a" * 40, Role.MASTER, (moved,))
             watch.advance(11_000)
         assert [each.ip for each in watch.master.replicas] == ["10.0.0.2", "10.0.0.3", "10.0.0.8"]

@@ -11,7 +11,7 @@ from node.acl.files import AclFileError, read_users
 from node.app.node import Node
 from node.app.process import CannotStartError
 from node.config.config import Config
-from node.config.file import Arguments, ConfigFileError, Line, load
+from node.config.file import CommandLine, ConfigFileError, ConfigLine, load
 from node.config.table import ACLFILE, SAVE
 
 WRONG = """user default on nopass +@all ~* &*
@@ -34,9 +34,9 @@ REPORTED = (
 )
 
 
-def lines(*texts: str) -> dict[str, list[Line]]:
+def lines(*texts: str) -> dict[str, list[ConfigLine]]:
     found = [
-        Line("node.conf", number, text.encode(), tuple(text.encode().split()))
+        ConfigLine("node.conf", number, text.encode(), tuple(text.encode().split()))
         for number, text in enumerate(texts, 1)
     ]
     return {"user": found}
@@ -126,8 +126,8 @@ def test_rewrite_writes_users_as_lines_which_make_them_again() -> None:
 
 def test_renamed_commands_answer_to_their_new_names_alone() -> None:
     renames = [
-        Line("f", 1, b"", (b"rename-command", b"FLUSHALL", b"")),
-        Line("f", 2, b"", (b"rename-command", b"get", b"fetch")),
+        ConfigLine("f", 1, b"", (b"rename-command", b"FLUSHALL", b"")),
+        ConfigLine("f", 2, b"", (b"rename-command", b"get", b"fetch")),
     ]
     node = Node(config(), {"rename-command": renames})
     assert node.table.lookup(b"flushall") is None
@@ -146,7 +146,7 @@ def test_renamed_commands_answer_to_their_new_names_alone() -> None:
     ],
 )
 def test_a_wrong_renaming_ends_the_start(args: tuple[str, ...], reason: str) -> None:
-    line = Line("f", 7, b"", (b"rename-command", *(arg.encode() for arg in args)))
+    line = ConfigLine("f", 7, b"", (b"rename-command", *(arg.encode() for arg in args)))
     with pytest.raises(ConfigFileError) as caught:
         Node(config(), {"rename-command": [line]})
     assert reason in caught.value.reason
@@ -175,12 +175,12 @@ def test_what_a_rewrite_wrote_beside_an_included_file_starts(tmp_path: Path) -> 
     (tmp_path / "users.conf").write_text("user 'a\"b' on nopass '~it''s' +get\n".replace("''", "\\'"))
     main = tmp_path / "node.conf"
     main.write_text(f"include {tmp_path}/users.conf\nsave ''\n")
-    startup = load(Arguments(str(main)))
+    startup = load(CommandLine(str(main)))
     node = Node(startup.config, startup.others)
     user = node.acl.users[b'a"b']
     node.acl.rules.apply(user, b"+set")
     startup.config.rewrite()
-    again = load(Arguments(str(main)))
+    again = load(CommandLine(str(main)))
     assert Node(again.config, again.others).acl.users[b'a"b'].line() == user.line()
     assert b"+set" in user.line()
     assert b"it's" in user.line()

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from node.acl.log import AclLog, Context
-from node.acl.selector import Reason
+from node.acl.log import AclLog, DenialContext
+from node.acl.selector import DenialReason
 
 
-def record(log: AclLog, what: bytes, now_ms: int, reason: Reason = Reason.KEY) -> None:
-    log.add(reason, Context.TOPLEVEL, what, b"u", b"client", now_ms)
+def record(log: AclLog, what: bytes, now_ms: int, reason: DenialReason = DenialReason.KEY) -> None:
+    log.add(reason, DenialContext.TOPLEVEL, what, b"u", b"client", now_ms)
 
 
 def test_denials_that_are_alike_within_a_minute_are_one_entry_and_come_first() -> None:
@@ -24,10 +24,10 @@ def test_denials_that_are_alike_within_a_minute_are_one_entry_and_come_first() -
 
 def test_other_reasons_are_other_entries_and_all_are_counted() -> None:
     log = AclLog(lambda: 10)
-    for reason in (Reason.KEY, Reason.COMMAND, Reason.KEY):
+    for reason in (DenialReason.KEY, DenialReason.COMMAND, DenialReason.KEY):
         record(log, b"a", 0, reason)
     assert len(log.entries) == 2
-    assert log.denials == {Reason.KEY: 2, Reason.COMMAND: 1}
+    assert log.denials == {DenialReason.KEY: 2, DenialReason.COMMAND: 1}
 
 
 def test_only_the_newest_are_looked_at_and_kept() -> None:

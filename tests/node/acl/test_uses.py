@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from node.acl.uses import Request
+from node.acl.uses import AclRequest
 
 R, W, RW = 1, 2, 3
 KEYS = {
@@ -32,8 +32,10 @@ KEYS = {
 def test_keys(node: Any, text: str) -> None:
     argv = text.encode().split()
     command = node.table.resolve(argv)
-    assert Request(command, argv, 0, 16).keys == KEYS[text]
-    assert Request(command, argv, 0, 16).keys == KEYS[text], "what is remembered between requests is the same"
+    assert AclRequest(command, argv, 0, 16).keys == KEYS[text]
+    assert AclRequest(command, argv, 0, 16).keys == KEYS[text], (
+        "what is remembered between requests is the same"
+    )
 
 
 @pytest.mark.parametrize(
@@ -51,7 +53,7 @@ def test_keys(node: Any, text: str) -> None:
 def test_channels(node: Any, text: str, channels: list[tuple[int, bool]]) -> None:
     argv = text.encode().split()
     command = node.table.resolve(argv)
-    assert Request(command, argv, 0, 16).channels == channels
+    assert AclRequest(command, argv, 0, 16).channels == channels
 
 
 @pytest.mark.parametrize(
@@ -78,7 +80,7 @@ def test_channels(node: Any, text: str, channels: list[tuple[int, bool]]) -> Non
 def test_databases(node: Any, text: str, databases: list[tuple[int, int]]) -> None:
     argv = text.encode().split()
     command = node.table.resolve(argv)
-    assert Request(command, argv, 1, 4).databases == databases
+    assert AclRequest(command, argv, 1, 4).databases == databases
 
 
 def test_the_target_that_is_written_is_the_one_that_is_looked_at(client: Any, new_client: Any) -> None:

@@ -17,8 +17,8 @@ from node.config.config import Config
 from node.dataset.changes import Changes
 from node.dataset.database import Database, Policy
 from node.observe.log import Log
-from node.persistence.child import Forks
-from node.persistence.loading import Pace
+from node.persistence.child import ChildProcesses
+from node.persistence.loading import TimeSlicer
 from node.persistence.rdb_loader import PIECE_BYTES
 from node.persistence.snapshot import Snapshots
 
@@ -34,7 +34,10 @@ def config(tmp_path: Path, free_port: Callable[[], int]) -> Config:
     (tmp_path / "dump.rdb").write_bytes(
         b"".join(
             Snapshots(
-                make_context(databases=[database]), forks=Forks(Log()), functions=list, usage=lambda: None
+                make_context(databases=[database]),
+                forks=ChildProcesses(Log()),
+                functions=list,
+                usage=lambda: None,
             ).pieces()
         )
     )
@@ -56,10 +59,10 @@ async def test_clients_get_loading_errors_until_the_load_is_complete(
 ) -> None:
     go_on = trio.Event()
 
-    async def breathe(_pace: Pace) -> None:
+    async def breathe(_pace: TimeSlicer) -> None:
         await go_on.wait()
 
-    monkeypatch.setattr(Pace, "breathe", breathe)
+    monkeypatch.setattr(TimeSlicer, "breathe", breathe)
     node = Node(config)
     with trio.fail_after(20):
         async with trio.open_nursery() as nursery:
@@ -92,10 +95,10 @@ async def test_a_shutdown_while_data_are_loaded_saves_nothing(
     path = Path(config[directives.DIR]) / "dump.rdb"
     before = path.read_bytes()
 
-    async def breathe(_pace: Pace) -> None:
+    async def breathe(_pace: TimeSlicer) -> None:
         await trio.sleep_forever()
 
-    monkeypatch.setattr(Pace, "breathe", breathe)
+    monkeypatch.setattr(TimeSlicer, "breathe", breathe)
     node = Node(config)
     with trio.fail_after(20):
         async with trio.open_nursery() as nursery:

@@ -7,16 +7,16 @@ import pytest
 
 from gossip.member import Member
 from node.app.node import Node
-from node.cluster.endpoints import Audience, audience
+from node.cluster.endpoints import EndpointPreference, audience
 from node.config.config import Config
-from node.config.file import Arguments, ConfigFileError, load
+from node.config.file import CommandLine, ConfigFileError, load
 
 INSIDE = b"cluster-inside-networks 172.30.77.128/25 fd00::/8\n"
 HOSTNAME = b"cluster-preferred-endpoint-type hostname\n"
 
 
 def config(lines: bytes) -> Config:
-    return load(Arguments(options=lines)).config
+    return load(CommandLine(options=lines)).config
 
 
 @pytest.fixture
@@ -52,11 +52,11 @@ def test_without_networks_one_word_holds_for_all() -> None:
 def test_hosts_by_kind() -> None:
     """A host name that is not known is a question mark, as redis-server reports it."""
     member = Member("a" * 40, "10.0.0.1", 7000, 17000, 0, created_ms=0)
-    assert Audience("ip").host(member) == "10.0.0.1"
-    assert Audience("hostname").host(member) == "?"
-    assert Audience("unknown-endpoint").host(member) is None
+    assert EndpointPreference("ip").host(member) == "10.0.0.1"
+    assert EndpointPreference("hostname").host(member) == "?"
+    assert EndpointPreference("unknown-endpoint").host(member) is None
     member.hostname = "node-1"
-    assert Audience("hostname").host(member) == "node-1"
+    assert EndpointPreference("hostname").host(member) == "node-1"
 
 
 @pytest.mark.parametrize(

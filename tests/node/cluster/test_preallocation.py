@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from node.cluster.preallocation import RESERVE_BYTES, Reserve
+from node.cluster.preallocation import RESERVE_BYTES, PreallocatedSpace
 
 
 def _file(path: Path, text: bytes) -> int:
@@ -16,7 +16,7 @@ def _file(path: Path, text: bytes) -> int:
 def test_lines_are_in_the_file_at_once(tmp_path: Path) -> None:
     path, begin = tmp_path / "file", b"x" * 5_000 + b"\n"
     descriptor = _file(path, begin)
-    reserve = Reserve(descriptor)
+    reserve = PreallocatedSpace(descriptor)
     try:
         assert reserve.add(b"one\n")
         assert reserve.add(b"two\nthree\n")
@@ -31,7 +31,7 @@ def test_what_does_not_fit_is_not_added(tmp_path: Path) -> None:
     """An empty line always stays at the end."""
     path = tmp_path / "file"
     descriptor = _file(path, b"begin\n")
-    reserve = Reserve(descriptor)
+    reserve = PreallocatedSpace(descriptor)
     try:
         assert reserve.add(b"y" * (RESERVE_BYTES - 10) + b"\n")
         assert not reserve.add(b"123456789\n")

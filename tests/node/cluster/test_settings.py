@@ -7,11 +7,11 @@ import pytest
 from node.app.node import Node
 from node.cluster.settings import bus_port, core_settings
 from node.config.config import Config
-from node.config.file import Arguments, load
+from node.config.file import CommandLine, load
 
 
 def started(options: bytes) -> Config:
-    return load(Arguments(options=options)).config
+    return load(CommandLine(options=options)).config
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from node.config.config import Config
-from node.config.file import Arguments, ConfigFileError, Line, Startup, load, parse_arguments
+from node.config.file import CommandLine, ConfigFileError, ConfigLine, StartupConfig, load, parse_arguments
 from node.config.table import (
     BIND,
     BY_NAME,
@@ -31,7 +31,7 @@ def _in_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
 
 
-def started(*argv: str, stdin: bytes = b"") -> Startup:
+def started(*argv: str, stdin: bytes = b"") -> StartupConfig:
     return load(parse_arguments(argv), lambda: stdin)
 
 
@@ -80,7 +80,7 @@ def test_options_become_lines(argv: list[str], options: bytes) -> None:
 def test_special_arguments() -> None:
     assert parse_arguments(["-v"]).version
     assert parse_arguments(["--help"]).help
-    assert parse_arguments([]) == Arguments()
+    assert parse_arguments([]) == CommandLine()
     assert parse_arguments(["s.conf", "--sentinel"]).sentinel
     assert parse_arguments(["-", "--port", "1"]).stdin
 
@@ -270,7 +270,7 @@ def test_reasons_are_those_of_redis_server(redis_server_path: str) -> None:
     ],
 )
 def test_a_report_shows_no_password(text: bytes) -> None:
-    line = Line("node.conf", 3, text)
+    line = ConfigLine("node.conf", 3, text)
     report = ConfigFileError("wrong", line).report("1.0")
     assert "at line 3 of node.conf" in report
     assert "two" not in report

@@ -9,7 +9,7 @@ import pytest
 
 from node.app.node import Node
 from node.config.config import Config
-from node.config.file import Arguments, ConfigFileError, load
+from node.config.file import CommandLine, ConfigFileError, load
 from node.modules.loader import ModuleError, read
 from propagated import on_propagated
 
@@ -34,14 +34,14 @@ SERIES = "RETENTION 90 DUPLICATE_POLICY LAST CHUNK_SIZE 64 IGNORE 2 0.1"
 
 
 def test_the_arguments_of_built_in_modules_become_directives() -> None:
-    startup = load(Arguments(options=STOCK))
+    startup = load(CommandLine(options=STOCK))
     expected = {
         b"bf-initial-size": b"400", b"cf-max-expansions": b"8", b"search-max-search-results": b"2147483648",
         b"search-min-prefix": b"1", b"ts-duplicate-policy": b"last", b"bf-error-rate": b"0.001",
     }  # fmt: skip
     assert not startup.others
     assert sorted(startup.config.without_effect) == ["search-no-gc", "search-workers"]
-    again = load(Arguments(options=startup.config.rewritten(b"")))
+    again = load(CommandLine(options=startup.config.rewritten(b"")))
     assert dict(startup.config.get(expected)) == dict(again.config.get(expected)) == expected
 
 
@@ -59,7 +59,7 @@ def test_the_arguments_of_built_in_modules_become_directives() -> None:
 )
 def test_what_cannot_take_effect_is_refused(line: bytes, reason: str) -> None:
     with pytest.raises(ConfigFileError, match=reason):
-        load(Arguments(options=line))
+        load(CommandLine(options=line))
 
 
 @pytest.mark.parametrize(("name", "reason"), [("rejson.so", "built in"), ("redisgears.so", "in Python")])

@@ -10,7 +10,7 @@ import pytest
 
 from node.base.errors import CommandError
 from node.config.config import Config
-from node.config.file import Arguments, load
+from node.config.file import CommandLine, load
 from node.config.rewrite import replace_file
 
 OLD = b"""\
@@ -39,7 +39,9 @@ def changed(tmp_path: Path, old: bytes, *pairs: tuple[bytes, bytes]) -> tuple[Co
     path.write_bytes(old.replace(b"garbage here\n", b""))
     (tmp_path / "other.conf").touch()
     config = (
-        load(Arguments(str(path), options=b"dir %s\n" % bytes(tmp_path))).config if old else Config(str(path))
+        load(CommandLine(str(path), options=b"dir %s\n" % bytes(tmp_path))).config
+        if old
+        else Config(str(path))
     )
     config.warn = config.notice = ignore
     config.set_many(pairs, is_loading=False)
@@ -98,7 +100,7 @@ def test_everything_changed_is_read_back(tmp_path: Path) -> None:
         b"cluster-announce-hostname": b"a.b",
     }
     config, _ = changed(tmp_path, b"# nothing\n", *settings.items())
-    again = load(Arguments(str(tmp_path / "node.conf"))).config
+    again = load(CommandLine(str(tmp_path / "node.conf"))).config
     assert again.get([b"*"]) == config.get([b"*"])
     assert dict(again.get([b"masterauth"])) == {b"masterauth": b'se"cr\xffet\n'}
 
@@ -116,7 +118,7 @@ def test_replicaof_is_not_written_in_cluster_mode(tmp_path: Path) -> None:
     old = b"replicaof 127.0.0.1 1\ncluster-enabled yes\n"
     path = tmp_path / "x.conf"
     path.write_bytes(old.splitlines()[1])
-    config = load(Arguments(str(path))).config
+    config = load(CommandLine(str(path))).config
     assert config.rewritten(old).startswith(b"\ncluster-enabled yes\n")
 
 
@@ -166,7 +168,7 @@ def test_comments_behind_directives_stay_and_so_does_a_symbolic_link(tmp_path: P
     path, real = tmp_path / "node.conf", tmp_path / "real.conf"
     real.write_bytes("\ufeffmaxclients 200  # don't ask\r\ntimeout 5\r\n".encode("utf-16-le"))
     path.symlink_to(real)
-    config = load(Arguments(str(path))).config
+    config = load(CommandLine(str(path))).config
     config.set_many([(b"maxclients", b"300")], is_loading=False)
     config.notice = ignore
     config.rewrite()

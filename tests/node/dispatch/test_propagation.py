@@ -11,7 +11,7 @@ import pytest
 from node.dataset.changes import Change
 from node.dataset.digest import dataset_digest
 from node.replication.apply import Applier
-from node.replication.apply_errors import Refusals
+from node.replication.apply_errors import ApplyErrorHandler
 from node.replication.stream import Stream
 from node.resp.encode import command
 from node.resp.request import RequestParser
@@ -207,7 +207,7 @@ async def test_a_replica_applies_a_stream_as_it_would_each_command(
         if watched:
             node.effects.watchers.append(changes.extend)
         stream = Stream()
-        refusals = Refusals(node.context, die=pytest.fail)
+        refusals = ApplyErrorHandler(node.context, die=pytest.fail)
         applier = Applier(
             node.context,
             client=client,

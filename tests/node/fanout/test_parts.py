@@ -10,7 +10,7 @@ import pytest
 from gossip.slots import SlotSet
 from node.base.errors import CommandError
 from node.base.steps import at_once
-from node.fanout.parts import Shard, Wanted
+from node.fanout.parts import LocalShard, PartRequest
 from node.fanout.query import COUNTED, REPORTED
 
 TARGET = SimpleNamespace(node_id="target")
@@ -24,11 +24,11 @@ class Marks:
         return list(scope.slots[:2])
 
 
-def shard_of(*slots: int) -> Shard:
+def shard_of(*slots: int) -> LocalShard:
     me = SimpleNamespace(slots=SlotSet(slots), is_primary=True)
     state = SimpleNamespace(me=me, migrating={}, importing={})
     core = SimpleNamespace(state=state, ok=True, copies=SimpleNamespace(original=None))
-    return Shard(core, {}, None, lambda _argv: (step for step in ()))
+    return LocalShard(core, {}, None, lambda _argv: (step for step in ()))
 
 
 @pytest.mark.parametrize(
@@ -40,7 +40,7 @@ def shard_of(*slots: int) -> Shard:
 )
 def test_a_part_runs_again_at_once_if_slots_move_meanwhile(change, marks):
     shard = shard_of(0, 1)
-    steps = shard.part(Marks(), None, [], Wanted(), math.inf)
+    steps = shard.part(Marks(), None, [], PartRequest(), math.inf)
     next(steps)
     change(shard.core.state)
     with pytest.raises(StopIteration) as done:

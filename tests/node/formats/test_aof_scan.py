@@ -7,7 +7,7 @@ import random
 import hiredis
 import pytest
 
-from node.formats.aof_scan import Annotation, AofFormatError, Batch, Scanner
+from node.formats.aof_scan import Annotation, AofFormatError, AofScanner, CommandBatch
 
 Found = list[tuple[int, list[bytes] | bytes]]
 
@@ -16,12 +16,12 @@ def pack(*args: bytes) -> bytes:
     return bytes(hiredis.pack_command(args))
 
 
-def scan(data: bytes, block_bytes: int = 1 << 20) -> tuple[Found, Scanner]:
+def scan(data: bytes, block_bytes: int = 1 << 20) -> tuple[Found, AofScanner]:
     """Every command and annotation with its offset."""
-    scanner, found = Scanner(), Found()
+    scanner, found = AofScanner(), Found()
     for at in range(0, len(data), block_bytes):
         for item in scanner.feed(data[at : at + block_bytes]):
-            if isinstance(item, Batch):
+            if isinstance(item, CommandBatch):
                 assert item.offset_of(len(item.commands)) == item.end
                 found += [(item.offset_of(n), argv) for n, argv in enumerate(item.commands)]
             else:
@@ -89,12 +89,12 @@ def test_damage_is_found_where_it_is(bad: bytes, offset: int) -> None:
 
 
 def test_what_stands_before_damage_is_given_out_first() -> None:
-    scanner = Scanner()
+    scanner = AofScanner()
     items = scanner.feed(pack(b"A") * 3 + b"?")
     given = 0
     with pytest.raises(AofFormatError):  # noqa: PT012
         for item in items:
-            assert isinstance(item, Batch)
+            assert isinstance(item, CommandBatch)
             given += len(item.commands)
     assert given == 3
     assert scanner.offset == len(pack(b"A") * 3)
@@ -113,7 +113,7 @@ def test_any_flipped_bit_is_another_file_damage_or_a_cut() -> None:
     for _ in range(1500):
         broken = bytearray(data)
         broken[rng.randrange(len(data))] ^= 1 << rng.randrange(8)
-        scanner = Scanner()
+        scanner = AofScanner()
         reported_bytes = 0
         try:
             for item in scanner.feed(bytes(broken)):

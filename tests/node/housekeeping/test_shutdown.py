@@ -11,8 +11,8 @@ import trio.testing
 from contexts import make_context
 from node.base.state import ServerState
 from node.config.table import SHUTDOWN_TIMEOUT
-from node.housekeeping.shutdown import Lifecycle, ShutdownOptions
-from node.persistence.loading import Loading
+from node.housekeeping.shutdown import ShutdownManager, ShutdownOptions
+from node.persistence.loading import LoadProgress
 from node.persistence.saving import SaveError
 
 
@@ -47,8 +47,8 @@ def lifecycle(services):
         hand_over=lambda: services.handed_over.append(services.lagging.copy()),
     )
     cluster = SimpleNamespace(core=SimpleNamespace(state=SimpleNamespace(me=services)))
-    loading = Loading(ServerState())
-    return Lifecycle(
+    loading = LoadProgress(ServerState())
+    return ShutdownManager(
         services.context,
         loading=loading,
         saving=services,

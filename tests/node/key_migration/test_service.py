@@ -11,7 +11,7 @@ import trio.testing
 
 from gossip.slots import key_slot
 from node.app.node import Node
-from node.formats.rdb.primitives import FieldExpiry
+from node.formats.rdb.primitives import RdbDialect
 from node.formats.rdb.value import dump_payload, load_payload
 from node.key_migration.targets import IDLE_MAX_S
 
@@ -43,23 +43,23 @@ async def test_a_key_goes_with_its_time_to_live(
 
 
 @pytest.mark.parametrize(
-    ("hello", "field_expiry"),
+    ("hello", "dialect"),
     [
-        (b"*4\r\n$6\r\nserver\r\n$5\r\nredis\r\n$7\r\nversion\r\n$5\r\n8.8.0\r\n", FieldExpiry.REDIS),
-        (b"*4\r\n$6\r\nserver\r\n$6\r\nvalkey\r\n$7\r\nversion\r\n$5\r\n9.1.0\r\n", FieldExpiry.VALKEY),
-        (b"*4\r\n$6\r\nserver\r\n$5\r\nredis\r\n$7\r\nversion\r\n$5\r\n7.2.4\r\n", FieldExpiry.VALKEY),
-        (b"-NOPERM no\r\n", FieldExpiry.REDIS),
+        (b"*4\r\n$6\r\nserver\r\n$5\r\nredis\r\n$7\r\nversion\r\n$5\r\n8.8.0\r\n", RdbDialect.REDIS),
+        (b"*4\r\n$6\r\nserver\r\n$6\r\nvalkey\r\n$7\r\nversion\r\n$5\r\n9.1.0\r\n", RdbDialect.VALKEY),
+        (b"*4\r\n$6\r\nserver\r\n$5\r\nredis\r\n$7\r\nversion\r\n$5\r\n7.2.4\r\n", RdbDialect.VALKEY),
+        (b"-NOPERM no\r\n", RdbDialect.REDIS),
     ],
 )
 async def test_the_target_is_asked_how_it_reads_fields_that_expire(
-    moving_node: Node, client: Any, target: Any, hello: bytes, field_expiry: FieldExpiry
+    moving_node: Node, client: Any, target: Any, hello: bytes, dialect: RdbDialect
 ) -> None:
     """Once a connection, and only for such a hash. Valkey may pose as Redis 7.2, which has none."""
     for key in ("a", "b"):
         client.call("HSET", key, "f", "v")
         client.call("HPEXPIREAT", key, 1 << 42, "FIELDS", 1, "f")
     value = moving_node.databases[0].peek(b"a", key_slot(b"a"), 0)
-    payload = dump_payload(value, compress=False, field_expiry=field_expiry)
+    payload = dump_payload(value, compress=False, dialect=dialect)
     client.raw(*MOVE, "a", 0, 60_000)
     conversation = await target.accept_selected()
     assert await conversation.request() == [b"HELLO"]

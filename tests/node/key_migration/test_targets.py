@@ -10,7 +10,7 @@ import trio
 import trio.testing
 
 from node.key_migration import targets
-from node.key_migration.targets import ConnectError, ReadFailed, Target, Targets, WriteFailed
+from node.key_migration.targets import ConnectError, ReadFailed, Target, TargetPool, WriteFailed
 from node.resp.stream import BufferedStream
 
 HERE = ("127.0.0.1", 7000)
@@ -18,7 +18,7 @@ THERE = ("127.0.0.1", 7001)
 
 
 @pytest.fixture
-async def connections(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Targets]:
+async def connections(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[TargetPool]:
     """Those of a node; the other ends are open and silent."""
     ends: list[trio.SocketStream] = []
 
@@ -28,14 +28,14 @@ async def connections(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Targets]
         return BufferedStream(ours, f"{host}:{port}")
 
     monkeypatch.setattr(targets, "connect", connect)
-    made = Targets(lambda: "", lambda _host, _port: True, lambda: None)
+    made = TargetPool(lambda: "", lambda _host, _port: True, lambda: None)
     yield made
     await made.drop_idle(0)
     for end in ends:
         await end.aclose()
 
 
-async def test_one_that_is_used_is_not_given_to_another(connections: Targets) -> None:
+async def test_one_that_is_used_is_not_given_to_another(connections: TargetPool) -> None:
     first = await connections.take(HERE, 1)
     second = await connections.take(HERE, 1)
     assert connections.count == 2
@@ -46,7 +46,7 @@ async def test_one_that_is_used_is_not_given_to_another(connections: Targets) ->
     assert connections.count == 0
 
 
-async def test_a_cut_off_peer_gets_no_more_messages(connections: Targets) -> None:
+async def test_a_cut_off_peer_gets_no_more_messages(connections: TargetPool) -> None:
     """Whoever waits for its answer fails at once, and not by timeout; others go on."""
     used, idle, other = [await connections.take(at, 1) for at in (HERE, HERE, THERE)]
     connections.give_back(idle)

@@ -14,7 +14,7 @@ from gossip.slots import key_slot
 from node.acl.service import Acl
 from node.app.node import Node
 from node.config.config import Config
-from node.config.file import ConfigFileError, Line
+from node.config.file import ConfigFileError, ConfigLine
 from node.config.table import ENABLE_MODULE_COMMAND, MAXMEMORY_POLICY, SAVE
 from node.dispatch.checks import SlotMark
 from node.registry.built_in_modules import BUILT_IN_MODULES
@@ -140,9 +140,9 @@ def test_rules_of_users_hold_for_them(client: Any, write: Callable[..., str]) ->
 def test_rules_for_renamed_commands_survive_a_module(tmp_path: Path, write: Callable[..., str]) -> None:
     config = Config()
     lines = {
-        "rename-command": [Line("f", 1, b"", (b"rename-command", b"FLUSHALL", b""))],
-        "user": [Line("f", 2, b"", (b"user", b"u", b"on", b"nopass", b"+@all", b"-flushall"))],
-        "loadmodule": [Line("f", 3, b"", (b"loadmodule", write(ECHO).encode()))],
+        "rename-command": [ConfigLine("f", 1, b"", (b"rename-command", b"FLUSHALL", b""))],
+        "user": [ConfigLine("f", 2, b"", (b"user", b"u", b"on", b"nopass", b"+@all", b"-flushall"))],
+        "loadmodule": [ConfigLine("f", 3, b"", (b"loadmodule", write(ECHO).encode()))],
     }
     acl: Acl = Node(config, lines).acl
     assert acl.catalog.find(b"FLUSHALL") is not None
@@ -449,10 +449,10 @@ def test_settings_by_loadex(
 
 
 def loading(*lines: bytes) -> Node:
-    others: dict[str, list[Line]] = {}
+    others: dict[str, list[ConfigLine]] = {}
     for at, text in enumerate(lines, 1):
         args = tuple(text.split(b" "))
-        others.setdefault(args[0].decode(), []).append(Line("a file", at, text, args))
+        others.setdefault(args[0].decode(), []).append(ConfigLine("a file", at, text, args))
     return Node(Config(), others)
 
 
@@ -481,7 +481,7 @@ def test_a_module_of_the_configuration_that_cannot_be_loaded_ends_the_start(
 def test_a_module_that_two_files_load_is_loaded_once(write: Callable[..., str]) -> None:
     """CONFIG REWRITE writes what an included file loads into the main file, too."""
     path = write(ECHO).encode()
-    lines = [Line(source, 1, b"", (b"loadmodule", path)) for source in ("other.conf", "node.conf")]
+    lines = [ConfigLine(source, 1, b"", (b"loadmodule", path)) for source in ("other.conf", "node.conf")]
     config = Config()
     config.store(SAVE, ())
     node = Node(config, {"loadmodule": lines})

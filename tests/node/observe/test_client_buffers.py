@@ -13,7 +13,7 @@ from node.observe import client_buffers
 def survey(node, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(client_buffers, "ASKED_AT_ONCE", 3)
     monkeypatch.setattr(client_buffers, "STEP_CLIENTS", 4)
-    return node.clients_survey
+    return node.client_buffers
 
 
 def with_output(new_client, count: int) -> None:

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from node.config.config import Config
-from node.config.file import Arguments, load
+from node.config.file import CommandLine, load
 from node.observe.log import Log, open_log
 
 NOW = calendar.timegm((2026, 11, 21, 5, 49, 0)) + 0.1235
@@ -107,7 +107,7 @@ def test_a_forked_child_is_c(tmp_path: Path) -> None:
 
 def test_the_log_follows_config_set(tmp_path: Path) -> None:
     options = b"dir %s\nlogfile x.log\nloglevel warning\n" % bytes(tmp_path)
-    config = load(Arguments(options=options)).config
+    config = load(CommandLine(options=options)).config
     log = open_log(config, lambda: "M", lambda: NOW)
     log.notice("one")
     config.set_many([(b"loglevel", b"verbose"), (b"log-timestamp-format", b"milliseconds")], is_loading=False)

@@ -11,7 +11,7 @@ import trio
 from prometheus_client.parser import text_string_to_metric_families
 
 from node.app.node import Node
-from node.config.file import Arguments, load
+from node.config.file import CommandLine, load
 from node.net.listen import tcp_listeners
 from node.observe import metrics_http
 from node.observe.metrics_http import serve_metrics
@@ -75,7 +75,7 @@ def test_alerts_name_only_what_is_exported(client, node, tmp_path):
     assert len(names) > 10
     client.call("REPLICAOF", "127.0.0.1", 1)
     lines = b"cluster-enabled yes\ndir %b\n" % bytes(tmp_path)
-    member = Node(load(Arguments(options=lines)).config)
+    member = Node(load(CommandLine(options=lines)).config)
     member.config.set_many([(b"cluster-last-backup", b"1782874800 93600")], is_loading=False)
     assert names <= exported(node) | exported(member)
     assert samples(member)["redis_cluster_state", ""] == 0

@@ -13,17 +13,17 @@ from info_fields import info_fields
 from node.base.platform import unshared_bytes
 from node.observe.log import Log
 from node.persistence import child as module
-from node.persistence.child import ChildError, Forks, Reporter
+from node.persistence.child import ChildError, ChildProcesses, Reporter
 
 DEADLINE_S = 10.0
 
 
 @pytest.fixture
-def forks() -> Forks:
-    return Forks(Log())
+def forks() -> ChildProcesses:
+    return ChildProcesses(Log())
 
 
-async def test_work_is_done_in_another_process(forks: Forks, tmp_path: Path) -> None:
+async def test_work_is_done_in_another_process(forks: ChildProcesses, tmp_path: Path) -> None:
     file = tmp_path / "pid"
     child = forks.start("rdb", lambda _reporter: file.write_text(f"{os.getpid()}") and None)
     assert forks.kind == "rdb"
@@ -33,7 +33,7 @@ async def test_work_is_done_in_another_process(forks: Forks, tmp_path: Path) -> 
     assert info_fields(forks.info())["total_forks"] == 1
 
 
-async def test_what_changes_after_the_fork_is_not_seen(forks: Forks, tmp_path: Path) -> None:
+async def test_what_changes_after_the_fork_is_not_seen(forks: ChildProcesses, tmp_path: Path) -> None:
     data = ["before"]
     file = tmp_path / "seen"
     go = tmp_path / "go"
@@ -50,7 +50,7 @@ async def test_what_changes_after_the_fork_is_not_seen(forks: Forks, tmp_path: P
     assert file.read_text() == "before"
 
 
-async def test_reports_keys_and_copied_memory(forks: Forks, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_reports_keys_and_copied_memory(forks: ChildProcesses, monkeypatch: pytest.MonkeyPatch) -> None:
     """The last report is of the end, and touched memory is seen in it."""
     monkeypatch.setattr(module, "_REPORT_PERIOD_S", 0.0)
     block = bytearray(32 << 20)
@@ -68,7 +68,7 @@ async def test_reports_keys_and_copied_memory(forks: Forks, monkeypatch: pytest.
 
 
 async def test_a_failure_is_reported_with_how_the_child_ended(
-    forks: Forks, capfd: pytest.CaptureFixture[str]
+    forks: ChildProcesses, capfd: pytest.CaptureFixture[str]
 ) -> None:
     def fail(reporter: Reporter) -> None:
         raise OSError(28, "No space left on device")
@@ -83,7 +83,7 @@ async def test_a_failure_is_reported_with_how_the_child_ended(
         await child.wait()
 
 
-async def test_a_killed_child_is_gone_at_once(forks: Forks) -> None:
+async def test_a_killed_child_is_gone_at_once(forks: ChildProcesses) -> None:
     child = forks.start("rdb", lambda _reporter: time.sleep(60))
     child.kill()
     with pytest.raises(ProcessLookupError):
@@ -115,7 +115,7 @@ def test_a_child_whose_parent_has_died_ends(tmp_path: Path) -> None:
         os.close(end)
 
 
-def test_one_child_at_a_time(forks: Forks) -> None:
+def test_one_child_at_a_time(forks: ChildProcesses) -> None:
     forks.claim("aof")
     with pytest.raises(AssertionError, match="aof"):
         forks.claim("rdb")

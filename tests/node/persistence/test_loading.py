@@ -10,12 +10,12 @@ import trio
 from info_fields import info_fields
 from node.base.state import ServerState, StateFlag
 from node.persistence import loading as module
-from node.persistence.loading import Loading, Pace
+from node.persistence.loading import LoadProgress, TimeSlicer
 
 
 def test_the_loading_flag_is_set_from_the_first_expectation_to_the_end() -> None:
     server_state = ServerState()
-    loading = Loading(server_state)
+    loading = LoadProgress(server_state)
     assert not loading.active
     loading.expect()
     assert StateFlag.LOADING in server_state
@@ -35,7 +35,7 @@ def test_info_reports_how_far_it_is(monkeypatch: pytest.MonkeyPatch) -> None:
     now_s = 1_000.0
     monkeypatch.setattr(module.time, "time", lambda: now_s)
     monkeypatch.setattr(module.time, "monotonic", lambda: now_s)
-    loading = Loading(ServerState())
+    loading = LoadProgress(ServerState())
     assert info_fields(loading.info(), loading.status) == {"loading": 0, "async_loading": 0}
     loading.begin(4000)
     now_s = 1_010.0
@@ -55,7 +55,7 @@ def test_info_reports_how_far_it_is(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_progress_callbacks_are_called_during_a_load() -> None:
-    loading = Loading(ServerState())
+    loading = LoadProgress(ServerState())
     reported: list[Any] = []
     loading.on_progress.append(lambda: reported.append(1))
     loading.begin(10)
@@ -77,7 +77,7 @@ async def test_others_have_their_turn_when_a_slice_is_over(monkeypatch: pytest.M
     async with trio.open_nursery() as nursery:
         nursery.start_soon(other)
         await trio.lowlevel.checkpoint()
-        pace = Pace()
+        pace = TimeSlicer()
         before = turns
         await pace.breathe()
         assert turns == before
@@ -90,7 +90,7 @@ async def test_others_have_their_turn_when_a_slice_is_over(monkeypatch: pytest.M
 
 def test_data_loaded_beside_those_that_are_served_keep_nobody_waiting() -> None:
     server_state = ServerState()
-    loading = Loading(server_state)
+    loading = LoadProgress(server_state)
     loading.begin(500, beside=True)
     assert StateFlag.LOADING not in server_state
     reported = info_fields(loading.info(), loading.status)

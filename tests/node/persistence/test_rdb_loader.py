@@ -21,10 +21,10 @@ from node.dataset.database import Database, Policy
 from node.engine.hashes.object import Hash
 from node.engine.keyspace.use_clock import UseClock
 from node.formats.rdb.errors import RdbError
-from node.observe.access import Accesses
+from node.observe.access import AccessRecorder
 from node.observe.log import Log
-from node.persistence.child import Forks
-from node.persistence.loading import Loading
+from node.persistence.child import ChildProcesses
+from node.persistence.loading import LoadProgress
 from node.persistence.rdb_loader import LoadError, RdbFile, RdbLoader
 from node.persistence.snapshot import Snapshots, StreamPosition
 from rdb_files import FileWriter
@@ -81,7 +81,7 @@ def filled() -> list[Database]:
 def image(filled: list[Database]) -> bytes:
     return b"".join(
         Snapshots(
-            make_context(databases=filled), forks=Forks(Log()), functions=list, usage=lambda: None
+            make_context(databases=filled), forks=ChildProcesses(Log()), functions=list, usage=lambda: None
         ).pieces()
     )
 
@@ -148,7 +148,7 @@ def test_more_databases_than_there_are_here(image: bytes) -> None:
 
 def test_position_of_the_stream_and_functions_are_kept(filled: list[Database]) -> None:
     snapshots = Snapshots(
-        make_context(databases=filled), forks=Forks(Log()), functions=list, usage=lambda: None
+        make_context(databases=filled), forks=ChildProcesses(Log()), functions=list, usage=lambda: None
     )
     snapshots.functions = lambda: [b"#!lua name=a\n", b"#!lua name=b\n"]
     image = b"".join(snapshots.pieces(StreamPosition(3, b"a" * 40, 77)))
@@ -179,13 +179,13 @@ def test_lru_data_of_keys_is_passed_on(filled: list[Database], policy: str) -> N
     """Each key has an idle time of its own, and a counter."""
     config, clock, databases = Config(), Clock(), make_databases()
     config.store(MAXMEMORY_POLICY, policy)
-    here, there = (Accesses(config, clock, UseClock(random.Random(1))) for _ in range(2))
+    here, there = (AccessRecorder(config, clock, UseClock(random.Random(1))) for _ in range(2))
     keys = list(contents(filled))
     for number, (index, key) in enumerate(keys):
         here.restore(filled[index], key, number * 100, number % 256)
     image = b"".join(
         Snapshots(
-            make_context(databases=filled), forks=Forks(Log()), functions=list, usage=here.usage
+            make_context(databases=filled), forks=ChildProcesses(Log()), functions=list, usage=here.usage
         ).pieces()
     )
     load(RdbLoader(databases, now_ms=None, accesses=there), image)
@@ -209,7 +209,7 @@ def file_of(tmp_path: Path) -> Callable[[bytes], RdbFile]:
 
 
 async def test_loading_reports_how_far_it_is(image: bytes, file_of: Callable[[bytes], RdbFile]) -> None:
-    loading = Loading(ServerState())
+    loading = LoadProgress(ServerState())
     seen: list[dict[str, object]] = []
     loading.on_progress.append(lambda: seen.append(info_fields(loading.info(), loading.status)))
     databases = make_databases()

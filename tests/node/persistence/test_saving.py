@@ -25,10 +25,10 @@ from node.dataset.changes import Changes
 from node.dataset.database import Database, Policy
 from node.observe.log import Log
 from node.persistence import saving as module
-from node.persistence.child import Forks
+from node.persistence.child import ChildProcesses
 from node.persistence.files import InUseError
 from node.persistence.rdb_loader import RdbFile, RdbLoader
-from node.persistence.saving import SaveError, Saving
+from node.persistence.saving import SaveError, SnapshotSaver
 from node.persistence.snapshot import Snapshots, StreamPosition
 from waiting import wait_until_async
 
@@ -42,9 +42,9 @@ class Bench:
         self.config, self.server_state, self.changes = context.config, context.server_state, context.changes
         self.config.store(directives.DIR, str(directory))
         self.database = context.databases[0]
-        self.forks = Forks(context.log)
+        self.forks = ChildProcesses(context.log)
         self.snapshots = Snapshots(context, forks=self.forks, functions=list, usage=lambda: None)
-        self.saving = Saving(
+        self.saving = SnapshotSaver(
             context,
             forks=self.forks,
             snapshots=self.snapshots,

@@ -17,7 +17,7 @@ from node.dataset.database import Database, Policy
 from node.formats.rdb.file import Aux, Key, RdbReader
 from node.observe.log import Log
 from node.persistence import snapshot
-from node.persistence.child import Forks
+from node.persistence.child import ChildProcesses
 from node.persistence.snapshot import SnapshotChild, SnapshotError, Snapshots, StreamPosition
 
 
@@ -38,7 +38,7 @@ def put(databases: list[Database]) -> Callable[..., None]:
 @pytest.fixture
 def snapshots(databases: list[Database]) -> Snapshots:
     return Snapshots(
-        make_context(databases=databases), forks=Forks(Log()), functions=list, usage=lambda: None
+        make_context(databases=databases), forks=ChildProcesses(Log()), functions=list, usage=lambda: None
     )
 
 
@@ -81,7 +81,7 @@ def test_in_line_gives_up_when_it_takes_too_long(databases: list[Database], put:
     ticks = iter(range(100_000))
     snapshots = Snapshots(
         make_context(databases=databases),
-        forks=Forks(Log()),
+        forks=ChildProcesses(Log()),
         functions=list,
         usage=lambda: None,
         cpu_s=lambda: float(next(ticks)),

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from node.proxy.shared_counters import ENDED_MAX, Ledger
+from node.proxy.shared_counters import ENDED_MAX, SharedCounters
 
 
 def test_late_and_repeated_counts_change_nothing():
-    ledger = Ledger()
+    ledger = SharedCounters()
     assert ledger.merge({"a": {"calls": 5}, "b": {"calls": 2}})
     assert ledger.merge({"a": {"calls": 4}, "b": {"calls": 2}}) == {}
     assert ledger.merge({"b": {"calls": 3}}) == {"b": {"calls": 3}}
@@ -14,12 +14,12 @@ def test_late_and_repeated_counts_change_nothing():
 
 
 def test_many_restarts_keep_the_total_in_bounded_space():
-    ledger = Ledger()
+    ledger = SharedCounters()
     for run in range(1000):
         live = {"idle": {"calls": 1}, str(run): {"calls": 2}}
         ledger.merge(live)
         if (sources := ledger.compacted(live)) is not None:
-            ledger = Ledger()
+            ledger = SharedCounters()
             ledger.merge(sources)
     assert ledger.totals == {"calls": 2001}
     assert len(ledger.sources) < ENDED_MAX + 10

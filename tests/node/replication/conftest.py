@@ -20,7 +20,7 @@ from node.dataset.changes import Changes
 from node.dataset.database import Database, Policy
 from node.formats.rdb.file import Key, RdbReader
 from node.observe.log import Log
-from node.persistence.child import Forks
+from node.persistence.child import ChildProcesses
 from node.persistence.snapshot import Snapshots
 from node.replication import follower
 from node.resp.encode import command
@@ -164,7 +164,7 @@ def snapshot_of(*databases: dict[bytes, Any], expire_at_ms: dict[bytes, int] | N
         made.append(database)
     return b"".join(
         Snapshots(
-            make_context(databases=made), forks=Forks(Log()), functions=list, usage=lambda: None
+            make_context(databases=made), forks=ChildProcesses(Log()), functions=list, usage=lambda: None
         ).pieces()
     )
 

@@ -13,7 +13,7 @@ from node.base.state import StateFlag
 from node.config import table as directives
 from node.formats.rdb.errors import RdbError
 from node.observe.log import Log
-from node.persistence.child import Forks
+from node.persistence.child import ChildProcesses
 from node.persistence.snapshot import Snapshots
 from node.replication import load
 from node.resp.client import encode_command
@@ -219,7 +219,7 @@ async def test_libraries_of_the_primary_are_handed_on(node: Node, primary: Any) 
     taken: list[list[bytes]] = []
     node.scripting.take = taken.append
     node.replication.follow("p", 1)
-    snapshots = Snapshots(node.context, forks=Forks(Log()), functions=list, usage=lambda: None)
+    snapshots = Snapshots(node.context, forks=ChildProcesses(Log()), functions=list, usage=lambda: None)
     snapshots.functions = lambda: [b"#!lua name=a\n", b"#!lua name=b\n"]
     await (await primary.accept()).full_sync(b"".join(snapshots.pieces()))
     assert taken == [[b"#!lua name=a\n", b"#!lua name=b\n"]]

@@ -13,7 +13,7 @@ from node.config import table as directives
 from node.config.limits import replica_output_limit
 from node.config.special_kinds import BufferLimit, OutputBufferLimits
 from node.persistence.snapshot import Snapshots
-from node.replication.replicas import State
+from node.replication.replicas import ReplicaState
 from node.resp.encode import command
 
 SELECT_0 = command([b"SELECT", b"0"])
@@ -441,7 +441,7 @@ def test_a_replica_may_want_the_snapshot_only(node: Node, client: Any, replica: 
     replica.full_sync()
     client.call("SET", "k", "v")
     assert replica.take() == b""
-    assert next(iter(node.replication.replicas)).state is State.SNAPSHOT_ONLY
+    assert next(iter(node.replication.replicas)).state is ReplicaState.SNAPSHOT_ONLY
 
 
 @pytest.mark.parametrize(("parts", "codes"), [("functions", 1), ("", 0)])

@@ -10,9 +10,9 @@ import pytest
 from gossip.slots import key_slot
 from node.app.node import Node
 from node.formats.rdb.errors import RdbError
-from node.persistence.child import Forks
+from node.persistence.child import ChildProcesses
 from node.persistence.snapshot import Snapshots
-from node.replication.handshake import Refused
+from node.replication.handshake import HandshakeRefused
 from node.replication.spool import Spool
 
 
@@ -21,7 +21,7 @@ def snapshot(node: Node) -> bytes:
         key = b"key:%d" % n
         node.databases[0].put(key, key_slot(key), b"x" * 200)
     return b"".join(
-        Snapshots(node.context, forks=Forks(node.log), functions=list, usage=lambda: None).pieces()
+        Snapshots(node.context, forks=ChildProcesses(node.log), functions=list, usage=lambda: None).pieces()
     )
 
 
@@ -75,7 +75,7 @@ async def test_a_file_without_a_checksum_is_believed(node: Node, tmp_path: Path)
 
 
 async def test_a_disk_that_fails_is_a_reason_to_try_later(tmp_path: Path, monkeypatch: Any) -> None:
-    with pytest.raises(Refused, match="Opening the temp file needed for"):
+    with pytest.raises(HandshakeRefused, match="Opening the temp file needed for"):
         Spool(str(tmp_path / "missing"))
     spool = Spool(str(tmp_path))
 
@@ -84,6 +84,6 @@ async def test_a_disk_that_fails_is_a_reason_to_try_later(tmp_path: Path, monkey
 
     monkeypatch.setattr(spool, "_put", full)
     await spool.feed(b"x")
-    with pytest.raises(Refused, match="No space left on device"):
+    with pytest.raises(HandshakeRefused, match="No space left on device"):
         await spool.close()
     spool.discard()

@@ -9,7 +9,7 @@ import pytest
 
 from gossip.sentinel.model import Address
 from node.sentinel import connection
-from node.sentinel.links import LinkDeps, Manners, ServerLink
+from node.sentinel.links import LinkDeps, PeerSettings, ServerLink
 
 
 @pytest.mark.parametrize("is_closed", [False, True])
@@ -22,7 +22,7 @@ def test_a_link_fails_when_no_descriptor_is_left(monkeypatch: pytest.MonkeyPatch
         1,
         address=Address("127.0.0.1", 1),
         to_sentinel=False,
-        manners=Manners("", "", {}),
+        peer_settings=PeerSettings("", "", {}),
         label="label",
         deps=deps,
         events=events,

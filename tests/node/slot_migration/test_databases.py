@@ -9,11 +9,11 @@ import pytest
 from gossip.slots import SlotSet, key_slot
 from node.app.node import Node
 from node.dataset.database import count_in_slots
-from node.formats.rdb.primitives import FieldExpiry
+from node.formats.rdb.primitives import RdbDialect
 from node.resp.encode import command as encode
 from node.resp.request import RequestParser
 from node.slot_migration.cleanup import DELETE_BATCH, SlotCleanup
-from node.slot_migration.feed import Feed
+from node.slot_migration.feed import ChangeFeed
 from node.slot_migration.importing import deletions
 from node.slot_migration.snapshot import snapshot
 from node.slot_migration.staging import Staging
@@ -39,9 +39,9 @@ def test_a_snapshot_and_what_follows_it_name_their_databases(
     fill(client, 0, b"{a}0")
     fill(client, 2, b"{a}0", b"{a}2", b"{b}")
     fill(client, 5, b"{b}")
-    feed = Feed(node.propagation.sinks, lambda: node.table, node.databases)
-    taken = [b"".join(snapshot(node.databases, SLOTS, FieldExpiry.REDIS))]
-    feed.begin(SLOTS, taken.append, FieldExpiry.REDIS)
+    feed = ChangeFeed(node.propagation.sinks, lambda: node.table, node.databases)
+    taken = [b"".join(snapshot(node.databases, SLOTS, RdbDialect.REDIS))]
+    feed.begin(SLOTS, taken.append, RdbDialect.REDIS)
     client.call("SET", b"{b}", "not moved")
     client.call("SET", b"{a}5", "later")
     client.call("APPEND", b"{a}5", "!")

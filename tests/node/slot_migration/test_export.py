@@ -18,7 +18,7 @@ from node.resp.encode import command as encode
 from node.resp.request import RequestParser
 from node.resp.stream import BufferedStream
 from node.slot_migration.export import Export
-from node.slot_migration.job import Job, State
+from node.slot_migration.job import MigrationJob, MigrationState
 from node.slot_migration.protocol import message
 
 SLOTS = SlotSet([1, 2, 3])
@@ -186,8 +186,8 @@ class Source:
         self.fake = FakeNode()
         near, far = trio.testing.memory_stream_pair()
         self.peer = Peer(far)
-        self.job = Job(
-            b"n" * 40, False, SLOTS, "s" * 40, "t" * 40, State.CONNECTING, 0, Log(level="warning"),
+        self.job = MigrationJob(
+            b"n" * 40, False, SLOTS, "s" * 40, "t" * 40, MigrationState.CONNECTING, 0, Log(level="warning"),
             lambda: round(trio.current_time() * 1000),
         )  # fmt: skip
         self.export = Export(self.job, self.fake)
@@ -229,7 +229,7 @@ async def test_a_target_of_valkeys(source: Source, autojump_clock: Any) -> None:
         source.export.taken_over()
 
     await source.play(target)
-    assert source.job.state is State.SUCCESS
+    assert source.job.state is MigrationState.SUCCESS
     assert source.held == ["hold writes", "hold all", "ended"]
     assert source.job.pause_ms == pytest.approx(10, abs=1)
 
@@ -248,7 +248,7 @@ async def test_a_grant_to_a_target_of_ours(source: Source, autojump_clock: Any) 
         source.export.taken_over()
 
     await source.play(target)
-    assert source.job.state is State.SUCCESS
+    assert source.job.state is MigrationState.SUCCESS
 
 
 @pytest.mark.parametrize(("asked_ms", "claimed_ms"), [(10, 15), (59, 99), (59, 154)])
@@ -284,10 +284,10 @@ async def test_changes_during_the_snapshot_follow_it(source: Source, autojump_cl
         await peer.expect(b"SET", b"b")
         await peer.expect(b"SNAPSHOT-EOF")
         await peer.expect(b"DEL", b"a")
-        source.export.end(State.CANCELLED)
+        source.export.end(MigrationState.CANCELLED)
 
     await source.play(target)
-    assert source.job.state is State.CANCELLED
+    assert source.job.state is MigrationState.CANCELLED
 
 
 async def test_a_pause_that_is_too_long_is_abandoned_and_another_follows(
@@ -323,7 +323,10 @@ async def test_with_valkey_a_pause_that_is_too_long_ends_the_migration(
         await peer.expect(b"PAUSED")
 
     await source.play(target)
-    assert (source.job.state, source.job.message) == (State.FAILED, "Timed out before streaming completed")
+    assert (source.job.state, source.job.message) == (
+        MigrationState.FAILED,
+        "Timed out before streaming completed",
+    )
     assert source.held[-1] == "ended"
 
 
@@ -346,7 +349,7 @@ async def test_the_pause_waits_until_the_target_has_applied_the_backlog(
         await peer.expect(b"PAUSED", b"1")
         await trio.testing.wait_all_tasks_blocked()
         assert source.held == ["throttle", "hold writes", "unthrottle"]
-        source.export.end(State.CANCELLED)
+        source.export.end(MigrationState.CANCELLED)
 
     await source.play(target)
 
@@ -370,7 +373,7 @@ async def test_a_declined_grant_is_followed_by_another_pause(source: Source, aut
         await peer.say(b"DECLINED", b"1")
         await peer.expect(b"RESUMED", b"1")
         await peer.expect(b"PAUSED", b"2")
-        source.export.end(State.CANCELLED)
+        source.export.end(MigrationState.CANCELLED)
 
     await source.play(target)
     assert source.held[:3] == ["hold writes", "hold all", "release"]
@@ -388,10 +391,10 @@ async def test_a_grant_that_is_declined_late_is_followed_by_another_pause(
         source.fake.theirs = [False]
         await peer.expect(b"RESUMED", b"1")
         await peer.expect(b"PAUSED", b"2")
-        source.export.end(State.CANCELLED)
+        source.export.end(MigrationState.CANCELLED)
 
     await source.play(target)
-    assert source.job.state is State.CANCELLED
+    assert source.job.state is MigrationState.CANCELLED
 
 
 async def test_a_silent_target_with_a_grant_is_asked_whose_the_slots_are(
@@ -403,7 +406,7 @@ async def test_a_silent_target_with_a_grant_is_asked_whose_the_slots_are(
         await peer.be_granted()
         source.fake.theirs = [None, None, False]
         await trio.sleep(0.19)
-        assert source.job.state is State.GRANTED
+        assert source.job.state is MigrationState.GRANTED
         assert "release" not in source.held
 
     await source.play(target)
@@ -418,11 +421,11 @@ async def test_a_target_that_says_they_are_its_own_is_believed_and_its_claim_awa
         source.fake.theirs = [True] * 100
         await peer.close()
         await trio.sleep(5)
-        assert source.job.state is State.GRANTED
+        assert source.job.state is MigrationState.GRANTED
         source.export.taken_over()
 
     await source.play(target)
-    assert source.job.state is State.SUCCESS
+    assert source.job.state is MigrationState.SUCCESS
 
 
 async def test_a_target_that_died_with_a_grant_keeps_the_slots_closed_until_the_cluster_knows(
@@ -432,13 +435,13 @@ async def test_a_target_that_died_with_a_grant_keeps_the_slots_closed_until_the_
         await peer.be_granted()
         await peer.close()
         await trio.sleep(30)
-        assert source.job.state is State.GRANTED
+        assert source.job.state is MigrationState.GRANTED
         assert "release" not in source.held
         assert "ended" not in source.held
         source.fake.alone = True
 
     await source.play(target)
-    assert source.job.state is State.FAILED
+    assert source.job.state is MigrationState.FAILED
     assert source.held[-1] == "ended"
 
 
@@ -448,7 +451,7 @@ async def test_a_lost_link_before_the_grant_ends_it_at_once(source: Source, auto
         await peer.close()
 
     await source.play(target)
-    assert source.job.state is State.FAILED
+    assert source.job.state is MigrationState.FAILED
     assert source.job.message.startswith("Connection lost to target (closed the connection).")
 
 
@@ -470,7 +473,7 @@ async def test_what_is_not_of_the_protocol_ends_it(source: Source, autojump_cloc
         await peer.send(said)
 
     await source.play(target)
-    assert source.job.state is State.FAILED
+    assert source.job.state is MigrationState.FAILED
 
 
 async def test_a_silent_target_ends_it(source: Source, autojump_clock: Any) -> None:

@@ -13,7 +13,7 @@ from node.observe.log import Log
 from node.observe.stats import Stats
 from node.resp.request import RequestParser
 from node.slot_migration.importing import Import, deletions
-from node.slot_migration.job import Job, State
+from node.slot_migration.job import MigrationJob, MigrationState
 from node.slot_migration.staging import Staging
 
 KEY = b"{a}1"
@@ -52,7 +52,7 @@ class FakeNode:
         if self.busy:
             return False
         self.did.append(f"took over above {above_epoch}")
-        incoming.job.finish(State.SUCCESS)
+        incoming.job.finish(MigrationState.SUCCESS)
         return True
 
     def clean_up(self, incoming: Import) -> None:
@@ -66,8 +66,16 @@ class Target:
         self.fake = FakeNode()
         self.client = client
         staging = Staging(node.databases, node.changes, node.table, lambda _db, _args: None, SLOTS)
-        self.job = Job(
-            b"n" * 40, True, SLOTS, "s" * 40, "t" * 40, State.WAIT_ACK, 0, Log(level="warning"), lambda: 0
+        self.job = MigrationJob(
+            b"n" * 40,
+            True,
+            SLOTS,
+            "s" * 40,
+            "t" * 40,
+            MigrationState.WAIT_ACK,
+            0,
+            Log(level="warning"),
+            lambda: 0,
         )
         self.incoming = Import(self.job, staging, client.server_side, self.fake)
 
@@ -91,7 +99,7 @@ def target(node: Node, client: Any) -> Target:
 def test_the_way_to_the_takeover(target: Target) -> None:
     """Valkey's messages alone are enough."""
     assert target.hears(b"ACK") == [b"CAPA shoal-1"]
-    assert target.job.state is State.RECEIVING
+    assert target.job.state is MigrationState.RECEIVING
     target.incoming.take([b"SET", KEY, b"v"])
     assert target.hears(b"SNAPSHOT-EOF") == [b"REQUEST-PAUSE"]
     target.incoming.take([b"INCR", b"{a}n"])
@@ -111,7 +119,7 @@ def test_the_slots_are_asked_for_when_the_replicas_have_all_or_time_is_over(targ
     target.fake.has_replicas = True
     target.up_to_paused()
     assert target.hears(b"PAUSED", b"1") == []
-    assert target.job.state is State.WAITING_FOR_PAUSED
+    assert target.job.state is MigrationState.WAITING_FOR_PAUSED
     target.fake.waiting[0]()
     assert target.client.transport.sent.endswith(b"REQUEST-FAILOVER\r\n$1\r\n1\r\n")
     target.client.transport.sent = b""
@@ -127,9 +135,9 @@ def test_a_pause_that_was_abandoned_is_not_answered(target: Target) -> None:
     target.hears(b"PAUSED", b"2")
     first, second = target.fake.waiting
     first()
-    assert target.job.state is State.WAITING_FOR_PAUSED
+    assert target.job.state is MigrationState.WAITING_FOR_PAUSED
     second()
-    assert target.job.state is State.FAILOVER_REQUESTED
+    assert target.job.state is MigrationState.FAILOVER_REQUESTED
 
 
 def test_a_grant_of_another_pause_is_declined(target: Target) -> None:
@@ -147,7 +155,7 @@ def test_a_grant_is_good_for_its_time_after_the_request(target: Target) -> None:
     target.hears(b"PAUSED", b"1")
     target.fake.time_ms = 51
     assert target.hears(b"FAILOVER-GRANTED", b"1", b"50") == [b"DECLINED 1"]
-    assert target.job.state is State.WAITING_FOR_PAUSED
+    assert target.job.state is MigrationState.WAITING_FOR_PAUSED
     target.hears(b"PAUSED", b"2")
     target.fake.time_ms = 101
     assert target.hears(b"FAILOVER-GRANTED", b"2", b"50", b"7") == []
@@ -159,7 +167,7 @@ def test_a_node_that_hands_over_slots_itself_uses_no_grant(target: Target) -> No
     target.hears(b"PAUSED", b"1")
     target.fake.busy = True
     assert target.hears(b"FAILOVER-GRANTED", b"1", b"50", b"7") == [b"DECLINED 1"]
-    assert target.job.state is State.WAITING_FOR_PAUSED
+    assert target.job.state is MigrationState.WAITING_FOR_PAUSED
     target.fake.busy = False
     target.hears(b"RESUMED", b"1")
     target.hears(b"PAUSED", b"2")
@@ -170,7 +178,7 @@ def test_a_node_that_hands_over_slots_itself_uses_no_grant(target: Target) -> No
 @pytest.mark.parametrize("arg", [b"SNAPSHOT-EOF", b"PAUSED", b"FAILOVER-GRANTED", b"NO-SUCH"])
 def test_what_comes_out_of_turn_ends_it(target: Target, arg: bytes) -> None:
     target.hears(arg)
-    assert target.job.state is State.CLEANING_UP
+    assert target.job.state is MigrationState.CLEANING_UP
     assert "Unexpected state machine transition" in target.job.message
     assert target.client.transport.closed
     assert target.fake.did == ["cleans up"]
@@ -178,14 +186,14 @@ def test_what_comes_out_of_turn_ends_it(target: Target, arg: bytes) -> None:
 
 def test_data_before_the_first_ack_end_it(target: Target) -> None:
     target.incoming.take([b"SET", KEY, b"v"])
-    assert target.job.state is State.CLEANING_UP
+    assert target.job.state is MigrationState.CLEANING_UP
 
 
 @pytest.mark.parametrize("args", [[b"SET", b"{b}", b"v"], [b"NOSUCH"], [b"SET", KEY]])
 def test_a_command_that_fails_ends_it(target: Target, args: list[bytes]) -> None:
     target.hears(b"ACK")
     target.incoming.take(args)
-    assert target.job.state is State.CLEANING_UP
+    assert target.job.state is MigrationState.CLEANING_UP
     assert "Failed to process a command from the source" in target.job.message
 
 
@@ -217,11 +225,11 @@ def test_silence_ends_it(target: Target) -> None:
     target.hears(b"ACK")
     target.fake.time_ms = 60_000
     target.incoming.tick(60_000)
-    assert target.job.state is State.RECEIVING
+    assert target.job.state is MigrationState.RECEIVING
     assert target.client.transport.sent.endswith(b"$3\r\nACK\r\n")
     target.fake.time_ms = 60_001
     target.incoming.tick(60_000)
-    assert target.job.state is State.CLEANING_UP
+    assert target.job.state is MigrationState.CLEANING_UP
 
 
 def test_what_is_staged_is_deleted_in_batches(target: Target) -> None:

@@ -11,15 +11,15 @@ import pytest
 from gossip.slots import SlotSet, key_slot
 from node.app.node import Node
 from node.base.state import StateFlag
-from node.formats.rdb.primitives import FieldExpiry
+from node.formats.rdb.primitives import RdbDialect
 from node.resp.request import RequestParser
 from node.slot_migration.cleanup import DELETE_BATCH, SlotCleanup
-from node.slot_migration.feed import Feed
-from node.slot_migration.job import Job, State
+from node.slot_migration.feed import ChangeFeed
+from node.slot_migration.job import MigrationJob, MigrationState
 from node.slot_migration.slot_pause import SlotPause
 from node.slot_migration.snapshot import snapshot
 from node.slot_migration.staging import Staging, StagingError
-from node.slot_migration.tracking import Tracking
+from node.slot_migration.tracking import ImportTracker
 from propagated import on_propagated
 
 KEY = b"{a}1"
@@ -115,9 +115,9 @@ def test_the_primarys_commands_are_not_held(slot_pause: SlotPause, client: Any) 
 
 
 def test_changes_to_the_slots_are_fed_and_others_are_not(node: Node, client: Any) -> None:
-    feed = Feed(node.propagation.sinks, lambda: node.table, node.databases)
+    feed = ChangeFeed(node.propagation.sinks, lambda: node.table, node.databases)
     taken: list[bytes] = []
-    feed.begin(SLOTS, taken.append, FieldExpiry.REDIS)
+    feed.begin(SLOTS, taken.append, RdbDialect.REDIS)
     client.call("SET", KEY, "v")
     client.call("SET", OTHER, "v")
     client.call("MSET", KEY, "a", b"{a}2", "b")
@@ -138,9 +138,9 @@ def test_changes_to_the_slots_are_fed_and_others_are_not(node: Node, client: Any
 
 
 def test_without_a_migration_nothing_is_propagated(node: Node) -> None:
-    feed = Feed(node.propagation.sinks, lambda: node.table, node.databases)
+    feed = ChangeFeed(node.propagation.sinks, lambda: node.table, node.databases)
     before = list(node.propagation.sinks)
-    feed.begin(SLOTS, lambda _: None, FieldExpiry.REDIS)
+    feed.begin(SLOTS, lambda _: None, RdbDialect.REDIS)
     assert len(node.propagation.sinks) == len(before) + 1
     feed.end(SLOTS)
     feed.rest()
@@ -148,8 +148,8 @@ def test_without_a_migration_nothing_is_propagated(node: Node) -> None:
 
 
 def test_a_change_that_ends_a_migration_reaches_the_other_sinks(node: Node, client: Any) -> None:
-    feed = Feed(node.propagation.sinks, lambda: node.table, node.databases)
-    feed.begin(SLOTS, lambda _: feed.end(SLOTS), FieldExpiry.REDIS)
+    feed = ChangeFeed(node.propagation.sinks, lambda: node.table, node.databases)
+    feed.begin(SLOTS, lambda _: feed.end(SLOTS), RdbDialect.REDIS)
     propagated: list[list[bytes]] = []
     on_propagated(node, lambda _db, args: propagated.append(args))
     client.call("SET", KEY, "v")
@@ -237,12 +237,12 @@ def test_a_replica_does_not_skip_what_it_cannot_stage(
 ) -> None:
     """The primary's import goes on; what a replica lacks of it would be lost with the primary."""
     unused: Any = None
-    tracking = Tracking(
+    tracking = ImportTracker(
         unused, jobs=unused, target=unused, succession=unused, propagate=unused, timers=unused
     )
     client.server_side.from_primary = True
     tracking.follow(client.server_side)
-    job = Job(b"j" * 40, True, SLOTS, "", "", State.ON_PRIMARY, 0, node.log, lambda: 0)
+    job = MigrationJob(b"j" * 40, True, SLOTS, "", "", MigrationState.ON_PRIMARY, 0, node.log, lambda: 0)
     tracking.add(job, "", staging)
     assert node.dispatcher.execute(client.server_side, [b"SET", KEY, b"v"]) == b""
     refused = node.dispatcher.execute(client.server_side, [b"SET", KEY, b"w", b"IFNEWER"])
@@ -254,10 +254,14 @@ def test_a_replica_stages_a_transaction_once_if_the_link_breaks_inside_it(
     node: Node, staging: Staging, propagated: list[list[bytes]]
 ) -> None:
     unused: Any = None
-    tracking = Tracking(
+    tracking = ImportTracker(
         unused, jobs=unused, target=unused, succession=unused, propagate=unused, timers=unused
     )
-    tracking.add(Job(b"j" * 40, True, SLOTS, "", "", State.ON_PRIMARY, 0, node.log, lambda: 0), "", staging)
+    tracking.add(
+        MigrationJob(b"j" * 40, True, SLOTS, "", "", MigrationState.ON_PRIMARY, 0, node.log, lambda: 0),
+        "",
+        staging,
+    )
     transaction = [[b"MULTI"], [b"INCR", KEY], [b"EXEC"]]
     for received in (transaction[:2], transaction):
         link = node.new_client(0)
@@ -287,7 +291,7 @@ def test_a_snapshot_makes_what_was_there(node: Node, client: Any, staging: Stagi
     client.call("XREADGROUP", "GROUP", "g", "c", "STREAMS", b"{a}x", ">")
     keys = sorted(client.call("KEYS", "*"))
     before = [client.call("DUMP", key) for key in keys]
-    pieces = b"".join(snapshot(node.databases, SLOTS, FieldExpiry.REDIS))
+    pieces = b"".join(snapshot(node.databases, SLOTS, RdbDialect.REDIS))
     node.databases[0].clear()
     for args in RequestParser().feed(pieces):
         staging.apply(client.server_side, args)

@@ -10,14 +10,16 @@ from gossip.slots import SlotSet
 from node.base.errors import CommandError
 from node.observe.log import Log
 from node.slot_migration import protocol
-from node.slot_migration.job import Job, State, ranges_text
+from node.slot_migration.job import MigrationJob, MigrationState, ranges_text
 
 SOURCE = "b" * 40
 NAME = b"c" * 40
 
 
-def _job(slots: SlotSet) -> Job:
-    return Job(NAME, False, slots, SOURCE, "d" * 40, State.CONNECTING, 1_000, Log(), lambda: 2_000)
+def _job(slots: SlotSet) -> MigrationJob:
+    return MigrationJob(
+        NAME, False, slots, SOURCE, "d" * 40, MigrationState.CONNECTING, 1_000, Log(), lambda: 2_000
+    )
 
 
 def _bulks(*args: bytes) -> bytes:

@@ -15,8 +15,8 @@ from node.observe.log import Log
 from node.observe.stats import Stats
 from node.resp.request import RequestParser
 from node.resp.stream import ConnectionLost
-from node.slot_migration.job import Job, State
-from node.slot_migration.redis_export import PulledExport
+from node.slot_migration.job import MigrationJob, MigrationState
+from node.slot_migration.redis_export import RedisExport
 
 SLOTS = SlotSet([1, 2, 3])
 CHANGE = b"*2\r\n$4\r\nINCR\r\n$1\r\na\r\n"
@@ -138,25 +138,25 @@ class Source:
     def __init__(self) -> None:
         self.fake = FakeNode()
         self.main, self.second = FakeChannel(), FakeChannel()
-        self.job = Job(
-            b"n" * 40, False, SLOTS, "s" * 40, "t" * 40, State.ESTABLISHING, 0, Log(level="warning"),
+        self.job = MigrationJob(
+            b"n" * 40, False, SLOTS, "s" * 40, "t" * 40, MigrationState.ESTABLISHING, 0, Log(level="warning"),
             lambda: round(trio.current_time() * 1000),
         )  # fmt: skip
         node: Any = self.fake
         channel: Any = self.main
-        self.export = PulledExport(self.job, node, channel, b"*1\r\n$9\r\nFUNCTIONS\r\n")
+        self.export = RedisExport(self.job, node, channel, b"*1\r\n$9\r\nFUNCTIONS\r\n")
 
-    async def until(self, state: State) -> None:
+    async def until(self, state: MigrationState) -> None:
         while self.job.state is not state:
             await trio.sleep(0.01)
 
     async def up_to_the_grant(self) -> None:
         second: Any = self.second
         self.export.add_second(second)
-        await self.until(State.STREAMING)
+        await self.until(MigrationState.STREAMING)
         self.export.feed(CHANGE)
         await self.main.say(b"ACK", b"wait-stream-eof", b"0")
-        await self.until(State.GRANTED)
+        await self.until(MigrationState.GRANTED)
         await trio.sleep(0.01)
 
 
@@ -179,14 +179,14 @@ async def test_the_way_to_the_handover(source: Source, autojump_clock: Any) -> N
         assert source.main.args() == [b"INCR a", b"CLUSTER SYNCSLOTS STREAM-EOF"]
         assert source.fake.did == ["hold all"]
         source.export.taken_over()
-    assert source.job.state is State.SUCCESS
+    assert source.job.state is MigrationState.SUCCESS
 
 
 async def stream_a_backlog(source: Source, nursery: trio.Nursery) -> None:
     nursery.start_soon(source.export.run)
     second: Any = source.second
     source.export.add_second(second)
-    await source.until(State.STREAMING)
+    await source.until(MigrationState.STREAMING)
     source.export.feed(CHANGE * 100_000)
 
 
@@ -195,10 +195,10 @@ async def test_a_target_that_lags_behind_is_waited_for(source: Source, autojump_
         await stream_a_backlog(source, nursery)
         await source.main.say(b"ACK", b"wait-stream-eof", b"0")
         await trio.sleep(1)
-        assert source.job.state is State.WAITING_TO_PAUSE
+        assert source.job.state is MigrationState.WAITING_TO_PAUSE
         assert source.fake.did == []
         await source.main.say(b"ACK", b"wait-stream-eof", b"%d" % (len(CHANGE) * 90_000))
-        await source.until(State.GRANTED)
+        await source.until(MigrationState.GRANTED)
         source.export.taken_over()
 
 
@@ -213,7 +213,7 @@ async def test_writers_wait_for_the_targets_acknowledgement(source: Source, auto
         await source.main.say(b"ACK", b"wait-stream-eof", b"%d" % (len(CHANGE) * 40_000))
         await trio.sleep(0.1)
         assert source.fake.did == ["throttle", "unthrottle"]
-        source.export.end(State.CANCELLED)
+        source.export.end(MigrationState.CANCELLED)
 
 
 async def test_a_target_that_never_catches_up_is_abandoned(source: Source, autojump_clock: Any) -> None:
@@ -234,7 +234,7 @@ async def test_a_target_that_is_silent_has_to_give_the_import_up(source: Source,
     async with trio.open_nursery() as nursery:
         await play(source, nursery)
     assert source.fake.did == ["hold all", "withdraw", "ended"]
-    assert source.job.state is State.FAILED
+    assert source.job.state is MigrationState.FAILED
 
 
 async def test_slots_stay_closed_while_the_target_may_take_them(source: Source, autojump_clock: Any) -> None:
@@ -243,16 +243,16 @@ async def test_slots_stay_closed_while_the_target_may_take_them(source: Source, 
         await play(source, nursery)
         source.main.cut()
         await trio.sleep(60)
-        assert source.job.state is State.GRANTED
+        assert source.job.state is MigrationState.GRANTED
         assert "ended" not in source.fake.did
         source.fake.withdrawn = True
-    assert source.job.state is State.FAILED
+    assert source.job.state is MigrationState.FAILED
 
 
 async def test_the_snapshot_is_not_fetched(source: Source, autojump_clock: Any) -> None:
     await source.export.run()
     assert (source.job.state, source.job.message) == (
-        State.FAILED, "The target did not ask for the snapshot",
+        MigrationState.FAILED, "The target did not ask for the snapshot",
     )  # fmt: skip
 
 

@@ -13,9 +13,9 @@ from node.app.node import Node
 from node.observe.log import Log
 from node.observe.stats import Stats
 from node.resp.stream import BufferedStream
-from node.slot_migration.export import Failed
-from node.slot_migration.job import Job, State
-from node.slot_migration.redis_import import Pull
+from node.slot_migration.export import MigrationFailed
+from node.slot_migration.job import MigrationJob, MigrationState
+from node.slot_migration.redis_import import RedisImport
 from node.slot_migration.staging import Staging
 
 KEY = b"{a}1"
@@ -54,12 +54,12 @@ class FakeNode:
 
 
 @pytest.fixture
-async def pull(node: Node, client: Any) -> Pull:
+async def pull(node: Node, client: Any) -> RedisImport:
     staging = Staging(node.databases, node.changes, node.table, lambda _db, _args: None, SLOTS)
-    state = State.WAITING_FOR_PAUSED
-    job = Job(b"n" * 40, True, SLOTS, "s" * 40, "t" * 40, state, 0, Log(level="warning"), lambda: 0)
+    state = MigrationState.WAITING_FOR_PAUSED
+    job = MigrationJob(b"n" * 40, True, SLOTS, "s" * 40, "t" * 40, state, 0, Log(level="warning"), lambda: 0)
     host: Any = FakeNode()
-    return Pull(job, staging, client.server_side, host)
+    return RedisImport(job, staging, client.server_side, host)
 
 
 def _set(number: int) -> bytes:
@@ -67,7 +67,7 @@ def _set(number: int) -> bytes:
 
 
 async def test_a_source_that_stands_still_is_abandoned(
-    pull: Pull, autojump_clock: trio.testing.MockClock
+    pull: RedisImport, autojump_clock: trio.testing.MockClock
 ) -> None:
     ours, theirs = trio.testing.memory_stream_pair()
     source = BufferedStream(ours, "source")
@@ -76,14 +76,14 @@ async def test_a_source_that_stands_still_is_abandoned(
         await trio.sleep(TIMEOUT_S * 2)  # the snapshot took as long
         await theirs.send_all(_set(1))
         start_s = trio.current_time()
-        with pytest.raises(Failed, match="Timed out waiting for changes"):
+        with pytest.raises(MigrationFailed, match="Timed out waiting for changes"):
             await pull._follow(source)
         assert TIMEOUT_S <= trio.current_time() - start_s < TIMEOUT_S + 1
         nursery.cancel_scope.cancel()
     assert pull.staging.count == 1
 
 
-async def test_changes_that_wait_for_the_snapshot_are_no_more_than_allowed(pull: Pull) -> None:
+async def test_changes_that_wait_for_the_snapshot_are_no_more_than_allowed(pull: RedisImport) -> None:
     """The rest stays with the source, and comes when there is room again."""
     ours, theirs = trio.testing.memory_stream_pair()
     source = BufferedStream(ours, "source")
@@ -102,6 +102,11 @@ async def test_changes_that_wait_for_the_snapshot_are_no_more_than_allowed(pull:
     assert value == b"%0100d" % 49
 
 
-async def test_the_wait_for_replicas_times_out(pull: Pull, autojump_clock: trio.testing.MockClock) -> None:
-    with trio.fail_after(TIMEOUT_S + 1), pytest.raises(Failed, match="Timed out waiting for replicas"):
+async def test_the_wait_for_replicas_times_out(
+    pull: RedisImport, autojump_clock: trio.testing.MockClock
+) -> None:
+    with (
+        trio.fail_after(TIMEOUT_S + 1),
+        pytest.raises(MigrationFailed, match="Timed out waiting for replicas"),
+    ):
         await pull._take_over()

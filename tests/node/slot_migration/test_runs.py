@@ -8,17 +8,17 @@ from typing import Any
 import pytest
 
 from gossip.slots import SlotSet, key_slot
-from node.formats.rdb.primitives import FieldExpiry
+from node.formats.rdb.primitives import RdbDialect
 from node.resp.encode import command
-from node.slot_migration.feed import Feed
+from node.slot_migration.feed import ChangeFeed
 from node.slot_migration.runs import encoded_bytes
 
 
-@pytest.mark.parametrize("reader", [FieldExpiry.REDIS, FieldExpiry.VALKEY])
-def test_commands_in_a_row_are_fed_as_they_are_one_by_one(node: Any, reader: FieldExpiry) -> None:
+@pytest.mark.parametrize("reader", [RdbDialect.REDIS, RdbDialect.VALKEY])
+def test_commands_in_a_row_are_fed_as_they_are_one_by_one(node: Any, reader: RdbDialect) -> None:
     rng = random.Random(1)
     fed: dict[tuple[bool, bytes], list[bytes]] = {}
-    feeds = {encoded: Feed([], lambda: node.table, node.databases) for encoded in (False, True)}
+    feeds = {encoded: ChangeFeed([], lambda: node.table, node.databases) for encoded in (False, True)}
     for encoded, feed in feeds.items():
         for tag in (b"a", b"b"):
             feed.begin(SlotSet([key_slot(tag)]), fed.setdefault((encoded, tag), []).append, reader)
@@ -33,7 +33,7 @@ def test_commands_in_a_row_are_fed_as_they_are_one_by_one(node: Any, reader: Fie
         feeds[True].take(index, b"".join(map(command, requests)))
     for tag in (b"a", b"b"):
         assert b"".join(fed[True, tag]) == b"".join(fed[False, tag]) != b""
-        assert (b"IDMP" in b"".join(fed[True, tag])) == (reader is FieldExpiry.REDIS)
+        assert (b"IDMP" in b"".join(fed[True, tag])) == (reader is RdbDialect.REDIS)
 
 
 def test_the_size_of_requests_is_that_on_the_wire() -> None:

@@ -18,7 +18,7 @@ from ctl.execute.rdb import Catalog
 from ctl.execute.routes import CALL_TIMEOUT_S, SlotRouter
 from node.base.errors import CommandError
 from node.formats.rdb.foreign import ModuleAux
-from node.formats.rdb.search import Argv, Definitions, read_definitions, shown
+from node.formats.rdb.search import Argv, SavedDefinitions, read_definitions, shown
 from node.formats.rdb.search_commands import commands_of, ordinary_commands, was_done_before
 from node.resp.client import ReplyError
 
@@ -165,7 +165,7 @@ def _with_terms(head: Argv, opts: Argv) -> Iterator[Argv]:
     return ([*head, *opts[at : at + TERMS_PER_COMMAND]] for at in range(0, len(opts), TERMS_PER_COMMAND))
 
 
-def _commands_of(found: Definitions) -> Iterator[Argv]:
+def _commands_of(found: SavedDefinitions) -> Iterator[Argv]:
     for index in found.indexes:
         yield from commands_of(index)
     for name, words in found.dictionaries.items():

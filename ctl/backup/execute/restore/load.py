@@ -35,7 +35,7 @@ from ctl.execute.slots.slot_move import Command
 from ctl.snapshot import Address
 from ctl.text import name_of
 from node.formats.rdb.foreign import ModuleAux
-from node.formats.rdb.primitives import FieldExpiry, Reader
+from node.formats.rdb.primitives import RdbDialect, Reader
 from node.resp.client import Reply, ReplyError
 
 BATCH_KEYS = 500
@@ -153,17 +153,17 @@ class KeyLoader:
         commands = [restore_command(entry, replace=self._existing == "replace") for entry in entries]
         return await self.routes.send(slots, commands, db=db)
 
-    async def _send_anew(self, batch: KeyBatch, answers: list[RoutedReply], way: FieldExpiry) -> None:
-        """Resends the unreadable entries encoded in `way`; their new answers replace the old ones."""
+    async def _send_anew(self, batch: KeyBatch, answers: list[RoutedReply], dialect: RdbDialect) -> None:
+        """Resends the unreadable entries encoded in `dialect`; their new answers replace the old ones."""
         numbers = [number for number, answer in enumerate(answers) if is_unreadable(answer.reply)]
         old = [batch.entries[number] for number in numbers]
-        new = await trio.to_thread.run_sync(lambda: [rewritten(entry, way) for entry in old])
+        new = await trio.to_thread.run_sync(lambda: [rewritten(entry, dialect) for entry in old])
         slots = [batch.slots[number] for number in numbers]
         answered = await self._send(slots, new, batch.db)
         for number, entry, answer in zip(numbers, old, answered, strict=True):
             if not is_unreadable(answer.reply):
                 answers[number] = answer
-                self._refits.took(self.routes.owner(batch.slots[number]), entry, way)
+                self._refits.took(self.routes.owner(batch.slots[number]), entry, dialect)
 
     def _known(self, entry: Entry, reply: Reply, *, again: bool) -> bool:
         """Whether the key counts as written anyway. Raises CtlError if every other key would fail too."""

@@ -15,11 +15,11 @@ import trio
 from ctl.execute.rdb import Entry
 from ctl.snapshot import Address
 from node.formats.rdb.errors import RdbError
-from node.formats.rdb.primitives import FieldExpiry
+from node.formats.rdb.primitives import RdbDialect
 from node.formats.rdb.value import FOOTER_BYTES, dump_payload, load_payload
 from node.resp.client import Reply, ReplyError
 
-WAYS = (FieldExpiry.REDIS, FieldExpiry.VALKEY)
+WAYS = (RdbDialect.REDIS, RdbDialect.VALKEY)
 _UNREADABLE = ("DUMP payload version", "Bad data format")
 
 
@@ -28,20 +28,20 @@ def is_unreadable(reply: Reply) -> bool:
     return isinstance(reply, ReplyError) and any(fragment in reply.text for fragment in _UNREADABLE)
 
 
-def rewritten(entry: Entry, way: FieldExpiry) -> Entry:
-    """The entry encoded in `way`; unchanged if its payload cannot be decoded."""
+def rewritten(entry: Entry, dialect: RdbDialect) -> Entry:
+    """The entry encoded in `dialect`; unchanged if its payload cannot be decoded."""
     try:
         value = load_payload(entry.payload, relaxed=True)
     except RdbError:
         return entry
-    return entry._replace(payload=dump_payload(value, field_expiry=way))
+    return entry._replace(payload=dump_payload(value, dialect=dialect))
 
 
 class Reencoder:
     """Remembers which format each node accepted for each type."""
 
     def __init__(self) -> None:
-        self._ways: dict[tuple[Address, bytes], FieldExpiry] = {}
+        self._ways: dict[tuple[Address, bytes], RdbDialect] = {}
 
     async def fit(self, nodes: Sequence[Address], entries: Sequence[Entry]) -> Sequence[Entry]:
         """Encodes each entry in the format that its node, in `nodes`, accepted for that type before."""
@@ -53,9 +53,9 @@ class Reencoder:
         way = self._ways.get((node, _type_of(entry)))
         return entry if way is None else rewritten(entry, way)
 
-    def took(self, node: Address, entry: Entry, way: FieldExpiry) -> None:
-        """Records that `node` accepted `way`. `entry` is the original, which it refused."""
-        self._ways[node, _type_of(entry)] = way
+    def took(self, node: Address, entry: Entry, dialect: RdbDialect) -> None:
+        """Records that `node` accepted `dialect`. `entry` is the original, which it refused."""
+        self._ways[node, _type_of(entry)] = dialect
 
 
 def _type_of(entry: Entry) -> bytes:

@@ -10,7 +10,7 @@ import pytest
 from gossip.slots import key_slot
 from node.base.state import ServerState
 from node.dataset.database import Database
-from node.engine.keyspace.eviction import Victims
+from node.engine.keyspace.eviction import KeyEvictor
 
 NAMES = [b"k%d" % number for number in range(4000)]
 
@@ -25,8 +25,8 @@ def fill(database: Database, names: list[bytes] = NAMES) -> None:
         database.put(name, key_slot(name), b"v")
 
 
-def victims_of(node, policy: str, seed: int = 1) -> Victims:
-    victims = Victims(node.databases, ServerState(), seed)
+def victims_of(node, policy: str, seed: int = 1) -> KeyEvictor:
+    victims = KeyEvictor(node.databases, ServerState(), seed)
     victims.choose(policy)
     return victims
 

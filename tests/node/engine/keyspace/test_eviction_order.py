@@ -11,7 +11,7 @@ from gossip.slots import key_slot
 from node.base.state import ServerState
 from node.dataset.changes import Changes
 from node.dataset.database import Database, Policy
-from node.engine.keyspace.eviction import Victims
+from node.engine.keyspace.eviction import KeyEvictor
 from node.engine.keyspace.use_clock import FREQUENCIES, TIMES
 
 pytestmark = pytest.mark.extended
@@ -35,7 +35,7 @@ class Dataset:
         for database, count in zip(self.databases, counts, strict=True):
             for number in range(count):
                 add(database, b"%bk%d" % (tag, number), number, 255 - number * 255 // count)
-        self.victims = Victims(self.databases, ServerState(), seed)
+        self.victims = KeyEvictor(self.databases, ServerState(), seed)
         self.victims.choose(policy)
 
     def keys(self) -> set[tuple[int, bytes]]:

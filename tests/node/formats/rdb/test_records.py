@@ -27,12 +27,12 @@ from node.engine.lists.object import List
 from node.engine.sets.object import Set
 from node.engine.zsets.object import Zset
 from node.formats.rdb.errors import RdbError
-from node.formats.rdb.primitives import FieldExpiry
+from node.formats.rdb.primitives import RdbDialect
 from node.formats.rdb.value import dump_payload
 from node.modules.strings import as_bytes
 from node.observe.log import Log
 from node.persistence.aof import commands
-from node.persistence.child import Forks
+from node.persistence.child import ChildProcesses
 from node.persistence.rdb_loader import RdbLoader
 from node.persistence.snapshot import Snapshots
 from rdb_files import FileWriter
@@ -181,11 +181,14 @@ def databases_of(values: dict[bytes, Any], count: int = 2) -> list[Database]:
     return databases
 
 
-def image_of(values: dict[bytes, Any], field_expiry: FieldExpiry = FieldExpiry.REDIS) -> bytes:
+def image_of(values: dict[bytes, Any], dialect: RdbDialect = RdbDialect.REDIS) -> bytes:
     snapshots = Snapshots(
-        make_context(databases=databases_of(values)), forks=Forks(Log()), functions=list, usage=lambda: None
+        make_context(databases=databases_of(values)),
+        forks=ChildProcesses(Log()),
+        functions=list,
+        usage=lambda: None,
     )
-    return b"".join(snapshots.pieces(compress=True, field_expiry=field_expiry))
+    return b"".join(snapshots.pieces(compress=True, dialect=dialect))
 
 
 def contents(databases: list[Database]) -> dict[tuple[int, bytes], Any]:
@@ -219,10 +222,10 @@ def loaded(
     return found
 
 
-@pytest.mark.parametrize("field_expiry", [FieldExpiry.REDIS, FieldExpiry.VALKEY])
-def test_both_loaders_make_the_same_of_a_file(field_expiry: FieldExpiry) -> None:
+@pytest.mark.parametrize("dialect", [RdbDialect.REDIS, RdbDialect.VALKEY])
+def test_both_loaders_make_the_same_of_a_file(dialect: RdbDialect) -> None:
     values = sample(3, 4000)
-    image = image_of(values, field_expiry)
+    image = image_of(values, dialect)
     expected = loaded(image, compiled=False)
     assert len(expected) == len(values)
     for piece_bytes in (1 << 20, 60_000, 997):

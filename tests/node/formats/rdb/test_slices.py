@@ -23,7 +23,7 @@ from node.engine.zsets.object import Zset
 from node.formats.rdb import slices
 from node.formats.rdb.crc64 import crc64
 from node.formats.rdb.errors import DumpFooterError, RdbError
-from node.formats.rdb.primitives import FieldExpiry
+from node.formats.rdb.primitives import RdbDialect
 from node.formats.rdb.slices import dump_slices, load_slices, portable_slices
 from node.formats.rdb.value import dump_payload, load_payload
 from rdb_files import FileWriter
@@ -105,25 +105,25 @@ def test_a_file_has_them_in_bounded_pieces(name: str) -> None:
     assert dump_payload(value, compress=False)[1:-10] in b"".join(pieces)
 
 
-@pytest.mark.parametrize("field_expiry", FieldExpiry)
+@pytest.mark.parametrize("dialect", RdbDialect)
 @pytest.mark.parametrize("count", [_STEP_ELEMENTS - 1, _STEP_ELEMENTS, 500])
-def test_a_small_hash_with_more_fields_than_a_step(count: int, field_expiry: FieldExpiry) -> None:
+def test_a_small_hash_with_more_fields_than_a_step(count: int, dialect: RdbDialect) -> None:
     value = Hash.from_pairs([(name, b"v") for name in _names(count)], DEFAULT)
     value.set_expiry(b"name:1", 2_000_000_000_000)
-    steps = dump_slices(value, field_expiry)
+    steps = dump_slices(value, dialect)
     assert sum(1 for _ in islice(steps, 100)) < 100, "it does not end"
-    payload = b"".join(_run(dump_slices(value, field_expiry))[0])
-    assert payload == dump_payload(value, compress=False, field_expiry=field_expiry)
+    payload = b"".join(_run(dump_slices(value, dialect))[0])
+    assert payload == dump_payload(value, compress=False, dialect=dialect)
 
 
-@pytest.mark.parametrize("field_expiry", FieldExpiry)
-def test_hashes_with_expiries_for_either_family(field_expiry: FieldExpiry) -> None:
+@pytest.mark.parametrize("dialect", RdbDialect)
+def test_hashes_with_expiries_for_either_family(dialect: RdbDialect) -> None:
     value = _values()["hash with deadlines"]
-    payload = b"".join(_run(dump_slices(value, field_expiry))[0])
-    assert payload == dump_payload(value, compress=False, field_expiry=field_expiry)
+    payload = b"".join(_run(dump_slices(value, dialect))[0])
+    assert payload == dump_payload(value, compress=False, dialect=dialect)
     loaded, steps = _run(load_slices(payload))
     assert steps >= len(value) / _STEP_ELEMENTS
-    if field_expiry is FieldExpiry.APART:
+    if dialect is RdbDialect.APART:
         assert loaded.next_expiry() is None
         assert dict(loaded.pairs()) == dict(value.pairs())
     else:

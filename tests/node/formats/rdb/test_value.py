@@ -17,7 +17,7 @@ from node.base.size_limits import DEFAULT
 from node.engine.hashes.object import Hash
 from node.formats.rdb.crc64 import crc64
 from node.formats.rdb.errors import DumpFooterError, RdbError, RdbUnsupportedError
-from node.formats.rdb.primitives import FieldExpiry, Reader
+from node.formats.rdb.primitives import RdbDialect, Reader
 from node.formats.rdb.value import (
     dump_payload,
     load_payload,
@@ -90,15 +90,13 @@ def test_redis_server_restores_ours_and_we_load_its(start_redis: Callable[..., A
             assert load_payload(client.dump("theirs")) == value
 
 
-@pytest.mark.parametrize(("field_expiry", "version"), [(FieldExpiry.REDIS, 12), (FieldExpiry.VALKEY, 80)])
-def test_hashes_whose_fields_expire_have_a_type_of_each_family(
-    field_expiry: FieldExpiry, version: int
-) -> None:
+@pytest.mark.parametrize(("dialect", "version"), [(RdbDialect.REDIS, 12), (RdbDialect.VALKEY, 80)])
+def test_hashes_whose_fields_expire_have_a_type_of_each_family(dialect: RdbDialect, version: int) -> None:
     """A payload says the first version that knows it, so that an older server says what is wrong."""
     for count in (3, 1000):
         value = Hash.from_pairs([(b"%d" % number, b"v") for number in range(count)], DEFAULT)
         value.set_expiry(b"1", 1 << 41)
-        payload = dump_payload(value, field_expiry=field_expiry)
+        payload = dump_payload(value, dialect=dialect)
         assert int.from_bytes(payload[-10:-8], "little") == version
         loaded = load_payload(payload)
         assert isinstance(loaded, Hash)

@@ -14,8 +14,8 @@ from node.app.node import Node
 from node.app.run import load_data
 from node.config import table as directives
 from node.config.config import Config
-from node.config.file import Line
-from node.formats.aof_scan import Batch, Scanner
+from node.config.file import ConfigLine
+from node.formats.aof_scan import AofScanner, CommandBatch
 
 
 @pytest.fixture
@@ -25,7 +25,9 @@ def make_node(tmp_path: Path) -> Callable[..., Node]:
     """
     made: list[Node] = []
 
-    def make(directory: Path = tmp_path, lines: dict[str, list[Line]] | None = None, **settings: Any) -> Node:
+    def make(
+        directory: Path = tmp_path, lines: dict[str, list[ConfigLine]] | None = None, **settings: Any
+    ) -> Node:
         config = Config()
         config.store(directives.DIR, str(directory))
         for name, value in settings.items():
@@ -64,7 +66,7 @@ def written(node: Node, tmp_path: Path) -> Callable[[], list[list[bytes]]]:
     def read() -> list[list[bytes]]:
         node.loop.end_turn()
         data = (tmp_path / "appendonlydir" / "appendonly.aof.1.incr.aof").read_bytes()
-        items = list(Scanner().feed(data))
-        return [argv for item in items if isinstance(item, Batch) for argv in item.commands]
+        items = list(AofScanner().feed(data))
+        return [argv for item in items if isinstance(item, CommandBatch) for argv in item.commands]
 
     return read

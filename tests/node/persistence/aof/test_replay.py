@@ -14,7 +14,7 @@ from gossip.slots import key_slot
 from node.app.node import Node
 from node.app.run import load_data
 from node.app.wire_aof import new_replay
-from node.config.file import Line
+from node.config.file import ConfigLine
 from node.persistence.aof.errors import AofError
 
 Pack = Callable[..., bytes]
@@ -339,7 +339,7 @@ async def test_commands_are_known_by_their_own_names_whatever_clients_have_to_ca
     held += pack("fetchset", "a", "2") + pack("EXEC") + pack("XGROUP", "CREATE", "s", "g", "$", "MKSTREAM")
     _manifest(tmp_path, ("a.1", held))
     renames = [("FLUSHALL", ""), ("SET", "fetchset"), ("MULTI", ""), ("EXEC", "go"), ("XGROUP", "")]
-    lines = [Line("f", 1, b"", (b"rename-command", old.encode(), new.encode())) for old, new in renames]
+    lines = [ConfigLine("f", 1, b"", (b"rename-command", old.encode(), new.encode())) for old, new in renames]
     node = make_node(appendonly=True, appendfilename="a", lines={"rename-command": lines})
     await load_data(node)
     assert [_value(node, key) for key in (b"gone", b"a")] == [None, 2]

@@ -16,8 +16,8 @@ from contexts import make_context
 from node.base.errors import CommandError
 from node.resp.encode import OK
 from node.search.catalog.catalog import INDEX, Catalog
-from node.search.catalog.changing import Change
-from node.search.catalog.exchange import WAIT_S_MAX, Exchange
+from node.search.catalog.changing import DefinitionChange
+from node.search.catalog.exchange import WAIT_S_MAX, CatalogExchange
 
 SEEDS = range(12)
 SETUP = ("CREATE i SCHEMA t TAG", "CREATE j SCHEMA t TAG", "ALIASADD old i", "DICTADD d old")
@@ -54,7 +54,7 @@ class Node:
         cluster = SimpleNamespace(core=core, order=lambda order: order(core, 0))
         timers = SimpleNamespace(after=lambda _ms, callback: callback())
         propagation = SimpleNamespace(propagate=ignore)
-        exchange = Exchange(
+        exchange = CatalogExchange(
             make_context(timers=timers), search=self, cluster=cluster, propagation=propagation
         )
         self.exchange, self.open_catalog, self.find = lambda: exchange, lambda: self.catalog, ignore
@@ -82,7 +82,7 @@ class Node:
         )
         queries = SimpleNamespace(block=lambda _client, work: work())
         try:
-            return await Change(
+            return await DefinitionChange(
                 argv[0], queries=queries, search=self, acl=None, clients=None, client=client, argv=argv
             ).run()
         except CommandError as error:

@@ -18,7 +18,7 @@ from node.config.config import Config
 from node.dataset.changes import Changes
 from node.dataset.database import Database, Policy
 from node.engine.hashes.object import Hash
-from node.fanout.query import Scope
+from node.fanout.query import KeyScope
 from node.search.budget import Budget, QueryMemory
 from node.search.catalog.definitions import parse_definition
 from node.search.index.hits import hits_of
@@ -26,7 +26,7 @@ from node.search.index.index import Index
 from node.search.index.tokens import distance_between, fold, words_in
 from node.search.query import nearest
 from node.search.query.matching import select
-from node.search.query.options import Options
+from node.search.query.options import QueryOptions
 from node.search.query.ordering import first_matches
 from node.search.query.parser import parse_query
 from search_model import edits
@@ -52,13 +52,13 @@ class Indexed:
         self.db.remove(key, self.db.key_slot(key))
         self.index.indexer.update(key)
 
-    def steps(self, query: str, scope: Scope | None = None, **params: bytes):
-        options = Options(CONFIG)
+    def steps(self, query: str, scope: KeyScope | None = None, **params: bytes):
+        options = QueryOptions(CONFIG)
         options.dialect, options.params = 2, {name.encode(): value for name, value in params.items()}
         tree = parse_query(query.encode(), self.index.schema, options)
-        return select(self.index, tree, options, scope or Scope(), Budget(QueryMemory(CONFIG)))
+        return select(self.index, tree, options, scope or KeyScope(), Budget(QueryMemory(CONFIG)))
 
-    def keys(self, query: str, scope: Scope | None = None, **params: bytes) -> list[bytes]:
+    def keys(self, query: str, scope: KeyScope | None = None, **params: bytes) -> list[bytes]:
         return keys_of(at_once(self.steps(query, scope, **params)))
 
     def settle(self) -> None:
@@ -155,7 +155,7 @@ def test_scores_count_only_the_documents_in_scope():
         whole.put(key, w=text)
         if slots[whole.db.key_slot(key)] and number % 40 > 5:
             part.put(key, w=text)
-        one = at_once(whole.steps("pot", Scope(slots, [b"%d" % each for each in range(6)])))
+        one = at_once(whole.steps("pot", KeyScope(slots, [b"%d" % each for each in range(6)])))
         other = at_once(part.steps("pot"))
         assert one.scores(docs_of(one)) == other.scores(docs_of(other))
 
@@ -306,7 +306,7 @@ def test_recall_of_a_graph_with_removals_and_filters(metric):
         indexed.put(
             b"%d" % (number % 6000), n=b"%d" % (number % 2), v=floats(*[rng.gauss() for _ in range(8)])
         )
-    even_slots = Scope(bytes(slot % 2 for slot in range(16384)))
+    even_slots = KeyScope(bytes(slot % 2 for slot in range(16384)))
     for among, scope in (("*", None), ("@n:[1 1]", None), ("*", even_slots)):
         found = 0
         for _ in range(20):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.search.index.phonetics import Sounds, sound_of
+from node.search.index.phonetics import PhoneticIndex, sound_of
 
 
 @pytest.fixture(autouse=True)
@@ -45,7 +45,7 @@ def test_words_without_a_sound() -> None:
 
 
 def test_a_sound_goes_with_its_last_word() -> None:
-    sounds = Sounds()
+    sounds = PhoneticIndex()
     sounds.add(b"jon")
     sounds.remove(b"john")
     assert sounds.words == {b"JN": {b"jon"}}

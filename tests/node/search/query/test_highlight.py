@@ -4,10 +4,10 @@ import pytest
 
 from node.base.errors import CommandError
 from node.search.arguments import Arguments
-from node.search.index.schema import Field, Kind, Schema
+from node.search.index.schema import Field, FieldType, Schema
 from node.search.query.highlight import Highlighter
 
-SCHEMA = Schema(b"i", b"1", (Field(b"body", b"b", Kind.TEXT), Field(b"tag", b"tag", Kind.TAG)))
+SCHEMA = Schema(b"i", b"1", (Field(b"body", b"b", FieldType.TEXT), Field(b"tag", b"tag", FieldType.TAG)))
 LONG = "red one two three four five six red\n pot seven eight nine ten eleven pot twelve"
 
 

@@ -12,24 +12,24 @@ from node.base.errors import CommandError
 from node.base.steps import at_once
 from node.config.config import Config
 from node.search.arguments import Arguments
-from node.search.index.schema import Field, Kind, Schema, VectorOptions
+from node.search.index.schema import Field, FieldType, Schema, VectorOptions
 from node.search.query import tree
 from node.search.query.explain import explain
-from node.search.query.options import Options
+from node.search.query.options import QueryOptions
 from node.search.query.parser import CLAUSES_MAX, QUERY_BYTES_MAX, parse_query
-from node.search.query.tree import And, Not, Nothing, Or, Pattern, Range, Tags, Word
+from node.search.query.tree import And, Not, Nothing, NumericRange, Or, Pattern, Tags, Word
 
-TAG = Field(b"g", b"g", Kind.TAG)
-EXACT = Field(b"e", b"e", Kind.TAG, is_case_sensitive=True, indexes_empty=True, indexes_missing=True)
-NUMBER = Field(b"n", b"n", Kind.NUMERIC)
-DOTTED = Field(b"$.a", b"$.a", Kind.NUMERIC)
-GRAPH = Field(b"v", b"v", Kind.VECTOR, vector=VectorOptions(b"HNSW", b"FLOAT32", 1, b"L2"))
+TAG = Field(b"g", b"g", FieldType.TAG)
+EXACT = Field(b"e", b"e", FieldType.TAG, is_case_sensitive=True, indexes_empty=True, indexes_missing=True)
+NUMBER = Field(b"n", b"n", FieldType.NUMERIC)
+DOTTED = Field(b"$.a", b"$.a", FieldType.NUMERIC)
+GRAPH = Field(b"v", b"v", FieldType.VECTOR, vector=VectorOptions(b"HNSW", b"FLOAT32", 1, b"L2"))
 OTHERS = (
-    Field(b"t", b"t", Kind.TEXT, indexes_empty=True),
-    Field(b"u", b"u", Kind.TEXT),
-    Field(b"off", b"off", Kind.TEXT, is_indexed=False),
-    Field(b"at", b"at", Kind.GEO),
-    Field(b"s", b"s", Kind.GEOSHAPE),
+    Field(b"t", b"t", FieldType.TEXT, indexes_empty=True),
+    Field(b"u", b"u", FieldType.TEXT),
+    Field(b"off", b"off", FieldType.TEXT, is_indexed=False),
+    Field(b"at", b"at", FieldType.GEO),
+    Field(b"s", b"s", FieldType.GEOSHAPE),
 )
 SCHEMA = Schema(b"i", b"1", (TAG, EXACT, NUMBER, DOTTED, GRAPH, *OTHERS))
 PARAMS = [b"PARAMS", b"10", b"q", b"1234", b"k", b"3", b"m", b"-2", b"p", b"X} | -y*", b"s", b"POINT(1 2)"]
@@ -38,8 +38,8 @@ T = frozenset([b"t"])
 X, Y, Z = Word(b"x"), Word(b"y"), Word(b"z")
 
 
-def parsed(text: str | bytes, options: str = "DIALECT 2") -> tree.Node:
-    args, read = Arguments([*PARAMS, *options.encode().split()], 0), Options(CONFIG)
+def parsed(text: str | bytes, options: str = "DIALECT 2") -> tree.QueryNode:
+    args, read = Arguments([*PARAMS, *options.encode().split()], 0), QueryOptions(CONFIG)
     while args:
         assert read.take(args.keyword(), args)
     return parse_query(text.encode() if isinstance(text, str) else text, SCHEMA, read)
@@ -67,11 +67,11 @@ def parsed(text: str | bytes, options: str = "DIALECT 2") -> tree.Node:
             Tags(TAG, [b"a b", b"the", b"x@y.z-1", b"q|r", b"-1.5"]),
         ),
         (r'@e:{Ab|""|a\*|*B?}', Tags(EXACT, [b"Ab", b"", b"a*", Pattern(b"", rb"*B\?")])),
-        ("@n:[(1e-3, +inf]", Range(NUMBER, 0.001, math.inf, True)),
-        ("@n:[$m (-$m]", Range(NUMBER, -2, 2, False, True)),
-        ("@n < -1e+3", Range(NUMBER, -math.inf, -1000, False, True)),
-        ("@n!=$k", Not(Range(NUMBER, 3, 3))),
-        (r"@\$\.a:[1]", Range(DOTTED, 1, 1)),
+        ("@n:[(1e-3, +inf]", NumericRange(NUMBER, 0.001, math.inf, True)),
+        ("@n:[$m (-$m]", NumericRange(NUMBER, -2, 2, False, True)),
+        ("@n < -1e+3", NumericRange(NUMBER, -math.inf, -1000, False, True)),
+        ("@n!=$k", Not(NumericRange(NUMBER, 3, 3))),
+        (r"@\$\.a:[1]", NumericRange(DOTTED, 1, 1)),
         ("-ismissing(@e)", Not(tree.Missing(EXACT))),
         (
             "@v:[VECTOR_RANGE $k $q]=>{$EPSILON: 0.5; $YIELD_DISTANCE_AS: d}",
@@ -79,7 +79,7 @@ def parsed(text: str | bytes, options: str = "DIALECT 2") -> tree.Node:
         ),
     ],
 )
-def test_clauses(text: str, expected: tree.Node) -> None:
+def test_clauses(text: str, expected: tree.QueryNode) -> None:
     assert parsed(text) == expected
 
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 
 from node.base.errors import CommandError
-from node.fanout.query import Scope
+from node.fanout.query import KeyScope
 from node.search.catalog.definitions import parse_definition
-from node.search.query.options import Options
+from node.search.query.options import QueryOptions
 from node.search.query.parser import parse_query
-from node.search.query.rounds import Round
+from node.search.query.rounds import RoundRequest
 
 
 @pytest.mark.parametrize(
@@ -21,7 +21,7 @@ from node.search.query.rounds import Round
 )  # fmt: skip
 def test_a_malformed_argument_is_refused(argument):
     with pytest.raises(CommandError):
-        Round.of(Scope(argument=argument))
+        RoundRequest.of(KeyScope(argument=argument))
 
 
 @pytest.mark.parametrize(
@@ -39,7 +39,7 @@ def test_tags_that_earlier_releases_take_literally_are_noted(client, tag, differ
     definition = b"SCHEMA g TAG v VECTOR FLAT 6 TYPE INT8 DIM 2 DISTANCE_METRIC L2"
     schema, _ = parse_definition(b"i", definition.split())
     for _ in range(2):  # the tree of a vector query may be kept
-        options = Options(client.node.config)
+        options = QueryOptions(client.node.config)
         options.dialect, options.params = 2, {b"a": b"ab"}
         parse_query(b"@g:{%b}=>[KNN 1 @v $a]" % tag, schema, options)
         assert options.differs_from_earlier_releases == differs
