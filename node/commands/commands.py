@@ -8,7 +8,7 @@ from node.base.errors import CommandError
 from node.client.blocks import Block
 from node.client.client import Client
 from node.client.long_replies import LongReplies
-from node.engine.core.glob import glob_matches
+from node.engine.core.glob import glob_matches, shortened
 from node.registry.args import SYNTAX
 from node.registry.built_in_modules import module_of
 from node.registry.command import Command
@@ -109,7 +109,8 @@ def list_(table: CommandTable, _client: Client, argv: list[bytes]) -> bytes:
     if kind == b"ACLCAT":
         return bulks(each.title for each in in_category(table, wanted.lower().decode("latin-1")))
     if kind == b"PATTERN":
-        return bulks(each.title for each in table.walk() if glob_matches(wanted, each.title, nocase=True))
+        pattern = shortened(wanted, nocase=True)
+        return bulks(each.title for each in table.walk() if glob_matches(pattern, each.title, nocase=True))
     raise CommandError(SYNTAX)
 
 

@@ -11,7 +11,7 @@ from node.client.client import Client
 from node.client.long_replies import LongReplies
 from node.commands.scripting import declare_kill
 from node.dataset.changes import EventClass
-from node.engine.core.glob import glob_matches
+from node.engine.core.glob import glob_matches, shortened
 from node.registry.args import syntax_error
 from node.registry.help import help_reply
 from node.registry.spec import (
@@ -113,6 +113,7 @@ def function_list(
         else:
             raise CommandError(b"ERR Unknown argument %b" % arg)
     libraries = () if scripting.loaded is None else scripting.libraries.by_name.values()  # starts no Lua
+    pattern = pattern and shortened(pattern, nocase=True)
     listed = [
         library
         for library in libraries

@@ -11,7 +11,7 @@ from node.base.errors import CommandError
 from node.client.client import Client
 from node.client.modes import Kind
 from node.dispatch.pubsub import PubSub
-from node.engine.core.glob import glob_matches
+from node.engine.core.glob import glob_matches, shortened
 from node.registry.help import help_reply
 from node.registry.spec import LOADING, PUBSUB, STALE, Route, Trait, command, container
 from node.resp.encode import array, bulk
@@ -27,7 +27,8 @@ def _matching(names: Iterable[bytes], argv: list[bytes]) -> bytes:
             b"ERR unknown subcommand or wrong number of arguments for '%b'. Try PUBSUB HELP." % argv[1][:128]
         )
     if len(argv) == 3:
-        names = [name for name in names if glob_matches(argv[2], name)]
+        pattern = shortened(argv[2])
+        names = [name for name in names if glob_matches(pattern, name)]
     return array([bulk(name) for name in names])
 
 

@@ -15,7 +15,7 @@ from node.config.directive import ConfigError, Directive, FileLine
 from node.config.lines import FILE_ONLY
 from node.config.rewrite import read_text, replace_file, rewritten
 from node.config.table import BY_NAME, CLUSTER_ENABLED, DIR, REPLICAOF, TABLE
-from node.engine.core.glob import glob_matches
+from node.engine.core.glob import glob_matches, shortened
 
 T = TypeVar("T")
 Hook = Callable[[], None]
@@ -89,6 +89,7 @@ class Config:
         """The names that match `pattern`; a name without wildcards is returned in the client's spelling."""
         if not any(magic in pattern for magic in b"*?["):
             return [pattern] if pattern.lower() in BY_NAME else []
+        pattern = shortened(pattern, nocase=True)
         return [
             name
             for name, directive in BY_NAME.items()

@@ -15,6 +15,7 @@ Edge cases, as in redis-server (command KEYS):
 cdef enum:
     UNDECIDED = -1
     STEP_TRIES = 1 << 17
+    LONGEST_CLASS = 2 + 2 * 256  # brackets around every byte, escaped
 
 
 cdef struct Progress:  # of a match
@@ -116,5 +117,29 @@ def matches_in_steps(bytes pattern not None, bytes text not None):
 
 
 def glob_matches(bytes pattern not None, bytes text not None, bint nocase=False):
-    """For Python."""
+    """Whether a pattern matches the whole text."""
     return matches(pattern, len(pattern), text, len(text), nocase)
+
+
+def shortened(bytes pattern not None, bint nocase=False):
+    """An equivalent pattern without repeated stars or overlong classes, for matching many texts."""
+    cdef const char* at = pattern
+    cdef const char* end = at + len(pattern)
+    cdef const char* element
+    cdef bytearray result = bytearray()
+    cdef int byte
+    while at < end:
+        element = at
+        _matches_one(&at, end, 0, nocase)
+        if at - element <= LONGEST_CLASS:
+            result += element[:at - element]
+        else:
+            result += b"["
+            for byte in range(256):
+                at = element
+                if _matches_one(&at, end, <char> byte, nocase):
+                    result += b"\\%c" % byte
+            result += b"]"
+        while element[0] == c"*" and at < end and at[0] == c"*":
+            at += 1
+    return bytes(result)

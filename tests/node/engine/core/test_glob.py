@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 import redis
 
-from node.engine.core.glob import glob_matches
+from node.engine.core.glob import glob_matches, shortened
 
 CASES = [
     (b"", b"", True),
@@ -107,3 +107,27 @@ def test_many_stars_take_no_longer_than_both_lengths_together() -> None:
     start_s = time.process_time()
     assert not glob_matches(b"*a" * 500 + b"*b", b"a" * 20_000)
     assert time.process_time() - start_s < 1
+
+
+@pytest.mark.parametrize("nocase", [False, True])
+@pytest.mark.parametrize(
+    "pattern",
+    [b"*" * 100_000, b"[" + b"abc" * 33_000, b"*a?" * 33_000, b"?" * 100_000, b"[a-c][^b]" * 11_000],
+    ids=lambda pattern: pattern[:9],
+)
+def test_a_long_pattern_is_read_once(pattern: bytes, nocase: bool) -> None:
+    short = shortened(pattern, nocase)
+    began = time.process_time()
+    found = [glob_matches(short, b"key:%d" % number, nocase) for number in range(10_000)]
+    assert time.process_time() - began < 1.0
+    assert all(found) if pattern[:2] == b"**" else not any(found)
+
+
+def test_a_shortened_pattern_matches_the_same_texts() -> None:
+    rng = random.Random(1)
+    pieces = [*(bytes([byte]) for byte in b"aB**?[]^-\\"), b"[" + b"Ab" * 300, b"[^" + b"a-c" * 200]
+    for _ in range(600):
+        pattern, nocase = b"".join(rng.choices(pieces, k=rng.randrange(5))), rng.random() < 0.5
+        short = shortened(pattern, nocase)
+        for text in (bytes(rng.choices(b"abAB*]\x00\xff", k=rng.randrange(4))) for _ in range(30)):
+            assert glob_matches(short, text, nocase) is glob_matches(pattern, text, nocase), (pattern, text)
