@@ -1,4 +1,4 @@
-"""What pages and docstrings point at is there: links, headings, files and modules."""
+"""The files and modules that pages and docstrings name exist. `make docs` checks the links."""
 
 from __future__ import annotations
 
@@ -12,7 +12,6 @@ import pytest
 from programs import program
 
 ROOT = Path(__file__).parents[2]
-LINK = re.compile(r"\]\(([^)#\s]*)(?:#([^)\s]+))?\)")
 MODULE = re.compile(r"`((?:node|gossip|ctl|shoal)(?:\.\w+)+)`")
 FILE = re.compile(r"`((?:[\w.-]+/)*[\w-]+\.pyx?)\b[^`]*`")
 FILES_OF_A_NODE = {"node.conf", "node.log", "node.py"}  # these look like modules
@@ -28,21 +27,6 @@ def sources(*endings: str) -> list[Path]:
     return [path for path in paths if path.exists()]
 
 
-def headings(page: Path) -> set[str]:
-    """The anchors that GitHub gives them."""
-    found = re.findall(r"^#+ (.+)$", page.read_text(), re.MULTILINE)
-    return {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in found}
-
-
-def broken_links(page: Path) -> Iterator[str]:
-    for path, anchor in LINK.findall(page.read_text()):
-        target = page.parent / path if path else page
-        if "://" in path:
-            continue
-        if not target.exists() or (anchor and anchor not in headings(target)):
-            yield f"{path}#{anchor}"
-
-
 def is_there(name: str) -> bool:
     """Whether a dotted name is a module, or a name that stands in one."""
     parts = name.split(".")
@@ -55,11 +39,6 @@ def is_there(name: str) -> bool:
             if module.exists():
                 return all(re.search(rf"\b{part}\b", module.read_text()) for part in parts[length:])
     return False
-
-
-def test_links_lead_to_pages_and_headings() -> None:
-    broken = {str(page.relative_to(ROOT)): list(broken_links(page)) for page in sources(".md")}
-    assert {page: links for page, links in broken.items() if links} == {}
 
 
 def test_modules_that_are_named_are_there() -> None:
