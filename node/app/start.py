@@ -17,6 +17,7 @@ from node.base.version import REDIS_VERSION, SHOAL_VERSION
 from node.cluster.nodes_file import NodesFileError
 from node.config.file import ConfigFileError, StartupConfig, load, parse_arguments
 from node.config.table import DAEMONIZE
+from node.net.idleness import check_trio
 from node.net.listen import ListenError
 from node.observe.internal_errors import log_internal_error
 from node.observe.log import open_log
@@ -65,6 +66,7 @@ def start(argv: list[str]) -> int:
     except ConfigFileError as wrong:
         print(wrong.report(SHOAL_VERSION), file=sys.stderr)
         return 1
+    check_trio()
     if startup.config[DAEMONIZE]:
         daemonize()
     return serve(startup, given=bool(argv))

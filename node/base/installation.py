@@ -1,4 +1,4 @@
-"""The error message for a compiled module that is missing or was built for another Python."""
+"""The error message for a module that cannot be loaded, or a dependency that lacks a part we use."""
 
 from __future__ import annotations
 

@@ -2,7 +2,7 @@
 
 Runnable tasks are tracked through trio's instrumentation, because tasks woken together with the caller are no
 longer in any queue. Trio exposes its next deadline only with statistics that cost more than its loop, so this
-module reads its internals. If a trio version keeps them elsewhere, nobody may wait in its place.
+module reads its internals. A node does not start with a trio that keeps them elsewhere.
 """
 
 from __future__ import annotations
@@ -37,14 +37,9 @@ class Idleness(trio.abc.Instrument):
         trio.lowlevel.add_instrument(self)
         for _ in range(2):  # by then, all tasks that were already runnable have run
             await trio.lowlevel.checkpoint()
-        try:
-            self._runner = trio._core._run.GLOBAL_RUN_CONTEXT.runner
-            self.may_wait()
-            self.seconds()
-            manager = self._runner.io_manager
-            self.descriptor = (getattr(manager, "_kqueue", None) or manager._epoll).fileno()
-        except AttributeError:
-            self._runner = None
+        self._runner = trio._core._run.GLOBAL_RUN_CONTEXT.runner
+        manager = self._runner.io_manager
+        self.descriptor = (getattr(manager, "_kqueue", None) or manager._epoll).fileno()
 
     def end(self) -> None:
         if _waiter.get() is self:
@@ -74,3 +69,18 @@ class Idleness(trio.abc.Instrument):
         runner = self._runner
         until_s: float = runner.clock.deadline_to_sleep_time(runner.deadlines.next_deadline())
         return 0 if runner.waiting_for_idle else until_s
+
+
+def check_trio() -> None:
+    """Raises ImportError if trio lacks an internal that this module reads. Call it outside a trio run."""
+
+    async def read_internals() -> None:
+        idleness = Idleness()
+        await idleness.begin()
+        idleness.may_wait()
+        idleness.seconds()
+
+    try:
+        trio.run(read_internals)
+    except AttributeError as missing:
+        raise ImportError(f"trio {trio.__version__} is not supported ({missing})") from None

@@ -15,6 +15,7 @@ If an error escapes the sandbox anyway (memory ran out between two protected cal
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable
 from functools import cache
 from pathlib import Path
@@ -22,7 +23,6 @@ from typing import Any, Protocol
 
 from lupa import lua51
 
-from node.base.errors import CommandError
 from node.base.parallel import with_node_lock
 from node.base.version import REDIS_VERSION
 from node.scripting.lua import api
@@ -35,7 +35,9 @@ _CAPACITY_BYTES = (
 _NO_LIBRARY = -1
 _LUA = Path(__file__).with_name("lua")
 _ALLOWED = {False: 0, True: 1, None: 2}  # the result of `may_call`, as sandbox.lua expects it
-_HIDDEN = b"ERR Scripts cannot run: this build of lupa does not export %b. Install lupa from PyPI"
+
+if _missing := api.find(os.fsencode(lua51.__file__)):
+    raise ImportError(f"this build of lupa does not export {_missing}; install lupa from PyPI")
 
 
 class ScriptHost(Protocol):
@@ -84,9 +86,6 @@ class Interpreter:
         knows_flags: Callable[[bytes], bool],
         debugger: Callable[[bytes, bytes], bytes | bool] | None = None,
     ) -> None:
-        """Raises CommandError if this build of lupa does not export Lua's functions."""
-        if lacking := api.find(lua51.__file__.encode()):
-            raise CommandError(_HIDDEN % lacking.encode())
         self.broken = False
         runtime = self._runtime = lua51.LuaRuntime(
             encoding=None,

@@ -33,8 +33,7 @@ def find(path: bytes) -> str:
         found = NULL if library == NULL else dlsym(library, name.encode())
         if found == NULL:
             return name
-        if (<void**> &lua)[at] != found:  # other workers may be reading it
-            (<void**> &lua)[at] = found
+        (<void**> &lua)[at] = found
     return ""
 
 

@@ -52,3 +52,26 @@ def test_a_missing_module(damage: Callable[[Path], None], name: str, reason: str
     assert line.startswith("Shoal cannot run: ")
     assert reason in line
     assert line.endswith("Install Shoal again (in a clone: make clean up)")
+
+
+@pytest.mark.parametrize(
+    ("damage", "reason"),
+    [
+        (
+            "import trio; del trio._core._run",
+            "is not supported (module 'trio._core' has no attribute '_run')",
+        ),
+        ("lua51.__file__ = _xxhash.__file__", "lupa does not export lua_gettop"),
+        ("_xxhash.__file__ = lua51.__file__", "xxhash does not export XXH3_64bits"),
+    ],
+    ids=["trio", "lupa", "xxhash"],
+)
+def test_a_dependency_that_lacks_a_private_part(damage: str, reason: str, tmp_path: Path) -> None:
+    imports = "from lupa import lua51; from xxhash import _xxhash; from node.__main__ import main"
+    code = f"{imports}; {damage}; main()"
+    command = [sys.executable, "-c", code, "--port", "0"]
+    ended = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert (ended.returncode, ended.stdout) == (1, "")
+    [line] = ended.stderr.splitlines()
+    assert line.startswith("Shoal cannot run: ")
+    assert reason in line

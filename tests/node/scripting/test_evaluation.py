@@ -7,11 +7,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from lupa import lua51
 
 from gossip.slots import key_slot
 from node.resp.encode import RESP2, RESP3, command
-from node.scripting.lua import api
 
 _KEYS = ["{t}a", "{t}b", "{t}c"]
 _CALLS = [
@@ -152,14 +150,6 @@ def test_a_state_of_lua_that_ran_out_of_memory_is_replaced(new_peer: Any) -> Non
     peer.node.scripting._for_scripts.broken = True
     for _ in range(2):
         assert peer.exchange(small[::-1]) == b":1\r\n:0\r\n"
-
-
-def test_a_lupa_that_hides_luas_functions_is_named(new_peer: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    assert api.find(lua51.__file__.encode()) == "", "this version of lupa hides it"
-    monkeypatch.setattr(api, "find", lambda _path: "lua_gettop")
-    peer = new_peer()
-    assert b"lupa does not export lua_gettop" in peer.exchange([command([b"EVAL", b"return 1", b"0"])])
-    assert peer.exchange([command([b"PING"])]) == b"+PONG\r\n"
 
 
 def test_a_watching_client_is_notified_of_what_a_script_changed(new_peer: Any) -> None:
