@@ -17,9 +17,11 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from importlib import import_module
+from importlib.machinery import ModuleSpec, PathFinder
+from pathlib import Path
 from typing import NoReturn, TypeAlias
 
-from shoal.commands import stop_at_foreign_packages
+from shoal.commands import PACKAGES, stop_at_foreign_packages
 from shoal.testing.forks import NUMBER
 
 Program: TypeAlias = Callable[[list[str], list[int]], int]
@@ -29,9 +31,21 @@ DESCRIPTORS_MAX = 16
 _IMPORTED_ON_DEMAND = ("encodings.ascii", "encodings.idna", "ctypes")
 
 
+class _OwnPackageFinder:
+    """Finds `node`, `gossip` and `ctl` beside `shoal`, even if the tested project has modules of these names.
+
+    The project stays on the path, because a server module may import from it.
+    """
+
+    @staticmethod
+    def find_spec(name: str, _path: object = None, _target: object = None, /) -> ModuleSpec | None:
+        return PathFinder.find_spec(name, [str(Path(__file__).parents[2])]) if name in PACKAGES else None
+
+
 def main(name: str) -> NoReturn:
     if os.fork():  # a tool that kills the test with all its descendants must leave us to clean up
         os._exit(0)
+    sys.meta_path.insert(0, _OwnPackageFinder())
     stop_at_foreign_packages()
     from node.base.process_exit import run_to_the_end
 

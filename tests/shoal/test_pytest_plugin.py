@@ -44,3 +44,45 @@ def test_the_fixtures_work_under_xdist_and_leave_nothing(tmp_path: Path) -> None
     )  # fmt: skip
     assert "6 passed" in ended.stdout, ended.stdout + ended.stderr
     assert list(temporary.iterdir()) == []
+
+
+OWN_MODULES = """
+import ctl, gossip, node, redis
+from shoal.testing import Node
+
+def test_fixtures(shoal_node, shoal_cluster, shoal_sentinel):
+    shoal_node.restart()
+    assert redis.Redis.from_url(shoal_node.url).ping()
+    assert redis.Redis.from_url(shoal_cluster.proxy_url).set("key", 1)
+    assert shoal_cluster.primary_of("key").call("GET", "key") == b"1"
+    assert redis.Sentinel(shoal_sentinel.addresses).master_for(shoal_sentinel.name).ping()
+    assert ctl.OWNER == gossip.OWNER == node.OWNER == "project"
+
+def test_a_server_module_imports_from_the_project(pytestconfig):
+    with Node(config={"loadmodule": pytestconfig.rootpath / "module.py"}) as server:
+        assert server.call("PROJECT.PING") == b"OK"
+"""
+SERVER_MODULE = """
+from node.modules.api import *
+from settings import OWNER as NAME
+
+@command(b"PROJECT.PING", arity=1, group="module", since="1.0.0", flags=READONLY)
+def ping(call, argv):
+    'Replies OK.'
+    return OK
+"""
+
+
+@pytest.mark.extended
+def test_the_fixtures_work_in_a_project_with_its_own_node_gossip_and_ctl(tmp_path: Path) -> None:
+    (tmp_path / "ctl").mkdir()
+    for name in ("node.py", "gossip.py", "ctl/__init__.py", "settings.py"):
+        (tmp_path / name).write_text("OWNER = 'project'\n")
+    (tmp_path / "test_user.py").write_text(OWN_MODULES)
+    (tmp_path / "module.py").write_text(SERVER_MODULE)
+    ended = subprocess.run(
+        [sys.executable, "-m", "pytest", "-p", "shoal.pytest_plugin", "--basetemp", "base"],
+        env={**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTHONPATH": str(tmp_path)},
+        cwd=tmp_path, capture_output=True, text=True, timeout=600, check=False,
+    )  # fmt: skip
+    assert "2 passed" in ended.stdout, ended.stdout + ended.stderr
