@@ -37,10 +37,10 @@ help:
 	@echo "make docs         build the manual as a searchable site in build/site; fails on a broken link"
 	@echo "make bench        one node beside Valkey and Redis: rates, latency, memory, the CPU of every state and command;"
 	@echo "                  then clusters of up to 250 real and 1,000 simulated nodes"
-	@echo "make package      build an sdist and from it a wheel, install that elsewhere, and use it, also with Celery, RQ,"
+	@echo "make package      test the sdist and the plain build; install the wheel elsewhere and use it, also with Celery, RQ,"
 	@echo "                  BullMQ (npm), Django, RedisVL, LangGraph, LangChain, LlamaIndex and Redis OM"
-	@echo "make wheel        build a wheel with the compiled modules, for machines like this one without a compiler"
-	@echo "make newest       run the tests with the newest release of every dependency"
+	@echo "make wheel        build a manylinux wheel into dist/, which installs without a compiler"
+	@echo "make newest       run the tests with the newest versions that pyproject.toml allows"
 	@echo "make lowest       run the tests with the lowest versions that pyproject.toml allows"
 	@echo "make constraints  write the versions that make newest has tested into constraints.txt"
 	@echo "make clean        remove the virtual environment and caches"
@@ -222,13 +222,7 @@ package: $(VENV)/installed-for-tests
 	@$(BIN)/python -m pytest tests/shoal/test_installation.py
 
 wheel: $(VENV)/installed
-	@echo "Building a wheel ..."
-	@mkdir -p build && rm -rf build/wheel
-	@find build -path 'build/lib*' -type f ! -name '*.so' -delete  # left from builds before, and maybe gone since
-	@$(BIN)/python -m pip --quiet --disable-pip-version-check wheel --no-deps --no-build-isolation --wheel-dir build/wheel .
-	@$(BIN)/python -m zipfile --list build/wheel/*.whl | grep -q '^node/engine/.*\.so ' \
-	  || { rm -rf build/wheel; echo "Nothing was compiled: install a C compiler and Python's headers"; exit 1; }
-	@mkdir -p dist && mv build/wheel/*.whl dist/ && ls dist/*.whl
+	@tools/build/wheel $(BIN)/python dist
 
 # A lane for CI beside make test: it fails when a new release of a dependency breaks something. Cython stays at its pin.
 NEWEST := build/newest

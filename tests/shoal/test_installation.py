@@ -1,15 +1,20 @@
-"""A wheel built from the sdist, installed as a user would, serves a cluster outside the clone."""
+"""The wheel of `make wheel` installs without a compiler and serves. The sdist builds the same files."""
 
 from __future__ import annotations
 
 import os
+import platform
+import re
+import runpy
 import shutil
 import subprocess
 import sys
 import sysconfig
 import venv
 import zipfile
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from contextlib import chdir
+from itertools import permutations
 from pathlib import Path
 
 import pytest
@@ -19,7 +24,9 @@ from programs import program
 
 ROOT = Path(__file__).parents[2]
 DEADLINE_S = 1200.0  # a machine may be shared by many
-PIP = ("-m", "pip", "--disable-pip-version-check", "install", "--quiet")
+INSTALL = (ROOT / "tools/build/install", "--no-compile")
+CONSTRAINTS = ("--constraint", ROOT / "constraints.txt")
+SO = sysconfig.get_config_var("EXT_SUFFIX")
 PACKAGES = ("celery==5.7.0", "django==5.2.20", "redis", "rq==3.1.0")
 NODE_PACKAGES = ("bullmq@6.9.0", "ioredis@6.2.0")
 SEARCH_PACKAGES = {  # by file of scenarios; they need different releases of RedisVL
@@ -33,74 +40,145 @@ SEARCH_PACKAGES = {  # by file of scenarios; they need different releases of Red
         "llama-index-vector-stores-redis==0.9.0",
     ),
 }  # fmt: skip
-USERS_TEST = """
-import redis
-from shoal.testing import Node
-
-def test_api():
-    with Node() as node:
-        assert redis.Redis.from_url(node.url).ping()
-
-def test_fixtures(shoal_node, shoal_cluster, shoal_sentinel):
-    assert redis.Redis.from_url(shoal_node.url).ping()
-    assert redis.Sentinel(shoal_sentinel.addresses).master_for(shoal_sentinel.name).ping()
-    redis.RedisCluster.from_url(shoal_cluster.url).set("user:1", "Ada")
-    shoal_cluster.primary_of("user:1").kill()
-    shoal_cluster.settle()
-    assert redis.RedisCluster.from_url(shoal_cluster.url).get("user:1") == b"Ada"
-"""
+WHEEL_SCENARIOS = Path(__file__).with_name("applications") / "wheel_scenarios.py"
 
 
-def run(*args: str | Path, cwd: Path) -> str:
+def run(*args: str | Path, cwd: Path, **variables: str) -> str:
     """Without what the tests' own environment sets. Output and errors; the command must end well."""
     environment = {
-        name: value for name, value in os.environ.items() if name not in ("PYTHONPATH", "VIRTUAL_ENV")
+        name: value
+        for name, value in os.environ.items()
+        if name not in ("PYTHONPATH", "VIRTUAL_ENV", "PYTHONDONTWRITEBYTECODE")
     }
     ended = subprocess.run(
-        args, cwd=cwd, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+        args, cwd=cwd, env=environment | variables, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
         text=True, timeout=DEADLINE_S, check=False,
     )  # fmt: skip
     assert ended.returncode == 0, ended.stdout
     return ended.stdout
 
 
-@pytest.fixture(scope="module")
-def built(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A folder with both. pip builds the wheel from the sdist, as it does when it installs the sdist."""
-    directory = tmp_path_factory.mktemp("dist")
-    run(sys.executable, "-m", "build", "--sdist", "--outdir", directory, ROOT, cwd=directory)
-    [sdist] = directory.glob("shoal-*.tar.gz")
-    run(sys.executable, "-m", "pip", "wheel", "--quiet", "--no-deps", sdist, cwd=directory)
-    return directory
+def files_of(wheel: Path) -> set[str]:
+    with zipfile.ZipFile(wheel) as archive:
+        return {entry.filename for entry in archive.infolist() if not entry.is_dir()}
 
 
 @pytest.fixture(scope="module")
-def scratch(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The commands of an environment with nothing in it but pip."""
+def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    directory = tmp_path_factory.mktemp("wheel")
+    run(ROOT / "tools/build/wheel", sys.executable, directory, cwd=ROOT)
+    [built] = directory.iterdir()
+    return built
+
+
+@pytest.fixture(scope="module")
+def sdist(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    directory = tmp_path_factory.mktemp("sdist")
+    run(
+        sys.executable, "-m", "build", "--sdist", "--no-isolation", "--outdir", directory, ROOT, cwd=directory
+    )
+    [built] = directory.iterdir()
+    return built
+
+
+@pytest.fixture
+def unpacked(sdist: Path, tmp_path: Path) -> Path:
+    run("tar", "-xzf", sdist, cwd=tmp_path)
+    return tmp_path / sdist.name.removesuffix(".tar.gz")
+
+
+@pytest.fixture(scope="module")
+def inputs() -> dict[Path, set[Path]]:
+    """The files that each Cython module of the clone is made of."""
+    sources = runpy.run_path(str(ROOT / "tools/build/sources.py"))
+    with chdir(ROOT):
+        return {source: sources["used_by"](source) for source in sources["all_sources"]()}
+
+
+def copy_compiled(sources: Iterable[Path], directory: Path) -> None:
+    """Copies the clone's compiled modules. The copies are new, so a build takes them as up to date."""
+    for source in sources:
+        (directory / source.parent).mkdir(parents=True, exist_ok=True)
+        shutil.copy(ROOT / source.with_suffix(SO), directory / source.parent)
+
+
+@pytest.fixture(scope="module")
+def scratch(tmp_path_factory: pytest.TempPathFactory, wheel: Path) -> Path:
+    """The commands of an environment that got the wheel with no compiler, and nothing from pip's cache."""
     directory = tmp_path_factory.mktemp("scratch")
-    venv.create(directory, with_pip=True, symlinks=True)
-    return directory / "bin"
+    venv.create(directory, symlinks=True)
+    commands, packages = directory / "bin", (wheel, "pytest", "redis", "trustme")
+    options = (*CONSTRAINTS, "--no-cache-dir", "--use-pep517")
+    run(
+        commands / "python",
+        *INSTALL,
+        *options,
+        *packages,
+        cwd=directory,
+        PATH=str(commands),
+        CC="no-compiler",
+    )
+    return commands
 
 
 @pytest.mark.slow
-def test_the_wheel_has_the_compiled_modules_and_is_for_this_platform(built: Path) -> None:
-    [wheel] = built.glob("*.whl")
-    with zipfile.ZipFile(wheel) as archive:
-        compiled = {name.partition(".")[0] for name in archive.namelist() if name.endswith(".so")}
+def test_the_wheel_has_the_compiled_modules_and_is_for_manylinux(wheel: Path) -> None:
+    compiled = {name.removesuffix(SO) for name in files_of(wheel) if ".so" in Path(name).suffixes}
     sources = (ROOT / "node").rglob("*.pyx")
     assert compiled == {str(source.relative_to(ROOT).with_suffix("")) for source in sources}
-    python, abi, platform = wheel.stem.split("-")[-3:]
+    python, abi, platforms = wheel.stem.split("-")[-3:]
     assert python == abi == f"cp{sys.version_info.major}{sys.version_info.minor}"
-    assert platform == sysconfig.get_platform().replace("-", "_")
+    assert re.search(rf"manylinux_2_\d+_{platform.machine()}", platforms)
+
+
+@pytest.mark.slow
+def test_pip_builds_the_same_files_from_the_sdist(
+    unpacked: Path, wheel: Path, inputs: dict[Path, set[Path]], tmp_path: Path
+) -> None:
+    """The sdist has every source. Only the shortest module that includes one of our headers is compiled."""
+    sources = [
+        file.relative_to(ROOT) for end in ("pyx", "pxd", "h") for file in ROOT.glob(f"node/**/*.{end}")
+    ]
+    assert [file for file in sources if not (unpacked / file).exists()] == []
+    *_, shortest = (source for source, files in inputs.items() if any(file.suffix == ".h" for file in files))
+    built = unpacked / f"build/lib.{sysconfig.get_platform()}-{sys.implementation.cache_tag}"
+    copy_compiled(inputs.keys() - {shortest}, built)
+    for orphan in (f"node/moved{SO}", "node/moved.py"):
+        (built / orphan).touch()
+    run(sys.executable, "-m", "pip", "wheel", "--quiet", "--no-deps", unpacked, cwd=tmp_path)
+    [from_sdist] = tmp_path.glob("*.whl")
+    assert files_of(from_sdist) == files_of(wheel)
+
+
+@pytest.mark.slow
+def test_modules_of_the_plain_build_serve(
+    unpacked: Path, inputs: dict[Path, set[Path]], tmp_path: Path
+) -> None:
+    """Builds the modules that use each other's declarations, and takes the others from the clone.
+
+    With plain Cython a module also imports what unused inline functions call, which may close a cycle.
+    """
+    mutual = {
+        one
+        for one, other in permutations(inputs, 2)
+        if other.with_suffix(".pxd") in inputs[one] and one.with_suffix(".pxd") in inputs[other]
+    }
+    assert mutual
+    copy_compiled(inputs.keys() - mutual, unpacked)
+    for shortcut in ("translate.py", "effort.py"):
+        (unpacked / "tools/build" / shortcut).unlink()
+    names = ",".join(".".join(source.with_suffix("").parts) for source in mutual)
+    build = ("setup.py", "--quiet", "build_ext", "--inplace", "--only", names)
+    run(sys.executable, *build, cwd=unpacked, SHOAL_PLAIN_BUILD="yes", CFLAGS="-O0 -g0 -fwrapv")
+    scenarios = shutil.copy(WHEEL_SCENARIOS, tmp_path)
+    command = (sys.executable, "-m", "pytest", f"{scenarios}::test_lua_over_tls")
+    assert "1 passed" in run(*command, cwd=tmp_path, PYTHONPATH=str(unpacked))
 
 
 @pytest.mark.slow
 def test_an_installed_shoal_serves_a_cluster(
-    built: Path, scratch: Path, tmp_path: Path, free_port: Callable[[], int]
+    scratch: Path, tmp_path: Path, free_port: Callable[[], int]
 ) -> None:
-    [package] = built.glob("shoal-*.whl")
-    constraints = ("--constraint", str(ROOT / "constraints.txt"))
-    run(scratch / "python", *PIP, *constraints, package, "pytest", "redis", cwd=tmp_path)
     for foreign in ("node", "gossip", "ctl"):  # modules of the user's own, in the folder where they work
         (tmp_path / f"{foreign}.py").write_text("raise SystemExit('the wrong module')\n")
     run(scratch / "shoal-node", "--version", cwd=tmp_path)
@@ -108,8 +186,8 @@ def test_an_installed_shoal_serves_a_cluster(
         "from importlib.resources import files; print((files('ctl.dashboard') / 'page/index.html').is_file())"
     )
     assert run(scratch / "python", "-P", "-c", page, cwd=tmp_path).strip() == "True"
-    (tmp_path / "test_user.py").write_text(USERS_TEST)
-    assert "2 passed" in run(scratch / "pytest", "test_user.py", cwd=tmp_path)
+    scenarios = shutil.copy(WHEEL_SCENARIOS, tmp_path)
+    assert "3 passed" in run(scratch / "pytest", scenarios, cwd=tmp_path, PYTHONPATH=str(tmp_path))
     shape = ("--nodes", "3", "--replicas", "0", "--base-port", str(free_port()), "--yes")
     reported = run(scratch / "shoal", "cluster", "create", *shape, cwd=tmp_path)
     try:
@@ -121,15 +199,13 @@ def test_an_installed_shoal_serves_a_cluster(
             assert client.eval("return redis.call('GET', KEYS[1])", 1, "greeting") == b"hello"
     finally:
         run(scratch / "ctl", "cluster", "destroy", "--yes", cwd=tmp_path)
-    run(scratch / "python", "-m", "pip", "uninstall", "--quiet", "--yes", "shoal", cwd=tmp_path)
 
 
 @pytest.mark.slow
 @pytest.mark.needs("node", "npm", "redis-cli")
-def test_applications_do_their_jobs_through_one_address(built: Path, scratch: Path, tmp_path: Path) -> None:
+def test_applications_do_their_jobs_through_one_address(scratch: Path, tmp_path: Path) -> None:
     project = shutil.copytree(Path(__file__).with_name("applications"), tmp_path / "project")
-    constraints = ("--constraint", str(ROOT / "constraints.txt"))
-    run(scratch / "python", *PIP, *constraints, *built.glob("*.whl"), "pytest", *PACKAGES, cwd=project)
+    run(scratch / "python", *INSTALL, *CONSTRAINTS, *PACKAGES, cwd=project)
     run(
         program("npm"),
         "install",
@@ -145,9 +221,9 @@ def test_applications_do_their_jobs_through_one_address(built: Path, scratch: Pa
 
 @pytest.mark.slow
 @pytest.mark.parametrize("scenarios", SEARCH_PACKAGES)
-def test_search_libraries_do_their_jobs(scenarios: str, built: Path, tmp_path: Path) -> None:
+def test_search_libraries_do_their_jobs(scenarios: str, wheel: Path, tmp_path: Path) -> None:
     project = shutil.copytree(Path(__file__).with_name("applications"), tmp_path / "project")
     venv.create(tmp_path / "venv", symlinks=True)
     python, packages = tmp_path / "venv/bin/python", ("pytest", *SEARCH_PACKAGES[scenarios])
-    run(python, ROOT / "tools/build/install", "--no-compile", *built.glob("*.whl"), *packages, cwd=project)
+    run(python, *INSTALL, wheel, *packages, cwd=project)
     assert "skipped" not in run(python, "-m", "pytest", scenarios, cwd=project)
