@@ -11,7 +11,7 @@ from node.acl.service import Acl
 from node.app.process import CannotStartError
 from node.commands import load_all, load_for_sentinels
 from node.config.file import ConfigFileError, ConfigLine
-from node.dispatch.searches import Searches, Searching
+from node.dispatch.vsim_jobs import Searches, Searching
 from node.engine.command import EngineHandler
 from node.key_migration.restore_jobs import COMMANDS as RESTORES
 from node.key_migration.restore_jobs import RestoreJobs

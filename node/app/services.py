@@ -43,8 +43,8 @@ from node.dispatch.observers import Observers
 from node.dispatch.propagation import PropagationLog
 from node.dispatch.pubsub import PubSub
 from node.dispatch.reservations import Reservations
-from node.dispatch.searches import Searches
 from node.dispatch.tracking import Tracking
+from node.dispatch.vsim_jobs import Searches
 from node.dispatch.watches import Watches
 from node.fanout.scheduler import QueryScheduler
 from node.fanout.service import FanoutQueries

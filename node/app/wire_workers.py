@@ -15,11 +15,11 @@ from node.config.directive import ConfigError
 from node.config.file import StartupConfig
 from node.config.kinds import AUTO
 from node.config.limits import replica_output_limit
-from node.dispatch.exclusion import exclusive_count, exclusive_ns, reset_exclusive_times
 from node.observe.info import Derived, Fields, Info, Of, Size
+from node.workers.exclusion import exclusive_count, exclusive_ns, reset_exclusive_times
 
 if TYPE_CHECKING:
-    from node.net.workers import Workers
+    from node.net.worker_loops import Workers
 
 DEFAULT = "SHOAL_WORKER_THREADS"
 BEHIND_BYTES = 8 << 20
@@ -50,7 +50,7 @@ def wire_workers(services: Services, count: int) -> None:
     """To be called when the main thread's dispatcher is complete. Raises CannotStartError."""
     if count == 1:
         return
-    from node.net.workers import Workers
+    from node.net.worker_loops import Workers
 
     try:
         workers = services.loop.threads = Workers(services.loop, count)

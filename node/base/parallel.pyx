@@ -2,7 +2,7 @@
 """What all compiled code needs to know about worker threads. docs/architecture.md, "Worker threads", has the design.
 
 `is_parallel` is True while workers may run at the same time. It is False while one thread runs alone: always
-without workers, and else between `begin_exclusive` and `end_exclusive` (`node.dispatch.exclusion`). It changes
+without workers, and else between `begin_exclusive` and `end_exclusive` (`node.workers.exclusion`). It changes
 only while all other threads are stopped. Every lock here is skipped while it is False.
 
 The *node's lock* guards all that is neither data nor a worker's own: clients' buffers, subscriptions, timers,

@@ -30,7 +30,7 @@ cdef enum:  # the events of a socket that the loop waits for; hang-ups are notic
     MUTED = 4  # no event is reported for now, not even a hang-up
 
 
-cdef struct Load:  # of a client on its worker, in one round of balancing: see node.net.workers
+cdef struct Load:  # of a client on its worker, in one round of balancing: see node.net.worker_loops
     int64_t round
     int64_t busy_ns, waited_ns
     int rival  # the worker that it last waited for

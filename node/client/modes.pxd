@@ -30,7 +30,7 @@ cdef struct Transaction:  # the requests queued since MULTI
     bint is_cross_slot
     bint ignores_watch  # it only frames one command of a proxy's client, whose WATCH goes on
     bint was_reserved  # see node.dispatch.reservations
-    # With worker threads: see node.dispatch.claims
+    # With worker threads: see node.dispatch.lock_set
     Buffer slots
     bint runs_alone
 

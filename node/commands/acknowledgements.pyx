@@ -11,10 +11,10 @@ from node.base.borrowed cimport member_of
 from node.base.parallel cimport is_parallel
 from node.dispatch.call cimport Call, server_handler
 from node.dispatch.dispatcher cimport Dispatcher
-from node.dispatch.exclusion cimport COMMAND
 from node.engine.core.numbers cimport parse_integer
 from node.replication.reader cimport StreamReader
 from node.replication.sender cimport Sender
+from node.workers.exclusion cimport COMMAND
 
 from node.commands.cluster_access import ClusterAccess
 from node.commands.replication import configure_link

@@ -19,22 +19,22 @@ from node.base.state cimport (
 )
 from node.client.client cimport Client
 from node.client.modes cimport NO_SLOT, Transaction
-from node.dispatch.exclusion cimport COMMAND, EVICTION, MODE, SCRIPT
 from node.dispatch.reservations cimport reserves_for_writing
 from node.engine.core.buffer cimport append
 from node.engine.core.memory cimport counted_bytes
 from node.engine.core.records cimport TIMED, expiry_of
-from node.engine.keyspace.slots cimport SLOTS
-from node.engine.request cimport Located
-from node.engine.permissions cimport Patterns
 from node.engine.core.table cimport record_at
+from node.engine.keyspace.slots cimport SLOTS
+from node.engine.permissions cimport Patterns
+from node.engine.request cimport Located
 from node.registry.command cimport (
     ALLOW_BUSY, DENYOOM, EXEC, LOADING, MAY_REPLICATE, MOVE_OR_COPY, MULTI, NO_ASYNC_LOADING, NO_AUTH, NO_MULTI, PING, PUBSUB,
     READONLY, RESERVE, SCRIPTING, STALE, SUBSCRIPTION, WATCH, WRITE,
 )
+from node.workers.exclusion cimport COMMAND, EVICTION, MODE, SCRIPT
 
 from node.client.transaction import as_one
-from node.dispatch.exclusion import briefly_alone
+from node.workers.exclusion import briefly_alone
 
 
 cdef extern from "Python.h":

@@ -12,7 +12,7 @@ from node.base.parallel cimport this_thread
 from node.base.quoting cimport QUOTED_BYTES_MAX, write_quoted
 from node.dispatch.call cimport Call
 from node.dispatch.dispatcher cimport Dispatcher
-from node.dispatch.slot_locks cimport locks_of
+from node.workers.slot_locks cimport locks_of
 
 cdef enum:
     ARGUMENTS_MAX = 32

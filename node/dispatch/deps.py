@@ -8,7 +8,7 @@ from typing import Any, NamedTuple, Protocol
 from node.client.blocks import Block
 from node.client.client import Client
 from node.client.registry import Clients
-from node.dispatch.claims import Reach
+from node.dispatch.lock_set import Reach
 from node.dispatch.reservations import Reservations
 from node.registry.command import Command
 

@@ -13,8 +13,8 @@ from node.client.topics cimport Topic
 from node.dispatch.blocking cimport Blocking, Waiter
 from node.dispatch.call cimport Call
 from node.dispatch.checks cimport Checks
-from node.dispatch.claims cimport Claims
 from node.dispatch.effects cimport Effects
+from node.dispatch.lock_set cimport Claims
 from node.dispatch.observers cimport Observers
 from node.dispatch.propagation cimport PropagationLog
 from node.engine.core.blob cimport Blob

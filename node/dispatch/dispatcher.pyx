@@ -10,7 +10,7 @@ other client's command runs in between, none blocks, and all changes are propaga
 The path needs no GIL (`node.base.borrowed`). What is declared `with gil` takes it, for a command written in
 Python or for an unusual answer.
 
-Each worker thread has a dispatcher of its own. It claims what a request needs first (claims.pyx), and takes the
+Each worker thread has a dispatcher of its own. It claims what a request needs first (lock_set.pyx), and takes the
 node's lock only for steps that touch what all threads share. Services know only the main thread's dispatcher.
 """
 
@@ -28,8 +28,7 @@ from node.client.topics cimport Interest, unpin
 from node.dispatch.blocking cimport make_ready, next_ready
 from node.dispatch.call cimport NOT_LOCATED, Serve, borrow_client, borrow_command
 from node.dispatch.checks cimport ADMITTED, DEFERRED, POSTPONED, REJECTED, TAKEN
-from node.dispatch.claims cimport GRANTED, STOPPED, add_to_claim
-from node.dispatch.exclusion cimport COMMAND, is_brief, stop_for_main
+from node.dispatch.lock_set cimport GRANTED, STOPPED, add_to_claim
 from node.engine.core.blob cimport is_in_blob
 from node.engine.core.buffer cimport KEPT_BYTES, Buffer, append, clear, close
 from node.engine.core.memory cimport resized
@@ -37,12 +36,13 @@ from node.engine.core.numbers cimport parse_integer
 from node.engine.request cimport BULK_FRAME_BYTES
 from node.registry.command cimport BLOCKING, CLIENT, EXEC, MAY_REPLICATE, READONLY, SELECT, WRITE, Command
 from node.resp.request cimport COMPLETE, INCOMPLETE, parse
+from node.workers.exclusion cimport COMMAND, is_brief, stop_for_main
 
 from contextlib import contextmanager
 from functools import partial
 
 from node.base.errors import CommandError
-from node.dispatch.exclusion import briefly_alone
+from node.workers.exclusion import briefly_alone
 from node.observe.redaction import WITH_SECRETS
 from node.dataset.value_types import type_name
 

@@ -13,7 +13,7 @@ its replies before it has written all its requests.
 **A hang-up** does not cancel requests that a single Redis would have run by then. A client that waits only for the
 server's own work stays until that is done and its input has been served. If its socket was reset, its replies are dropped.
 
-**With worker threads** (workers.pyx), a worker polls each client's socket, and gives up the node's lock while it
+**With worker threads** (worker_loops.pyx), a worker polls each client's socket, and gives up the node's lock while it
 receives or sends. The main thread may serve any client while it runs alone. Whichever worker ends a turn sends to the
 replicas, so their sockets are used only with the lock.
 """
@@ -30,17 +30,17 @@ from node.client.client cimport MUTED, READABLE, WRITABLE
 from node.client.held cimport drop_held, release_held
 from node.client.output cimport move_output, view_output
 from node.client.queue cimport Queue, dequeue, enqueue, queue_length
-from node.dispatch.exclusion cimport BACKGROUND
 from node.engine.core.blob cimport Blob, consume, expect_bytes, lend_buffer
 from node.engine.core.buffer cimport Buffer, append, close as close_buffer, reserve
 from node.engine.core.memory cimport resized
 from node.net.streams cimport Stream, Trunk
 from node.net.system cimport (
-    EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLL_CTL_MOD, EPOLLEXCLUSIVE, EPOLLIN, EPOLLONESHOT, EPOLLOUT, EPOLLRDHUP,
-    close_poller, open_poller, poll_for, receive_bytes, send_corked, send_parts,
+    EPOLLEXCLUSIVE, EPOLLIN, EPOLLONESHOT, EPOLLOUT, EPOLLRDHUP, EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLL_CTL_MOD, close_poller,
+    open_poller, poll_for, receive_bytes, send_corked, send_parts,
 )
 from node.resp.request cimport Parser, completes_long_request, is_ending, missing_bytes
 from node.tls.openssl cimport CAPACITY_BYTES_MIN, SslHandle, receive as receive_tls, send_all as send_tls, send_encrypted
+from node.workers.exclusion cimport BACKGROUND
 
 
 cdef extern from "<sys/ioctl.h>" nogil:

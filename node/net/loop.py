@@ -26,7 +26,7 @@ from node.net.idleness import Idleness
 from node.net.turns import Turns
 
 if TYPE_CHECKING:  # a node with one thread does not load it
-    from node.net.workers import Workers
+    from node.net.worker_loops import Workers
 
 PARK_AFTER_S = 0.5
 

@@ -14,7 +14,7 @@ before it polls: no client is served twice before all are served once.
 Turns run without the GIL. It is taken for what is written in Python: some commands, the hooks, accepting and
 closing a connection.
 
-Each worker thread (workers.pyx) runs turns too. The main thread lets them work while it waits in its epoll, and runs
+Each worker thread (worker_loops.pyx) runs turns too. The main thread lets them work while it waits in its epoll, and runs
 alone at all other times. If that lasts for longer than a slice, it *stands in* for them: it serves their sockets itself.
 """
 
@@ -30,18 +30,18 @@ from node.base.platform cimport close_alarm, create_alarm, reset_alarm, ring_ala
 from node.client.client cimport MUTED, READABLE
 from node.client.queue cimport dequeue, enqueue, has_items, queue_length
 from node.dispatch.dispatcher cimport Dispatcher
-from node.dispatch.exclusion cimport BACKGROUND, COMMAND, REPLICATION, Reason, begin_exclusive, charge_to, end_exclusive
 from node.dispatch.propagation cimport Unwritten
 from node.engine.core.memory cimport is_exhausted
 from node.net.source cimport Source
 from node.net.streams cimport Stream
 from node.net.system cimport (
-    EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLLERR, EPOLLHUP, EPOLLIN, EPOLLOUT, EPOLLRDHUP, epoll_wait, list_polled, poll_for,
+    EPOLLERR, EPOLLHUP, EPOLLIN, EPOLLOUT, EPOLLRDHUP, EPOLL_CTL_ADD, EPOLL_CTL_DEL, epoll_wait, list_polled, poll_for,
     poller_descriptor, pollfd,
 )
 from node.registry.command cimport Command
+from node.workers.exclusion cimport BACKGROUND, COMMAND, REPLICATION, Reason, begin_exclusive, charge_to, end_exclusive
 
-from node.dispatch.exclusion import briefly_alone
+from node.workers.exclusion import briefly_alone
 
 cdef enum:
     PUSHES_NS = MS

@@ -1,7 +1,7 @@
 from node.client.blocks import Block
 from node.client.client import Client
-from node.dispatch.claims import Reach
 from node.dispatch.deps import RemoteSubscribers, ScriptSource
+from node.dispatch.lock_set import Reach
 from node.scripting.libraries import FunctionLibraries
 from node.scripting.scripts import ScriptCache
 from node.scripting.supervision import ScriptSupervisor

@@ -6,8 +6,8 @@ This is the part of `node.scripting.service.Scripting` that every run passes. Co
 
 from node.base.clock cimport now_ns
 from node.base.parallel cimport is_parallel, lock_node, unlock_node
-from node.dispatch.claims cimport ANY_KEYS, DECLARED_KEYS, UNKNOWN
 from node.dispatch.dispatcher cimport Dispatcher
+from node.dispatch.lock_set cimport ANY_KEYS, DECLARED_KEYS, UNKNOWN
 from node.engine.core.numbers cimport parse_integer
 from node.registry.command cimport DENYOOM, MAY_REPLICATE, READONLY, SCRIPTING, STALE, WRITE
 from node.scripting.lua.bridge cimport NO_LIBRARY, Bridge, Job

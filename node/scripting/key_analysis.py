@@ -1,7 +1,7 @@
 """Finds out from a script's text whether it can touch only the keys that it declares.
 
 Worker threads run such scripts side by side. Any other script may need a slot that another one holds, so only
-one of those runs at a time (node.dispatch.slot_locks). The answer errs on that side: every `redis.call` must
+one of those runs at a time (node.workers.slot_locks). The answer errs on that side: every `redis.call` must
 name its command literally, and every key must be `KEYS[…]` or a local variable that is never anything else.
 
 It also finds out whether a script may use the result of a command, and errs on the side of yes.

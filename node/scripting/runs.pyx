@@ -7,7 +7,7 @@ may change the client's database and protocol; both are restored after. `node.sc
 scripts that run for long.
 
 On a worker thread, a script that may touch any key uses the main thread's dispatcher and Lua state, which it has to
-itself by its token (`node.dispatch.slot_locks`). So it can stop the other workers at any command, and go on as if there
+itself by its token (`node.workers.slot_locks`). So it can stop the other workers at any command, and go on as if there
 were none.
 
 Source: https://redis.io/docs/interact/programmability/, "Read-only scripts"; lua-api, "Script flags".
@@ -22,7 +22,6 @@ from node.base.state cimport AOF_FAILED, FEW_REPLICAS, OUT_OF_MEMORY, REPLICA, S
 from node.client.modes cimport NO_SLOT
 from node.dispatch.call cimport borrow_command
 from node.dispatch.checks cimport REJECTED, SERVED
-from node.dispatch.exclusion cimport SCRIPT, begin_exclusive, end_exclusive
 from node.dispatch.propagation cimport TO_ALL
 from node.engine.core.buffer cimport close, reserve
 from node.engine.core.doubles cimport DOUBLE_BYTES_MAX
@@ -30,6 +29,7 @@ from node.engine.core.numbers cimport parse_integer
 from node.registry.command cimport ANYWHERE, DENYOOM, FANOUT, MAY_REPLICATE, NOSCRIPT, PUBSUB, SESSION, STALE, WRITE, Command
 from node.scripting.lua.api cimport State, lua
 from node.scripting.lua.replies cimport argument_at
+from node.workers.exclusion cimport SCRIPT, begin_exclusive, end_exclusive
 
 from node.base.errors import CommandError
 

@@ -26,12 +26,12 @@ from node.client.client import Client
 from node.config.table import BUSY_REPLY_THRESHOLD
 from node.context import NodeContext
 from node.dispatch.dispatcher import Dispatcher
-from node.dispatch.exclusion import Reason, briefly_alone
 from node.dispatch.propagation import PropagationLog
 from node.registry.command import Command
 from node.registry.registry import CommandTable
 from node.resp.encode import RESP2, RESP3
 from node.scripting.runs import ENDED, Run, ScriptCalls
+from node.workers.exclusion import Reason, briefly_alone
 
 LOAD_TIMEOUT_S = 0.5
 _POLL_NS = 5_000_000  # between two checks for other clients' requests

@@ -237,7 +237,7 @@ def test_a_crash_in_a_worker_thread_is_reported(node_with):
     assert node.exit_status() == -signal.SIGSEGV
     shown = thread if IS_LINUX else r"\d+"  # only Linux has such ids
     assert re.search(rf"Process: {pid}, thread {shown}\n", node.logged())
-    assert "/net/workers." in node.logged().partition("C stack")[2]
+    assert "/net/worker_loops." in node.logged().partition("C stack")[2]
 
 
 def test_a_crash_in_a_saving_child_is_reported_and_the_node_continues(node_with):

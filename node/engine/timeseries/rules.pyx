@@ -9,7 +9,7 @@ A rule keeps the state of its open bucket, which is the latest that has had a sa
 makes it compute the affected buckets again from the source. Replicas get the commands, and do the same.
 
 Outside a cluster, the other series may be in a slot that a worker thread does not hold. A single request is then
-left to the main thread; transactions and scripts run alone while there is such a link (node.dispatch.claims).
+left to the main thread; transactions and scripts run alone while there is such a link (node.dispatch.lock_set).
 """
 
 from libc.math cimport isnan
@@ -21,8 +21,8 @@ from node.engine.core.records cimport TIMED, expiry_of
 from node.engine.core.table cimport hash_of, record_at
 from node.engine.request cimport Located
 from node.engine.timeseries.buckets cimport (
-    COUNT, COUNT_NAN, NO_TIME, STD_P, TWA, VAR_S, Bucket, add_samples, aggregate, begin_bucket, bucket_last, bucket_start, has_samples,
-    later, loses_digits,
+    COUNT, COUNT_NAN, NO_TIME, STD_P, TWA, VAR_S, Bucket, add_samples, aggregate, begin_bucket, bucket_last, bucket_start,
+    has_samples, later, loses_digits,
 )
 from node.engine.timeseries.labels cimport is_same
 from node.engine.timeseries.ranges cimport (

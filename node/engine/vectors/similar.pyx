@@ -5,7 +5,7 @@ A small set is scanned linearly, which is exact and no slower than the graph, un
 members are enough. A filter is evaluated only for members that are near enough to be in the result.
 
 Most searches take less time than handing them to a thread. A search that may take long runs in a thread
-(shared.pyx) while its client is blocked: `vsim` leaves a `Task`, and node/dispatch/searches.py takes it as a
+(shared.pyx) while its client is blocked: `vsim` leaves a `Task`, and node/dispatch/vsim_jobs.py takes it as a
 `LongSearch` and assigns it a thread.
 
 Source: Redis 8's page of the command, and its replies.
@@ -22,13 +22,14 @@ from node.engine.core.doubles cimport parse_double
 from node.engine.core.memory cimport allocate
 from node.engine.core.numbers cimport parse_integer
 from node.engine.core.records cimport big_value, key_bytes, key_of
-from node.engine.request cimport MISSING, FAILED, Key, Request
 from node.engine.core.values cimport Value, release, shared
+from node.engine.request cimport FAILED, MISSING, Key, Request
 from node.engine.vectors.common cimport Given, close_given, fits, make_point, read_given, read_vector_set
 from node.engine.vectors.filter cimport Filter, close_filter, is_met, read_filter
 from node.engine.vectors.nodes cimport Graph, Node, Point, attributes_of, node_at, restore
 from node.engine.vectors.search cimport (
-    Condition, Search, descend, begin_layer, begin_scan, close_search, distance_in, finish, follow, forget_search, position_in, scan,
+    Condition, Search, begin_layer, begin_scan, close_search, descend, distance_in, finish, follow, forget_search, position_in,
+    scan,
 )
 from node.engine.vectors.shared cimport begin_shared, end_shared, enter_graph, leave_graph, let_change
 from node.engine.vectors.threads cimport Threads, Work

@@ -15,10 +15,12 @@ from libc.string cimport memset, strlen
 from node.base.borrowed cimport raise_pending
 from node.base.clock cimport now_ns
 from node.base.parallel cimport is_parallel, lock_node, this_thread, unlock_node
-from node.dispatch.exclusion cimport allow_brief
+from node.engine.core.buffer cimport clear, close as close_buffer
+from node.engine.core.doubles cimport DOUBLE_BYTES_MAX
+from node.engine.core.memory cimport allocate, free
 from node.scripting.lua.api cimport (
     ARGV, BIG_NUMBER, COUNT_KILOBYTES, COUNT_REST, DOUBLE, ENVIRONMENT, ERR, ERROR_REPLY, EXPLAIN, GLOBALS, IS_COUNTED, KEYS,
-    LIBRARIES, LONG, MAP, OK, PERFORM, REGISTRY, SCRIPT_GLOBALS, SCRIPTS, SET, VERBATIM_STRING, WRAPPED, Hook, Kept, define,
+    LIBRARIES, LONG, MAP, OK, PERFORM, REGISTRY, SCRIPTS, SCRIPT_GLOBALS, SET, VERBATIM_STRING, WRAPPED, Hook, Kept, define,
     fail_with, host_of, lua, need_stack, pop, push_field, push_kept,
 )
 from node.scripting.lua.basics cimport define_basics
@@ -27,9 +29,7 @@ from node.scripting.lua.heap cimport free_spare, reallocate
 from node.scripting.lua.json cimport push_cjson
 from node.scripting.lua.msgpack cimport push_cmsgpack
 from node.scripting.lua.replies cimport TOO_DEEP, TOO_LONG, argument_at, push_error, push_reply, write_reply
-from node.engine.core.buffer cimport clear, close as close_buffer
-from node.engine.core.doubles cimport DOUBLE_BYTES_MAX
-from node.engine.core.memory cimport allocate, free
+from node.workers.exclusion cimport allow_brief
 
 cdef enum:
     BY_COUNT = 8  # the mask of the count hook

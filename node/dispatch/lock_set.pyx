@@ -1,7 +1,7 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """What a worker must have before it runs a request beside other workers: the locks of the request's slots.
 
-A request that may touch anything else is left to the main thread, which runs it alone (exclusion.pyx).
+A request that may touch anything else is left to the main thread, which runs it alone (`node.workers.exclusion`).
 
 Short pipelined requests form a *batch*. Their slots are locked together, which lets the worker prefetch their
 keys, and are unlocked together. A worker appends its changes to the node's log before it unlocks their slots, so the
@@ -18,13 +18,13 @@ from node.base.state cimport ASYNC_LOADING, BUSY, IMPORT_MODE, LOADING, PAUSED, 
 from node.client.modes cimport NO_SLOT
 from node.client.topics cimport Interest
 from node.dispatch.checks cimport SERVED
-from node.dispatch.exclusion cimport COMMAND, MODE, SCRIPT, SLOW_REPLICA, must_stop
 from node.dispatch.propagation cimport Sink
-from node.dispatch.slot_locks cimport give_token, lock_slots, locks_of, prefetch_lock, take_token, try_slot, unlock_slots
 from node.dispatch.watches cimport watched_slot
 from node.engine.core.buffer cimport append, clear, close
 from node.engine.timeseries.value cimport rules_cross_slots
 from node.registry.command cimport ADMIN, EXEC, READONLY
+from node.workers.exclusion cimport COMMAND, MODE, SCRIPT, SLOW_REPLICA, must_stop
+from node.workers.slot_locks cimport give_token, lock_slots, locks_of, prefetch_lock, take_token, try_slot, unlock_slots
 
 cdef enum:
     MODES = LOADING | ASYNC_LOADING | PAUSED | BUSY | IMPORT_MODE | SLOTS_HELD  # in which no request runs in parallel

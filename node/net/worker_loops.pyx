@@ -2,7 +2,7 @@
 """Worker threads. Each runs turns (turns.pyx) for its share of the clients, with an epoll and a dispatcher of its own.
 
 A worker holds the node's lock during its turn, and gives it up for system calls on sockets and for commands
-(`node.dispatch.claims`). It stops between two requests when another thread wants to run alone.
+(`node.dispatch.lock_set`). It stops between two requests when another thread wants to run alone.
 
 The main thread then serves no ordinary client. It runs trio's tasks and the hooks, and the requests that the
 workers leave to it. A worker wakes it when the hooks are due. In a cluster it also waits for them if they are
@@ -19,11 +19,11 @@ from node.base.borrowed cimport count_in, is_instance, item_at, length_of
 from node.base.clock cimport now_ns
 from node.base.parallel cimport become_worker, give_node_lock, take_node_lock, worker_count
 from node.client.client cimport Client, Load
-from node.dispatch.exclusion cimport IDLE, PAUSED, end_work, must_stop, resume_work, set_activity, statuses, stop_for_main
-from node.dispatch.slot_locks cimport Locks
 from node.engine.core.memory cimport is_exhausted
 from node.net.system cimport epoll_wait
 from node.net.turns cimport EVENTS_MAX, HOOKS_MS, SLICE_NS, WORKERS_HOOKS_MS, Turns, wall_ms
+from node.workers.exclusion cimport IDLE, PAUSED, end_work, must_stop, resume_work, set_activity, statuses, stop_for_main
+from node.workers.slot_locks cimport Locks
 
 import signal
 from threading import Thread

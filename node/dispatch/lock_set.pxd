@@ -1,4 +1,4 @@
-"""See claims.pyx."""
+"""See lock_set.pyx."""
 
 from node.base.clock cimport Clock
 from node.base.parallel cimport CACHE_LINE_BYTES, Thread
@@ -7,8 +7,8 @@ from node.client.client cimport Client
 from node.client.modes cimport Transaction
 from node.dispatch.call cimport Call
 from node.dispatch.effects cimport Effects
-from node.dispatch.slot_locks cimport Locks
 from node.engine.core.buffer cimport Buffer
+from node.workers.slot_locks cimport Locks
 
 cdef enum:  # results of a claim, beside the reasons for leaving the request to the main thread (`Reason`)
     GRANTED = 0

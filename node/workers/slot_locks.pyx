@@ -12,7 +12,7 @@ takes the one *token*, and counts as having waited for longer than anybody else.
 from node.base.atomics cimport exchange_int, peek_int, poke_int, relax, release_byte
 from node.base.clock cimport now_ns
 from node.base.parallel cimport THREADS_MAX, announce_change, lock_node, unlock_node, wait_for_change
-from node.dispatch.exclusion cimport PAUSED, RUNNING, must_stop, set_activity
+from node.workers.exclusion cimport PAUSED, RUNNING, must_stop, set_activity
 
 cdef enum:
     SPINS = 512  # about as long as a batch of short commands takes
