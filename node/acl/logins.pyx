@@ -35,15 +35,15 @@ cdef class Logins:
             self.login_failed(client, name, command)
             return False
         self.become(client, user, True)
-        if client.db.readable is not None:  # in a cluster, the node may have to ask others for the client
-            client.secret = password
+        if client.db.cluster_enabled():  # in a cluster, the node may have to ask others for the client
+            client.plain_password = password
         if not user.no_password:
-            client.password = matching[0]  # one object for all its clients
-            user.logins[client.password] = self._now.now_ms, client
+            client.password_hash = matching[0]  # one object for all its clients
+            user.logins[client.password_hash] = self._now.now_ms, client
         return True
 
     cpdef become(self, Client client, user, bint logged_in):
-        client.user, client.password, client.secret, client.authenticated = user.name, b"", None, logged_in
+        client.user, client.password_hash, client.plain_password, client.authenticated = user.name, b"", None, logged_in
         client.restrict(user)
         if logged_in:
             client.trust()

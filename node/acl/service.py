@@ -391,8 +391,8 @@ class Acl(Logins):
         """
         found: dict[bytes, list[Client]] = {known: [] for known in user.passwords}
         for client in self._clients_of(user.name):
-            if client.password and not client.is_replica:
-                found.setdefault(client.password, []).append(client)
+            if client.password_hash and not client.is_replica:
+                found.setdefault(client.password_hash, []).append(client)
         return found
 
     def _clients_of(self, name: bytes) -> list[Client]:

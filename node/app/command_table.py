@@ -11,7 +11,7 @@ from node.acl.service import Acl
 from node.app.process import CannotStartError
 from node.commands import load_all, load_for_sentinels
 from node.config.file import ConfigFileError, ConfigLine
-from node.dispatch.vsim_jobs import Searches, Searching
+from node.dispatch.vsim_jobs import VsimHandler, VsimJobs
 from node.engine.command import EngineHandler
 from node.key_migration.restore_jobs import COMMANDS as RESTORES
 from node.key_migration.restore_jobs import RestoreJobs
@@ -51,7 +51,7 @@ def command_table(
         if command.name in RESTORES:
             command.run = RestoreHandler(by_type[RestoreJobs], by_type[AccessRecorder], command)
         elif command.spec.waits:
-            command.run = Searching(by_type[Searches], command)
+            command.run = VsimHandler(by_type[VsimJobs], command)
     acl.bind(table)
     if renames := lines.get("rename-command", ()):
         _rename(table, renames)

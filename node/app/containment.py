@@ -29,7 +29,7 @@ from node.dispatch.dispatcher import Dispatcher
 from node.dispatch.propagation import PropagationLog
 from node.formats.rdb.value import dump_payload
 from node.net.listen import Listener
-from node.net.loop import Source
+from node.net.loop import EventSource
 from node.net.tcp_ports import Handshake
 from node.registry.command import Command
 from node.registry.spec import Flag
@@ -85,7 +85,7 @@ class Containment:
     def propagation_failed(self, error: Exception) -> None:
         self._errors.stop(error, "while propagating changes")
 
-    def source_failed(self, error: Exception, source: Source | Client) -> None:
+    def source_failed(self, error: Exception, source: EventSource | Client) -> None:
         """The event loop was serving `source`; all code that ran for it has been unwound."""
         if isinstance(source, Handshake):  # its connection may have replaced it
             source = self._loop.source(source.socket.fileno()) or source

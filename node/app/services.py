@@ -44,7 +44,7 @@ from node.dispatch.propagation import PropagationLog
 from node.dispatch.pubsub import PubSub
 from node.dispatch.reservations import Reservations
 from node.dispatch.tracking import Tracking
-from node.dispatch.vsim_jobs import Searches
+from node.dispatch.vsim_jobs import VsimJobs
 from node.dispatch.watches import Watches
 from node.fanout.scheduler import QueryScheduler
 from node.fanout.service import FanoutQueries
@@ -357,7 +357,7 @@ class Services:
             self.cluster.on_note[NOTES] = lambda sender, note: (
                 self.acceptor.confirm(note) if note.startswith(LINKS) else exchange().received(sender, note)
             )
-        self.searches = Searches(self.config, self.clients, self.loop.end_turn)
+        self.searches = VsimJobs(self.config, self.clients, self.loop.end_turn)
         core = None if self.cluster is None else self.cluster.core
         scheduler = QueryScheduler(
             self.context, is_alone=lambda: not runs_in_parallel() and StateFlag.BUSY not in self.server_state

@@ -33,8 +33,8 @@ def wire_serving(services: Services) -> None:
     services.clients.on_pause.append(services.replication.choose_expiry)
     replicas = services.replication.primary.replicas
     services.loop.before_sleep.append(lambda: services.cron.turn_ended(replicas.ack_count))
-    services.loop.now_and_then.append(services.cron.keep_up)
-    services.loop.after_guest_due.append(services.cron.after_heartbeat)
+    services.loop.periodic_hooks.append(services.cron.keep_up)
+    services.loop.after_bus_due.append(services.cron.after_heartbeat)
     services.replication.on_role_change.append(services.cron.stir)
     services.cron.every_second += [services.server.tend, services.replication.every_second]
     services.cron.every_round.append(services.saving.tick)

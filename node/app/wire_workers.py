@@ -66,7 +66,7 @@ def wire_workers(services: Services, count: int) -> None:
 
 
 def _follow_node_timeout(services: Services, timeout_ms: int) -> None:
-    services.loop.patience_ms = max(1, timeout_ms // 4)
+    services.loop.hooks_timeout_ms = max(1, timeout_ms // 4)
 
 
 def _follow_replicas(services: Services) -> None:

@@ -21,7 +21,7 @@ cdef struct Count:  # what a thread has yet to add to a counter
 
 cdef struct Thread:
     int number
-    bint holds_lock  # the node's
+    bint holds_node_lock  # the node's
     bint has_pushed  # a message to a client, in its current request
     uint64_t random  # the state of a generator; never 0
     int count_total
@@ -61,7 +61,7 @@ cdef inline void unlock(Mutex* mutex) noexcept nogil:
         pthread_mutex_unlock(mutex)
 
 
-cdef inline void lock_node() noexcept nogil:
+cdef inline void ensure_node_lock() noexcept nogil:
     """Takes the node's lock, unless the thread has it. It must not hold the GIL otherwise."""
     if is_parallel:
         take_node_lock()

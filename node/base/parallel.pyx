@@ -91,24 +91,24 @@ cdef void acquire(Mutex* mutex) noexcept nogil:
 
 cdef void take_node_lock() noexcept nogil:
     cdef Thread* thread = this_thread()
-    if not thread.holds_lock:
+    if not thread.holds_node_lock:
         acquire(&_node.mutex)
-        thread.holds_lock = True
+        thread.holds_node_lock = True
 
 
 cdef void give_node_lock() noexcept nogil:
     cdef Thread* thread = this_thread()
-    if thread.holds_lock:
-        thread.holds_lock = False
+    if thread.holds_node_lock:
+        thread.holds_node_lock = False
         pthread_mutex_unlock(&_node.mutex)
 
 
 def with_node_lock(work, *args):
     """Calls `work` for a handler or a script, which may not be holding the node's lock."""
-    if not is_parallel or this_thread().holds_lock:
+    if not is_parallel or this_thread().holds_node_lock:
         return work(*args)
     with nogil:
-        lock_node()
+        ensure_node_lock()
     try:
         return work(*args)
     finally:
@@ -122,7 +122,7 @@ def without_node_lock(work):
         return work()
     finally:
         with nogil:
-            lock_node()
+            ensure_node_lock()
 
 
 cdef bint wait_for_change(int64_t until_ns) noexcept nogil:

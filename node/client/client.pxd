@@ -6,7 +6,7 @@ from libc.stdint cimport int64_t
 from node.base.clock cimport Clock
 from node.base.counters cimport Counters
 from node.client.blocks cimport Block
-from node.client.held cimport Batch, Held
+from node.client.held cimport HeldOutput, ReplyBatch
 from node.client.modes cimport Tracked, Transaction
 from node.client.output cimport Output, iovec
 from node.client.queue cimport Queue
@@ -30,7 +30,7 @@ cdef enum:  # the events of a socket that the loop waits for; hang-ups are notic
     MUTED = 4  # no event is reported for now, not even a hang-up
 
 
-cdef struct Load:  # of a client on its worker, in one round of balancing: see node.net.worker_loops
+cdef struct ClientLoad:  # of a client on its worker, in one round of balancing: see node.net.worker_loops
     int64_t round
     int64_t busy_ns, waited_ns
     int rival  # the worker that it last waited for
@@ -40,7 +40,7 @@ cdef struct Load:  # of a client on its worker, in one round of balancing: see n
 cdef class Client
 
 
-cdef class Host:
+cdef class ClientLoop:
     cdef Clock clock
     cdef Counters stats
     cdef public object server
@@ -49,7 +49,7 @@ cdef class Host:
     cdef Queue resumed
     cdef Queue with_input  # the clients whose streams have events
     cdef Queue deferred  # what the workers have left to the main thread
-    cdef Batch* holding  # of this turn, or NULL
+    cdef ReplyBatch* holding  # of this turn, or NULL
     cdef bint is_parked
     cdef readonly int number  # of its thread
 
@@ -63,7 +63,7 @@ cdef class Host:
 cdef class Client:
     # Identity
     cdef readonly int64_t id
-    cdef public bytes address, local_address, name, lib_name, lib_version, user, password
+    cdef public bytes address, local_address, name, lib_name, lib_version, user, password_hash
     cdef public bint over_tls, authenticated
     cdef readonly PermissionCache permissions  # of a restricted user, else None
     cdef public int64_t created_ms, last_seen_ms  # steady time
@@ -74,10 +74,10 @@ cdef class Client:
     cdef public bint moves_slots  # another node's link for a slot migration: client limits do not apply
     cdef public bint is_loader  # replays a file: its commands are not counted, observed or propagated
     cdef public bint monitors
-    cdef readonly bint is_link  # this node forwards requests on it, and its input is replies: see node.proxy.link
+    cdef readonly bint is_link  # this node forwards requests on it, and its input is replies: see node.proxy.forwarding.link
     cdef public int64_t origin_id  # for the far end of a link: the ID of the client whose requests it runs; else 0
     cdef public object proxy  # its `Forwarder` (node.dispatch.checks) if it came by a proxy port; else None
-    cdef public bytes secret  # for such a client: its password, with which it logs in at other nodes; or None
+    cdef public bytes plain_password  # in a cluster, to log in at other nodes on its behalf; or None
     cdef public bint watches_remotely, blocks_remotely  # at another node
     cdef public object intercept, intercept_many, on_close
     # What it has asked for
@@ -111,12 +111,12 @@ cdef class Client:
     cdef bint holds_reply  # the reply that ends the block belongs to a write in the durable mode
     cdef public bint closing  # no further request is run
     # Its connection
-    cdef Host host  # the main thread's loop
-    cdef Host worker  # the loop that polls its socket and has it in its queues
-    cdef int deferral  # why the main thread has to serve it next (`Reason`); 0: it does not
+    cdef ClientLoop main_loop
+    cdef ClientLoop worker  # the loop that polls its socket and has it in its queues
+    cdef int deferral  # why the main thread has to serve it next (`ExclusiveReason`); 0: it does not
     cdef bint is_stopped  # its worker has to resume it before it serves its events
     cdef str close_reason  # not None: the main thread has to close it
-    cdef Load load
+    cdef ClientLoad load
     cdef bint has_unread  # TLS holds input of which the socket knows nothing
     cdef readonly bint is_connected
     cdef readonly int fd
@@ -129,11 +129,11 @@ cdef class Client:
     cdef Parser parser
     cdef Buffer input
     cdef Output output
-    cdef Held held
-    cdef Buffer deferred  # pushes that follow the running command's reply
+    cdef HeldOutput held
+    cdef Buffer pending_pushes  # they follow the running command's reply
     cdef list on_sent  # or None
-    cdef list paused_links  # that wait for it to read its replies (node.proxy.link); or None
-    cdef bint is_scheduled  # it is in one of the host's queues of clients to flush
+    cdef list paused_links  # that wait for it to read its replies (node.proxy.forwarding.link); or None
+    cdef bint is_scheduled  # it is in one of its worker's queues of clients to flush
     cdef bint is_paced, has_overflowed
     cdef int64_t soft_limit_since_ms
 

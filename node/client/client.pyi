@@ -24,7 +24,7 @@ class ReplyMode(IntEnum):
     SKIP_NEXT = ...
     SKIP = ...
 
-class Host:
+class ClientLoop:
     server: Any
     query_limit_bytes: int
 
@@ -36,7 +36,7 @@ class Client:
     lib_name: bytes
     lib_version: bytes
     user: bytes
-    password: bytes
+    password_hash: bytes
     over_tls: bool
     authenticated: bool
     permissions: PermissionCache | None
@@ -53,7 +53,7 @@ class Client:
     origin_id: int
     is_awaiting: bool
     proxy: Any
-    secret: bytes | None
+    plain_password: bytes | None
     watches_remotely: bool
     blocks_remotely: bool
     intercept: Callable[[list[bytes]], bool] | None
@@ -100,6 +100,10 @@ class Client:
     def break_transaction(self) -> None: ...
     def discard_transaction(self) -> None: ...
     def subscribed_to(self, kind: Kind) -> list[bytes]: ...
+    @property
+    def password(self) -> bytes: ...
+    @property
+    def secret(self) -> bytes | None: ...
     def speak(self, encoder: Encoder) -> None: ...
     def restrict(self, user: _User) -> None: ...
     def trust(self) -> None: ...

@@ -2,7 +2,7 @@
 """One client: who it is, what it has asked for, its buffers, and what a command's handler sees of it.
 
 C and Python use the same object. A client may have no connection: the primary's link, a file that is replayed.
-All output to such a client is dropped. The sockets themselves belong to the event loop, the clients' `Host`.
+All output to such a client is dropped. The sockets themselves belong to the event loop, the clients' `ClientLoop`.
 
 **Output** is queued here and sent at the end of the turn. A push (a published message, an invalidation) must
 not land in the middle of a reply, so one for a client whose command is running is deferred until that reply
@@ -34,7 +34,7 @@ cdef enum:
 cdef int64_t _MAX_BULK_BYTES = MAX_BULK_BYTES
 
 
-cdef class Host:
+cdef class ClientLoop:
     """What a client needs of the event loop. `server` has the limits, and logs what exceeds them."""
 
     def __dealloc__(self):
@@ -77,7 +77,7 @@ cdef class Client:
 
     def __init__(self, int64_t id, list databases not None, Changes changes not None, bytearray served not None):
         self.id, self.databases, self.db, self.changes, self.served = id, databases, databases[0], changes, served
-        self.address = self.local_address = self.name = self.lib_name = self.lib_version = self.password = b""
+        self.address = self.local_address = self.name = self.lib_name = self.lib_version = self.password_hash = b""
         self.user, self.authenticated = b"default", True
         self.protocol = self.reply_version = 2
         self.fd = -1
@@ -85,7 +85,7 @@ cdef class Client:
 
     def __dealloc__(self):
         close_buffer(&self.input)
-        close_buffer(&self.deferred)
+        close_buffer(&self.pending_pushes)
         move_output(&self.output, NULL, self.output.size)
         drop_held(&self.held)
         free_transaction(self.transaction)
@@ -146,6 +146,16 @@ cdef class Client:
         return self.db.remove(key, self.db.key_slot(key))
 
     # Its state
+
+    @property
+    def password(self):
+        """`password_hash`, by the name that modules know."""
+        return self.password_hash
+
+    @property
+    def secret(self):
+        """`plain_password`, by the name that modules know."""
+        return self.plain_password
 
     @property
     def last_command(self):
@@ -262,14 +272,14 @@ cdef class Client:
         The data arrives even if this process dies, because the kernel has it.
         """
         cdef iovec part = iovec(PyBytes_AS_STRING(data), PyBytes_GET_SIZE(data))
-        cdef size_t sent = self.host.send_at_once(self, &part, 1, True) if self.is_connected else 0
+        cdef size_t sent = self.main_loop.send_at_once(self, &part, 1, True) if self.is_connected else 0
         if sent < part.iov_len:
             self.write(<char*> part.iov_base + sent, part.iov_len - sent)
 
     def send_now(self):
         """Flushes the data that `send_with_next` left with the kernel."""
         if self.is_connected:
-            self.host.uncork(self)
+            self.main_loop.uncork(self)
 
     def push(self, bytes message not None):
         """Queues a message that is not a reply."""
@@ -282,7 +292,7 @@ cdef class Client:
         if is_parallel:
             self.alert_worker()
         if self.depth:
-            append(&self.deferred, data, size)
+            append(&self.pending_pushes, data, size)
             return
         if not self.is_holding():
             append_output(&self.output, data, size)
@@ -293,8 +303,8 @@ cdef class Client:
         if not self.is_scheduled:
             self.is_scheduled = True
             enqueue(&self.worker.with_pushes, <void*> self)
-            if self.host.is_parked:
-                self.host.wake()
+            if self.main_loop.is_parked:
+                self.main_loop.wake()
         if size > LONG_PUSH_BYTES and self.is_over_output_limit():
             self.has_overflowed = True
             self.proceed()
@@ -369,8 +379,8 @@ cdef class Client:
 
     cdef bint is_over_output_limit(self) except -1 with gil:
         cdef size_t size = self.unsent_bytes() if self.proxy is None else self.output_bytes()
-        cdef int64_t now_ms = self.host.clock.steady()
-        limit = self.host.server.output_limit(self)
+        cdef int64_t now_ms = self.main_loop.clock.steady()
+        limit = self.main_loop.server.output_limit(self)
         if limit.hard_bytes and size > limit.hard_bytes:
             return True
         if not limit.soft_bytes or size <= limit.soft_bytes:
@@ -390,16 +400,16 @@ cdef class Client:
             self.soft_limit_since_ms = 0
         if self.is_connected and (self.has_overflowed or (has_output and not self.is_link and self.is_over_output_limit())):
             with gil:
-                self.host.server.output_limit_exceeded(self)
+                self.main_loop.server.output_limit_exceeded(self)
                 self.close("the output buffer limit was exceeded")
         return 0
 
     def may_queue(self, size):
         """Whether a reply that is being built may grow to this size. If not, the connection will close."""
-        if not self.is_connected or not 0 < self.host.server.output_limit(self).hard_bytes < size:
+        if not self.is_connected or not 0 < self.main_loop.server.output_limit(self).hard_bytes < size:
             return True
         if not self.closing:
-            self.host.server.output_limit_exceeded(self)
+            self.main_loop.server.output_limit_exceeded(self)
             self.close_after_reply()  # not at once, in the middle of a command
         return False
 
@@ -415,15 +425,15 @@ cdef class Client:
             self.is_stopped = True
             if is_parallel:
                 self.alert_worker()
-            elif self.host.is_parked:
-                self.host.wake()
+            elif self.main_loop.is_parked:
+                self.main_loop.wake()
 
     cdef void defer(self, int reason) noexcept nogil:
         """Leaves the client to the main thread, until that has served its input."""
         if not self.deferral:
             self.deferral = reason
-            enqueue(&self.host.deferred, <void*> self)
-            self.host.alert()
+            enqueue(&self.main_loop.deferred, <void*> self)
+            self.main_loop.alert()
 
     cpdef close(self, str reason="closed by the server"):
         """Closes the connection at once, and drops its output."""
@@ -431,7 +441,7 @@ cdef class Client:
         if self.on_close is not None:
             self.on_close()
         elif self.is_connected:
-            self.host.disconnect(self, reason)
+            self.main_loop.disconnect(self, reason)
 
     cpdef close_after_reply(self):
         """Closes the connection once the queued output, including the current reply, has been sent."""
@@ -439,5 +449,5 @@ cdef class Client:
             self.close()
             return
         self.closing = True
-        self.host.watch(self, self.events & WRITABLE)
+        self.main_loop.watch(self, self.events & WRITABLE)
         self.schedule()

@@ -7,9 +7,9 @@ from node.client.topics cimport Topic
 from node.engine.core.buffer cimport Buffer
 
 
-cdef struct Batch:  # the replies to the writes of one turn, or the reply to a forwarded request
+cdef struct ReplyBatch:  # the replies to the writes of one turn, or the reply to a forwarded request
     Topic clients  # that have any
-    Batch* next  # for whoever decides when they leave, like the next two
+    ReplyBatch* next  # for whoever decides when they leave, like the next two
     int64_t offset, since_ms
     size_t uses  # one for each write, and one until it is released
     int writes  # replies that are not errors
@@ -17,24 +17,24 @@ cdef struct Batch:  # the replies to the writes of one turn, or the reply to a f
     Buffer replacement  # to send in place of those; empty: none
 
 
-cdef struct Held:  # a client's output from its first held reply on; all zeros: none
+cdef struct HeldOutput:  # a client's output from its first held reply on; all zeros: none
     Output output
     Buffer writes
     size_t first  # of the writes
 
 
-cdef struct Backlog:  # the replacements that have yet to move to a client's output
+cdef struct ReplyBacklog:  # the replacements that have yet to move to a client's output
     size_t ready_bytes
     size_t waiting_bytes  # behind a batch that is not released
     bint is_waiting  # the given batch is behind one too
 
 
-cdef Batch* new_batch() noexcept nogil
-cdef void release_batch(Batch* batch) noexcept nogil
-cdef bint hold_reply(Held* held, Batch* batch, size_t offset, size_t size, bint is_error) noexcept nogil
-cdef void cancel_replacements(Held* held, size_t offset) noexcept nogil
-cdef void insert_before_last(Held* held, const char* data, size_t size) noexcept nogil
-cdef void release_held(Held* held, Output* output) noexcept nogil
-cdef bint is_next(const Held* held, const Batch* batch) noexcept nogil
-cdef Backlog backlog_of(const Held* held, const Batch* batch) noexcept nogil
-cdef void drop_held(Held* held) noexcept nogil
+cdef ReplyBatch* new_batch() noexcept nogil
+cdef void release_batch(ReplyBatch* batch) noexcept nogil
+cdef bint hold_reply(HeldOutput* held, ReplyBatch* batch, size_t offset, size_t size, bint is_error) noexcept nogil
+cdef void cancel_replacements(HeldOutput* held, size_t offset) noexcept nogil
+cdef void insert_before_last(HeldOutput* held, const char* data, size_t size) noexcept nogil
+cdef void release_held(HeldOutput* held, Output* output) noexcept nogil
+cdef bint is_next(const HeldOutput* held, const ReplyBatch* batch) noexcept nogil
+cdef ReplyBacklog backlog_of(const HeldOutput* held, const ReplyBatch* batch) noexcept nogil
+cdef void drop_held(HeldOutput* held) noexcept nogil

@@ -1,7 +1,7 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """Replies that wait for replicas, in the durable mode, or that another node has yet to give.
 
-A client's output is held from the first reply to a write on, until the `Batch` of that turn is released.
+A client's output is held from the first reply to a write on, until the `ReplyBatch` of that turn is released.
 Requests are still served meanwhile, and their replies queue behind. `node.replication.confirmation` decides
 when a batch is released, and whether an error replaces its replies.
 
@@ -25,31 +25,31 @@ cdef struct Write:  # its reply in the held output
     uint64_t start
     size_t size
     bint is_error
-    Batch* batch
+    ReplyBatch* batch
 
 
-cdef Batch* new_batch() noexcept nogil:
-    cdef Batch* batch = <Batch*> take_block(sizeof(Batch))
-    memset(batch, 0, sizeof(Batch))
+cdef ReplyBatch* new_batch() noexcept nogil:
+    cdef ReplyBatch* batch = <ReplyBatch*> take_block(sizeof(ReplyBatch))
+    memset(batch, 0, sizeof(ReplyBatch))
     batch.uses = 1
     return batch
 
 
-cdef void release_batch(Batch* batch) noexcept nogil:
+cdef void release_batch(ReplyBatch* batch) noexcept nogil:
     """The caller has scheduled its clients, and must not use it again."""
     batch.is_released = True
     drop_interests(&batch.clients.interests)
-    _let_go(batch)
+    _drop_reference(batch)
 
 
-cdef void _let_go(Batch* batch) noexcept nogil:
+cdef void _drop_reference(ReplyBatch* batch) noexcept nogil:
     batch.uses -= 1
     if not batch.uses:
         close(&batch.replacement)
-        give_block(<char*> batch, sizeof(Batch))
+        give_block(<char*> batch, sizeof(ReplyBatch))
 
 
-cdef bint hold_reply(Held* held, Batch* batch, size_t offset, size_t size, bint is_error) noexcept nogil:
+cdef bint hold_reply(HeldOutput* held, ReplyBatch* batch, size_t offset, size_t size, bint is_error) noexcept nogil:
     """Holds the reply that starts `offset` bytes into what is written next; True if it is the client's first of the batch."""
     cdef Write* write = <Write*> reserve(&held.writes, sizeof(Write))
     cdef uint64_t start = held.output.consumed + held.output.size + offset
@@ -64,7 +64,7 @@ cdef bint hold_reply(Held* held, Batch* batch, size_t offset, size_t size, bint 
     return is_first
 
 
-cdef void cancel_replacements(Held* held, size_t offset) noexcept nogil:
+cdef void cancel_replacements(HeldOutput* held, size_t offset) noexcept nogil:
     """Call when what was to be written from `offset` on is dropped, although parts of it may be held."""
     cdef Write* writes = <Write*> held.writes.start
     cdef uint64_t start = held.output.consumed + held.output.size + offset
@@ -74,7 +74,7 @@ cdef void cancel_replacements(Held* held, size_t offset) noexcept nogil:
         writes[at] = Write(start, 0, True, writes[at].batch)
 
 
-cdef void insert_before_last(Held* held, const char* data, size_t size) noexcept nogil:
+cdef void insert_before_last(HeldOutput* held, const char* data, size_t size) noexcept nogil:
     """Adds output right before the last held reply. It does not wait for that reply, nor does any output before it."""
     cdef Write* last = <Write*> (held.writes.start + held.writes.size) - 1
     if last == <Write*> held.writes.start + held.first or (last - 1).start != last.start or (last - 1).batch.writes != INSERTED:
@@ -87,7 +87,7 @@ cdef void insert_before_last(Held* held, const char* data, size_t size) noexcept
         append(&(last - 1).batch.replacement, data, size)
 
 
-cdef void release_held(Held* held, Output* output) noexcept nogil:
+cdef void release_held(HeldOutput* held, Output* output) noexcept nogil:
     """Moves what may leave now to `output`. None of the client's commands may be running."""
     cdef Write* writes = <Write*> held.writes.start
     cdef size_t at = held.first, count = held.writes.size // sizeof(Write)
@@ -96,7 +96,7 @@ cdef void release_held(Held* held, Output* output) noexcept nogil:
             move_output(&held.output, output, writes[at].start - held.output.consumed)
             move_output(&held.output, NULL, writes[at].size)
             _append_replacement(output, writes[at].batch)
-        _let_go(writes[at].batch)
+        _drop_reference(writes[at].batch)
         at += 1
     if at == count:
         move_output(&held.output, output, held.output.size)
@@ -111,7 +111,7 @@ cdef void release_held(Held* held, Output* output) noexcept nogil:
     held.first = at
 
 
-cdef inline void _append_replacement(Output* output, Batch* batch) noexcept nogil:
+cdef inline void _append_replacement(Output* output, ReplyBatch* batch) noexcept nogil:
     """A long one is given away with its buffer at its last use."""
     cdef Buffer reply = batch.replacement
     if reply.size < SHARED_BYTES_MIN or batch.uses > 1 or reply.capacity > 2 * reply.size:
@@ -122,7 +122,7 @@ cdef inline void _append_replacement(Output* output, Batch* batch) noexcept nogi
     release_blob(blob)
 
 
-cdef bint is_next(const Held* held, const Batch* batch) noexcept nogil:
+cdef bint is_next(const HeldOutput* held, const ReplyBatch* batch) noexcept nogil:
     """Whether the batch's replacement would be the first to leave."""
     if not held.writes.size:
         return False
@@ -130,9 +130,9 @@ cdef bint is_next(const Held* held, const Batch* batch) noexcept nogil:
     return write.batch == batch and write.start == held.output.consumed and not write.is_error
 
 
-cdef Backlog backlog_of(const Held* held, const Batch* batch) noexcept nogil:
-    cdef Backlog backlog = Backlog(0, 0, False)
-    cdef const Batch* each
+cdef ReplyBacklog backlog_of(const HeldOutput* held, const ReplyBatch* batch) noexcept nogil:
+    cdef ReplyBacklog backlog = ReplyBacklog(0, 0, False)
+    cdef const ReplyBatch* each
     cdef bint is_waiting = False
     cdef size_t at
     for at in range(held.first, held.writes.size // sizeof(Write)):
@@ -147,10 +147,10 @@ cdef Backlog backlog_of(const Held* held, const Batch* batch) noexcept nogil:
     return backlog
 
 
-cdef void drop_held(Held* held) noexcept nogil:
+cdef void drop_held(HeldOutput* held) noexcept nogil:
     cdef size_t at
     for at in range(held.first, held.writes.size // sizeof(Write)):
-        _let_go((<Write*> held.writes.start)[at].batch)
+        _drop_reference((<Write*> held.writes.start)[at].batch)
     held.first = 0
     close(&held.writes)
     move_output(&held.output, NULL, held.output.size)

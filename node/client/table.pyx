@@ -42,7 +42,7 @@ cdef class ClientTable:
         for block in (client.key_block, client.replica_block):
             if block is not None:
                 block.timer = None  # it refers to the client
-        if client.has_state or client.host is None:
+        if client.has_state or client.main_loop is None:
             for callback in self.on_removed:
                 try:
                     callback(client)

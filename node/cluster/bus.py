@@ -72,7 +72,7 @@ class TlsWrapper(Protocol):
 class Bus:
     """All links of this node. `limit_exceeded_count` counts links closed for exceeding the send buffer limit.
     `warn` is called for failed handshakes, once per peer and reason. `rest_s` is how long to leave the links
-    unread after a round. The loop's guest must call `serve` when it is readable.
+    unread after a round. The loop's bus handler must call `serve` when it is readable.
     `serve_in` gets the seconds after which `serve` must be called without any input.
     """
 
@@ -268,7 +268,7 @@ class Bus:
     def _set_watched(self, wanted: bool) -> None:
         if wanted != self._is_watched:
             self._is_watched = wanted
-            self._loop.poll_guest(self._poller.fileno() if wanted else -1)
+            self._loop.poll_bus(self._poller.fileno() if wanted else -1)
 
     def hear(self) -> bool:
         """Serves one round now, if anything has happened; also for a caller that blocks the event loop."""

@@ -6,7 +6,7 @@ from node.client.output cimport Output
 from node.cluster.receipts cimport Outstanding, Receipts
 from node.dispatch.channels cimport Channels
 from node.engine.core.buffer cimport Buffer
-from node.net.source cimport Source
+from node.net.source cimport CompiledSource
 from node.net.turns cimport Turns
 
 
@@ -21,7 +21,7 @@ cdef class Traffic:
     cdef Buffer _counts  # for the receipts of the link that is being read
 
 
-cdef class BusLink(Source):
+cdef class BusLink(CompiledSource):
     cdef readonly object id, address, reader
     cdef public object socket
     cdef public int events

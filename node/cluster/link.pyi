@@ -3,7 +3,7 @@ import socket as sockets
 from gossip.member import LinkId
 from gossip.wire import FrameReader
 from node.dispatch.channels import Channels
-from node.net.source import Source
+from node.net.source import CompiledSource
 from node.net.turns import Turns
 from node.tls.socket import TlsSocket
 
@@ -15,7 +15,7 @@ class Traffic:
     heard: set[BusLink]
     def __init__(self, loop: Turns, channels: Channels) -> None: ...
 
-class BusLink(Source):
+class BusLink(CompiledSource):
     id: LinkId
     socket: sockets.socket | TlsSocket
     address: tuple[str, int]

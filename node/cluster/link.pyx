@@ -15,11 +15,11 @@ from libc.stdint cimport SIZE_MAX
 from libc.stdlib cimport free, malloc
 from libc.string cimport memcmp, memcpy
 
-from node.base.borrowed cimport length_of
+from node.base.borrowed cimport list_len
 from node.base.parallel cimport add_count
 from node.client.output cimport append_output, iovec, move_output, view_output
 from node.cluster.frames cimport (
-    COUNT_BYTES, COUNTS_AT, FLAGS_AT, FRAME_BYTES_MAX, HEADER_BYTES, LENGTH_AT, LENGTHS_BYTES, LIGHT, LIGHT_HEADER_BYTES, MODULE,
+    COUNTS_AT, COUNT_BYTES, FLAGS_AT, FRAME_BYTES_MAX, HEADER_BYTES, LENGTHS_BYTES, LENGTH_AT, LIGHT, LIGHT_HEADER_BYTES, MODULE,
     MODULE_ID_AT, MODULE_LENGTH_AT, PUBLISH, PUBLISHSHARD, TYPE_AT, VERSION, VERSION_AT, WANTS_RECEIPT, get16, get32, put32,
     put_light_header,
 )
@@ -66,7 +66,7 @@ cdef class Traffic:
 
 
 @cython.final
-cdef class BusLink(Source):
+cdef class BusLink(CompiledSource):
     """It `is_open` once frames may pass. The bus polls it for `events` (0: not at all)."""
 
     def __init__(self, Traffic traffic not None, link_id, peer, address, reader):
@@ -99,7 +99,7 @@ cdef class BusLink(Source):
         """Has the main thread run its hooks for the end of a turn."""
         cdef Turns loop = self._traffic.loop
         self._traffic.flagged.add(self)
-        loop.dispatcher.has_run_python = True
+        loop.dispatcher.hooks_due = True
         loop.alert()
         if loop.is_parked:
             loop.wake()
@@ -110,7 +110,7 @@ cdef class BusLink(Source):
     cdef int read(self) except -1 nogil:
         if self.is_direct:
             self._read()
-            if length_of(self._received) or not self.is_direct:
+            if list_len(self._received) or not self.is_direct:
                 self._flag()
         return 0
 

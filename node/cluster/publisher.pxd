@@ -3,11 +3,11 @@
 from node.base.timetable cimport Timer
 from node.cluster.link cimport BusLink, Traffic
 from node.dispatch.call cimport Call
-from node.dispatch.propagation cimport Writer
+from node.dispatch.propagation cimport TurnWriter
 from node.engine.core.buffer cimport Buffer
 
 
-cdef class Publisher(Writer):
+cdef class Publisher(TurnWriter):
     cdef public bint is_stale
     cdef Traffic _traffic
     cdef object _find_recipients

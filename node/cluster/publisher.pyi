@@ -2,9 +2,9 @@ from collections.abc import Callable
 
 from node.base.timetable import Timetable
 from node.cluster.link import BusLink, Traffic
-from node.dispatch.propagation import Writer
+from node.dispatch.propagation import TurnWriter
 
-class Publisher(Writer):
+class Publisher(TurnWriter):
     is_stale: bool
     def __init__(
         self,

@@ -14,14 +14,14 @@ from cpython.object cimport PyObject
 from libc.stdint cimport UINT32_MAX
 from libc.string cimport memcpy
 
-from node.base.borrowed cimport item_at, length_of, text_of
+from node.base.borrowed cimport bytes_data, list_item, list_len
 from node.base.parallel cimport add_count, is_parallel, this_thread
 from node.base.timetable cimport Timetable
 from node.client.client cimport ON, Client
 from node.client.output cimport append_output, share_output
 from node.cluster.frames cimport (
-    FLAGS_AT, HEADER_BYTES, LENGTH_AT, LENGTHS_BYTES, LIGHT_HEADER_BYTES, PUBLISH, PUBLISHSHARD, TYPE_AT, WANTS_RECEIPT, put16, put32,
-    put_light_header,
+    FLAGS_AT, HEADER_BYTES, LENGTHS_BYTES, LENGTH_AT, LIGHT_HEADER_BYTES, PUBLISH, PUBLISHSHARD, TYPE_AT, WANTS_RECEIPT, put16,
+    put32, put_light_header,
 )
 from node.cluster.receipts cimport abandon_receipts, await_receipts, expect_receipt
 from node.engine.core.blob cimport SHARED_BYTES_MIN, Blob, consume, lend_buffer
@@ -39,7 +39,7 @@ cdef enum:  # recipients, by whether the channel is a shard channel
 
 
 @cython.final
-cdef class Publisher(Writer):
+cdef class Publisher(TurnWriter):
     """`find_recipients` is called before the next message once `is_stale` has been set. It returns the links to all members,
     each with whether it takes light frames; those of them to our shard; and a frame with our full header, if any needs one.
     """
@@ -75,12 +75,12 @@ cdef class Publisher(Writer):
         cdef bint wants_receipt, is_backed_up = False
         cdef PyObject* link
         cdef Py_ssize_t at
-        if not length_of(links):
+        if not list_len(links):
             return False
         _encode_body(&self._body, call)
         cdef Blob* blob = lend_buffer(&self._body) if self._body.size >= SHARED_BYTES_MIN else NULL
-        for at in range(length_of(links)):
-            link = item_at(links, at)
+        for at in range(list_len(links)):
+            link = list_item(links, at)
             wants_receipt = asked != NULL and _may_ask(<BusLink> link)
             wants_receipt = wants_receipt and expect_receipt(&self._traffic.receipts, &(<BusLink> link).outstanding)
             if wants_receipt:
@@ -91,7 +91,7 @@ cdef class Publisher(Writer):
             self._queue_header(<BusLink> link, is_sharded, wants_receipt)
             share_output(&(<BusLink> link).output, self._body.start, self._body.size, blob)
         consume(&self._body, self._body.size, blob)
-        add_count(&self._traffic.sent[<int> is_sharded], length_of(links))
+        add_count(&self._traffic.sent[<int> is_sharded], list_len(links))
         self._has_unsent[<int> is_sharded] = True
         if is_parallel:
             this_thread().has_pushed = True  # another worker must not send it before its transaction or script has ended
@@ -105,7 +105,7 @@ cdef class Publisher(Writer):
             put16(&header[FLAGS_AT], WANTS_RECEIPT if wants_receipt else 0)
             append_output(&link.output, header, LIGHT_HEADER_BYTES)
         else:
-            memcpy(header, text_of(self._full_header), HEADER_BYTES)
+            memcpy(header, bytes_data(self._full_header), HEADER_BYTES)
             put32(&header[LENGTH_AT], HEADER_BYTES + self._body.size)
             put16(&header[TYPE_AT], kind)
             append_output(&link.output, header, HEADER_BYTES)
@@ -165,6 +165,6 @@ cdef void _encode_body(Buffer* body, Call call) noexcept nogil:
 
 cdef int _flush(list links) except -1 nogil:
     cdef Py_ssize_t at
-    for at in range(length_of(links)):
-        (<BusLink> item_at(links, at)).flush()
+    for at in range(list_len(links)):
+        (<BusLink> list_item(links, at)).flush()
     return 0

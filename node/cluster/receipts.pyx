@@ -14,15 +14,15 @@ from libc.string cimport memmove
 
 from node.base.parallel cimport is_parallel
 from node.client.client cimport Client
-from node.client.held cimport Batch, hold_reply, new_batch, release_batch
+from node.client.held cimport ReplyBatch, hold_reply, new_batch, release_batch
 from node.client.topics cimport add_interest
 from node.dispatch.call cimport append_length
 from node.engine.core.buffer cimport append, clear
 
 
 cdef struct Pending:
-    Batch* reply  # or NULL, like the next
-    Batch* barrier  # its `offset` is its position in the client's output
+    ReplyBatch* reply  # or NULL, like the next
+    ReplyBatch* barrier  # its `offset` is its position in the client's output
     int64_t count
     int missing
 
@@ -35,7 +35,7 @@ cdef inline size_t _length(const Receipts* receipts) noexcept nogil:
     return receipts.messages.size // sizeof(Pending)
 
 
-cdef inline void* _client_of(const Batch* batch) noexcept nogil:
+cdef inline void* _client_of(const ReplyBatch* batch) noexcept nogil:
     """NULL if it has gone."""
     return batch.clients.interests.first.holder if batch.clients.interests.count else NULL
 
@@ -63,17 +63,17 @@ cdef void await_receipts(Receipts* receipts, Call call, size_t start, int64_t co
     append(&receipts.messages, &message, sizeof(Pending))
 
 
-cdef Batch* _hold(Client client, size_t offset, size_t size) noexcept nogil:
-    cdef Batch* batch = new_batch()
+cdef ReplyBatch* _hold(Client client, size_t offset, size_t size) noexcept nogil:
+    cdef ReplyBatch* batch = new_batch()
     add_interest(&batch.clients, &client.interests, <void*> client)
     hold_reply(&client.held, batch, offset, size, False)
     return batch
 
 
-cdef Batch* _take_barrier(Receipts* receipts, Client client) noexcept nogil:
+cdef ReplyBatch* _take_barrier(Receipts* receipts, Client client) noexcept nogil:
     """Returns a new barrier, or takes over that of the previous message if it is in the same place."""
     cdef int64_t position = client.held.output.consumed + client.held.output.size
-    cdef Batch* barrier = _pending(receipts)[_length(receipts) - 1].barrier if _length(receipts) else NULL
+    cdef ReplyBatch* barrier = _pending(receipts)[_length(receipts) - 1].barrier if _length(receipts) else NULL
     if barrier != NULL and _client_of(barrier) == <void*> client and barrier.offset == position:
         _pending(receipts)[_length(receipts) - 1].barrier = NULL
     else:
@@ -122,10 +122,10 @@ cdef void _release_complete(Receipts* receipts) noexcept nogil:
             clear(&receipts.messages)
 
 
-cdef void _release(Batch* batch) noexcept nogil:
+cdef void _release(ReplyBatch* batch) noexcept nogil:
     cdef void* client = _client_of(batch)
     release_batch(batch)
     if client != NULL:
         (<Client> client).schedule()
-        if not is_parallel and (<Client> client).host.is_parked:
-            (<Client> client).host.wake()
+        if not is_parallel and (<Client> client).main_loop.is_parked:
+            (<Client> client).main_loop.wake()

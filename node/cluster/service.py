@@ -162,7 +162,7 @@ class Cluster:
         context.config.store(directives.CLUSTER_LAST_BACKUP, state.last_backup or ())
         context.config.on_change(directives.CLUSTER_LAST_BACKUP, self._record_backup)
         self._state = state
-        context.loop.now_and_then.append(self.wake)
+        context.loop.periodic_hooks.append(self.wake)
         context.loop.before_sleep.append(self.end_of_turn)
         pubsub.forward = context.loop.publisher = self._publisher
         replication.follower.cluster = self
@@ -174,11 +174,11 @@ class Cluster:
                 nursery.start_soon(self.bus.run, listeners, self._started)
                 nursery.start_soon(self._sync_behind)
         finally:
-            self._running, self._loop.guest = False, None
+            self._running, self._loop.bus_handler = False, None
             self._file.close(self._state, unsaved=self.core.unsaved)
 
     def _started(self) -> None:
-        self._running, self._loop.guest = True, self
+        self._running, self._loop.bus_handler = True, self
         self.carry_out()
 
     def now_ms(self) -> int:
@@ -330,7 +330,7 @@ class Cluster:
             "received": self.core.received + Counter(dict(zip(kinds, self._traffic.received, strict=True))),
         }
 
-    # As the loop's guest
+    # As the loop's bus handler
 
     def readable(self) -> None:
         self._bus_due_ms = 0
@@ -559,7 +559,7 @@ class Cluster:
             next_ms = self._bus_due_ms
         if next_ms < self._due_ms or not self._due_ms:
             self._due_ms = next_ms
-            self._loop.call_guest_in((next_ms - self._clock.update_steady()) / 1000)
+            self._loop.call_bus_in((next_ms - self._clock.update_steady()) / 1000)
 
     # Replies
 

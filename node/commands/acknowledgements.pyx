@@ -7,7 +7,7 @@ Source: https://redis.io/commands/wait/
 
 from libc.stdint cimport INT64_MAX, int64_t
 
-from node.base.borrowed cimport member_of
+from node.base.borrowed cimport tuple_item
 from node.base.parallel cimport is_parallel
 from node.dispatch.call cimport Call, server_handler
 from node.dispatch.dispatcher cimport Dispatcher
@@ -55,7 +55,7 @@ cdef int _wait(Call call, Dispatcher dispatcher, Sender sender) except -1 nogil:
 
 
 cdef int replconf(Call call) except -1 nogil:
-    cdef void* sender = member_of(<tuple> call.command.service, 0)
+    cdef void* sender = tuple_item(<tuple> call.command.service, 0)
     cdef bint is_ack = call.argc > 1 and call.arg_is(1, b"ack")
     cdef int64_t offset, synced_offset
     (<Dispatcher> call.dispatcher).log.drain()
@@ -70,7 +70,7 @@ cdef int replconf(Call call) except -1 nogil:
         synced_offset = -1
     if parse_integer(call.argv[2], call.sizes[2], &offset):
         if (<Sender> sender).acknowledged(call.client, offset, synced_offset):
-            (<Dispatcher> call.dispatcher).has_run_python = True
+            (<Dispatcher> call.dispatcher).hooks_due = True
     return 0
 
 
@@ -82,7 +82,7 @@ cdef int _configure(Call call) except -1 with gil:
             reader.is_awaited = True
             reader.wants_sync |= call.arg_is(2, b"aof")
         return 0
-    (<Dispatcher> call.dispatcher).has_run_python = call.client.has_state = True
+    (<Dispatcher> call.dispatcher).hooks_due = call.client.has_state = True
     return call.reply_bytes(configure_link(replication, access, call.client, call.arguments()))
 
 

@@ -3,7 +3,7 @@
 
 from libc.stdint cimport INT32_MAX, INT32_MIN, int64_t
 
-from node.base.borrowed cimport length_of
+from node.base.borrowed cimport list_len
 from node.base.clock cimport time_of_day, timespec
 from node.dispatch.call cimport Call, server_handler
 
@@ -31,7 +31,7 @@ cdef int select(Call call) except -1 nogil:
         return call.reply_error(b"ERR value is out of range, value must between -2147483648 and 2147483647")
     if call.db.is_clustered and index:
         return call.reply_error(b"ERR SELECT is not allowed in cluster mode")
-    if not 0 <= index < length_of(call.client.databases):
+    if not 0 <= index < list_len(call.client.databases):
         return call.reply_error(b"ERR DB index is out of range")
     if index != call.client.db.index:
         with gil:

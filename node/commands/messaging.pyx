@@ -7,7 +7,7 @@ family answers with pushes, one per channel. They are therefore sent even when C
 Source: https://redis.io/commands/?group=pubsub
 """
 
-from node.base.borrowed cimport length_of
+from node.base.borrowed cimport list_len
 from node.client.client cimport ON
 from node.client.modes cimport CHANNEL, PATTERN, SHARD_CHANNEL, Kind
 from node.client.topics cimport Topic, Topics, Walk, find_topic, next_topic
@@ -36,7 +36,7 @@ cdef int _publish(Call call, Dispatcher dispatcher, Channels channels, bint is_s
         is_backed_up = (<Publisher> channels.forward).publish(call, count, is_sharded)
     else:
         call.reply_integer(count)
-        if length_of(dispatcher.log.sinks) and not call.client.is_loader:
+        if list_len(dispatcher.log.sinks) and not call.client.is_loader:
             call.share(dispatcher.log.open(call.db.index, TO_REPLICAS, 1))
             dispatcher.log.close()
     if is_backed_up or channels.queued >= _TURN_MESSAGES:

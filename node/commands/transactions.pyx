@@ -11,8 +11,8 @@ from cpython.object cimport PyObject
 from libc.stdint cimport int64_t
 from libc.string cimport memmove, strlen
 
-from node.base.borrowed cimport item_at, length_of
-from node.base.parallel cimport lock_node
+from node.base.borrowed cimport list_item, list_len
+from node.base.parallel cimport ensure_node_lock
 from node.client.client cimport ON
 from node.client.held cimport cancel_replacements
 from node.client.modes cimport Cursor, Transaction, free_transaction, new_transaction, queued_command, queued_count, read_queued
@@ -117,7 +117,7 @@ cdef int _run_all(Dispatcher dispatcher, Call call, const Transaction* transacti
             call.reply(_MISROUTED, strlen(_MISROUTED))
             continue
         if call.permissions is not None and not dispatcher.checks.is_permitted(call):
-            lock_node()
+            ensure_node_lock()
             if _is_refused(dispatcher, call):
                 is_misrouted = call.command.identity == SELECT and _has_unsharded(call.client.databases)
                 continue
@@ -141,12 +141,12 @@ cdef int _run_all(Dispatcher dispatcher, Call call, const Transaction* transacti
 
 cdef void _cancel_counts(Call call, size_t offset) noexcept nogil:
     """The reply is dropped from `offset` on, so no PUBLISH in it may get its count later (`node.cluster.receipts`)."""
-    lock_node()
+    ensure_node_lock()
     cancel_replacements(&call.client.held, offset)
 
 
 cdef inline bint _has_unsharded(list databases) noexcept nogil:
-    return (<Keyspace> item_at(databases, length_of(databases) - 1)).only_slot >= 0
+    return (<Keyspace> list_item(databases, list_len(databases) - 1)).only_slot >= 0
 
 
 cdef bint _is_refused(Dispatcher dispatcher, Call call) except -1 with gil:

@@ -18,7 +18,7 @@ Source: https://redis.io/commands/blpop/, "Blocking behavior", "What key is serv
 
 from libc.string cimport memcmp, memmove, strlen
 
-from node.base.borrowed cimport size_of, text_of
+from node.base.borrowed cimport bytes_data, bytes_len
 from node.client.client cimport Client
 from node.client.queue cimport dequeue, enqueue
 from node.client.topics cimport (
@@ -127,7 +127,7 @@ cdef class Blocking:
         waiter.requests.size, waiter.retried_at, waiter.first, waiter.last, waiter.claims = 0, 0, first, last, False
         call.encode(&waiter.requests)
         clear(&self._takes)
-        append(&self._takes, text_of(call.command.waits_for), size_of(call.command.waits_for))
+        append(&self._takes, bytes_data(call.command.waits_for), bytes_len(call.command.waits_for))
         if call.rewritten_count != NOT_REWRITTEN:
             waiter.retried_at, waiter.first, waiter.last = waiter.requests.size, 0, 0
             append(&waiter.requests, call.rewritten.copied.start + call.rewritten.copied.size, length)

@@ -23,7 +23,7 @@ cdef class Call(Request):
     cdef const char* encoded  # NULL unless it is canonical
     cdef size_t request_bytes  # 0: not known
     cdef size_t queued_bytes  # for EXEC: those of the whole transaction
-    cdef int deferral  # not 0: a worker may not run it now; the result of its claim (lock_set.pxd)
+    cdef int deferral  # not 0: a worker may not run it now; the result of `LockSet.acquire`
     # Its keys
     cdef Buffer _keys
     cdef int key_count  # or NOT_LOCATED

@@ -19,9 +19,9 @@ from node.engine.core.crc16 cimport slot_in, slot_of
 from node.engine.core.numbers cimport write_integer
 from node.engine.core.records cimport HAS_LRU
 from node.engine.core.spliced cimport Splice, add_splice, append_run, run_among, run_count
+from node.engine.core.table cimport hash_of
 from node.engine.keyspace.database cimport Keyspace
 from node.engine.request cimport BULK_FRAME_BYTES, borrow_db, borrow_permissions, prefetch_records
-from node.engine.core.table cimport hash_of
 from node.registry.command cimport BLOCKING, find_key_range
 from node.resp.request cimport COMPLETE, Parser, parse
 
@@ -89,8 +89,8 @@ cdef class Call(Request):
 
     cdef void prefetch_next(self) noexcept nogil:
         prefetch_records(self.client.db.slots, self._next_slots, self._next_hashes, self._prefetched)
-        if self.client.host is not None:
-            self.client.host.stats.prefetched(self._prefetched)
+        if self.client.main_loop is not None:
+            self.client.main_loop.stats.prefetched(self._prefetched)
 
     cdef int use_args(self, list arguments) except -1:
         """Makes a list of `bytes` the request."""

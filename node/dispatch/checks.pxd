@@ -9,8 +9,8 @@ from node.dispatch.reservations cimport Reservations
 cdef enum:
     ADMITTED = 0
     REJECTED = 1  # the call has its error
-    POSTPONED = 2  # the client is blocked, and the request runs again when it resumes
-    DEFERRED = 3  # a worker may not run it: the call has its `deferral`
+    BLOCKED = 2  # the client is blocked, and the request runs again when it resumes
+    RUN_ON_MAIN = 3  # a worker may not run it: the call has its `deferral`
     TAKEN = 4  # the proxy has answered it, or will
     QUEUED = 5  # the proxy leaves its other checks to the node that will run the transaction
 

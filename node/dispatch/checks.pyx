@@ -11,8 +11,8 @@ cimport cython
 from cpython.object cimport PyObject
 from libc.stdint cimport uint64_t
 
-from node.base.borrowed cimport bytes_in, item_at, length_of, size_of, text_of
-from node.base.parallel cimport is_parallel, lock_node
+from node.base.borrowed cimport bytearray_data, bytes_data, bytes_len, list_item, list_len
+from node.base.parallel cimport ensure_node_lock, is_parallel
 from node.base.state cimport (
     ALL_PAUSED, AOF_FAILED, ASYNC_LOADING, BUSY, DURABLE, FEW_REPLICAS, IMPORT_MODE, LOADING as IS_LOADING, MAXMEMORY,
     OUT_OF_MEMORY, PAUSED, REPLICA, REPLICA_BEHIND, SAVE_FAILED, SLOTS_HELD, SLOTS_RESERVED, STALE as IS_STALE,
@@ -34,7 +34,7 @@ from node.registry.command cimport (
 from node.workers.exclusion cimport COMMAND, EVICTION, MODE, SCRIPT
 
 from node.client.transaction import as_one
-from node.workers.exclusion import briefly_alone
+from node.workers.exclusion import pause_workers
 
 
 cdef extern from "Python.h":
@@ -74,7 +74,7 @@ cdef class Checks:
         cdef int flags = call.command.flags, slot, verdict, state = self.state.flags
         cdef bint asking = call.client.asking, is_exec = call.command.identity == EXEC and transaction != NULL, may_count = False
         if not call.client.authenticated and not flags & NO_AUTH:
-            lock_node()
+            ensure_node_lock()
             with gil:
                 if self.deps.acl.required:
                     return _reject(call, b"NOAUTH Authentication required.")
@@ -88,7 +88,7 @@ cdef class Checks:
         if asking and transaction == NULL and call.command.identity != MULTI:
             call.client.asking = False  # it applies to one command or one transaction
         if (call.client.proxy is not None or call.client.origin_id) and _involves_scripts(call):
-            lock_node()
+            ensure_node_lock()
             if (verdict := _exchange_scripts(self, call, &may_count)) != ADMITTED:
                 return verdict
         if call.client.proxy is not None:
@@ -106,12 +106,12 @@ cdef class Checks:
                     return REJECTED
             elif slot != NO_SLOT and not _is_served(call, slot, is_exec) and self.route(call, slot, asking) == REJECTED:
                 return REJECTED
-        if may_count and _await_counts(self, call) == POSTPONED:
-            return POSTPONED
+        if may_count and _await_counts(self, call) == BLOCKED:
+            return BLOCKED
         if state & MAXMEMORY and self._lacks_memory(call):
             if is_parallel:
                 call.deferral = EVICTION
-                return DEFERRED
+                return RUN_ON_MAIN
             if call.client.is_connected:
                 call.commit(False)  # a reply buffer that has grown is freed
             self._changes_seen = call.client.changes.total
@@ -125,7 +125,7 @@ cdef class Checks:
 
         flags = self.flags_of(call)
         if call.client.follows_redirects and call.db.policy.is_replica and not self.is_clustered:
-            lock_node()
+            ensure_node_lock()
             if flags & (WRITE if call.client.readonly else WRITE | READONLY) and (verdict := self._redirect(call)) != ADMITTED:
                 return verdict
         # Other commands may still be queued in a transaction, so that one can empty a full node.
@@ -142,18 +142,18 @@ cdef class Checks:
                 return _reject_with(call, self.deps.busy_text())
 
         if (state & ALL_PAUSED or state & PAUSED and flags & MAY_WRITE) and not call.client.is_replica:
-            if self._pause(call, flags) == POSTPONED:
-                return POSTPONED
-        if state & SLOTS_HELD and self._may_be_held(call) and self._hold(call) == POSTPONED:
-            return POSTPONED
+            if self._pause(call, flags) == BLOCKED:
+                return BLOCKED
+        if state & SLOTS_HELD and self._may_be_held(call) and self._hold(call) == BLOCKED:
+            return BLOCKED
         if state & SLOTS_RESERVED and not state & BUSY and self.reservations.concerns(call, flags):
-            return _leave_to_main(call) if is_parallel else POSTPONED if self.reservations.postpones(call, flags) else ADMITTED
+            return _leave_to_main(call) if is_parallel else BLOCKED if self.reservations.postpones(call, flags) else ADMITTED
         return ADMITTED
 
     cdef int ask_acl(self, Call call) except -1 nogil:
         if call.client.origin_id and not call.command.is_queued:  # a link frames even an MGET as a transaction
             return ADMITTED
-        lock_node()
+        ensure_node_lock()
         with gil:
             return _reject_if(call, self.deps.acl.refusal(call.client, call.command, call.arguments()))
 
@@ -162,7 +162,7 @@ cdef class Checks:
         cdef int state = self.state.flags
         cdef bint is_ping = call.command.identity == PING
         if state & AOF_FAILED and (flags & MAY_WRITE or is_ping):
-            lock_node()
+            ensure_node_lock()
             with gil:
                 return _reject_with(call, b"MISCONF Errors writing to the AOF file: " + self.deps.aof_error().encode())
         if state & SAVE_FAILED and (flags & WRITE or is_ping):
@@ -191,14 +191,14 @@ cdef class Checks:
     cdef bint knows_permission(self, Call call) noexcept nogil:
         """Whether a restricted user's permissions for the command are cached."""
         cdef int number = call.command.number
-        return number < length_of(call.permissions.known) and item_at(call.permissions.known, number) != <PyObject*> None
+        return number < list_len(call.permissions.known) and list_item(call.permissions.known, number) != <PyObject*> None
 
     cdef bint is_permitted(self, Call call) except -1 nogil:
         """Whether the cached permissions of a restricted user allow the request. If not, the ACL decides."""
         cdef int number = call.command.number
         if not self.knows_permission(call):
             _learn_permission(call)
-        cdef PyObject* allowance = item_at(call.permissions.known, number)
+        cdef PyObject* allowance = list_item(call.permissions.known, number)
         if allowance == Py_True or allowance == Py_False:
             return allowance == Py_True
         call.locate_keys()
@@ -212,7 +212,7 @@ cdef class Checks:
         cdef const Transaction* transaction = call.client.transaction
         cdef int flags = call.command.flags, of_all = STALE | LOADING | ALLOW_BUSY
         if call.command.runs_script:
-            lock_node()
+            ensure_node_lock()
             with gil:
                 return self._script_flags(call)
         if call.command.identity not in (EXEC, RESERVE) or transaction == NULL:
@@ -225,12 +225,12 @@ cdef class Checks:
     cdef int route(self, Call call, int slot, bint asking) except -1 nogil:
         """For a slot that is not simply served here: it has moved or is moving, or the cluster is down."""
         cdef int at = moved_index(call.client, slot)
-        lock_node()
-        cdef PyObject* moved = item_at(self._moved, at) if at < length_of(self._moved) else <PyObject*> None
+        ensure_node_lock()
+        cdef PyObject* moved = list_item(self._moved, at) if at < list_len(self._moved) else <PyObject*> None
         if moved == <PyObject*> None or call.client.readonly or call.command.flags & PUBSUB or call.command.identity == EXEC:
             return self._ask_router(call, slot, asking)
         call.error.size = 0
-        append(&call.error, text_of(<bytes> moved) + 1, size_of(<bytes> moved) - 3)
+        append(&call.error, bytes_data(<bytes> moved) + 1, bytes_len(<bytes> moved) - 3)
         return REJECTED
 
     cdef int _route_slots(self, Call call, bint asking) except -1 nogil:
@@ -240,8 +240,8 @@ cdef class Checks:
         if not (call.client.origin_id and may_span):
             return _reject(call, b"CROSSSLOT Keys in request don't hash to the same slot")
         for number in range(call.key_count):
-            if bytes_in(call.client.served)[call.locate(call.keys()[number]).slot] != SERVED:
-                lock_node()
+            if bytearray_data(call.client.served)[call.locate(call.keys()[number]).slot] != SERVED:
+                ensure_node_lock()
                 return self._ask_router_for_each(call, asking)
         return ADMITTED
 
@@ -306,7 +306,7 @@ cdef class Checks:
 
     cdef int _postpone(self, Call call, block) except -1:
         self.deps.clients.block(call.client, block)
-        return POSTPONED
+        return BLOCKED
 
     cdef tuple _as_one(self, Call call):
         """The command and the arguments that a service gets: with the request's flags, and all keys of a transaction."""
@@ -318,7 +318,7 @@ cdef class Checks:
 
 cpdef int moved_index(Client client, int slot) noexcept nogil:
     """A redirect depends on the slot, and on whether the client uses TLS and IPv6."""
-    return SLOTS * (client.over_tls + 2 * (text_of(client.address)[0] == c"[")) + slot
+    return SLOTS * (client.over_tls + 2 * (bytes_data(client.address)[0] == c"[")) + slot
 
 
 cdef dict _keys_by_slot(Call call):
@@ -332,7 +332,7 @@ cdef dict _keys_by_slot(Call call):
 
 cdef inline int _leave_to_main(Call call) noexcept nogil:
     call.deferral = MODE
-    return DEFERRED
+    return RUN_ON_MAIN
 
 
 cdef inline bint _involves_scripts(Call call) noexcept nogil:
@@ -351,7 +351,7 @@ cdef int _exchange_scripts(Checks checks, Call call, bint* may_count) except -1 
         return ADMITTED
     if is_parallel:
         call.deferral = SCRIPT
-        return DEFERRED
+        return RUN_ON_MAIN
     block = exchange.prepare(call.client, call.command, call.arguments())
     if block is not None:
         return checks._postpone(call, block)
@@ -367,7 +367,7 @@ cdef int _await_counts(Checks checks, Call call) except -1 with gil:
 
 
 cdef int _learn_permission(Call call) except -1 with gil:
-    with briefly_alone(COMMAND):  # workers read the cache without a lock
+    with pause_workers(COMMAND):  # workers read the cache without a lock
         return call.permissions.learn(call.command, call.command.number)
 
 
@@ -382,7 +382,7 @@ cdef int _reject_for_subscriber(Call call) except -1 with gil:
 cdef inline bint _is_served(Call call, int slot, bint is_exec) noexcept nogil:
     """With READONLY, a replica's table has its primary's slots, but only for reads."""
     cdef int flags = call.client.transaction.any_flags if is_exec else call.command.flags
-    cdef char mark = bytes_in(call.client.served)[slot]
+    cdef char mark = bytearray_data(call.client.served)[slot]
     if call.client.readonly and call.db.policy.is_replica and flags & MAY_WRITE:
         return False
     return mark == SERVED or (mark == MIGRATING and _has_all_keys(call))

@@ -6,7 +6,7 @@ The `cdef` functions run in a signal handler: they only read, and change no refe
 
 from libc.string cimport strcspn, strlen
 
-from node.base.borrowed cimport item_at, length_of, text_of
+from node.base.borrowed cimport bytes_data, list_item, list_len
 from node.base.crash cimport set_command_writer, write_number, write_text
 from node.base.parallel cimport this_thread
 from node.base.quoting cimport QUOTED_BYTES_MAX, write_quoted
@@ -37,24 +37,24 @@ def hide_arguments(bint hides) -> None:
 cdef void _write_commands() noexcept nogil:
     """A worker writes its own. The main thread, which gets the signals from outside, writes those of all threads."""
     cdef int number, own = this_thread().number
-    for number in range(1, length_of(_calls)):
+    for number in range(1, list_len(_calls)):
         if not own or number == own:
-            _write_calls(<list> item_at(_calls, number))
+            _write_calls(<list> list_item(_calls, number))
     if not own or locks_of(own).has_token:  # its script uses the main thread's dispatcher
-        _write_calls(<list> item_at(_calls, 0))
+        _write_calls(<list> list_item(_calls, 0))
 
 
 cdef void _write_calls(list calls) noexcept nogil:
     cdef Py_ssize_t at
-    for at in range(length_of(calls)):
-        _write_call(<Call> item_at(calls, at), at == 0)
+    for at in range(list_len(calls)):
+        _write_call(<Call> list_item(calls, at), at == 0)
 
 
 cdef void _write_call(Call call, bint is_outermost) noexcept nogil:
     if call.command is not None:
         if is_outermost and call.in_unit:  # a transaction's commands take the place of its EXEC
             _write(b"  EXEC\n")
-        _write_command(text_of(call.command.name), call.argv, call.sizes, call.argc, call.command.has_secrets)
+        _write_command(bytes_data(call.command.name), call.argv, call.sizes, call.argc, call.command.has_secrets)
 
 
 cdef void _write_command(const char* name, const char** texts, const size_t* sizes, Py_ssize_t count, bint has_secrets) noexcept nogil:

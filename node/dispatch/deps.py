@@ -8,7 +8,7 @@ from typing import Any, NamedTuple, Protocol
 from node.client.blocks import Block
 from node.client.client import Client
 from node.client.registry import Clients
-from node.dispatch.lock_set import Reach
+from node.dispatch.lock_set import ScriptReach
 from node.dispatch.reservations import Reservations
 from node.registry.command import Command
 
@@ -47,7 +47,7 @@ class CheckDeps(NamedTuple):
     acl: Permissions
     clients: Clients
     script_flags: Callable[[Any], int]  # those of a `Call` that runs a script
-    script_reach: Callable[[Any], Reach]  # likewise
+    script_reach: Callable[[Any], ScriptReach]  # likewise
     script_exchange: Callable[[Any], ScriptSource | None]  # None if it need not see the `Call`
     await_counts: Callable[[Any], Block | None]  # of subscribers, for a `Call` that the exchange has seen
     busy_text: Callable[[], bytes]

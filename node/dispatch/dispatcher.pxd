@@ -14,7 +14,7 @@ from node.dispatch.blocking cimport Blocking, Waiter
 from node.dispatch.call cimport Call
 from node.dispatch.checks cimport Checks
 from node.dispatch.effects cimport Effects
-from node.dispatch.lock_set cimport Claims
+from node.dispatch.lock_set cimport LockSet
 from node.dispatch.observers cimport Observers
 from node.dispatch.propagation cimport PropagationLog
 from node.engine.core.blob cimport Blob
@@ -25,7 +25,7 @@ cdef class Dispatcher:
     cdef readonly object table
     cdef public object containment
     cdef Checks checks
-    cdef Claims claims
+    cdef LockSet lock_set
     cdef Effects effects
     cdef Observers observers
     cdef readonly PropagationLog log
@@ -38,7 +38,7 @@ cdef class Dispatcher:
     cdef list _known  # every command that there ever was, since clients borrow them
     cdef list calls  # one for each level of nesting
     cdef int depth
-    cdef bint has_run_python  # in this turn: services may have work for its end
+    cdef bint hooks_due  # in this turn: services may have work for its end
     cdef bint _serves_waiters
     cdef char[CACHE_LINE_BYTES] _apart  # from the next worker's
 
@@ -53,7 +53,7 @@ cdef class Dispatcher:
     cdef void leave(self, Call call) noexcept nogil
     cdef int process(self, Call call) except -1 nogil
     cdef int _process(self, Call call, Client client) except -1 nogil
-    cdef inline void _pass_deferred(self, Call call) noexcept nogil
+    cdef inline void _append_pending_pushes(self, Call call) noexcept nogil
     cdef bint _intercept(self, Call call) except -1 with gil
     cdef PyObject* lookup(self, Call call) noexcept nogil
     cdef int _admit(self, Call call) except -1 nogil

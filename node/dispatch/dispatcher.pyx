@@ -18,8 +18,8 @@ cimport cython
 from libc.string cimport memcmp
 
 from node.base.atomics cimport peek_int64
-from node.base.borrowed cimport item_at, length_of, raise_pending
-from node.base.parallel cimport add_count, is_parallel, lock_node, worker_count
+from node.base.borrowed cimport list_item, list_len, raise_pending
+from node.base.parallel cimport add_count, ensure_node_lock, is_parallel, worker_count
 from node.base.state cimport DURABLE, IMPORT_MODE, PAUSED
 from node.client.blocks cimport Block
 from node.client.modes cimport NO_SLOT, Transaction
@@ -27,8 +27,8 @@ from node.client.queue cimport Queue, dequeue, enqueue, has_items
 from node.client.topics cimport Interest, unpin
 from node.dispatch.blocking cimport make_ready, next_ready
 from node.dispatch.call cimport NOT_LOCATED, Serve, borrow_client, borrow_command
-from node.dispatch.checks cimport ADMITTED, DEFERRED, POSTPONED, REJECTED, TAKEN
-from node.dispatch.lock_set cimport GRANTED, STOPPED, add_to_claim
+from node.dispatch.checks cimport ADMITTED, BLOCKED, REJECTED, RUN_ON_MAIN, TAKEN
+from node.dispatch.lock_set cimport GRANTED, STOPPED, record_queued_slots
 from node.engine.core.blob cimport is_in_blob
 from node.engine.core.buffer cimport KEPT_BYTES, Buffer, append, clear, close
 from node.engine.core.memory cimport resized
@@ -42,7 +42,7 @@ from contextlib import contextmanager
 from functools import partial
 
 from node.base.errors import CommandError
-from node.workers.exclusion import briefly_alone
+from node.workers.exclusion import pause_workers
 from node.observe.redaction import WITH_SECRETS
 from node.dataset.value_types import type_name
 
@@ -70,7 +70,7 @@ cdef class Dispatcher:
         self.table, self.stats, self.clients, self._clock, self._timers = table, stats, clients, clients.clock, timers
         self.checks, self.effects, self.observers = checks, effects, observers
         self.log, self._blocking, self.calls, self._known = effects.log, effects.blocking, [], []
-        self.claims = Claims(checks.state, self._clock, effects, observers.monitors, checks.deps.script_reach, checks.is_clustered)
+        self.lock_set = LockSet(checks.state, self._clock, effects, observers.monitors, checks.deps.script_reach, checks.is_clustered)
         table.on_change.append(self._follow_table)
         self._follow_table()
 
@@ -105,14 +105,14 @@ cdef class Dispatcher:
             return self._serve(<Call> call, data, size)
         finally:
             if is_parallel:  # an exception may have skipped `_commit_batch`
-                lock_node()
-                self.claims.release()
+                ensure_node_lock()
+                self.lock_set.release()
             self.leave(<Call> call)
 
     cdef size_t _serve(self, Call call, const char* data, size_t size) except? 0 nogil:
         cdef size_t at = 0, requests = 0, intercepted
         cdef int status
-        if is_parallel and (status := self.claims.obstacle(call.client)) != GRANTED:
+        if is_parallel and (status := self.lock_set.exclusive_reason(call.client)) != GRANTED:
             call.client.defer(status)
             return 0
         if call.client.postponed is not None:
@@ -122,17 +122,17 @@ cdef class Dispatcher:
                 at += intercepted
                 continue
             if is_parallel and call.will_peek(size - at):
-                self.claims.end_batch()
+                self.lock_set.end_batch()
             status = call.read_next(self.commands, data + at, size - at)
             if status == INCOMPLETE:
                 break
             if status != COMPLETE:
-                lock_node()
+                ensure_node_lock()
                 self._end_for_protocol_error(call)
                 break
             at += call.request_bytes
             if call.argc:
-                if self._process(call, call.client) == DEFERRED:
+                if self._process(call, call.client) == RUN_ON_MAIN:
                     at -= call.request_bytes
                     self._defer(call.client, call.deferral)
                     call.deferral = 0
@@ -154,7 +154,7 @@ cdef class Dispatcher:
 
     cdef void _defer(self, Client client, int result) noexcept nogil:
         """The client's next request stays in its input."""
-        lock_node()
+        ensure_node_lock()
         if result == STOPPED:
             client.is_stopped = True
             enqueue(&client.worker.resumed, <void*> client)
@@ -163,8 +163,8 @@ cdef class Dispatcher:
 
     cdef int _commit_batch(self, Call call) except -1 nogil:
         if is_parallel:
-            lock_node()
-            self.claims.release()
+            ensure_node_lock()
+            self.lock_set.release()
         return self.commit(call)
 
     cdef int _process_postponed(self, Call call) except -1 with gil:
@@ -174,7 +174,7 @@ cdef class Dispatcher:
         return self.checks.reservations.retried(call.client)
 
     cdef int _end_for_protocol_error(self, Call call) except -1 with gil:
-        call.client.host.server.protocol_error(call.client, call.error.start[:call.error.size])
+        call.client.main_loop.server.protocol_error(call.client, call.error.start[:call.error.size])
         self.write_error(call)
         call.client.close_after_reply()
         return 0
@@ -190,7 +190,7 @@ cdef class Dispatcher:
             requests.append(call.arguments())
             ends.append(at)
         self.log.drain()
-        client.now_ms, self.has_run_python = self._clock.now_ms, True
+        client.now_ms, self.hooks_due = self._clock.now_ms, True
         at = ends[client.intercept_many(requests)] if requests else 0
         if at:
             client.parser.scanned = client.parser.needed = call._next = call._prefetched = 0
@@ -209,10 +209,10 @@ cdef class Dispatcher:
 
     cdef PyObject* enter(self, Client client) except NULL nogil:
         """The `Call` of the next level, for requests of `client` until `leave`."""
-        if self.depth == length_of(self.calls):
+        if self.depth == list_len(self.calls):
             with gil:
                 self.calls.append(Call())
-        cdef PyObject* call = item_at(self.calls, self.depth)
+        cdef PyObject* call = list_item(self.calls, self.depth)
         borrow_client(<Call> call, client)
         (<Call> call).dispatcher = <PyObject*> self
         (<Call> call)._next = (<Call> call)._prefetched = (<Call> call).has_peeked = 0
@@ -231,9 +231,9 @@ cdef class Dispatcher:
                 call.drop_lists()
         self.depth -= 1
         call.client.depth -= 1
-        if call.client.deferred.size and not call.client.depth:
-            call.client.push_bytes(call.client.deferred.start, call.client.deferred.size)
-            close(&call.client.deferred)
+        if call.client.pending_pushes.size and not call.client.depth:
+            call.client.push_bytes(call.client.pending_pushes.start, call.client.pending_pushes.size)
+            close(&call.client.pending_pushes)
         borrow_client(call, None)
         borrow_command(call, None)
 
@@ -250,7 +250,7 @@ cdef class Dispatcher:
             return 0
         verdict = self._admit(call)
         if is_parallel:
-            self._pass_deferred(call)  # messages must not follow the reply to an UNSUBSCRIBE
+            self._append_pending_pushes(call)  # messages must not follow the reply to an UNSUBSCRIBE
         start, end = call.out_bytes, call.reply_end()
         if verdict == REJECTED:
             self._reject(call)
@@ -262,7 +262,7 @@ cdef class Dispatcher:
         if call.deferral:
             client.asking = asking
             borrow_command(call, None)
-            return DEFERRED
+            return RUN_ON_MAIN
         if client.block != NULL and (<Block> client.block).retry:
             with gil:
                 client.postponed, client.asking = call.arguments(), asking
@@ -273,7 +273,7 @@ cdef class Dispatcher:
         elif not client.admits_reply():
             call.drop_reply(start)
         elif is_held and call.out_bytes > start:
-            lock_node()
+            ensure_node_lock()
             client.hold_write(end, call.reply_end() - end, call.out[start] == c"-")
         if client.tracked is not None and client.transaction == NULL and (call.command is None or call.command.identity != CLIENT):
             client.tracked.caching = False  # it lasts for one command or transaction
@@ -284,24 +284,24 @@ cdef class Dispatcher:
             else:
                 self.stats.commands_processed += 1
         if has_items(&self.effects.ready):
-            lock_node()
+            ensure_node_lock()
             self.serve_waiters()
-        self._pass_deferred(call)
+        self._append_pending_pushes(call)
         borrow_command(call, None)
         return 0
 
-    cdef inline void _pass_deferred(self, Call call) noexcept nogil:
+    cdef inline void _append_pending_pushes(self, Call call) noexcept nogil:
         """Between two replies: appends the pushes that came meanwhile. A worker does so whenever it has the node's lock."""
-        if (not is_parallel or self.claims.thread.holds_lock) and call.client.deferred.size and call.client.depth == 1:
+        if (not is_parallel or self.lock_set.thread.holds_node_lock) and call.client.pending_pushes.size and call.client.depth == 1:
             if call.client.blocks_remotely:
                 return  # `leave` puts them before the awaited reply
-            call.reply(call.client.deferred.start, call.client.deferred.size)
-            close(&call.client.deferred)
+            call.reply(call.client.pending_pushes.start, call.client.pending_pushes.size)
+            close(&call.client.pending_pushes)
 
     cdef bint _intercept(self, Call call) except -1 with gil:
         self.commit(call)
         self.log.drain()
-        self.has_run_python = True
+        self.hooks_due = True
         try:
             return call.client.intercept(call.arguments())
         except CommandError as refused:
@@ -326,13 +326,13 @@ cdef class Dispatcher:
         cdef PyObject* command = self.lookup(call)
         cdef int verdict
         if command == NULL or not (<Command> command).takes(call.argc):
-            lock_node()
+            ensure_node_lock()
             return self._refuse_unknown(call, command)
         call.client.command = command
         call.prepare(<Command> command)
-        if is_parallel and (verdict := self.claims.claim(call)) != GRANTED:
+        if is_parallel and (verdict := self.lock_set.acquire(call)) != GRANTED:
             call.deferral = verdict
-            return DEFERRED
+            return RUN_ON_MAIN
         if call.command.engine_handler == NULL and call.command.server_handler == NULL and call.client.transaction == NULL:
             self.commit(call)  # a handler in Python may write to the client itself
         verdict = self.checks.admit(call)
@@ -340,7 +340,7 @@ cdef class Dispatcher:
             add_count(&call.command.counts.rejected, 1)
         elif verdict == TAKEN and call.client.block == NULL:  # else it begins again
             add_count(&call.command.counts.forwarded, 1)
-        self.has_run_python |= verdict == POSTPONED
+        self.hooks_due |= verdict == BLOCKED
         return verdict
 
     cdef int _refuse_unknown(self, Call call, PyObject* command) except -1 with gil:
@@ -353,7 +353,7 @@ cdef class Dispatcher:
             add_count(&(<Command> command).counts.rejected, 1)
             call.fail(b"ERR wrong number of arguments for '%b' command" % (<Command> command).title)
         elif call.arguments()[0].upper() in _HTTP and client.is_connected:
-            client.host.server.abort_http(client)
+            client.main_loop.server.abort_http(client)
         else:
             call.fail(_unknown(self.table, call.arguments()))
         return REJECTED
@@ -362,10 +362,10 @@ cdef class Dispatcher:
         """Breaks the client's transaction; a rejected EXEC discards it."""
         if not call.error.size:
             return 0
-        lock_node()
+        ensure_node_lock()
         if call.arg_is(0, b"exec"):
             call.client.end_transaction()
-            _word_as_aborted(call)
+            _reword_as_execabort(call)
         elif call.client.transaction != NULL:
             call.client.transaction.is_broken = True
         self.write_error(call)
@@ -378,8 +378,8 @@ cdef class Dispatcher:
         cdef int arg, flags
         call.reply(b"+QUEUED\r\n", 9)
         if call.command.identity == SELECT and parse_integer(call.argv[1], call.sizes[1], &index):
-            if 0 <= index < length_of(call.client.databases):
-                transaction.selected = item_at(call.client.databases, index)
+            if 0 <= index < list_len(call.client.databases):
+                transaction.selected = list_item(call.client.databases, index)
         if transaction.is_broken or (not is_parallel and call.client.is_touched and not transaction.ignores_watch):
             return 0  # a worker would need the node's lock to see a touch
         flags = self.checks.flags_of(call)
@@ -390,7 +390,7 @@ cdef class Dispatcher:
         call.share(&transaction.encoded)
         append(&transaction.commands, &call.client.command, sizeof(PyObject*))
         if worker_count:
-            add_to_claim(transaction, call)
+            record_queued_slots(transaction, call)
         transaction.any_flags |= flags
         transaction.all_flags &= flags
         transaction.has_script |= call.command.runs_script
@@ -399,10 +399,10 @@ cdef class Dispatcher:
         if call.key_count != NOT_LOCATED and call.slot != NO_SLOT:
             transaction.is_cross_slot |= call.is_cross_slot or transaction.slot not in (NO_SLOT, call.slot)
             transaction.slot = call.slot
-        if call.client.is_connected and transaction.size_bytes > call.client.host.query_limit_bytes:
-            lock_node()
+        if call.client.is_connected and transaction.size_bytes > call.client.main_loop.query_limit_bytes:
+            ensure_node_lock()
             with gil:
-                call.client.host.server.query_limit_exceeded(call.client)
+                call.client.main_loop.server.query_limit_exceeded(call.client)
                 call.client.close()
         return 0
 
@@ -413,10 +413,10 @@ cdef class Dispatcher:
         cdef size_t start = call.out_bytes, end = call.reply_end()
         cdef bint has_failed, is_observed = not call.client.is_loader
         cdef int64_t start_ns = self.observers.begin(call) if is_observed else 0
-        if call.command.runs_script and is_observed and length_of(self.observers.monitors):
+        if call.command.runs_script and is_observed and list_len(self.observers.monitors):
             self.observers.feed_monitors(call)  # before its commands
         if (<Invoking> Dispatcher._invoke)(self, call) < 0:
-            lock_node()
+            ensure_node_lock()
             self._handler_failed(call, start)
         if call.deferral:
             return 0
@@ -437,7 +437,7 @@ cdef class Dispatcher:
         return 0
 
     cdef inline bint _has_removals(self) noexcept nogil:
-        return self.effects.changes._removals[self.claims.thread.number if is_parallel else 0].size
+        return self.effects.changes._removals[self.lock_set.thread.number if is_parallel else 0].size
 
     cdef int _invoke(self, Call call) except -1 nogil:
         """In import mode, the client that copies sees expired keys, and a write removes them.
@@ -460,11 +460,11 @@ cdef class Dispatcher:
     cdef int _call_handler(self, Call call) except -1 nogil:
         cdef size_t start = call.out_bytes
         if call.command.engine_handler != NULL:
-            if is_parallel and self.claims.thread.holds_lock:
-                self.claims.let_go(call.in_unit)
+            if is_parallel and self.lock_set.thread.holds_node_lock:
+                self.lock_set.flush_and_unlock(call.in_unit)
             call.run(call.command.engine_handler)
             return self._wait(call, start) if call.waits and not call.error.size else 0
-        lock_node()
+        ensure_node_lock()
         call.begin_changes()
         return self._run_python(call) if call.command.server_handler == NULL else (<Serve> call.command.server_handler)(call)
 
@@ -476,7 +476,7 @@ cdef class Dispatcher:
         except Exception as failed:  # a bug costs only this client
             call.drop_reply(start)
             call.begin_changes()
-            with briefly_alone(COMMAND):
+            with pause_workers(COMMAND):
                 call.fail(self.containment.handler_failed(failed, call.client, call.command, call.arguments()))
         return 0
 
@@ -484,7 +484,7 @@ cdef class Dispatcher:
         cdef Client client = call.client
         self.log.drain()
         if not call.command.is_quiet:
-            client.has_state = self.has_run_python = True
+            client.has_state = self.hooks_due = True
         if call.command.has_keys:
             call.locate_keys()
             client.slot = max(call.slot, 0)
@@ -493,7 +493,7 @@ cdef class Dispatcher:
             return call.reply_bytes(reply)
         assert not client.in_unit, "nothing waits inside a unit"
         self.clients.block(client, <Block?> reply)
-        self.has_run_python = True
+        self.hooks_due = True
         return 0
 
     cdef void write_error(self, Call call) noexcept nogil:
@@ -503,14 +503,14 @@ cdef class Dispatcher:
             if call.error.start[at] in b"\r\n":
                 call.error.start[at] = c" "
         if not call.client.is_loader:
-            lock_node()
+            ensure_node_lock()
             self.stats.count_error(call.error.start, call.error.size)
         _reply_with_error(call)
 
     cdef int commit(self, Call call) except -1 nogil:
         if not call.client.is_connected:
             return 0
-        return call.commit(not self.log.has_unwritten() and not self.has_run_python and call.client.block == NULL)
+        return call.commit(not self.log.has_unwritten() and not self.hooks_due and call.client.block == NULL)
 
     def apply_changes(self, Client client=None):
         """Applies the changes that were made outside a command: by expiry, eviction, or a command that failed."""
@@ -535,7 +535,7 @@ cdef class Dispatcher:
     cdef int leave_unit(self, Client client, bint was_in_unit) except -1 nogil:
         client.in_unit = was_in_unit
         if has_items(&self.effects.ready) and not was_in_unit:
-            lock_node()
+            ensure_node_lock()
             self._clock.refresh()  # the unit may have outlasted the time to live of a key that it created
         return self.log.end_unit()
 
@@ -572,7 +572,7 @@ cdef class Dispatcher:
             return self._run_python(call)
         if call.in_unit or call.from_primary:  # it times out at once; a move replies with one element
             return call.reply_null() if call.command.range_count > 1 else call.reply_null_array()
-        lock_node()  # until the client's input and replies are where another worker, which may unblock it, expects them
+        ensure_node_lock()  # until the client's input and replies are where another worker, which may unblock it, expects them
         return self._blocking.wait(call, &self.effects.ready)
 
     cdef int serve_waiters(self) except -1 nogil:
@@ -595,7 +595,7 @@ cdef class Dispatcher:
         make_ready(<Topic*> key, &self._blocking.left)
         for worker in range(1, worker_count + 1):
             stop_for_main(worker)
-        client.host.alert()
+        client.main_loop.alert()
         return 0
 
     cdef int serve_left_waiters(self) except -1 nogil:
@@ -648,7 +648,7 @@ cdef class Dispatcher:
             if not self._is_still_permitted(call):
                 return 0
         waiter.load_retry(call, key)
-        if is_parallel and not self.claims.try_keys(call):
+        if is_parallel and not self.lock_set.try_keys(call):
             return self._leave_to_main(call.client, key)
         call.tries_again = not waiter.first
         call.run(call.command.engine_handler)
@@ -683,7 +683,7 @@ cdef class Dispatcher:
             raise_pending()
         except Exception as failed:  # a bug costs only this client
             waiter.load_sent(call)
-            with briefly_alone(COMMAND):
+            with pause_workers(COMMAND):
                 self.containment.retry_failed(failed, call.client, call.command, call.arguments())
         return 0
 
@@ -724,7 +724,7 @@ cdef void _reply_with_error(Call call) noexcept nogil:
     call.reply(b"\r\n", 2)
 
 
-cdef int _word_as_aborted(Call call) except -1 with gil:
+cdef int _reword_as_execabort(Call call) except -1 with gil:
     cdef bytes error = call.error.start[:call.error.size]
     if error.startswith(_REDIRECTS):
         return 0

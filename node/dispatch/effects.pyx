@@ -17,8 +17,8 @@ from cpython.object cimport PyObject
 from libc.stdint cimport uint32_t, uint64_t
 from libc.string cimport strcmp
 
-from node.base.borrowed cimport count_in, item_at, length_of, size_of, text_of
-from node.base.parallel cimport add_count, lock_node
+from node.base.borrowed cimport bytes_data, bytes_len, list_item, list_len, set_len
+from node.base.parallel cimport add_count, ensure_node_lock
 from node.client.topics cimport has_topics, may_have_topic
 from node.dispatch.call cimport append_bulk, append_length
 from node.dispatch.propagation cimport TO_ALL
@@ -77,7 +77,7 @@ cdef class Effects:
         """Applies and clears all recorded changes. Without `call`, none is propagated as a request."""
         cdef Buffer* removals = self.changes.removals()
         if client is None or not client.is_loader:
-            if length_of(self.log.sinks):
+            if list_len(self.log.sinks):
                 self._propagate(call, client, removals)
             if self._has_audience():
                 self._signal_all(call, client, removals)
@@ -93,8 +93,8 @@ cdef class Effects:
 
     cdef bint _has_audience(self) noexcept nogil:
         return (
-            has_topics(&self.watches.keys) or has_topics(&self.blocking.keys) or count_in(self.invalidation.clients)
-            or length_of(self.watchers) or length_of(self.slot_watchers) or length_of(self.indexers) or self._uses.counts_only_writes
+            has_topics(&self.watches.keys) or has_topics(&self.blocking.keys) or set_len(self.invalidation.clients)
+            or list_len(self.watchers) or list_len(self.slot_watchers) or list_len(self.indexers) or self._uses.counts_only_writes
             or (self._notifications.is_on and self._notifications.channels.has_listeners())
         )
 
@@ -102,7 +102,7 @@ cdef class Effects:
 
     cdef int _propagate(self, Call call, Client client, const Buffer* removals) except -1 nogil:
         cdef bint is_unit = client is not None and (
-            removals.size or length_of(self.changes.log) or (call is not None and call.rewritten_count > 1)
+            removals.size or list_len(self.changes.log) or (call is not None and call.rewritten_count > 1)
         )
         self.log.depth += is_unit
         if removals.size:
@@ -110,7 +110,7 @@ cdef class Effects:
         if self.changes.has_logged():
             self._propagate_logged()
         if call is not None and self.changes.rewritten is None and (
-            call.change_count or length_of(self.changes.log) > self.changes.expired_logged
+            call.change_count or list_len(self.changes.log) > self.changes.expired_logged
         ):
             if call.rewritten_count > 0:
                 lend_if_long(&call.rewritten)
@@ -127,7 +127,7 @@ cdef class Effects:
         cdef const Removal* field = NULL
         cdef Buffer* out
         cdef size_t fields = 0
-        cdef bint is_replica = (<Keyspace> item_at(self._databases, 0)).policy.is_replica  # it evicts for itself
+        cdef bint is_replica = (<Keyspace> list_item(self._databases, 0)).policy.is_replica  # it evicts for itself
         while is_removal(removals, removal):
             if removal.reason == FIELD:
                 field = field if fields else removal
@@ -160,14 +160,14 @@ cdef class Effects:
         cdef int number, first, part = 0
         if removals.size:
             self._signal_removals(removals)
-        if length_of(self.changes.log):
+        if list_len(self.changes.log):
             self._signal_logged(client)
         for number in range(0 if call is None else call.change_count):
             first = part
             while part < call.part_count and call.parts[part].change == number:
                 part += 1
             self._signal(&call.changes[number], &call.parts[first] if part > first else NULL, part - first, client)
-        if length_of(self._seen) or length_of(self._seen_in_slots):
+        if list_len(self._seen) or list_len(self._seen_in_slots):
             self._call_watchers(client)
 
     cdef void _signal_removals(self, const Buffer* removals) noexcept nogil:
@@ -184,7 +184,7 @@ cdef class Effects:
                 change.event, change.kind = b"del", c"g"
             if removal.reason == MISSED:
                 change.event = b"keymiss"
-                lock_node()
+                ensure_node_lock()
                 self._notifications.publish(&change, NULL, 0)
             elif removal.reason != FIELD:
                 self._signal(&change, <const Part*> self._fields.start, self._fields.size // sizeof(Part), None)
@@ -213,21 +213,21 @@ cdef class Effects:
     cdef void _signal(self, const Change* change, const Part* fields, int field_count, Client client) noexcept nogil:
         """`client` made the change; None: no client did."""
         cdef bint is_held = self._state.holds != NULL and self._state.holds[_slot_of(self._databases, change)]
-        if is_held or length_of(self.watchers):
+        if is_held or list_len(self.watchers):
             self._show(change, is_held)
-        if length_of(self.indexers) and change.db == 0:
+        if list_len(self.indexers) and change.db == 0:
             self._reindex(change, client)
         if may_have_topic(&self.watches.keys, change.hashed):
-            lock_node()
+            ensure_node_lock()
             self.watches.changed(change)
         if may_have_topic(&self.blocking.keys, change.hashed):
-            lock_node()
+            ensure_node_lock()
             self.blocking.changed(change, &self.ready)
         if self._notifications.wanted[<int> change.kind] and change.event[0] and self._notifications.channels.has_listeners():
-            lock_node()
+            ensure_node_lock()
             self._notifications.publish(change, fields, field_count)
-        if count_in(self.invalidation.clients):
-            lock_node()
+        if set_len(self.invalidation.clients):
+            ensure_node_lock()
             self.invalidation.changed(change, 0 if client is None else client.origin_id or client.id)
         if self._uses.counts_only_writes and client is not None:
             self._record_modification(change, client)
@@ -237,20 +237,20 @@ cdef class Effects:
         cdef PyObject* text
         cdef size_t size = 0, depth = 0, at
         while True:
-            if length_of(<list> item_at(<list> node, FUNCTIONS)):
-                lock_node()
+            if list_len(<list> list_item(<list> node, FUNCTIONS)):
+                ensure_node_lock()
                 self._call_indexer(depth, change, client)
             if size == change.size:
                 return
-            text, at = item_at(<list> node, NEXT_BYTES), 0
-            while at < <size_t> size_of(<bytes> text) and text_of(<bytes> text)[at] != change.key[size]:
+            text, at = list_item(<list> node, NEXT_BYTES), 0
+            while at < <size_t> bytes_len(<bytes> text) and bytes_data(<bytes> text)[at] != change.key[size]:
                 at += 1
-            if at == <size_t> size_of(<bytes> text):
+            if at == <size_t> bytes_len(<bytes> text):
                 return
-            node, depth = item_at(<list> node, FIRST_CHILD + at), depth + 1
-            text, size = item_at(<list> node, PREFIX), size + 1
-            while size < <size_t> size_of(<bytes> text):
-                if size == change.size or text_of(<bytes> text)[size] != change.key[size]:
+            node, depth = list_item(<list> node, FIRST_CHILD + at), depth + 1
+            text, size = list_item(<list> node, PREFIX), size + 1
+            while size < <size_t> bytes_len(<bytes> text):
+                if size == change.size or bytes_data(<bytes> text)[size] != change.key[size]:
                     return
                 size += 1
 
@@ -320,12 +320,12 @@ cdef inline void _touch(Call call, uint64_t* entry) noexcept nogil:
 
 
 cdef inline int _slot_of(list databases, const Change* change) noexcept nogil:
-    return (<Keyspace> item_at(databases, change.db)).slot_for(change.key, change.size)
+    return (<Keyspace> list_item(databases, change.db)).slot_for(change.key, change.size)
 
 
 cdef inline uint64_t* _entry_of(list databases, const Change* change) noexcept nogil:
     cdef int slot = _slot_of(databases, change)
-    return (<Keyspace> item_at(databases, change.db)).entry_of(change.key, change.size, slot, change.hashed)
+    return (<Keyspace> list_item(databases, change.db)).entry_of(change.key, change.size, slot, change.hashed)
 
 
 cdef inline int _propagate_request(PropagationLog log, Call call, int db) except -1 nogil:

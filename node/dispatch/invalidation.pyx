@@ -8,7 +8,7 @@ from libc.stdint cimport uint64_t
 from libc.stdlib cimport qsort
 from libc.string cimport memcmp, strcmp, strlen, strncmp
 
-from node.base.parallel cimport lock_node
+from node.base.parallel cimport ensure_node_lock
 from node.client.topics cimport (
     Interest, Length, add_interest, add_topic, close_topics, drop_interest, find_interest, find_topic, length_at, open_topics,
 )
@@ -63,7 +63,7 @@ cdef class Invalidation:
         cdef int number, arg
         cdef int64_t reader = call.client.id
         call.locate_keys()
-        lock_node()
+        ensure_node_lock()
         if call.client.origin_id and not call.command.flags & BLOCKING and self._find(call.client.origin_id) != NULL:
             reader = call.client.origin_id
         for number in range(call.key_count):

@@ -12,8 +12,8 @@ cimport cython
 from cpython.object cimport PyObject
 
 from node.base.atomics cimport peek_int64
-from node.base.borrowed cimport bytes_in, is_instance, item_at, length_of
-from node.base.parallel cimport lock_node, this_thread, unlock_node
+from node.base.borrowed cimport bytearray_data, is_instance, list_item, list_len
+from node.base.parallel cimport ensure_node_lock, this_thread, unlock_node
 from node.base.state cimport ASYNC_LOADING, BUSY, IMPORT_MODE, LOADING, PAUSED, REPLICA_BEHIND, SLOTS_HELD
 from node.client.modes cimport NO_SLOT
 from node.client.topics cimport Interest
@@ -21,10 +21,10 @@ from node.dispatch.checks cimport SERVED
 from node.dispatch.propagation cimport Sink
 from node.dispatch.watches cimport watched_slot
 from node.engine.core.buffer cimport append, clear, close
-from node.engine.timeseries.value cimport rules_cross_slots
+from node.engine.timeseries.value cimport has_cross_slot_links
 from node.registry.command cimport ADMIN, EXEC, READONLY
 from node.workers.exclusion cimport COMMAND, MODE, SCRIPT, SLOW_REPLICA, must_stop
-from node.workers.slot_locks cimport give_token, lock_slots, locks_of, prefetch_lock, take_token, try_slot, unlock_slots
+from node.workers.slot_locks cimport acquire_token, lock_slots, locks_of, prefetch_lock, release_token, try_slot, unlock_slots
 
 cdef enum:
     MODES = LOADING | ASYNC_LOADING | PAUSED | BUSY | IMPORT_MODE | SLOTS_HELD  # in which no request runs in parallel
@@ -32,8 +32,8 @@ cdef enum:
 
 
 @cython.final
-cdef class Claims:
-    """One per dispatcher. `script_reach` gets a `Call` that runs a script, and returns its `Reach`."""
+cdef class LockSet:
+    """One per dispatcher. `script_reach` gets a `Call` that runs a script, and returns its `ScriptReach`."""
 
     def __init__(self, ServerState state, Clock clock, Effects effects, list monitors, script_reach, bint is_clustered):
         self._state, self._clock, self._effects, self._monitors = state, clock, effects, monitors
@@ -46,19 +46,19 @@ cdef class Claims:
         self.thread = this_thread()
         self.locks = locks_of(self.thread.number)
 
-    cdef int obstacle(self, Client client) noexcept nogil:
+    cdef int exclusive_reason(self, Client client) noexcept nogil:
         """Why none of the client's requests may run in parallel now; GRANTED if they may."""
         cdef Py_ssize_t at
         if client.intercept is not None or client.intercept_many is not None or client.postponed is not None or client.moves_slots:
             return MODE
-        for at in range(length_of(self._effects.log.sinks)):
-            if not is_instance(item_at(self._effects.log.sinks, at), <PyObject*> Sink):
+        for at in range(list_len(self._effects.log.sinks)):
+            if not is_instance(list_item(self._effects.log.sinks, at), <PyObject*> Sink):
                 return MODE
-        if length_of(self._monitors) or length_of(self._effects.watchers) or length_of(self._effects.slot_watchers):
+        if list_len(self._monitors) or list_len(self._effects.watchers) or list_len(self._effects.slot_watchers):
             return MODE
         return GRANTED
 
-    cdef int claim(self, Call call) except -2 nogil:
+    cdef int acquire(self, Call call) except -2 nogil:
         """For a prepared request. If it is granted, one with a server handler also has the node's lock."""
         cdef bint is_queued = call.client.transaction != NULL and call.command.is_queued
         cdef int state = self._state.flags, result = GRANTED
@@ -74,27 +74,27 @@ cdef class Claims:
             self._begin_batch(call)
         self.thread.has_pushed = call.has_peeked = False
         if not (call.command.has_one_key and self._has_batch and _is_in_batch(call)):
-            result = self._claim_keys(call, is_queued)
+            result = self._acquire_for_keys(call, is_queued)
         if result != GRANTED or must_stop(self.thread.number):
             return result or STOPPED
         call.client.now_ms = call.now_ms = peek_int64(&self._clock.now_ms)  # not earlier than the slots' last command
         if call.command.server_handler != NULL:
-            lock_node()
+            ensure_node_lock()
             self._effects.log.drain()  # the checks may sleep without the lock
-        elif self.thread.holds_lock:
-            self.let_go(False)
+        elif self.thread.holds_node_lock:
+            self.flush_and_unlock(False)
         return GRANTED
 
-    cdef int _claim_keys(self, Call call, bint is_queued) except -2 nogil:
+    cdef int _acquire_for_keys(self, Call call, bint is_queued) except -2 nogil:
         call.locate_keys()
         if is_queued and not (
-            self._is_clustered and call.key_count and (call.is_cross_slot or bytes_in(call.client.served)[call.slot] != SERVED)
+            self._is_clustered and call.key_count and (call.is_cross_slot or bytearray_data(call.client.served)[call.slot] != SERVED)
         ):
             return GRANTED  # queueing touches no key, but routing does if the slot is being moved
         if call.command.identity == EXEC and call.client.transaction != NULL:
-            return self._claim_transaction(call) or (COMMAND if _has_far_rules(self) else GRANTED)
+            return self._acquire_for_transaction(call) or (COMMAND if _may_reach_other_slots(self) else GRANTED)
         if call.command.runs_script and not is_queued:
-            return self._claim_script(call) or (SCRIPT if _has_far_rules(self) else GRANTED)
+            return self._acquire_for_script(call) or (SCRIPT if _may_reach_other_slots(self) else GRANTED)
         if not call.key_count:
             return GRANTED if call.command.engine_handler == NULL else COMMAND
         clear(&self._wanted)
@@ -108,7 +108,7 @@ cdef class Claims:
         self._has_batch = False
         if self.locks.count > (KEPT_SLOTS_MAX if self._effects.log.has_pending() else 1):
             self.release()
-        return self.let_go(False)
+        return self.flush_and_unlock(False)
 
     cdef void _begin_batch(self, Call call) noexcept nogil:
         """Locks those slots of the next requests that are free."""
@@ -121,20 +121,20 @@ cdef class Claims:
         self._has_batch = True
         call.prefetch_next()
 
-    cdef int _claim_script(self, Call call) except -2 nogil:
+    cdef int _acquire_for_script(self, Call call) except -2 nogil:
         cdef int reach
-        lock_node()
+        ensure_node_lock()
         with gil:
             reach = self._script_reach(call)
         if reach == UNKNOWN:
             return SCRIPT
-        if reach == ANY_KEYS and not take_token(self.locks):
+        if reach == ANY_KEYS and not acquire_token(self.locks):
             return STOPPED
         clear(&self._wanted)
         _add_slots(&self._wanted, call)
         return GRANTED if lock_slots(self.locks, <int*> self._wanted.start, self._wanted.size // sizeof(int)) else STOPPED
 
-    cdef int _claim_transaction(self, Call call) except -2 nogil:
+    cdef int _acquire_for_transaction(self, Call call) except -2 nogil:
         cdef const Interest* watch
         cdef int slot
         if call.client.transaction.runs_alone:
@@ -142,7 +142,7 @@ cdef class Claims:
         clear(&self._wanted)
         if call.client.transaction.slots.size:
             append(&self._wanted, call.client.transaction.slots.start, call.client.transaction.slots.size)
-        lock_node()
+        ensure_node_lock()
         if call.client.is_touched:  # the unit that did it may still be running, and must end before EXEC fails
             append(&self._wanted, &call.client.touched_slot, sizeof(int))
         watch = call.client.watched.first
@@ -171,7 +171,7 @@ cdef class Claims:
         _add_slots(&self._wanted, call)
         return self._try(<int*> self._wanted.start, self._wanted.size // sizeof(int))
 
-    cdef bint claim_in_script(self, Call call) except -1 nogil:
+    cdef bint acquire_in_script(self, Call call) except -1 nogil:
         """False if the script must run alone from now on. Only the holder of the token waits for slots."""
         if not _runs_in_unit(call):
             return False
@@ -180,7 +180,7 @@ cdef class Claims:
                 return False
             if not self.locks.has_token or not lock_slots(self.locks, <int*> self._wanted.start, self._wanted.size // sizeof(int)):
                 return False
-        return not (self.locks.has_token and _has_far_rules(self))
+        return not (self.locks.has_token and _may_reach_other_slots(self))
 
     cdef int release(self) except -1 nogil:
         """Unlocks all slots."""
@@ -190,23 +190,23 @@ cdef class Claims:
         finally:
             unlock_slots(self.locks)
             if self.locks.has_token:
-                give_token(self.locks)
+                release_token(self.locks)
         return 0
 
-    cdef int let_go(self, bint in_unit) except -1 nogil:
+    cdef int flush_and_unlock(self, bint in_unit) except -1 nogil:
         """Gives up the node's lock, for work that does not need it.
 
         What the worker has pushed to clients may then be sent, so its changes are logged first. A unit that has
         pushed anything keeps the lock: its changes are not complete, and no other message may come between its own.
         """
-        if self.thread.holds_lock and not (in_unit and self.thread.has_pushed):
+        if self.thread.holds_node_lock and not (in_unit and self.thread.has_pushed):
             self._effects.log.drain()
             unlock_node()
         return 0
 
 
-cdef int add_to_claim(Transaction* transaction, Call call) except -1 nogil:
-    """Records what EXEC must claim for a request that is being queued."""
+cdef int record_queued_slots(Transaction* transaction, Call call) except -1 nogil:
+    """Records what EXEC must lock for a request that is being queued."""
     if _runs_in_unit(call):
         _add_slots(&transaction.slots, call)
     else:
@@ -214,9 +214,9 @@ cdef int add_to_claim(Transaction* transaction, Call call) except -1 nogil:
     return 0
 
 
-cdef inline bint _has_far_rules(Claims claims) noexcept nogil:
+cdef inline bint _may_reach_other_slots(LockSet lock_set) noexcept nogil:
     """Whether a command on a time series may reach another slot. Ask with the slots locked: RENAME can make it so."""
-    return rules_cross_slots() and not claims._is_clustered
+    return has_cross_slot_links() and not lock_set._is_clustered
 
 
 cdef inline bint _is_in_batch(Call call) noexcept nogil:

@@ -16,9 +16,9 @@ from cpython.buffer cimport PyBUF_READ
 from cpython.memoryview cimport PyMemoryView_FromMemory
 from libc.string cimport memcpy
 
-from node.base.borrowed cimport item_at, length_of, size_of, text_of
+from node.base.borrowed cimport bytes_data, bytes_len, list_item, list_len
 from node.base.clock cimport time_of_day, timespec
-from node.base.parallel cimport add_count, lock_node
+from node.base.parallel cimport add_count, ensure_node_lock
 from node.base.quoting cimport QUOTED_BYTES_MAX, write_quoted
 from node.client.client cimport Client
 from node.client.modes cimport NO_SLOT
@@ -62,18 +62,18 @@ cdef class Observers:
             if not call.client.in_unit:
                 add_count(&self._stats.commands_ns, elapsed_ns)
             if elapsed_ns >= self._slow_ns:
-                lock_node()
+                ensure_node_lock()
                 self._report_slow(call, elapsed_ns)
         if not call.client.in_script:  # its commands count as part of the script's call
             if reply_bytes >= self.large_reply_bytes or call.size_on_wire() >= self.large_request_bytes:
-                lock_node()
+                ensure_node_lock()
                 self.report_large(call, reply_bytes)
             if self._costs is not None and call.command.has_keys:
-                lock_node()
+                ensure_node_lock()
                 self._count_keys(call, elapsed_ns, reply_bytes)
         if self._operations != NULL and not call.client.in_unit and not call.client.from_primary:
             self._count_slot(call, elapsed_ns, reply_bytes)
-        if length_of(self.monitors) and not call.command.runs_script:
+        if list_len(self.monitors) and not call.command.runs_script:
             self.feed_monitors(call)
 
     cdef void end_run(self, Call call) noexcept nogil:
@@ -137,7 +137,7 @@ cdef class Observers:
         if call.client.in_script:
             append(line, b"lua", 3)
         else:
-            append(line, text_of(call.client.address), size_of(call.client.address))
+            append(line, bytes_data(call.client.address), bytes_len(call.client.address))
         append(line, b"]", 1)
         if call.command.has_secrets:
             _append_redacted(line, call)
@@ -145,8 +145,8 @@ cdef class Observers:
             for at in range(call.argc):
                 _append_quoted(line, call.argv[at], call.sizes[at])
         append(line, b"\r\n", 2)
-        for at in range(length_of(self.monitors)):
-            (<Client> item_at(self.monitors, at)).push_bytes(line.start, line.size)
+        for at in range(list_len(self.monitors)):
+            (<Client> list_item(self.monitors, at)).push_bytes(line.start, line.size)
         clear(line)
 
 

@@ -18,11 +18,11 @@ cdef struct Unwritten:
     int writing  # how many loops are having them write
 
 
-cdef class Writer:
+cdef class TurnWriter:
     cdef int end_turn(self) except -1 nogil
 
 
-cdef class Sink(Writer):
+cdef class Sink(TurnWriter):
     cdef bint is_file
     cdef int selected  # the database of the last command; -1: the next one is preceded by SELECT
     cdef public int64_t offset

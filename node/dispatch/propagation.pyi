@@ -6,9 +6,9 @@ TO_FILES: int
 TO_REPLICAS: int
 TO_ALL: int
 
-class Writer: ...
+class TurnWriter: ...
 
-class Sink(Writer):
+class Sink(TurnWriter):
     offset: int
     def feed(self, db: int, commands: bytes) -> None: ...
 

@@ -17,13 +17,11 @@ from cpython.object cimport PyObject
 from libc.stdio cimport snprintf
 from libc.string cimport memcmp, memcpy
 
-from node.base.borrowed cimport is_instance, item_at, length_of, raise_pending
-from node.base.parallel cimport lock_node
+from node.base.borrowed cimport is_instance, list_item, list_len, raise_pending
+from node.base.parallel cimport ensure_node_lock
 from node.dispatch.call cimport append_bulk, append_length
 from node.engine.core.buffer cimport Buffer, append
-from node.engine.core.spliced cimport (
-    Run, append_range, clear_spliced, close_spliced, joined, lend_if_long, run_at, run_count,
-)
+from node.engine.core.spliced cimport Run, append_range, clear_spliced, close_spliced, joined, lend_if_long, run_at, run_count
 
 cdef enum:
     DRAIN_BYTES = 65536
@@ -39,14 +37,14 @@ cdef struct Entry:  # in a unit, before `count` encoded commands; not aligned
     int db, targets, count
 
 
-cdef class Writer:
+cdef class TurnWriter:
     """What has work at the end of a turn in which anything was propagated, before the replies are sent."""
 
     cdef int end_turn(self) except -1 nogil:
         return 0
 
 
-cdef class Sink(Writer):
+cdef class Sink(TurnWriter):
     """A reader of the log that makes one sequence of bytes of it. `offset` is the length of that."""
 
     def __cinit__(self):
@@ -155,7 +153,7 @@ cdef class PropagationLog:
         cdef int result
         if is_empty(&commands):
             return 0
-        lock_node()
+        ensure_node_lock()
         self.unwritten.is_dirty = True
         self._pending = Spliced(Buffer(NULL, 0, 0), Buffer(NULL, 0, 0), NULL)  # a function may propagate
         lend_if_long(&commands)
@@ -171,8 +169,8 @@ cdef class PropagationLog:
         cdef int db = self._pending_db, targets = self._pending_targets
         cdef Py_ssize_t at = 0
         cdef PyObject* sink
-        while at < length_of(self.sinks):
-            sink = item_at(self.sinks, at)
+        while at < list_len(self.sinks):
+            sink = list_item(self.sinks, at)
             if is_instance(sink, <PyObject*> Sink):
                 if targets & (TO_FILES if (<Sink> sink).is_file else TO_REPLICAS):
                     (<Sink> sink).take(db, commands)

@@ -18,12 +18,12 @@ Reservations change only while no worker thread runs.
 cimport cython
 from libc.stdint cimport int64_t
 
-from node.base.borrowed cimport bytes_in
+from node.base.borrowed cimport bytearray_data
 from node.base.state cimport BUSY, RESERVED_FOR_WRITING, SLOTS_RESERVED
 from node.client.blocks cimport Block
 from node.client.client cimport Client
 from node.client.modes cimport NO_SLOT
-from node.dispatch.checks cimport ADMITTED, POSTPONED, REJECTED
+from node.dispatch.checks cimport ADMITTED, BLOCKED, REJECTED
 from node.registry.command cimport ADMIN, EXEC, MAY_REPLICATE, RESERVE, WRITE
 
 import trio
@@ -138,7 +138,7 @@ cdef class Reservations:
             self._state.begin_reserving()
             use = self._granted[call.client] = SlotUse.__new__(SlotUse)
             use.slots, use.is_exclusive, use.since_ms = _slots_of(call), reserves_for_writing(call), call.now_ms
-            use.served = [slot for slot in use.slots if bytes_in(call.client.served)[slot]]
+            use.served = [slot for slot in use.slots if bytearray_data(call.client.served)[slot]]
             for slot in use.slots:
                 self._state.reserved[slot] += RESERVED_FOR_WRITING if use.is_exclusive else 1
             call.client.has_state = call.client.transaction.was_reserved = True
@@ -164,14 +164,14 @@ cdef class Reservations:
         if call.command.identity not in (EXEC, RESERVE):
             self._release(call.client)
             return ADMITTED
-        if use is None or not all([bytes_in(call.client.served)[slot] for slot in use.served]) or call.db.policy.is_replica:
+        if use is None or not all([bytearray_data(call.client.served)[slot] for slot in use.served]) or call.db.policy.is_replica:
             self._release(call.client)
             call.reply_error(b"TRYAGAIN The reservation has ended")
             return REJECTED
         if self._state.flags & BUSY:
             self._interrupted.append(call.client)
             self._clients.start_block(call.client, _WAITING)
-            return POSTPONED
+            return BLOCKED
         if call.command.identity == EXEC:
             call.client.now_ms = use.since_ms
             self._release(call.client)

@@ -25,7 +25,7 @@ from node.registry.command import Command
 BLOCKED_KIND = b"search"
 
 
-class Searches:
+class VsimJobs:
     """One per node."""
 
     def __init__(self, config: Config, clients: Clients, end_turn: Callable[[], None]) -> None:
@@ -85,12 +85,12 @@ def _reply(search: LongSearch, version: int) -> bytes:
         search.close()
 
 
-class Searching:
+class VsimHandler:
     """Runs VSIM in place of its handler, `func`."""
 
     __slots__ = ("_searches", "func")
 
-    def __init__(self, searches: Searches, command: Command) -> None:
+    def __init__(self, searches: VsimJobs, command: Command) -> None:
         self._searches = searches
         self.func = command.run
 

@@ -17,7 +17,7 @@ Source: https://redis.io/commands/watch/
 from libc.stdint cimport uint64_t
 from libc.string cimport strcmp, strncmp
 
-from node.base.borrowed cimport item_at
+from node.base.borrowed cimport list_item
 from node.client.topics cimport (
     Interest, Walk, add_interest, add_topic, close_topics, find_interest, first_topic, next_topic, open_topics, pin_all, unpin,
     unpin_all,
@@ -60,8 +60,8 @@ cdef class Watches:
         return client.is_touched
 
     cdef int _state_of(self, const Topic* key) noexcept nogil:
-        cdef int slot = (<Keyspace> item_at(self._databases, key.db)).slot_for(key.name, key.size)
-        cdef uint64_t* entry = (<Keyspace> item_at(self._databases, key.db)).entry_of(key.name, key.size, slot, key.hashed)
+        cdef int slot = (<Keyspace> list_item(self._databases, key.db)).slot_for(key.name, key.size)
+        cdef uint64_t* entry = (<Keyspace> list_item(self._databases, key.db)).entry_of(key.name, key.size, slot, key.hashed)
         if entry == NULL:
             return MISSING
         return EXPIRED if record_at(entry)[0] & TIMED and expiry_of(record_at(entry)) <= self._clock.now_ms else PRESENT
@@ -141,7 +141,7 @@ cdef class Watches:
 
 
 cdef int watched_slot(const Interest* watch) noexcept nogil:
-    return (<Keyspace> item_at((<Client> watch.holder).databases, watch.topic.db)).slot_for(watch.topic.name, watch.topic.size)
+    return (<Keyspace> list_item((<Client> watch.holder).databases, watch.topic.db)).slot_for(watch.topic.name, watch.topic.size)
 
 
 cdef Interest* _touch(Interest* watch) noexcept nogil:

@@ -9,7 +9,7 @@ left to the ACL, which checks each request in full.
 from libc.limits cimport INT_MAX
 from libc.string cimport memcmp
 
-from node.base.borrowed cimport item_at, length_of, size_of, text_of
+from node.base.borrowed cimport bytes_data, bytes_len, list_item, list_len
 from node.engine.core.glob cimport matches
 
 from array import array
@@ -38,10 +38,10 @@ cdef class Patterns:
         """Whether the keys at the argument indexes `keys` are allowed in a database."""
         cdef Py_ssize_t number
         cdef int at
-        for number in range(length_of(self._selectors)):
-            if _has_database(<Selector> item_at(self._selectors, number), database):
+        for number in range(list_len(self._selectors)):
+            if _has_database(<Selector> list_item(self._selectors, number), database):
                 for at in range(count):
-                    if not _has_key(<Selector> item_at(self._selectors, number), argv[keys[at]], sizes[keys[at]]):
+                    if not _has_key(<Selector> list_item(self._selectors, number), argv[keys[at]], sizes[keys[at]]):
                         break
                 else:
                     return True
@@ -52,8 +52,8 @@ cdef bint _has_database(Selector selector, int database) noexcept nogil:
     cdef size_t at
     if selector.databases is None:
         return True
-    for at in range(size_of(selector.databases) // sizeof(int)):
-        if memcmp(text_of(selector.databases) + at * sizeof(int), &database, sizeof(int)) == 0:
+    for at in range(bytes_len(selector.databases) // sizeof(int)):
+        if memcmp(bytes_data(selector.databases) + at * sizeof(int), &database, sizeof(int)) == 0:
             return True
     return False
 
@@ -62,8 +62,8 @@ cdef bint _has_key(Selector selector, const char* key, size_t size) noexcept nog
     cdef Py_ssize_t at
     if selector.patterns is None:
         return True
-    for at in range(length_of(selector.patterns)):
-        if matches(text_of(<bytes> item_at(selector.patterns, at)), size_of(<bytes> item_at(selector.patterns, at)), key, size, False):
+    for at in range(list_len(selector.patterns)):
+        if matches(bytes_data(<bytes> list_item(selector.patterns, at)), bytes_len(<bytes> list_item(selector.patterns, at)), key, size, False):
             return True
     return False
 

@@ -3,16 +3,16 @@
 from libc.stdint cimport int64_t, uint64_t
 from libc.string cimport memcpy
 
-from node.base.borrowed cimport length_of
+from node.base.borrowed cimport list_len
 from node.engine.core.blob cimport Blob
 from node.engine.core.buffer cimport Buffer
+from node.engine.core.numbers cimport write_integer
+from node.engine.core.spliced cimport Spliced
+from node.engine.core.table cimport Table
 from node.engine.keyspace.changes cimport Changes
 from node.engine.keyspace.database cimport Keyspace
 from node.engine.keyspace.slots cimport Slots
-from node.engine.core.numbers cimport write_integer
 from node.engine.permissions cimport PermissionCache
-from node.engine.core.spliced cimport Spliced
-from node.engine.core.table cimport Table
 
 
 cdef enum:
@@ -130,7 +130,7 @@ cdef class Request:
 
     cdef inline void follow(self, Changes changes) noexcept nogil:
         """Takes over what the node wants recorded of changes."""
-        self.is_followed = length_of(changes.sinks) != 0
+        self.is_followed = list_len(changes.sinks) != 0
         self.records_new, self.records_replaced = changes.records_new, changes.records_replaced
         self.records_parts = changes.records_parts
 

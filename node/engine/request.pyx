@@ -19,12 +19,9 @@ from libc.stdint cimport INT64_MAX, int64_t, uint64_t
 from libc.string cimport memcpy, memmove, memset, strcmp, strlen
 
 from node.base.atomics cimport peek_int64, replace_int64
-from node.base.borrowed cimport item_at
+from node.base.borrowed cimport list_item
 from node.base.free_memory cimport can_allocate
 from node.base.parallel cimport add_count
-from node.engine.keyspace.changes cimport MISSED
-from node.engine.keyspace.key_expiry cimport add_key_expiry, drop_key_expiry
-from node.engine.keyspace.slots cimport table_at
 from node.engine.core.buffer cimport append, close, reserve as reserve_in
 from node.engine.core.doubles cimport DOUBLE_BYTES_MAX, parse_bound, parse_double, write_double
 from node.engine.core.lazyfree cimport EXPIRED
@@ -33,9 +30,12 @@ from node.engine.core.numbers cimport parse_integer, write_integer
 from node.engine.core.records cimport HAS_LRU, TIMED, expiry_of, free_record, new_record, timed_record
 from node.engine.core.spliced cimport append_run, clear_spliced, close_spliced
 from node.engine.core.table cimport (
-    Bucket, bucket_of, find as find_entry, hash_of, insert, home_index, prefetch_entry, put_back, record_at, store_at, take,
+    Bucket, bucket_of, find as find_entry, hash_of, home_index, insert, prefetch_entry, put_back, record_at, store_at, take,
 )
 from node.engine.core.values cimport type_name
+from node.engine.keyspace.changes cimport MISSED
+from node.engine.keyspace.key_expiry cimport add_key_expiry, drop_key_expiry
+from node.engine.keyspace.slots cimport table_at
 
 from random import getrandbits
 
@@ -156,7 +156,7 @@ cdef class Request:
         """Switches to this database. `Key`s found in another database stay valid."""
         cdef int only_slot = self.db.only_slot
         if index != self.db.index:
-            borrow_db(self, <Keyspace> item_at(self.db.databases, index))
+            borrow_db(self, <Keyspace> list_item(self.db.databases, index))
         if self.db.only_slot != only_slot:
             self._number += 1  # the keys must be located again
 

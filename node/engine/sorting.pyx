@@ -17,10 +17,13 @@ from libc.stdint cimport int64_t
 from libc.stdlib cimport qsort
 from libc.string cimport memchr, memcmp, memcpy, memset
 
-from node.engine.core.buffer cimport Buffer, append, close, reserve
 from node.engine.command cimport engine_handler
+from node.engine.core.buffer cimport Buffer, append, close, reserve
 from node.engine.core.crc16 cimport slot_of
 from node.engine.core.doubles cimport parse_double
+from node.engine.core.memory cimport allocate, free
+from node.engine.core.records cimport is_big
+from node.engine.core.values cimport release
 from node.engine.hashes.common cimport find_hash
 from node.engine.hashes.value cimport Field, find_field, is_hash, next_expiry
 from node.engine.lists.chunks cimport BigList, push_item, span_bytes
@@ -28,14 +31,11 @@ from node.engine.lists.runs cimport Item
 from node.engine.lists.value cimport (
     Cursor as ItemCursor, big_list, finish_list, is_list, list_length, new_list, next_item, open_cursor as open_items,
 )
-from node.engine.core.memory cimport allocate, free
-from node.engine.core.records cimport is_big
 from node.engine.request cimport FOUND, LARGE_BYTES, Key, Request
 from node.engine.sets.value cimport (
     DIGITS_MAX, Cursor as MemberCursor, Member, is_set, next_member, open_cursor as open_members, set_length, spell,
 )
 from node.engine.strings.value cimport Text, string_at
-from node.engine.core.values cimport release
 from node.engine.zsets.value cimport (
     Cursor as ScoredCursor, Member as ScoredMember, is_zset, next_member as next_scored, open_cursor as open_scored, zset_length,
 )
@@ -160,7 +160,7 @@ cdef bint _may_reach(Request request, Options* options, int arg) noexcept nogil:
     cdef const char* text = request.argv[arg]
     cdef size_t size = request.sizes[arg]
     options.reaching = options.reaching or arg - 1
-    if request.db.readable is None or request.db.only_slot >= 0 or (size == 1 and text[0] == c"#"):
+    if not request.db.cluster_enabled() or request.db.only_slot >= 0 or (size == 1 and text[0] == c"#"):
         return True
     if _is_of_one_slot(text, size) and slot_of(text, size) == slot_of(request.argv[1], request.sizes[1]):
         return True

@@ -2,13 +2,13 @@
 
 from libc.stdint cimport int64_t, uint32_t
 
-from node.client.client cimport Client, Host
+from node.client.client cimport Client, ClientLoop
 from node.client.output cimport iovec
 from node.dispatch.dispatcher cimport Dispatcher
 from node.net.system cimport Poller
 
 
-cdef class Connections(Host):
+cdef class Connections(ClientLoop):
     cdef Poller epoll
     cdef list sources  # by descriptor: a Client, another source, or None
     cdef Dispatcher dispatcher

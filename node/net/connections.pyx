@@ -24,7 +24,7 @@ from libc.stdlib cimport free, malloc
 from libc.string cimport memcpy, strerror
 from posix.unistd cimport close
 
-from node.base.parallel cimport is_parallel, lock_node, this_thread, unlock_node
+from node.base.parallel cimport ensure_node_lock, is_parallel, this_thread, unlock_node
 from node.client.blocks cimport Block
 from node.client.client cimport MUTED, READABLE, WRITABLE
 from node.client.held cimport drop_held, release_held
@@ -57,7 +57,7 @@ cdef enum:
     PACED_BYTES = 65536
 
 
-cdef class Connections(Host):
+cdef class Connections(ClientLoop):
     def __cinit__(self):
         self.sources, self.removed, self.workers, self._polled_by = [], [], [], {}
         self._buffer = <char*> malloc(SHARED_BYTES + READ_BYTES)  # not counted as data
@@ -71,7 +71,7 @@ cdef class Connections(Host):
     # What is polled
 
     cpdef add(self, int fd, source):
-        """Polls a descriptor for reading. A source that is not a client has the methods of `node.net.loop.Source`."""
+        """Polls a descriptor for reading. A source that is not a client has the methods of `node.net.loop.EventSource`."""
         self._poll_with([self], fd, source)
 
     def add_to_any(self, int fd, source):
@@ -182,7 +182,7 @@ cdef class Connections(Host):
             self._poll_with([worker], fd, client)
         client.worker = worker
         worker.client_count += 1
-        client.host, client.fd, client.socket, client.events, client.is_connected = self, fd, socket, READABLE, True
+        client.main_loop, client.fd, client.socket, client.events, client.is_connected = self, fd, socket, READABLE, True
         if client.has_stream:
             (<Stream> socket).notify()
         elif socket is not None and hasattr(socket, "ssl"):
@@ -231,13 +231,13 @@ cdef class Connections(Host):
             (<Trunk> client).end_streams()
         client.fd, client.has_encrypted = -1, False
         client.on_sent = client.postponed = client.paused_links = None
-        client.deferred.size = 0
+        client.pending_pushes.size = 0
         move_output(&client.output, NULL, client.output.size)
         drop_held(&client.held)
         if not client.depth:
             close_buffer(&client.input)
             client.end_transaction()
-        self.dispatcher.has_run_python |= client.has_state
+        self.dispatcher.hooks_due |= client.has_state
         self.dispatcher.clients.remove(client)
         if self.logs_connections:
             self.server.closed(client, reason)
@@ -302,7 +302,7 @@ cdef class Connections(Host):
         """Returns how many bytes it read. Closes the connection at its end, or after an error."""
         cdef ssize_t got
         cdef int error = 0
-        _let_go(client)
+        _unlock_for_io(client)
         if client.socket is None:
             got = receive_bytes(client.fd, data, size)
         elif client.tls != NULL:
@@ -311,7 +311,7 @@ cdef class Connections(Host):
             got = (<Stream> client.socket).receive(data, size)
         else:
             got = _with_errno(_receive_from_object(client, data, size, &error), &error)
-        lock_node()
+        ensure_node_lock()
         if got > 0:
             if not client.has_stream:
                 self.reads += 1
@@ -326,14 +326,14 @@ cdef class Connections(Host):
     cdef int hung_up(self, Client client) except -1 nogil:
         """A client that stays is muted until it is flushed or resumed. Its hang-up is then reported again."""
         if not _outlasts_hang_up(client):
-            return client.host.disconnect(client, "the client closed the connection")
+            return client.main_loop.disconnect(client, "the client closed the connection")
         if client.proxy is not None:
             with gil:
                 client.proxy.has_hung_up = True
         return self.watch(client, client.events | MUTED)
 
     cdef int broke(self, Client client, int error) except -1 with gil:
-        return client.host.disconnect(client, strerror(error).decode())
+        return client.main_loop.disconnect(client, strerror(error).decode())
 
     cdef int serve_input(self, Client client) except -1 nogil:
         """Serves what is in the client's own buffer."""
@@ -359,10 +359,10 @@ cdef class Connections(Host):
         return self._check_input(client)
 
     cdef int _check_input(self, Client client) except -1 nogil:
-        if client.input.size > client.host.query_limit_bytes and not client.moves_slots:
+        if client.input.size > client.main_loop.query_limit_bytes and not client.moves_slots:
             with gil:
-                client.host.server.query_limit_exceeded(client)
-            client.host.disconnect(client, "the query buffer limit was exceeded")
+                client.main_loop.server.query_limit_exceeded(client)
+            client.main_loop.disconnect(client, "the query buffer limit was exceeded")
         return 0
 
     # Output
@@ -408,7 +408,7 @@ cdef class Connections(Host):
         cdef size_t encrypted = 0
         cdef int number, error = 0
         cdef bint has_encrypted = client.has_encrypted
-        _let_go(client)
+        _unlock_for_io(client)
         if client.socket is None:
             sent = send_parts(client.fd, parts, count, with_next)
         elif has_encrypted and not send_encrypted(client.tls, client.fd):
@@ -424,7 +424,7 @@ cdef class Connections(Host):
                 has_encrypted = encrypted
                 if more != <ssize_t> parts[number].iov_len:
                     break
-        lock_node()
+        ensure_node_lock()
         client.has_encrypted = has_encrypted
         if sent >= 0:
             self.writes += 1
@@ -434,7 +434,7 @@ cdef class Connections(Host):
     cdef int _all_sent(self, Client client) except -1 nogil:
         client.soft_limit_since_ms, client.is_paced = 0, False
         if client.closing and not client.is_holding() and not client.depth:
-            return client.host.disconnect(client, "closed after the last reply")
+            return client.main_loop.disconnect(client, "closed after the last reply")
         self.watch(client, client.events & READABLE)
         if client.on_sent is None or client.is_holding():
             return 0
@@ -445,7 +445,7 @@ cdef class Connections(Host):
 
     cdef int _report_sent(self, Client client) except -1 with gil:
         callbacks, client.on_sent = client.on_sent, None
-        self.dispatcher.has_run_python = True
+        self.dispatcher.hooks_due = True
         for callback in callbacks:
             callback()
         return 0
@@ -491,8 +491,8 @@ cdef inline uint32_t _polled(int events) noexcept nogil:
     return (EPOLLIN if events & READABLE else EPOLLRDHUP) | (EPOLLOUT if events & WRITABLE else 0)
 
 
-cdef inline void _let_go(Client client) noexcept nogil:
-    """Gives up the node's lock for a system call on a client's socket, if it may. `lock_node` leaves errno as it is."""
+cdef inline void _unlock_for_io(Client client) noexcept nogil:
+    """Gives up the node's lock for a system call on a client's socket, if it may. `ensure_node_lock` leaves errno as it is."""
     if is_parallel and not client.is_replica and (client.socket is None or client.tls != NULL):
         unlock_node()
 

@@ -1,9 +1,9 @@
 """The event loop: one trio task that serves every client socket. `node.net.turns` has what it does.
 
-Between turns the task also serves a *guest*, the cluster bus. To wake a task costs more than to handle most
+Between turns the task also serves the cluster bus. To wake a task costs more than to handle most
 of its messages.
 
-While clients or the guest are active, the task waits for them itself, in place of trio. When they fall
+While clients or the bus are active, the task waits for them itself, in place of trio. When they fall
 silent, it parks: it waits for its epoll in trio like any task, so that the timers of a quiet node do not pay
 for it. With worker threads it never parks, because they work only while it waits.
 
@@ -35,7 +35,7 @@ class NoThreadError(Exception):
     pass
 
 
-class Source(Protocol):
+class EventSource(Protocol):
     """Anything other than a client whose descriptor the loop polls: a listener, a TLS handshake.
 
     `readable` returns True if it left nothing for the end of the turn.
@@ -46,8 +46,8 @@ class Source(Protocol):
     def hung_up(self) -> None: ...
 
 
-class Guest(Protocol):
-    """Has a descriptor (`poll_guest`) and a deadline (`call_guest_in`). It runs alone, between turns."""
+class BusHandler(Protocol):
+    """Has a descriptor (`poll_bus`) and a deadline (`call_bus_in`). It runs alone, between turns."""
 
     def readable(self) -> None: ...
     def due(self) -> None: ...
@@ -57,13 +57,13 @@ class EventLoop(Turns):
     def __init__(self, clock: Clock) -> None:
         super().__init__(clock)
         self._parked = trio.CancelScope()
-        self.guest: Guest | None = None
-        self.after_guest_due: list[Callable[[], None]] = []
+        self.bus_handler: BusHandler | None = None
+        self.after_bus_due: list[Callable[[], None]] = []
         self.threads: Workers | None = None
         self.threads_started = trio.Event()
 
     def interrupt(self) -> None:
-        """Ends the parked wait, because a client or the guest needs attention."""
+        """Ends the parked wait, because a client or the bus needs attention."""
         self._parked.cancel()
 
     async def run(self) -> None:
@@ -95,16 +95,16 @@ class EventLoop(Turns):
             threads.end()
 
     def _step(self, idleness: Idleness | None) -> bool:
-        """Serves the guest if the last turns ended for it, else runs turns; False if nobody was served."""
-        is_ready, is_due = self.is_guest_ready, self.is_guest_due
-        self.is_guest_ready = self.is_guest_due = False
-        if self.guest is None or not (is_ready or is_due):
+        """Serves the bus if the last turns ended for it, else runs turns; False if nobody was served."""
+        is_ready, is_due = self.is_bus_ready, self.is_bus_due
+        self.is_bus_ready = self.is_bus_due = False
+        if self.bus_handler is None or not (is_ready or is_due):
             return bool(self.run_turns(idleness))
         if is_ready:
-            self.guest.readable()
+            self.bus_handler.readable()
         if is_due:
-            self.guest.due()
-            for hook in self.after_guest_due:
+            self.bus_handler.due()
+            for hook in self.after_bus_due:
                 hook()
         return True
 
@@ -120,13 +120,13 @@ class EventLoop(Turns):
         if not self.park(True):
             await trio.lowlevel.checkpoint()
             return
-        with trio.move_on_after(self._guest_wait_s()) as self._parked:
+        with trio.move_on_after(self._bus_wait_s()) as self._parked:
             await (trio.lowlevel.wait_readable(self.fileno()) if self.fileno() >= 0 else self._wait_for_any())
         self.park(False)
         await trio.lowlevel.checkpoint_if_cancelled()  # no write may follow the final save
 
-    def _guest_wait_s(self) -> float:
-        return math.inf if self.guest is None else self.guest_wait_s()
+    def _bus_wait_s(self) -> float:
+        return math.inf if self.bus_handler is None else self.bus_wait_s()
 
     async def _wait_for_any(self) -> None:
         with closing(new_poller()) as poller:

@@ -1,5 +1,5 @@
 """See source.pyx."""
 
 
-cdef class Source:
+cdef class CompiledSource:
     cdef int read(self) except -1 nogil

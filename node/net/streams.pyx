@@ -23,7 +23,7 @@ from cpython.object cimport PyObject
 from libc.errno cimport EAGAIN, errno
 from libc.string cimport memcpy
 
-from node.base.borrowed cimport item_at, length_of
+from node.base.borrowed cimport list_item, list_len
 from node.base.parallel cimport is_parallel
 from node.client.client cimport MUTED, READABLE, WRITABLE
 from node.client.output cimport append_output, iovec, move_output, view_output
@@ -238,9 +238,9 @@ cdef class Trunk(Client):
 
     cdef void* _addressee(self) noexcept nogil:
         """The stream of the current frame; NULL if it has been closed."""
-        if self._frame.index >= <size_t> length_of(self._streams):
+        if self._frame.index >= <size_t> list_len(self._streams):
             return NULL
-        cdef PyObject* stream = item_at(self._streams, self._frame.index)
+        cdef PyObject* stream = list_item(self._streams, self._frame.index)
         return NULL if stream == <PyObject*> None or (<Stream> stream)._serial != self._frame.serial else <void*> stream
 
     cdef int _accept(self, const char* data) except -1 with gil:
@@ -278,5 +278,5 @@ cdef inline Header _read_header(const char* data) noexcept nogil:
 cdef inline void _wake(Client client) noexcept nogil:
     if is_parallel:
         client.alert_worker()
-    elif client.host.is_parked:
-        client.host.wake()
+    elif client.main_loop.is_parked:
+        client.main_loop.wake()

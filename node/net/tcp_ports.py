@@ -106,7 +106,7 @@ class TcpPort:
             raise ConfigError("Failed to bind to specified addresses.") from None
 
 
-class Ended(Protocol):
+class HandshakeCallback(Protocol):
     """Called once, with the reason the handshake failed, or None on success."""
 
     def __call__(self, handshake: Handshake, failure: str | None, /) -> None: ...
@@ -125,14 +125,14 @@ class Handshake:
         local_address: bytes,
         loop: EventLoop,
         deadline_s: float,
-        ended: Ended,
+        ended: HandshakeCallback,
     ) -> None:
         self.socket = socket
         self.address = address
         self.local_address = local_address
         self.deadline_s = deadline_s
         self._loop = loop
-        self._ended: Ended | None = ended
+        self._ended: HandshakeCallback | None = ended
         loop.add_to_any(socket.fileno(), self)
 
     def readable(self) -> bool:

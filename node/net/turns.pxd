@@ -6,9 +6,9 @@ from libc.stdint cimport int64_t, uint32_t
 from node.base.clock cimport time_of_day, timespec
 from node.base.platform cimport Alarm
 from node.client.client cimport Client
-from node.client.held cimport Batch
+from node.client.held cimport ReplyBatch
 from node.client.queue cimport Queue
-from node.dispatch.propagation cimport Writer
+from node.dispatch.propagation cimport TurnWriter
 from node.net.connections cimport Connections
 from node.net.system cimport epoll_event
 
@@ -20,14 +20,14 @@ cdef enum:
     WORKERS_HOOKS_MS = 56  # workers wake the main thread for the hooks in good time
 
 
-cdef class Holder:
-    cdef int hold(self, Batch* batch) except -1 nogil
+cdef class ReplyHolder:
+    cdef int hold(self, ReplyBatch* batch) except -1 nogil
 
 
 cdef class Turns(Connections):
-    cdef readonly list now_and_then, writers, before_sleep
-    cdef public Holder holder
-    cdef public Writer publisher
+    cdef readonly list periodic_hooks, writers, before_sleep
+    cdef public ReplyHolder holder
+    cdef public TurnWriter publisher
     cdef bint publishes_first  # in this turn
     cdef readonly bint is_pumping
     cdef epoll_event[EVENTS_MAX] _events
@@ -36,13 +36,13 @@ cdef class Turns(Connections):
     cdef int64_t _turn_ms, _hooks_ms, _due_ns, _slice_end_ns
     cdef public bint is_trio_wanted  # as of the end of `run_turns`
 
-    # For the guest (node.net.loop)
-    cdef int _guest_fd
-    cdef int64_t _guest_due_ns
-    cdef public bint is_guest_ready, is_guest_due  # as of the end of `run_turns`
+    # For the bus (node.net.loop)
+    cdef int _bus_fd
+    cdef int64_t _bus_due_ns
+    cdef public bint is_bus_ready, is_bus_due  # as of the end of `run_turns`
 
     # With worker threads
-    cdef public int64_t patience_ms
+    cdef public int64_t hooks_timeout_ms
     cdef Queue* all_replicas  # the main thread's queue
     cdef object failure  # of a worker, or None
     cdef Alarm _alarm  # by which other threads wake this one; its descriptor is -1 until it is opened
@@ -70,8 +70,8 @@ cdef class Turns(Connections):
     cdef bint _serve_resumed(self) except -1 nogil
     cdef int _serve_deferred(self, Client client) except -1 nogil
     cdef int _resume(self, Client client) except -1 nogil
-    cdef int _write_changes(self, bint has_run_python) except -1 nogil
-    cdef int _after_python(self) except -1 nogil
+    cdef int _write_changes(self, bint hooks_due) except -1 nogil
+    cdef int _run_hooks(self) except -1 nogil
     cdef bint _flush_next(self, Queue* clients) except -1 nogil
     cdef inline int _flush(self, void* client) except -1 nogil
     cdef int _flush_pushes(self, Turns loop) except -1 nogil

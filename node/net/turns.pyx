@@ -23,25 +23,25 @@ from libc.stdint cimport INT64_MAX
 from libc.stdlib cimport free
 from libc.string cimport strerror
 
-from node.base.borrowed cimport count_in, is_instance, item_at, length_of, raise_pending
+from node.base.borrowed cimport is_instance, list_item, list_len, raise_pending, set_len
 from node.base.clock cimport Clock, now_ns
-from node.base.parallel cimport add_count, give_node_lock, is_parallel, lock_node, take_node_lock
+from node.base.parallel cimport add_count, ensure_node_lock, give_node_lock, is_parallel, take_node_lock
 from node.base.platform cimport close_alarm, create_alarm, reset_alarm, ring_alarm
 from node.client.client cimport MUTED, READABLE
 from node.client.queue cimport dequeue, enqueue, has_items, queue_length
 from node.dispatch.dispatcher cimport Dispatcher
 from node.dispatch.propagation cimport Unwritten
 from node.engine.core.memory cimport is_exhausted
-from node.net.source cimport Source
+from node.net.source cimport CompiledSource
 from node.net.streams cimport Stream
 from node.net.system cimport (
     EPOLLERR, EPOLLHUP, EPOLLIN, EPOLLOUT, EPOLLRDHUP, EPOLL_CTL_ADD, EPOLL_CTL_DEL, epoll_wait, list_polled, poll_for,
     poller_descriptor, pollfd,
 )
 from node.registry.command cimport Command
-from node.workers.exclusion cimport BACKGROUND, COMMAND, REPLICATION, Reason, begin_exclusive, charge_to, end_exclusive
+from node.workers.exclusion cimport BACKGROUND, COMMAND, REPLICATION, ExclusiveReason, begin_exclusive, charge_to, end_exclusive
 
-from node.workers.exclusion import briefly_alone
+from node.workers.exclusion import pause_workers
 
 cdef enum:
     PUSHES_NS = MS
@@ -55,32 +55,32 @@ ctypedef int (*OfSource)(Turns loop, PyObject* source, uint32_t events) noexcept
 ctypedef int (*OfClient)(Turns loop, Client client) noexcept nogil
 
 
-cdef class Holder:
+cdef class ReplyHolder:
     """Decides when held replies leave: see `node.client.held`."""
 
-    cdef int hold(self, Batch* batch) except -1 nogil:
+    cdef int hold(self, ReplyBatch* batch) except -1 nogil:
         raise NotImplementedError
 
 
 cdef class Turns(Connections):
     """The lists are callbacks:
 
-    - `now_and_then`: at the start of a turn when 80 ms have passed, and shortly before trio's next deadline,
+    - `periodic_hooks`: at the start of a turn when 80 ms have passed, and shortly before trio's next deadline,
       which they may postpone by doing the work themselves;
-    - `writers` (`Writer`): before replies are sent, if anything was propagated or Python has run;
+    - `writers` (`TurnWriter`): before replies are sent, if anything was propagated or Python has run;
     - `before_sleep`: after those, if Python has run.
 
     `holder` gets the held replies of each turn. In a cluster, `publisher` sends its published messages to the other nodes,
     after the replies, unless one waits for them (`publishes_first`). `connect_to` must be called before the first turn.
 
-    While the main thread waits for a long command, the other workers go on until `now_and_then` is `patience_ms` old.
+    While the main thread waits for a long command, the other workers go on until `periodic_hooks` is `hooks_timeout_ms` old.
     With 0 they never wait for those hooks.
     """
 
     def __init__(self, Clock clock not None):
         self.clock, self._trio_fd, self._alarm.fd, self.all_replicas = clock, -1, -1, &self.replicas
-        self._guest_fd, self._guest_due_ns = -1, INT64_MAX
-        self.now_and_then, self.writers, self.before_sleep = [], [], []
+        self._bus_fd, self._bus_due_ns = -1, INT64_MAX
+        self.periodic_hooks, self.writers, self.before_sleep = [], [], []
 
     def __dealloc__(self):
         if self._alarm.fd > 0:
@@ -114,24 +114,24 @@ cdef class Turns(Connections):
         """Polls trio's descriptor with the sockets from now on; -1: no longer."""
         _poll_instead(self, &self._trio_fd, fd)
 
-    def poll_guest(self, int fd):
-        """Polls the guest's descriptor with the sockets from now on; -1: no longer."""
-        _poll_instead(self, &self._guest_fd, fd)
+    def poll_bus(self, int fd):
+        """Polls the bus's descriptor with the sockets from now on; -1: no longer."""
+        _poll_instead(self, &self._bus_fd, fd)
         if self.is_parked:
             self.wake()
 
-    def call_guest_in(self, double wait_s):
-        """Sets the guest's deadline, in place of the one before."""
-        self._guest_due_ns, self.is_guest_due = now_ns() + _nanoseconds(wait_s), False
+    def call_bus_in(self, double wait_s):
+        """Sets the bus's deadline, in place of the one before."""
+        self._bus_due_ns, self.is_bus_due = now_ns() + _nanoseconds(wait_s), False
         if self.is_parked:
             self.wake()
 
-    def guest_wait_s(self):
-        return max(0, self._guest_due_ns - now_ns()) / 1e9
+    def bus_wait_s(self):
+        return max(0, self._bus_due_ns - now_ns()) / 1e9
 
     def park(self, bint is_parked):
         """Call with True before waiting for `fileno` in trio; returns False if there is work without an event."""
-        self.is_parked = is_parked and not (self._has_work() or self.is_guest_ready)
+        self.is_parked = is_parked and not (self._has_work() or self.is_bus_ready)
         return self.is_parked
 
     cdef void wake(self) noexcept nogil:
@@ -155,7 +155,7 @@ cdef class Turns(Connections):
     # Turns
 
     def run_turns(self, idleness=None):
-        """Runs turns until trio or the guest has work; returns how many. Without `idleness` (node.net.idleness) it
+        """Runs turns until trio or the bus has work; returns how many. Without `idleness` (node.net.idleness) it
         never waits.
         """
         cdef set runnable = set() if idleness is None else idleness.runnable
@@ -164,8 +164,8 @@ cdef class Turns(Connections):
         with nogil:
             turns = self._run_turns(idleness, runnable)
         now = now_ns()
-        self.is_guest_due = now >= self._guest_due_ns
-        self.is_trio_wanted |= now >= self._due_ns or not (self.is_guest_ready or self.is_guest_due)
+        self.is_bus_due = now >= self._bus_due_ns
+        self.is_trio_wanted |= now >= self._due_ns or not (self.is_bus_ready or self.is_bus_due)
         return turns
 
     cdef int _run_turns(self, object idleness, set runnable) except -1 nogil:
@@ -178,8 +178,8 @@ cdef class Turns(Connections):
             if not is_due_known:
                 with gil:
                     self._due_ns = now + _nanoseconds(idleness.seconds())
-            due_ns = min(self._due_ns, self._guest_due_ns)
-            is_wanted = is_wanted or count_in(runnable) or now >= due_ns
+            due_ns = min(self._due_ns, self._bus_due_ns)
+            is_wanted = is_wanted or set_len(runnable) or now >= due_ns
             if is_wanted and now > self._slice_end_ns:
                 return turns
             if self._next_event == self._event_count:
@@ -192,10 +192,10 @@ cdef class Turns(Connections):
                     self._slice_end_ns = now + SLICE_NS
             self._begin_turn(now, not turns)
             is_wanted |= self._serve_events()
-            is_due_known = is_wanted or not self.dispatcher.has_run_python
+            is_due_known = is_wanted or not self.dispatcher.hooks_due
             self._end_turn()
-            for at in range(length_of(self.workers) + 1):
-                if length_of((<Turns> self._loop_at(at)).removed):
+            for at in range(list_len(self.workers) + 1):
+                if list_len((<Turns> self._loop_at(at)).removed):
                     self.free_removed(<Turns> self._loop_at(at))
             turns += 1
             began, now = now, now_ns()
@@ -205,28 +205,28 @@ cdef class Turns(Connections):
         """Whether a turn is needed although no socket may be ready."""
         return (
             self._next_event < self._event_count or has_items(&self.with_pushes) or has_items(&self.resumed)
-            or has_items(&self.with_output) or has_items(&self.replicas) or length_of(self.removed) or self._is_alerted
+            or has_items(&self.with_output) or has_items(&self.replicas) or list_len(self.removed) or self._is_alerted
             or self.holding != NULL or has_items(&self.with_input)
         )
 
     cdef int _poll(self, int timeout_ms) except -1 nogil:
-        """Fetches the ready sockets; returns whether trio or the guest has work."""
+        """Fetches the ready sockets; returns whether trio or the bus has work."""
         cdef Py_ssize_t at
         cdef int count, is_wanted
-        if timeout_ms and length_of(self.workers):
+        if timeout_ms and list_len(self.workers):
             count = self._wait_beside_workers(timeout_ms)
         else:
             count = epoll_wait(self.epoll, self._events, EVENTS_MAX, timeout_ms)
         self._next_event = self._event_count = 0
         is_wanted = self.take_events(self, count)
-        self._stands_in = length_of(self.workers) and now_ns() > self._alone_since_ns + SLICE_NS
-        for at in range(length_of(self.workers) if self._stands_in else 0):
-            count = (EVENTS_MAX - self._event_count) // (length_of(self.workers) - at)
-            count = epoll_wait((<Turns> item_at(self.workers, at)).epoll, &self._events[self._event_count], count, 0) if count else 0
-            self.take_events(<Turns> item_at(self.workers, at), count)
-            self._is_alerted |= has_items(&(<Turns> item_at(self.workers, at)).resumed)
-            self._is_alerted |= has_items(&(<Turns> item_at(self.workers, at)).with_pushes)
-            self._is_alerted |= has_items(&(<Turns> item_at(self.workers, at)).with_input)
+        self._stands_in = list_len(self.workers) and now_ns() > self._alone_since_ns + SLICE_NS
+        for at in range(list_len(self.workers) if self._stands_in else 0):
+            count = (EVENTS_MAX - self._event_count) // (list_len(self.workers) - at)
+            count = epoll_wait((<Turns> list_item(self.workers, at)).epoll, &self._events[self._event_count], count, 0) if count else 0
+            self.take_events(<Turns> list_item(self.workers, at), count)
+            self._is_alerted |= has_items(&(<Turns> list_item(self.workers, at)).resumed)
+            self._is_alerted |= has_items(&(<Turns> list_item(self.workers, at)).with_pushes)
+            self._is_alerted |= has_items(&(<Turns> list_item(self.workers, at)).with_input)
         return is_wanted
 
     cdef int _wait_beside_workers(self, int timeout_ms) except -2 nogil:
@@ -235,9 +235,9 @@ cdef class Turns(Connections):
         cdef Py_ssize_t at
         cdef int count, error
         end_exclusive()
-        for at in range(length_of(self.workers)):
-            if (<Turns> item_at(self.workers, at))._has_work():
-                (<Turns> item_at(self.workers, at)).alert()
+        for at in range(list_len(self.workers)):
+            if (<Turns> list_item(self.workers, at))._has_work():
+                (<Turns> list_item(self.workers, at)).alert()
         self.is_waiting = True
         give_node_lock()
         count = epoll_wait(self.epoll, self._events, EVENTS_MAX, timeout_ms)
@@ -263,8 +263,8 @@ cdef class Turns(Connections):
         for number in range(self._event_count, end):
             if self._events[number].data.fd == loop._trio_fd:
                 is_wanted = loop.is_trio_wanted = True
-            elif self._events[number].data.fd == loop._guest_fd:
-                is_wanted = loop.is_guest_ready = True
+            elif self._events[number].data.fd == loop._bus_fd:
+                is_wanted = loop.is_bus_ready = True
             elif self._events[number].data.fd != loop._alarm.fd:
                 self._events[self._event_count] = self._events[number]
                 self._event_count += 1
@@ -275,17 +275,17 @@ cdef class Turns(Connections):
     cdef int _begin_turn(self, int64_t now, bint is_first) except -1 nogil:
         """Raises MemoryError if the node is out of memory and must exit."""
         cdef int64_t now_ms = wall_ms(), since_ms = now_ms - self._hooks_ms
-        cdef int64_t period_ms = WORKERS_HOOKS_MS if length_of(self.workers) else HOOKS_MS
+        cdef int64_t period_ms = WORKERS_HOOKS_MS if list_len(self.workers) else HOOKS_MS
         if is_exhausted():
             raise MemoryError
-        self.dispatcher.has_run_python |= self._is_alerted
+        self.dispatcher.hooks_due |= self._is_alerted
         if now_ms == self._turn_ms and not is_first:
             return 0
         self._turn_ms = now_ms
         self.clock.refresh()
         if not 0 <= since_ms < period_ms or (since_ms >= AHEAD_MS and 0 < self._due_ns - now < AHEAD_MS * MS):
-            self._hooks_ms, self.dispatcher.has_run_python = now_ms, True
-            _call_each(self.now_and_then)
+            self._hooks_ms, self.dispatcher.hooks_due = now_ms, True
+            _call_each(self.periodic_hooks)
         return 0
 
     cdef bint _serve_events(self) except -1 nogil:
@@ -306,7 +306,7 @@ cdef class Turns(Connections):
         cdef Queue* ready
         cdef void* client
         cdef void* stream
-        for at in range(length_of(self.workers) + 1 if self._stands_in or self.is_pumping else 1):
+        for at in range(list_len(self.workers) + 1 if self._stands_in or self.is_pumping else 1):
             ready = &(<Turns> self._loop_at(at)).with_input
             for _ in range(queue_length(ready)):
                 if (client := dequeue(ready)) == NULL:  # a long command has served the rest
@@ -325,7 +325,7 @@ cdef class Turns(Connections):
         return False
 
     cdef int _serve(self, int fd, uint32_t events) except -1 nogil:
-        cdef PyObject* source = item_at(self.sources, fd)
+        cdef PyObject* source = list_item(self.sources, fd)
         if not events or source == <PyObject*> None:
             return 0
         if (<OfSource> Turns._serve_source)(self, source, events) < 0:
@@ -346,24 +346,24 @@ cdef class Turns(Connections):
                 self.hung_up(<Client> source)
             if events & EPOLLOUT:
                 (<Client> source).schedule()
-        elif events & EPOLLIN and is_instance(source, <PyObject*> Source):
-            if length_of(self.workers):
+        elif events & EPOLLIN and is_instance(source, <PyObject*> CompiledSource):
+            if list_len(self.workers):
                 charge_to(REPLICATION)
-            (<Source> source).read()
-            if length_of(self.workers):
+            (<CompiledSource> source).read()
+            if list_len(self.workers):
                 charge_to(BACKGROUND)
         elif _call_source(<object> source, events):
-            self.dispatcher.has_run_python = True
+            self.dispatcher.hooks_due = True
         return 0
 
     cdef int _contain(self, PyObject* source) except -1 nogil:
-        lock_node()
+        ensure_node_lock()
         with gil:
             try:
                 raise_pending()
             except Exception as failed:  # a bug costs only this client
-                with briefly_alone(BACKGROUND):
-                    self.dispatcher.has_run_python = True
+                with pause_workers(BACKGROUND):
+                    self.dispatcher.hooks_due = True
                     self.dispatcher.containment.source_failed(failed, <object> source)
         return 0
 
@@ -386,7 +386,7 @@ cdef class Turns(Connections):
             self.clock.refresh()
             for loop in (self, *self.workers):
                 for number in range(epoll_wait(loop.epoll, events, 64, 0)):
-                    if events[number].data.fd not in (loop._trio_fd, loop._guest_fd, loop._alarm.fd):
+                    if events[number].data.fd not in (loop._trio_fd, loop._bus_fd, loop._alarm.fd):
                         self._serve(events[number].data.fd, events[number].events)
             self._serve_streams()
             self.end_turn()
@@ -397,40 +397,40 @@ cdef class Turns(Connections):
 
     def end_turn(self):
         """Ends a turn. A task outside the loop must call it after producing replies or unblocking clients."""
-        self.dispatcher.has_run_python = True
+        self.dispatcher.hooks_due = True
         if not is_parallel:  # else the worker that calls it is about to end its own
             self._end_turn()
 
     cdef int _end_turn(self) except -1 nogil:
         cdef Py_ssize_t at
-        cdef Batch* batch
-        cdef bint has_run_python, has_more = True
+        cdef ReplyBatch* batch
+        cdef bint hooks_due, has_more = True
         while has_more:
             self.dispatcher.serve_waiters()
             self._serve_resumed()
             self.dispatcher.log.drain()
-            has_run_python, self.dispatcher.has_run_python = self.dispatcher.has_run_python, False
-            for at in range(length_of(self.workers) + 1):
+            hooks_due, self.dispatcher.hooks_due = self.dispatcher.hooks_due, False
+            for at in range(list_len(self.workers) + 1):
                 batch, (<Turns> self._loop_at(at)).holding = (<Turns> self._loop_at(at)).holding, NULL
                 if batch != NULL:
                     self.holder.hold(batch)
                     self.dispatcher.log.unwritten.is_dirty = True  # the replicas are asked to acknowledge
             self._is_alerted = False
-            self._write_changes(has_run_python)
+            self._write_changes(hooks_due)
             has_more = self._serve_resumed() or self.holding != NULL
-        for at in range(length_of(self.workers) + 1):
+        for at in range(list_len(self.workers) + 1):
             while self._flush_next(&(<Turns> self._loop_at(at)).with_output):
                 pass
         if self.publisher is not None and not is_parallel:
             self.publisher.end_turn()
-        for at in range(length_of(self.workers) + 1):
+        for at in range(list_len(self.workers) + 1):
             if has_items(&(<Turns> self._loop_at(at)).with_pushes):
                 self._flush_pushes(<Turns> self._loop_at(at))
         return 0
 
     cdef inline PyObject* _loop_at(self, Py_ssize_t at) noexcept nogil:
         """This loop, and then its workers."""
-        return item_at(self.workers, at - 1) if at else <PyObject*> self
+        return list_item(self.workers, at - 1) if at else <PyObject*> self
 
     cdef bint _serve_resumed(self) except -1 nogil:
         """Returns whether there were any."""
@@ -441,7 +441,7 @@ cdef class Turns(Connections):
             has_served = True
             if (<OfClient> Turns._serve_deferred)(self, <Client> client) < 0:
                 self._contain(<PyObject*> client)
-        for at in range(length_of(self.workers) + 1 if self._stands_in or self.is_pumping else 1):
+        for at in range(list_len(self.workers) + 1 if self._stands_in or self.is_pumping else 1):
             while not self._must_pause() and (client := dequeue(&(<Turns> self._loop_at(at)).resumed)) != NULL:
                 has_served = True
                 if (<OfClient> Turns._resume)(self, <Client> client) < 0:
@@ -456,7 +456,7 @@ cdef class Turns(Connections):
         client.deferral = 0
         if client.close_reason is not None and client.is_connected:
             return self.disconnect(client, client.close_reason)
-        charge_to(<Reason> reason)
+        charge_to(<ExclusiveReason> reason)
         self.watch(client, client.events & ~MUTED)
         self._resume(client)
         client.schedule()
@@ -478,20 +478,20 @@ cdef class Turns(Connections):
             self.serve_input(client)
         return 0
 
-    cdef int _write_changes(self, bint has_run_python) except -1 nogil:
+    cdef int _write_changes(self, bint hooks_due) except -1 nogil:
         """All that must precede the replies."""
         cdef Py_ssize_t at = 0
         cdef void* replica
         cdef Unwritten* unwritten = self.dispatcher.log.unwritten
-        if has_run_python or unwritten.is_dirty or unwritten.writing:
+        if hooks_due or unwritten.is_dirty or unwritten.writing:
             unwritten.is_dirty = False
             unwritten.writing += 1  # a worker writes the append-only file without the node's lock
-            while at < length_of(self.writers):
-                (<Writer> item_at(self.writers, at)).end_turn()
+            while at < list_len(self.writers):
+                (<TurnWriter> list_item(self.writers, at)).end_turn()
                 at += 1
             unwritten.writing -= 1
-        if has_run_python:
-            self._after_python()
+        if hooks_due:
+            self._run_hooks()
         self.dispatcher.effects.invalidation.broadcast()
         while (replica := dequeue(self.all_replicas)) != NULL:
             self._flush(replica)
@@ -499,7 +499,7 @@ cdef class Turns(Connections):
             self.publisher.end_turn()
         return 0
 
-    cdef int _after_python(self) except -1 nogil:
+    cdef int _run_hooks(self) except -1 nogil:
         return _call_each(self.before_sleep)
 
     cdef bint _flush_next(self, Queue* clients) except -1 nogil:

@@ -15,15 +15,15 @@ for another worker's slots join that worker: taking turns on a hot key costs mor
 from cpython.object cimport PyObject
 from libc.stdint cimport int64_t, uint32_t
 
-from node.base.borrowed cimport count_in, is_instance, item_at, length_of
+from node.base.borrowed cimport is_instance, list_item, list_len, set_len
 from node.base.clock cimport now_ns
 from node.base.parallel cimport become_worker, give_node_lock, take_node_lock, worker_count
-from node.client.client cimport Client, Load
+from node.client.client cimport Client, ClientLoad
 from node.engine.core.memory cimport is_exhausted
 from node.net.system cimport epoll_wait
 from node.net.turns cimport EVENTS_MAX, HOOKS_MS, SLICE_NS, WORKERS_HOOKS_MS, Turns, wall_ms
 from node.workers.exclusion cimport IDLE, PAUSED, end_work, must_stop, resume_work, set_activity, statuses, stop_for_main
-from node.workers.slot_locks cimport Locks
+from node.workers.slot_locks cimport SlotLocks
 
 import signal
 from threading import Thread
@@ -54,7 +54,7 @@ cdef class Worker(Turns):
         """The thread. An exception that a turn cannot contain is raised in the main thread."""
         signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals() - _FATAL)  # they are for the main thread
         become_worker(self.number)
-        self.dispatcher.claims.use_in_this_thread()
+        self.dispatcher.lock_set.use_in_this_thread()
         self._runnable = idleness.runnable
         idleness.lend_trio()
         try:
@@ -83,9 +83,9 @@ cdef class Worker(Turns):
             self._slice_end_ns = began + SLICE_NS
             self._serve_events()
             self._end_turn()
-            if length_of(self.removed):
+            if list_len(self.removed):
                 self._main.free_removed(self)
-            if count_in(self._runnable) or self._main.dispatcher.has_run_python:
+            if set_len(self._runnable) or self._main.dispatcher.hooks_due:
                 self._main.alert()
             self.stats.turn_ended(now_ns() - began)
         return 0
@@ -114,20 +114,20 @@ cdef class Worker(Turns):
         if 0 <= since_ms < WORKERS_HOOKS_MS and not is_exhausted():
             return False
         self._main.alert()
-        if not self._main.patience_ms:
+        if not self._main.hooks_timeout_ms:
             return is_exhausted()
-        return is_exhausted() or not 0 <= since_ms < (self._main.patience_ms if statuses[0].activity == PAUSED else HOOKS_MS)
+        return is_exhausted() or not 0 <= since_ms < (self._main.hooks_timeout_ms if statuses[0].activity == PAUSED else HOOKS_MS)
 
     cdef int _serve(self, int fd, uint32_t events) except -1 nogil:
-        cdef PyObject* source = item_at(self.sources, fd)
+        cdef PyObject* source = list_item(self.sources, fd)
         cdef int64_t began = now_ns()
-        self.dispatcher.claims.locks.waited_ns = 0
+        self.dispatcher.lock_set.locks.waited_ns = 0
         Turns._serve(self, fd, events)
         if is_instance(source, <PyObject*> Client):
-            self._add_load(&(<Client> source).load, now_ns() - began, self.dispatcher.claims.locks)
+            self._add_load(&(<Client> source).load, now_ns() - began, self.dispatcher.lock_set.locks)
         return 0
 
-    cdef void _add_load(self, Load* load, int64_t busy_ns, const Locks* locks) noexcept nogil:
+    cdef void _add_load(self, ClientLoad* load, int64_t busy_ns, const SlotLocks* locks) noexcept nogil:
         if load.round != self.round:
             load.round, load.busy_ns, load.waited_ns = self.round, 0, 0
         load.busy_ns += busy_ns
@@ -139,7 +139,7 @@ cdef class Worker(Turns):
     cdef bint _must_pause(self) noexcept nogil:
         return must_stop(self.number)
 
-    cdef int _after_python(self) except -1 nogil:
+    cdef int _run_hooks(self) except -1 nogil:
         self._main.alert()
         return 0
 
@@ -227,7 +227,7 @@ cdef class Workers:
             loop.reads = loop.writes = 0
 
 
-cdef void _extend_stay(Load* load, int64_t now) noexcept:
+cdef void _extend_stay(ClientLoad* load, int64_t now) noexcept:
     """Each attempt to spread the clients of a hot slot costs a round or two of waiting. So one that fails doubles the stay."""
     if load.stays_until_ns < now:
         load.stay_ns = min(2 * load.stay_ns, STAY_NS_MAX) if now < load.stays_until_ns + load.stay_ns else STAY_NS_MIN

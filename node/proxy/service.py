@@ -131,7 +131,7 @@ class Proxy:
 
     def lend_pool(self, client: Client) -> LinkPool:
         """Returns links for one query, which closes them or gives them back."""
-        login = Login(client.user, client.secret, client.protocol, client.db.index, client.no_touch)
+        login = Login(client.user, client.plain_password, client.protocol, client.db.index, client.no_touch)
         if (pool := self._spare_pools.pop(client, None)) is not None:
             if pool.login == login:
                 return pool

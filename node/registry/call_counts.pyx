@@ -11,7 +11,7 @@ from libc.stdio cimport snprintf
 from libc.string cimport memset
 
 from node.base.atomics cimport peek_pointer, poke_pointer
-from node.base.parallel cimport add_count, lock_node
+from node.base.parallel cimport add_count, ensure_node_lock
 from node.engine.core.memory cimport allocate, free
 
 
@@ -42,7 +42,7 @@ cdef inline int64_t _highest_ns(int row, int step) noexcept nogil:
 cdef inline void* _zeros_at(void* pointer, size_t size) noexcept nogil:
     """What a pointer points to; the first call allocates it."""
     if peek_pointer(pointer) == NULL:
-        lock_node()
+        ensure_node_lock()
         if peek_pointer(pointer) == NULL:
             poke_pointer(pointer, memset(allocate(size), 0, size))
     return peek_pointer(pointer)

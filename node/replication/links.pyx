@@ -3,7 +3,7 @@
 the bases of the classes in `node.replication.replicas`, which have the rest.
 """
 
-from node.base.borrowed cimport item_at, length_of
+from node.base.borrowed cimport list_item, list_len
 from node.client.blocks cimport Block
 from node.client.topics cimport Interest, Interests, add_interest, drop_interests
 from node.engine.core.numbers cimport write_integer
@@ -61,8 +61,8 @@ cdef class Links:
 
     cdef Py_ssize_t having(self, int64_t offset) noexcept nogil:
         cdef Py_ssize_t at, found = 0
-        for at in range(length_of(self.all)):
-            found += _counts(<Link> item_at(self.all, at)) and (<Link> item_at(self.all, at)).ack_offset >= offset
+        for at in range(list_len(self.all)):
+            found += _counts(<Link> list_item(self.all, at)) and (<Link> list_item(self.all, at)).ack_offset >= offset
         return found
 
     def count_synced(self, int64_t offset):
@@ -73,9 +73,9 @@ cdef class Links:
         """The highest offset that `count` replicas have acknowledged; -1 if there are fewer."""
         cdef int64_t offset, highest = -1
         cdef Py_ssize_t at
-        for at in range(length_of(self.all)):
-            offset = (<Link> item_at(self.all, at)).ack_offset
-            if _counts(<Link> item_at(self.all, at)) and offset > highest and self.having(offset) >= count:
+        for at in range(list_len(self.all)):
+            offset = (<Link> list_item(self.all, at)).ack_offset
+            if _counts(<Link> list_item(self.all, at)) and offset > highest and self.having(offset) >= count:
                 highest = offset
         return highest
 

@@ -9,11 +9,11 @@ from node.engine.core.blob cimport Blob
 from node.engine.core.buffer cimport Buffer
 from node.engine.core.spliced cimport Spliced
 from node.engine.keyspace.database cimport Policy
-from node.net.source cimport Source
+from node.net.source cimport CompiledSource
 from node.replication.stream cimport Stream
 
 
-cdef class StreamReader(Source):
+cdef class StreamReader(CompiledSource):
     cdef readonly Client client
     cdef public object socket
     cdef public int plain_fd  # its descriptor; -1 with TLS

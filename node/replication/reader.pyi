@@ -3,11 +3,11 @@ from socket import socket as Socket  # noqa: N812
 from node.client.client import Client
 from node.dataset.database import Policy
 from node.dispatch.dispatcher import Dispatcher
-from node.net.source import Source
+from node.net.source import CompiledSource
 from node.replication.stream import Stream
 from node.tls.socket import TlsSocket
 
-class StreamReader(Source):
+class StreamReader(CompiledSource):
     client: Client
     socket: Socket | TlsSocket
     plain_fd: int

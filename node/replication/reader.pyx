@@ -27,7 +27,7 @@ cdef enum:
 ctypedef int (*Reading)(StreamReader reader) noexcept nogil  # see `raise_pending`
 
 
-cdef class StreamReader(Source):
+cdef class StreamReader(CompiledSource):
     """See node.replication.apply.Applier, which has the methods for all that is unusual.
 
     `is_awaited`: the primary has asked for our offset, and with `wants_sync` to fsync first. `long_restore` is a
@@ -120,7 +120,7 @@ cdef class StreamReader(Source):
             self._dispatcher.log.drain()
             self._count(applied, blob)
         if self._refused is not None:
-            self._dispatcher.has_run_python = True
+            self._dispatcher.hooks_due = True
             with gil:
                 self._judge()
         return is_done

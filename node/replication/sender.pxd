@@ -6,18 +6,18 @@ from libc.stdint cimport int64_t
 from node.base.clock cimport Clock
 from node.base.counters cimport Counters
 from node.client.client cimport Client
-from node.client.held cimport Batch
+from node.client.held cimport ReplyBatch
 from node.client.output cimport Output
-from node.dispatch.propagation cimport Writer
-from node.net.turns cimport Holder
+from node.dispatch.propagation cimport TurnWriter
+from node.net.turns cimport ReplyHolder
 from node.persistence.aof.buffer cimport AofBuffer
 from node.replication.links cimport Link, Links
 from node.replication.stream cimport Stream
 
 
-cdef class ReplyQueue(Holder):
-    cdef Batch* _oldest
-    cdef Batch* _newest
+cdef class ReplyQueue(ReplyHolder):
+    cdef ReplyBatch* _oldest
+    cdef ReplyBatch* _newest
     cdef public Py_ssize_t wanted, required
     cdef public bint leads, is_short
     cdef public object timer
@@ -26,11 +26,11 @@ cdef class ReplyQueue(Holder):
     cdef Stream _stream
     cdef Clock _clock
 
-    cdef Batch* _take(self) noexcept nogil
+    cdef ReplyBatch* _take(self) noexcept nogil
     cdef void acknowledged(self) noexcept nogil
 
 
-cdef class Sender(Writer):
+cdef class Sender(TurnWriter):
     cdef readonly Links replicas
     cdef public ReplyQueue confirmation
     cdef public int64_t offset_held_until_ms

@@ -1,8 +1,8 @@
 from node.base.clock import Clock
 from node.base.counters import Counters
 from node.base.timetable import Timer
-from node.dispatch.propagation import Writer
-from node.net.turns import Holder
+from node.dispatch.propagation import TurnWriter
+from node.net.turns import ReplyHolder
 from node.persistence.aof.buffer import AofBuffer
 from node.replication.confirmation import WriteConfirmation
 from node.replication.links import Links
@@ -14,7 +14,7 @@ class HeldReplies:
     def release(self) -> None: ...
     def fail(self, error: bytes) -> int: ...
 
-class ReplyQueue(Holder):
+class ReplyQueue(ReplyHolder):
     wanted: int
     required: int
     leads: bool
@@ -25,7 +25,7 @@ class ReplyQueue(Holder):
     def __init__(self, links: Links, stream: Stream, clock: Clock) -> None: ...
     def take_held(self, latest_ms: int | None = None) -> list[HeldReplies]: ...
 
-class Sender(Writer):
+class Sender(TurnWriter):
     replicas: Replicas
     confirmation: WriteConfirmation
     offset_held_until_ms: int

@@ -6,7 +6,7 @@ the rest.
 
 from libc.string cimport memset, strlen
 
-from node.base.borrowed cimport item_at, length_of
+from node.base.borrowed cimport list_item, list_len
 from node.client.held cimport release_batch
 from node.client.output cimport copy_output, move_output, output_as_bytes
 from node.client.queue cimport enqueue
@@ -21,7 +21,7 @@ cdef const char* _GETACK_SYNCED = b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$3\r
 cdef class HeldReplies:
     """The replies to the writes of one turn, for Python code, which must `release` or `fail` them."""
 
-    cdef Batch* _batch
+    cdef ReplyBatch* _batch
     cdef readonly int64_t offset
 
     def __dealloc__(self):
@@ -41,13 +41,13 @@ cdef class HeldReplies:
         return writes
 
 
-cdef HeldReplies _for_python(Batch* batch):
+cdef HeldReplies _for_python(ReplyBatch* batch):
     cdef HeldReplies replies = HeldReplies.__new__(HeldReplies)
     replies._batch, replies.offset = batch, batch.offset
     return replies
 
 
-cdef void _release(Batch* batch) noexcept nogil:
+cdef void _release(ReplyBatch* batch) noexcept nogil:
     cdef const Interest* each = batch.clients.interests.first
     while each != NULL:
         (<Client> each.holder).schedule()
@@ -55,7 +55,7 @@ cdef void _release(Batch* batch) noexcept nogil:
     release_batch(batch)
 
 
-cdef class ReplyQueue(Holder):
+cdef class ReplyQueue(ReplyHolder):
     """See node.replication.confirmation.WriteConfirmation, which keeps the public attributes up to date."""
 
     def __init__(self, Links links not None, Stream stream not None, Clock clock not None):
@@ -65,7 +65,7 @@ cdef class ReplyQueue(Holder):
         while self._oldest != NULL:
             release_batch(ReplyQueue._take(self))
 
-    cdef int hold(self, Batch* batch) except -1 nogil:
+    cdef int hold(self, ReplyBatch* batch) except -1 nogil:
         """Holds the replies of the ending turn, or releases them at once if there is nothing to wait for."""
         if not (self.wanted and self.leads):
             with gil:
@@ -87,8 +87,8 @@ cdef class ReplyQueue(Holder):
                 self.watch_time()
         return 0
 
-    cdef Batch* _take(self) noexcept nogil:
-        cdef Batch* batch = self._oldest
+    cdef ReplyBatch* _take(self) noexcept nogil:
+        cdef ReplyBatch* batch = self._oldest
         self._oldest = batch.next
         return batch
 
@@ -110,7 +110,7 @@ cdef class ReplyQueue(Holder):
         return taken
 
 
-cdef class Sender(Writer):
+cdef class Sender(TurnWriter):
     """See node.replication.primary.Primary. While `offset_held_until_ms` is ahead, nothing is added to the stream:
     a failover compares offsets. `has_too_few` says that writes are refused for lack of replicas.
     """
@@ -141,8 +141,8 @@ cdef class Sender(Writer):
         cdef Output data = self.stream.unsent
         memset(&self.stream.unsent, 0, sizeof(Output))
         try:
-            for at in range(length_of(self.replicas.all) - 1, -1, -1):  # one that is closed leaves the list
-                self._send_to(<Link> item_at(self.replicas.all, at), &data, with_next)
+            for at in range(list_len(self.replicas.all) - 1, -1, -1):  # one that is closed leaves the list
+                self._send_to(<Link> list_item(self.replicas.all, at), &data, with_next)
         finally:
             move_output(&data, NULL, data.size)
         return 0
@@ -159,22 +159,22 @@ cdef class Sender(Writer):
         elif link.client.is_connected:
             copy_output(data, &link.client.output)
         if link.client.output.size:  # ahead of the replies that acknowledge these writes
-            enqueue(&link.client.host.replicas, <void*> link.client)
+            enqueue(&link.client.main_loop.replicas, <void*> link.client)
         return 0
 
     cdef PyObject* _link_of(self, Client client) noexcept nogil:
         """NULL if it is not a replica."""
         cdef Py_ssize_t at
-        for at in range(length_of(self.replicas.all) if client.is_replica else 0):
-            if (<Link> item_at(self.replicas.all, at)).client is client:
-                return item_at(self.replicas.all, at)
+        for at in range(list_len(self.replicas.all) if client.is_replica else 0):
+            if (<Link> list_item(self.replicas.all, at)).client is client:
+                return list_item(self.replicas.all, at)
         return NULL
 
     cdef bint needs_services(self, Client client) noexcept nogil:
         """Whether more than the waiting replies and clients depend on this client's next acknowledgement."""
         cdef PyObject* link = self._link_of(client)
         return link != NULL and (
-            not (<Link> link).has_loaded or (<Link> link).starts_on_ack or length_of(self.replicas.on_ack) or self.has_too_few
+            not (<Link> link).has_loaded or (<Link> link).starts_on_ack or list_len(self.replicas.on_ack) or self.has_too_few
             or self.confirmation.is_short
         )
 

@@ -5,7 +5,7 @@ This is the part of `node.scripting.service.Scripting` that every run passes. Co
 """
 
 from node.base.clock cimport now_ns
-from node.base.parallel cimport is_parallel, lock_node, unlock_node
+from node.base.parallel cimport ensure_node_lock, is_parallel, unlock_node
 from node.dispatch.dispatcher cimport Dispatcher
 from node.dispatch.lock_set cimport ANY_KEYS, DECLARED_KEYS, UNKNOWN
 from node.engine.core.numbers cimport parse_integer
@@ -47,12 +47,12 @@ cdef class Evaluation:
             if by_name:
                 return call.reply_error(b"ERR Please use EVAL instead of EVALSHA for debugging")
             (<Dispatcher> call.dispatcher).log.drain()
-            (<Dispatcher> call.dispatcher).has_run_python = True
+            (<Dispatcher> call.dispatcher).hooks_due = True
             call.locate_keys()
             call.client.slot = max(call.slot, 0)
             return call.reply_bytes(self.debugger.begin(call.client, call.arguments(), key_count, read_only))
         script = (self._by_name if by_name else self._by_text).get(given)
-        if is_parallel and not (<Dispatcher> call.dispatcher).claims.locks.has_token:
+        if is_parallel and not (<Dispatcher> call.dispatcher).lock_set.locks.has_token:
             interpreter = self.compile_for_worker(script)
         else:
             if script is None or script.interpreter is None or script.interpreter.broken:
@@ -98,7 +98,7 @@ cdef class Evaluation:
                 with nogil:
                     unlock_node()
                     is_done = bridge.perform(&job, call)
-                    lock_node()
+                    ensure_node_lock()
                 self.one_at_a_time_ns += now_ns() - run.started_ns if runs is self.runs else 0
             else:
                 is_done = bridge.perform(&job, call)

@@ -54,6 +54,6 @@ cdef class ScriptCalls(Commands):
     cpdef int begin(self, Run run) except -1
     cpdef int finish(self, Run run) except -1
     cdef int _run_command(self, Run run, Call call) except -1 nogil
-    cdef int _claim(self, Run run, Call call) except -1 nogil
+    cdef int _acquire_locks(self, Run run, Call call) except -1 nogil
     cdef int _check_call(self, Run run, Call call) except -1 nogil
     cdef int _route(self, Run run, Call call) except -1 nogil

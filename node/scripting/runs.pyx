@@ -15,9 +15,9 @@ Source: https://redis.io/docs/interact/programmability/, "Read-only scripts"; lu
 
 from cpython.object cimport PyObject
 
-from node.base.borrowed cimport bytes_in
+from node.base.borrowed cimport bytearray_data
 from node.base.clock cimport now_ns
-from node.base.parallel cimport is_parallel, lock_node
+from node.base.parallel cimport ensure_node_lock, is_parallel
 from node.base.state cimport AOF_FAILED, FEW_REPLICAS, OUT_OF_MEMORY, REPLICA, SAVE_FAILED, STALE as IS_STALE
 from node.client.modes cimport NO_SLOT
 from node.dispatch.call cimport borrow_command
@@ -115,7 +115,7 @@ cdef class ScriptCalls(Commands):
         cdef Client client = run.client
         assert self.current is None, "scripts do not run scripts"
         if is_parallel:
-            self._dispatcher.claims.use_in_this_thread()
+            self._dispatcher.lock_set.use_in_this_thread()
         self.current, self._call = run, <Call> self._dispatcher.enter(client)
         run.db, run.reply_version, run.was_in_unit = client.db, client.reply_version, self._dispatcher.enter_unit(client)
         client.reply_version, client.in_script = 2, True
@@ -136,7 +136,7 @@ cdef class ScriptCalls(Commands):
             dispatcher.log.drain()
         if run.is_alone:
             end_exclusive()
-            client.host.alert()
+            client.main_loop.alert()
         if run.is_slow:
             self.slow_run_ended()
         return 0
@@ -155,7 +155,7 @@ cdef class ScriptCalls(Commands):
         self._call.client.reply_version = 3 if speaks_resp3 else 2
         self._run_command(self.current, self._call)
         if is_parallel:
-            self._dispatcher.claims.let_go(True)
+            self._dispatcher.lock_set.flush_and_unlock(True)
         reply[0], reply_bytes[0] = self._call.out, self._call.out_bytes
         return True
 
@@ -190,11 +190,11 @@ cdef class ScriptCalls(Commands):
         self._dispatcher.observers.end_run(call)  # Lua's time is not the next command's
         return 0
 
-    cdef int _claim(self, Run run, Call call) except -1 nogil:
+    cdef int _acquire_locks(self, Run run, Call call) except -1 nogil:
         """On a worker thread: locks the command's slots, or stops the other workers."""
-        if self._dispatcher.claims.claim_in_script(call):
+        if self._dispatcher.lock_set.acquire_in_script(call):
             return 0
-        if not self._dispatcher.claims.locks.has_token:  # node.scripting.key_analysis rules that out
+        if not self._dispatcher.lock_set.locks.has_token:  # node.scripting.key_analysis rules that out
             return call.reply_error(b"ERR Script attempted to access a key that it has not declared")
         begin_exclusive(SCRIPT, False)
         run.is_alone = True
@@ -206,7 +206,7 @@ cdef class ScriptCalls(Commands):
         if flags & NOSCRIPT and not self.allows_all:
             return call.reply_error(b"ERR This Redis command is not allowed from script")
         if call.permissions is not None and not self._dispatcher.checks.is_permitted(call):
-            lock_node()
+            ensure_node_lock()
             with gil:
                 call.fail(self.deps.forbidden(run.client, call.command, call.arguments()) or b"")
         if run.read_only and flags & (WRITE | MAY_REPLICATE):
@@ -223,7 +223,7 @@ cdef class ScriptCalls(Commands):
             if run.is_full and flags & DENYOOM:
                 return call.reply_error(b"OOM command not allowed when used memory > 'maxmemory'.")
         if is_parallel:
-            self._claim(run, call)
+            self._acquire_locks(run, call)
         return self._route(run, call) if self._dispatcher.checks.is_clustered and call.command.has_keys and not call.error.size else 0
 
     cdef int _route(self, Run run, Call call) except -1 nogil:
@@ -241,7 +241,7 @@ cdef class ScriptCalls(Commands):
                     return call.fail(_in_script(b"TRYAGAIN", call.command))
         if self._state.is_reserved(call.slot, call.command.flags & WRITE):
             return call.reply_error(b"ERR Script attempted to access an undeclared key that a transaction across shards has reserved")
-        if bytes_in(run.client.served)[call.slot] != SERVED and self._dispatcher.checks.route(call, call.slot, call.slot == run.slot):
+        if bytearray_data(run.client.served)[call.slot] != SERVED and self._dispatcher.checks.route(call, call.slot, call.slot == run.slot):
             with gil:
                 return call.fail(_in_script(call.error.start[:call.error.size], call.command))
         if run.flags != UNDECLARED and not run.flags & ALLOW_CROSS_SLOT_KEYS:

@@ -31,7 +31,7 @@ from node.registry.command import Command
 from node.registry.registry import CommandTable
 from node.resp.encode import RESP2, RESP3
 from node.scripting.runs import ENDED, Run, ScriptCalls
-from node.workers.exclusion import Reason, briefly_alone
+from node.workers.exclusion import ExclusiveReason, pause_workers
 
 LOAD_TIMEOUT_S = 0.5
 _POLL_NS = 5_000_000  # between two checks for other clients' requests
@@ -107,7 +107,7 @@ class ScriptSupervisor(ScriptCalls):
         if self.deps.hear_peers is not None and now_ns > max(
             run.next_peers_ns, run.started_ns + _PEERS_FROM_NS
         ):
-            with briefly_alone(Reason.SCRIPT):
+            with pause_workers(ExclusiveReason.SCRIPT):
                 self._propagation.flush()
                 self.deps.hear_peers()
             run.next_peers_ns = now_ns + _PEERS_POLL_NS
@@ -116,7 +116,7 @@ class ScriptSupervisor(ScriptCalls):
             threshold_ms = self._config[BUSY_REPLY_THRESHOLD]
             if not threshold_ms or run.duration_ms < threshold_ms:
                 return None
-        with briefly_alone(Reason.SCRIPT):
+        with pause_workers(ExclusiveReason.SCRIPT):
             self._serve_others(run)
         return run.end
 
@@ -138,7 +138,7 @@ class ScriptSupervisor(ScriptCalls):
             run.end = run.end or _LEFT
 
     def slow_run_ended(self) -> None:
-        with briefly_alone(Reason.SCRIPT):
+        with pause_workers(ExclusiveReason.SCRIPT):
             self._server_state.set(StateFlag.BUSY, self.running is not None and self.running.is_slow)
 
     def log(self, level: int, text: bytes) -> None:

@@ -42,7 +42,7 @@ cdef enum:  # what a thread asks of a worker
 cdef char[THREADS_MAX][THREADS_MAX] _asked
 cdef bint _is_ending, _wants_brief
 
-cdef Reason _reason
+cdef ExclusiveReason _reason
 cdef int64_t _since_ns, _count
 cdef int64_t[REASONS] _spent_ns
 
@@ -87,7 +87,7 @@ cdef void _ask(int thread, int worker, char what) noexcept nogil:
 # Running alone
 
 
-cdef void begin_exclusive(Reason reason, bint briefly) noexcept nogil:
+cdef void begin_exclusive(ExclusiveReason reason, bint briefly) noexcept nogil:
     """Takes the node's lock, and returns once the thread runs alone. The caller is not alone yet, and does not hold the GIL."""
     global is_brief, _count, _reason, _wants_brief
     cdef int worker, rounds = 0, me = this_thread().number
@@ -171,7 +171,7 @@ cdef void end_exclusive() noexcept nogil:
     announce_change()
 
 
-cdef void allow_brief() noexcept nogil:
+cdef void yield_to_pause() noexcept nogil:
     """For a long script: pauses while another worker runs alone briefly."""
     cdef int me = this_thread().number
     if is_parallel and _wants_brief:
@@ -182,7 +182,7 @@ cdef void allow_brief() noexcept nogil:
 
 
 @contextmanager
-def briefly_alone(Reason reason):
+def pause_workers(ExclusiveReason reason):
     cdef bint has_begun = is_parallel
     if has_begun:
         with nogil:
@@ -197,7 +197,7 @@ def briefly_alone(Reason reason):
 # Statistics
 
 
-cdef int64_t charge_to(Reason reason) noexcept nogil:
+cdef int64_t charge_to(ExclusiveReason reason) noexcept nogil:
     """Sets why the thread runs alone from now on; returns for how long the previous reason applied."""
     global _reason, _since_ns
     cdef int64_t now = now_ns(), spent_ns = now - _since_ns if _since_ns else 0
@@ -213,7 +213,7 @@ def exclusive_count():
 
 def exclusive_ns():
     """For how long, by reason."""
-    return {reason: _spent_ns[reason] for reason in Reason}
+    return {reason: _spent_ns[reason] for reason in ExclusiveReason}
 
 
 def reset_exclusive_times():

@@ -17,7 +17,7 @@ cdef extern from * nogil:
     void _prefetch_to_write "shoal_prefetch_to_write"(const uint8_t* byte)
 
 
-cdef struct Locks:  # of a worker
+cdef struct SlotLocks:  # of a worker
     int worker
     int count
     int is_awaited  # another worker sleeps until it unlocks
@@ -30,18 +30,18 @@ cdef struct Locks:  # of a worker
 
 cdef uint8_t[SLOTS] owners  # the number of the worker that has locked each slot; 0: none
 
-cdef Locks* locks_of(int worker) noexcept nogil
-cdef bint lock_slots(Locks* locks, const int* slots, size_t count) noexcept nogil
-cdef void unlock_slots(Locks* locks) noexcept nogil
-cdef bint take_token(Locks* locks) noexcept nogil
-cdef void give_token(Locks* locks) noexcept nogil
+cdef SlotLocks* locks_of(int worker) noexcept nogil
+cdef bint lock_slots(SlotLocks* locks, const int* slots, size_t count) noexcept nogil
+cdef void unlock_slots(SlotLocks* locks) noexcept nogil
+cdef bint acquire_token(SlotLocks* locks) noexcept nogil
+cdef void release_token(SlotLocks* locks) noexcept nogil
 
 
 cdef inline void prefetch_lock(int slot) noexcept nogil:
     _prefetch_to_write(&owners[slot])
 
 
-cdef inline bint try_slot(Locks* locks, int slot) noexcept nogil:
+cdef inline bint try_slot(SlotLocks* locks, int slot) noexcept nogil:
     """Whether the worker has the slot now."""
     cdef uint8_t owner = peek_byte(&owners[slot])
     if owner or not replace_byte(&owners[slot], 0, <uint8_t> locks.worker):

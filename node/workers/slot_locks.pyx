@@ -11,25 +11,25 @@ takes the one *token*, and counts as having waited for longer than anybody else.
 
 from node.base.atomics cimport exchange_int, peek_int, poke_int, relax, release_byte
 from node.base.clock cimport now_ns
-from node.base.parallel cimport THREADS_MAX, announce_change, lock_node, unlock_node, wait_for_change
+from node.base.parallel cimport THREADS_MAX, announce_change, ensure_node_lock, unlock_node, wait_for_change
 from node.workers.exclusion cimport PAUSED, RUNNING, must_stop, set_activity
 
 cdef enum:
     SPINS = 512  # about as long as a batch of short commands takes
     LONG_COMMAND_NS = 20000000  # a wait of this length does not show that a slot is hot
 
-cdef Locks[THREADS_MAX] _locks  # takes memory only as far as it has been used
+cdef SlotLocks[THREADS_MAX] _locks  # takes memory only as far as it has been used
 cdef uint64_t _tickets
 cdef int _token_holder
 
 
-cdef Locks* locks_of(int worker) noexcept nogil:
+cdef SlotLocks* locks_of(int worker) noexcept nogil:
     """For that worker's thread."""
     _locks[worker].worker = worker
     return &_locks[worker]
 
 
-cdef bint lock_slots(Locks* locks, const int* slots, size_t count) noexcept nogil:
+cdef bint lock_slots(SlotLocks* locks, const int* slots, size_t count) noexcept nogil:
     """False if the worker must stop instead. Without the token, it may have to give up slots that it already has."""
     cdef size_t at = 0
     cdef bint has_waited = False
@@ -42,12 +42,12 @@ cdef bint lock_slots(Locks* locks, const int* slots, size_t count) noexcept nogi
             break
         at = at if locks.count else 0
     if has_waited:
-        lock_node()
+        ensure_node_lock()
         locks.ticket = 0
     return at == count
 
 
-cdef bint _spin_for(Locks* locks, int slot) noexcept nogil:
+cdef bint _spin_for(SlotLocks* locks, int slot) noexcept nogil:
     unlock_node()  # the owner needs it to log its changes
     for _ in range(SPINS):
         relax()
@@ -56,11 +56,11 @@ cdef bint _spin_for(Locks* locks, int slot) noexcept nogil:
     return False
 
 
-cdef bint _sleep_for(Locks* locks, int slot) noexcept nogil:
+cdef bint _sleep_for(SlotLocks* locks, int slot) noexcept nogil:
     """Until the slot is free; False if the worker must stop."""
     global _tickets
     cdef int owner
-    lock_node()
+    ensure_node_lock()
     if not locks.ticket:
         locks.ticket = _tickets = _tickets + 1
     if locks.has_token:
@@ -75,7 +75,7 @@ cdef bint _sleep_for(Locks* locks, int slot) noexcept nogil:
     return not owner
 
 
-cdef void _wait_for(Locks* locks, int rival) noexcept nogil:
+cdef void _wait_for(SlotLocks* locks, int rival) noexcept nogil:
     cdef int64_t since_ns = now_ns()
     wait_for_change(0)
     cdef int64_t waited_ns = now_ns() - since_ns
@@ -83,7 +83,7 @@ cdef void _wait_for(Locks* locks, int rival) noexcept nogil:
         locks.waited_ns, locks.rival = locks.waited_ns + waited_ns, rival
 
 
-cdef void unlock_slots(Locks* locks) noexcept nogil:
+cdef void unlock_slots(SlotLocks* locks) noexcept nogil:
     cdef int at
     if not locks.count:
         return
@@ -91,11 +91,11 @@ cdef void unlock_slots(Locks* locks) noexcept nogil:
         release_byte(&owners[locks.slots[at]], 0)
     locks.count = 0
     if exchange_int(&locks.is_awaited, False):
-        lock_node()
+        ensure_node_lock()
         announce_change()
 
 
-cdef bint take_token(Locks* locks) noexcept nogil:
+cdef bint acquire_token(SlotLocks* locks) noexcept nogil:
     """For a worker that has no slots; False if it must stop instead."""
     if peek_int(&_token_holder):
         unlock_node()
@@ -103,7 +103,7 @@ cdef bint take_token(Locks* locks) noexcept nogil:
         if not peek_int(&_token_holder):
             break
         relax()
-    lock_node()
+    ensure_node_lock()
     while _token_holder and not must_stop(locks.worker):
         _wait_for(locks, _token_holder)
     if not _token_holder:
@@ -112,8 +112,8 @@ cdef bint take_token(Locks* locks) noexcept nogil:
     return locks.has_token
 
 
-cdef void give_token(Locks* locks) noexcept nogil:
-    lock_node()
+cdef void release_token(SlotLocks* locks) noexcept nogil:
+    ensure_node_lock()
     poke_int(&_token_holder, 0)
     locks.has_token = False
     announce_change()

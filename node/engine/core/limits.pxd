@@ -1,4 +1,4 @@
-"""The size limits of the compact encodings: see node.values.limits."""
+"""The size limits of the compact encodings: see node.base.size_limits."""
 
 from libc.stdint cimport int64_t
 

@@ -8,12 +8,12 @@ from libc.stdint cimport int32_t, int64_t, uint64_t
 
 from node.engine.core.buffer cimport Buffer
 from node.engine.core.lazyfree cimport Free, let_go
-from node.engine.files.reading cimport Input
 from node.engine.core.limits cimport Limits
 from node.engine.core.memory cimport Progress
+from node.engine.files.reading cimport Input
 
 cdef enum:
-    # The target server for hashes with field expiries: `node.rdb.primitives.FieldExpiry`
+    # The target server for hashes with field expiries: `node.formats.rdb.primitives.RdbDialect`
     FOR_REDIS = 0
     FOR_VALKEY = 1
     FOR_ALL = 2

@@ -1,4 +1,4 @@
-"""Constants of the RDB format: see `node.rdb.file` and `node.rdb.primitives`."""
+"""Constants of the RDB format: see `node.formats.rdb.file` and `node.formats.rdb.primitives`."""
 
 cdef enum:
     OP_IDLE = 248

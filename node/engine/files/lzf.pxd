@@ -1,4 +1,4 @@
-"""LZF in C. `node.rdb.lzf` describes the format, and its compressor produces the same bytes."""
+"""LZF in C. `node.formats.rdb.lzf` describes the format, and its compressor produces the same bytes."""
 
 cdef enum:
     MIN_LENGTH = 21  # shorter strings are not compressed

@@ -7,15 +7,15 @@ Source: the pages of these commands; db.c of Redis 7.2 for the order of checks.
 from libc.stdint cimport INT32_MAX, INT32_MIN, int64_t
 from libc.string cimport memcmp, strlen
 
-from node.base.borrowed cimport length_of
-from node.engine.keyspace.use_clock cimport FREQUENCIES, NOTHING, TIMES
+from node.base.borrowed cimport list_len
 from node.engine.command cimport engine_handler
 from node.engine.core.lazyfree cimport DELETED, UNLINKED, because
-from node.engine.keys.value cimport adopt, encoding_of
 from node.engine.core.records cimport lru_of
+from node.engine.core.values cimport big_bytes, type_name
+from node.engine.keys.value cimport adopt, encoding_of
+from node.engine.keyspace.use_clock cimport FREQUENCIES, NOTHING, TIMES
 from node.engine.request cimport FAILED, Key, Request
 from node.engine.timeseries.rules cimport leaves_to_main, rename_links
-from node.engine.core.values cimport big_bytes, type_name
 
 from node.registry.keyspec import key as key_at, keys
 from node.registry.spec import ACCESS, DELETE, DENYOOM, FAST, INSERT, OW, READONLY, RM, RO, RW, UPDATE, WRITE, Route, Trait, compiled
@@ -146,7 +146,7 @@ cdef bint _database(Request request, int arg, const char* refusal, int* index) n
     if request.db.is_clustered and number > 0:
         request.reply_error(refusal)
         return False
-    if not 0 <= number < (1 if request.db.databases is None else length_of(request.db.databases)):
+    if not 0 <= number < (1 if request.db.databases is None else list_len(request.db.databases)):
         request.reply_error(b"ERR DB index is out of range")
         return False
     index[0] = <int> number

@@ -17,7 +17,7 @@ from libc.string cimport memchr, memcmp, memcpy, strlen
 from libc.string cimport strlen
 from posix.strings cimport strncasecmp
 
-from node.base.borrowed cimport bytes_in
+from node.base.borrowed cimport bytearray_data
 from node.engine.command cimport engine_handler
 from node.engine.core.crc16 cimport slot_of, tag_of
 from node.engine.core.glob cimport matches
@@ -25,14 +25,14 @@ from node.engine.core.memory cimport free
 from node.engine.core.numbers cimport write_integer
 from node.engine.core.random cimport below, next_random
 from node.engine.core.records cimport TIMED, expiry_of, key_bytes, key_of
+from node.engine.core.table cimport Table, following, hash_of, random_record
+from node.engine.core.values cimport type_name
 from node.engine.keyspace.slots cimport table_at
 from node.engine.request cimport Request
 from node.engine.scan cimport (
     Records, Scan, is_wanted, pack_cursor, read_cursor, read_number, read_options_of_clusters, read_options_of_keys, reply_cursor,
     scan_table, unpack_cursor,
 )
-from node.engine.core.table cimport Table, following, hash_of, random_record
-from node.engine.core.values cimport type_name
 
 from node.registry.keyspec import KeyFlag, key as key_at
 from node.registry.spec import FAST, READONLY, Route, Trait, compiled
@@ -210,7 +210,7 @@ cdef bint _read_cluster_cursor(Request request, Scan* asked) noexcept nogil:
 
 cdef int _end_of_run(Request request, int slot) noexcept nogil:
     """The end of the contiguous range of readable slots that starts at `slot`, which must be readable."""
-    cdef const char* readable = bytes_in(request.db.readable)
+    cdef const char* readable = bytearray_data(request.db.readable)
     slot += 1
     while slot < SLOTS and readable[slot] and (readable[slot] == SERVED or not _avoids_moves(request)):
         slot += 1
@@ -222,7 +222,7 @@ cdef int clusterscan(Request request) noexcept nogil:
     cdef Records found
     cdef int slot, end, only
     cdef uint64_t cursor
-    if request.db.readable is None:
+    if not request.db.cluster_enabled():
         return request.reply_error(b"ERR This instance has cluster support disabled")
     if not read_options_of_clusters(request, 2, &asked):
         return 0

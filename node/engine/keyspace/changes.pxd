@@ -2,7 +2,7 @@
 
 from libc.stdint cimport int64_t, uint64_t
 
-from node.base.borrowed cimport length_of
+from node.base.borrowed cimport list_len
 from node.base.parallel cimport THREADS_MAX, thread_number
 from node.engine.core.buffer cimport Buffer
 
@@ -33,7 +33,7 @@ cdef class Changes:
 
     cdef inline bint has_logged(self) noexcept nogil:
         """Whether Python code has left anything to apply."""
-        return length_of(self.log) or self.rewritten is not None
+        return list_len(self.log) or self.rewritten is not None
 
     cdef inline Buffer* removals(self) noexcept nogil:
         """Those of the calling thread."""

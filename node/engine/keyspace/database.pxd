@@ -2,11 +2,11 @@
 
 from libc.stdint cimport int64_t, uint64_t
 
+from node.engine.core.crc16 cimport slot_in
+from node.engine.core.limits cimport Limits
 from node.engine.keyspace.changes cimport Changes
 from node.engine.keyspace.slots cimport Slots
 from node.engine.keyspace.use_clock cimport UseClock
-from node.engine.core.crc16 cimport slot_in
-from node.engine.core.limits cimport Limits
 
 
 cdef class Policy:
@@ -14,7 +14,7 @@ cdef class Policy:
     cdef public bint would_expire  # what `expires` is outside import mode
     cdef public bint active_expiry  # False after DEBUG SET-ACTIVE-EXPIRE 0: keys expire when they are touched
     cdef public bint from_primary  # while a command from the primary runs: no key counts as expired then
-    cdef public bint imports  # another server decides when keys expire: see node.server.importing
+    cdef public bint imports  # another server decides when keys expire: see node.housekeeping.import_mode
     cdef public bint is_replica
     cdef readonly UseClock uses
 
@@ -42,6 +42,9 @@ cdef class Keyspace:
     cdef bint expire(self, const char* record, int slot, uint64_t hashed) noexcept nogil
     cdef bint removes_at(self, int64_t expire_at_ms, int64_t now_ms) noexcept nogil
     cdef int64_t fields_ms(self, int64_t now_ms) noexcept nogil
+
+    cdef inline bint cluster_enabled(self) noexcept nogil:
+        return self.readable is not None
 
     cdef inline int slot_for(self, const char* key, size_t size) noexcept nogil:
         return slot_in(self.only_slot, key, size)

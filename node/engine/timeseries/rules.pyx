@@ -29,8 +29,8 @@ from node.engine.timeseries.ranges cimport (
     Range, Reader, Rows, close_reader, close_rows, has_next, neighbour, next_row, open_reader, open_rows, whole_range,
 )
 from node.engine.timeseries.value cimport (
-    KEEP_LAST, drop_rule, is_series, last_sample, note_links, oldest_time, put_late, put_sample, remove_samples, rules_cross_slots,
-    series_in, set_name,
+    KEEP_LAST, drop_rule, has_cross_slot_links, is_series, last_sample, note_links, oldest_time, put_late, put_sample,
+    remove_samples, series_in, set_name,
 )
 
 
@@ -39,7 +39,7 @@ from node.engine.timeseries.value cimport (
 
 cdef bint leaves_to_main(Request request, int arg) noexcept nogil:
     """Whether a worker cannot follow the links of the key in this argument. If so, the handler must return at once."""
-    if not is_parallel or request.in_unit or request.db.readable is not None or not rules_cross_slots():
+    if not is_parallel or request.in_unit or request.db.cluster_enabled() or not has_cross_slot_links():
         return False
     cdef const Located* key = request.locate(arg)
     cdef uint64_t* entry = request.db.entry_of(request.argv[arg], request.sizes[arg], key.slot, key.hashed)
@@ -62,7 +62,7 @@ cdef bint has_expired(Request request, const Key* key) noexcept nogil:
 
 cdef Series* _linked(Request request, Key* key, const Series* series, Name name, bint removes) noexcept nogil:
     """The other series of that name, or NULL. In a cluster it must be in the same slot."""
-    if name.start == NULL or request.db.readable is not None and (
+    if name.start == NULL or request.db.cluster_enabled() and (
         request.db.slot_for(name.start, name.size) != request.db.slot_for(series.name.start, series.name.size)
     ):
         return NULL

@@ -105,7 +105,7 @@ cdef void note_links(Series* series) noexcept nogil:
         series.crosses_slots = crosses
 
 
-cdef bint rules_cross_slots() noexcept nogil:
+cdef bint has_cross_slot_links() noexcept nogil:
     """Whether any series is linked to one in another slot."""
     return peek_int64(&_crossing) != 0
 

@@ -6,7 +6,7 @@ from libc.string cimport memset
 
 from node.base.borrowed cimport has_text
 from node.base.clock cimport now_ns
-from node.base.parallel cimport Mutex, is_parallel, lock, lock_node, pthread_mutex_init, unlock, unlock_node
+from node.base.parallel cimport Mutex, ensure_node_lock, is_parallel, lock, pthread_mutex_init, unlock, unlock_node
 from node.client.output cimport move_output, share_output
 from node.engine.core.blob cimport Blob
 from node.engine.core.spliced cimport Spliced
@@ -26,7 +26,7 @@ cdef void _wait_for_writer() noexcept nogil:
         unlock_node()
         lock(&_writer)
         unlock(&_writer)
-        lock_node()
+        ensure_node_lock()
 
 
 cdef class AofBuffer(Sink):
@@ -113,7 +113,7 @@ cdef class AofBuffer(Sink):
             lock(&_writer)
         unlock_node()
         error = self.appender.append(&data)
-        lock_node()
+        ensure_node_lock()
         written_bytes[0], _is_appending = written_bytes[0] - data.size, False
         unlock(&_writer)
         if data.size:

@@ -3,7 +3,7 @@
 from libc.stdint cimport uint64_t
 
 from node.client.client cimport Client
-from node.client.held cimport Batch
+from node.client.held cimport ReplyBatch
 from node.client.queue cimport Queue
 from node.engine.core.blob cimport Blob
 from node.engine.core.buffer cimport Buffer
@@ -12,7 +12,7 @@ from node.proxy.forwarding.reply_order cimport Place
 
 
 cdef struct Sent:  # a request that awaits its replies
-    Batch* place  # NULL: it came from `ask`
+    ReplyBatch* place  # NULL: it came from `ask`
     Buffer request  # kept in case it has to be repeated
     Blob* blob  # has the request, if the link's output refers to it; else NULL
     uint64_t number  # among its client's

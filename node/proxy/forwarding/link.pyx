@@ -91,8 +91,8 @@ cdef class Link(Client):
         if self._is_paused:
             self.origin.schedule()
         self.write(requests, len(requests))
-        if not is_parallel and self.host.is_parked:
-            self.host.wake()
+        if not is_parallel and self.main_loop.is_parked:
+            self.main_loop.wake()
 
     def retire(self):
         """Closes a link that is no longer needed. If it has only forwarded requests, it has left no state at its far end."""
@@ -142,7 +142,7 @@ cdef class Link(Client):
         cdef void* order = <void*> self.origin.proxy
         if self.closing or not has_items(&self._sent) or self.origin.proxy is None:
             return False
-        cdef Batch* place = (<Sent**> (self._sent.items.start + self._sent.first))[0].place
+        cdef ReplyBatch* place = (<Sent**> (self._sent.items.start + self._sent.first))[0].place
         if place == NULL and (<ReplyOrder> order).is_exclusive and not (<ReplyOrder> order).is_recovering:
             return False  # the session's own work may hold something that other clients wait for
         if self.origin.block != NULL and _has_read_far_ahead(self.origin):
@@ -168,7 +168,7 @@ cdef class Link(Client):
     cdef int _set_paused(self, bint is_paused) except -1:
         self._is_paused = is_paused
         if not self.has_stream:
-            return self.host.watch(self, self.events & ~READABLE if is_paused else self.events | READABLE)
+            return self.main_loop.watch(self, self.events & ~READABLE if is_paused else self.events | READABLE)
         (<Stream> self.socket).pause(is_paused)
         return 0
 
@@ -219,7 +219,7 @@ cdef class Link(Client):
         return give_back(sent, replies)
 
 
-cdef inline bint _skips_place(Client client, const Batch* place, const char* reply, size_t size) noexcept nogil:
+cdef inline bint _skips_place(Client client, const ReplyBatch* place, const char* reply, size_t size) noexcept nogil:
     """Appends a reply straight to the client's output if it is the next one, which saves an allocation."""
     if is_parallel or client.depth:
         return False
@@ -231,7 +231,7 @@ cdef inline bint _skips_place(Client client, const Batch* place, const char* rep
 
 
 cdef inline bint _has_read_far_ahead(Client client) noexcept nogil:
-    return client.input.size > min(<size_t> READ_AHEAD_BYTES_MAX, client.host.query_limit_bytes // 2)
+    return client.input.size > min(<size_t> READ_AHEAD_BYTES_MAX, client.main_loop.query_limit_bytes // 2)
 
 
 cdef bint has_backlog(Client client) noexcept nogil:
@@ -243,7 +243,7 @@ cdef int wait_for_reader(Client client, waiter) except -1:
     """Calls `waiter.try_resume` whenever the client is flushed, until that returns True."""
     client.paused_links = [*(client.paused_links or ()), waiter]
     if not client.closing and client.block != NULL:
-        client.host.watch(client, client.events | READABLE)
+        client.main_loop.watch(client, client.events | READABLE)
     return 0
 
 

@@ -3,7 +3,7 @@
 from libc.stdint cimport uint64_t
 
 from node.client.client cimport Client
-from node.client.held cimport Batch
+from node.client.held cimport ReplyBatch
 from node.client.table cimport ClientTable
 from node.dispatch.call cimport Call
 from node.dispatch.checks cimport Forwarder
@@ -19,20 +19,20 @@ cdef class ReplyOrder(Forwarder):
     cdef bint is_exclusive  # no further request begins until none is awaited
     cdef bint is_recovering  # a request was not served: all outcomes go to Python until none is awaited
 
-    cdef Batch* reserve(self, Call call) noexcept nogil
+    cdef ReplyBatch* reserve(self, Call call) noexcept nogil
     cdef int stall(self, Call call) except -1 nogil
     cdef void end_stall(self) noexcept nogil
     cdef void _answered(self) noexcept nogil
 
 
 cdef class Place:
-    cdef Batch* batch
+    cdef ReplyBatch* batch
 
 
-cdef inline void* order_of(const Batch* place) noexcept nogil:
+cdef inline void* order_of(const ReplyBatch* place) noexcept nogil:
     """Its `ReplyOrder`; NULL if the client has gone."""
     return place.clients.interests.first.holder if place.clients.interests.count else NULL
 
 
-cdef void fill(Batch* place, const char* reply, size_t size) noexcept nogil
-cdef void abandon(Batch* place) noexcept nogil
+cdef void fill(ReplyBatch* place, const char* reply, size_t size) noexcept nogil
+cdef void abandon(ReplyBatch* place) noexcept nogil

@@ -14,7 +14,7 @@ from node.client.blocks cimport Block
 from node.client.client cimport ON
 from node.client.held cimport hold_reply, insert_before_last, new_batch, release_batch
 from node.client.topics cimport add_interest, drop_interests
-from node.dispatch.checks cimport POSTPONED
+from node.dispatch.checks cimport BLOCKED
 from node.engine.core.buffer cimport append
 
 from node.client import blocks
@@ -27,9 +27,9 @@ cdef class ReplyOrder(Forwarder):
     def __init__(self, Client client not None, ClientTable clients not None):
         self.client, self._clients = client, clients
 
-    cdef Batch* reserve(self, Call call) noexcept nogil:
+    cdef ReplyBatch* reserve(self, Call call) noexcept nogil:
         """A place for the reply to the current request. It takes none while CLIENT REPLY suppresses replies."""
-        cdef Batch* place = new_batch()
+        cdef ReplyBatch* place = new_batch()
         add_interest(&place.clients, &self.client.interests, <void*> self)
         poke_int(&self.awaited, self.awaited + 1)
         hold_reply(&self.client.held, place, call.reply_end(), 0, self.client.reply_mode != ON)
@@ -39,7 +39,7 @@ cdef class ReplyOrder(Forwarder):
 
     cdef int stall(self, Call call) except -1 nogil:
         self._clients.start_block(self.client, _STALLED)
-        return POSTPONED
+        return BLOCKED
 
     cdef void end_stall(self) noexcept nogil:
         if self.client.block == <PyObject*> _STALLED:
@@ -52,8 +52,8 @@ cdef class ReplyOrder(Forwarder):
             self.sent_bytes, self.is_exclusive, self.is_recovering, self.client.blocks_remotely = 0, False, False, False
             self.end_stall()
         poke_int(&self.awaited, self.awaited - 1)
-        if not is_parallel and self.client.host.is_parked:
-            self.client.host.wake()
+        if not is_parallel and self.client.main_loop.is_parked:
+            self.client.main_loop.wake()
 
 
 cdef class Place:
@@ -64,13 +64,13 @@ cdef class Place:
             abandon(self.batch)
 
     def fill(self, bytes reply not None):
-        cdef Batch* batch = self.batch
+        cdef ReplyBatch* batch = self.batch
         self.batch = NULL
         if batch != NULL:
             fill(batch, reply, len(reply))
 
 
-cdef void fill(Batch* place, const char* reply, size_t size) noexcept nogil:
+cdef void fill(ReplyBatch* place, const char* reply, size_t size) noexcept nogil:
     """Appends to what the place has, and releases it."""
     cdef void* order = order_of(place)
     if order != NULL:
@@ -79,7 +79,7 @@ cdef void fill(Batch* place, const char* reply, size_t size) noexcept nogil:
     release_batch(place)
 
 
-cdef void abandon(Batch* place) noexcept nogil:
+cdef void abandon(ReplyBatch* place) noexcept nogil:
     """For a place whose client has gone, or is being freed."""
     drop_interests(&place.clients.interests)
     fill(place, b"", 0)

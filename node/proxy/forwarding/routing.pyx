@@ -11,12 +11,12 @@ from libc.stdint cimport uint8_t, uint16_t, uint64_t
 from libc.string cimport memset, strlen
 
 from node.base.atomics cimport peek_int
-from node.base.borrowed cimport bytes_in, item_at, length_of, size_of, text_of
-from node.base.parallel cimport lock_node
+from node.base.borrowed cimport bytearray_data, bytes_data, bytes_len, list_item, list_len
+from node.base.parallel cimport ensure_node_lock
 from node.client.client cimport Client
 from node.client.modes cimport NO_SLOT, Transaction, queued_count
 from node.dispatch.call cimport Call
-from node.dispatch.checks cimport ADMITTED, POSTPONED, QUEUED, REJECTED, SERVED, TAKEN
+from node.dispatch.checks cimport ADMITTED, BLOCKED, QUEUED, REJECTED, SERVED, TAKEN
 from node.engine.core.buffer cimport append
 from node.engine.core.crc16 cimport tag_of
 from node.engine.core.spliced cimport run_at, spliced_bytes
@@ -25,7 +25,7 @@ from node.proxy.forwarding.link cimport Link, Sent, give_back, has_backlog, new_
 from node.proxy.forwarding.reply_order cimport Place, ReplyOrder
 from node.proxy.forwarding.splitting cimport Part, Pieces
 from node.registry.command cimport (
-    ANYWHERE, AT_ONCE, BLOCKING, EXEC, MAY_REPLICATE, READONLY, ONE_NODE, SESSION, SPLIT_PAIRS, SUBSCRIPTION, WATCH, WRITE,
+    ANYWHERE, AT_ONCE, BLOCKING, EXEC, MAY_REPLICATE, ONE_NODE, READONLY, SESSION, SPLIT_PAIRS, SUBSCRIPTION, WATCH, WRITE,
 )
 
 from node.base.errors import CommandError
@@ -78,8 +78,8 @@ cdef class NumberedLinks:
         """NULL if none is ready."""
         cdef int number = owners._numbers[slot]
         cdef PyObject* link = <PyObject*> None
-        if self._version == owners.version and number < length_of(self._numbered):
-            link = item_at(self._numbered, number)
+        if self._version == owners.version and number < list_len(self._numbered):
+            link = list_item(self._numbered, number)
         return link if link != <PyObject*> None and not (<Link> link).closing else self._look_up(owners, slot)
 
     cdef PyObject* _look_up(self, Owners owners, int slot) except? NULL with gil:
@@ -152,7 +152,7 @@ cdef class Routing(ReplyOrder):
     cdef int admit(self, Call call) except -1 nogil:
         cdef int slot, route = call.command.route
         if self.client.tracked is not None and (call.command.has_keys or call.command.identity == EXEC):
-            lock_node()
+            ensure_node_lock()
             self.tracked_requests += 1
         if self.client.transaction != NULL:
             return self._admit_in_transaction(call)
@@ -162,7 +162,7 @@ cdef class Routing(ReplyOrder):
         slot = _slot_of(call)
         if slot != NO_SLOT and not call.is_cross_slot and route < SUBSCRIPTION:
             return self._route(call, slot)
-        lock_node()
+        ensure_node_lock()
         if route == SUBSCRIPTION:
             return self.stall(call) if self.awaited and not self._is_subscribing() else ADMITTED
         if self.awaited:
@@ -176,7 +176,7 @@ cdef class Routing(ReplyOrder):
         return self.relays.are_changing()
 
     cdef inline bint _is_served(self, int slot) noexcept nogil:
-        return bytes_in(self.client.served)[slot] == SERVED
+        return bytearray_data(self.client.served)[slot] == SERVED
 
     cdef int _admit_in_transaction(self, Call call) except -1 nogil:
         cdef const Transaction* transaction = self.client.transaction
@@ -187,7 +187,7 @@ cdef class Routing(ReplyOrder):
                 return QUEUED
             if (call.command.has_keys or _slot_of(call) != NO_SLOT) and not call.is_cross_slot and route <= SESSION:  # or malformed
                 return QUEUED
-        lock_node()
+        ensure_node_lock()
         if not call.command.is_queued and self.awaited and self.is_exclusive:  # the transaction's end must not overtake WATCH
             return self.stall(call)
         if not call.command.is_queued and call.command.identity != EXEC:
@@ -222,7 +222,7 @@ cdef class Routing(ReplyOrder):
             return self._drop_rest()
         if is_served and not peek_int(&self.awaited):
             return self._run_here(call, slot)
-        lock_node()
+        ensure_node_lock()
         if self._must_wait() or (blocks and self.awaited):  # a hang-up ends a blocked client at once
             return self.stall(call)
         if is_served:
@@ -241,7 +241,7 @@ cdef class Routing(ReplyOrder):
 
     cdef int _drop_rest(self) except -1 nogil:
         """A blocking pop that begins late could take an element that was pushed after its client had gone."""
-        lock_node()
+        ensure_node_lock()
         with gil:
             self.client.close_after_reply()
         return TAKEN
@@ -283,7 +283,7 @@ cdef class Routing(ReplyOrder):
         if has_backlog(self.client):
             self.stall(call)
             wait_for_reader(self.client, self)
-            return POSTPONED
+            return BLOCKED
         if not call.has_memory(
             <size_t> call.key_count * KEY_BYTES + COPIES * call.size_on_wire() if transaction == NULL
             else queued_count(transaction) * KEY_BYTES + COPIES * transaction.size_bytes
@@ -342,21 +342,21 @@ cdef class Routing(ReplyOrder):
         cdef size_t end, run = 0
         sent.is_write, sent.blocks = _is_write(call), call.command.flags & BLOCKING
         if _skips_tracking(self.client) and not call.command.flags & WRITE:
-            append(&sent.request, text_of(self._untracked), size_of(self._untracked))
+            append(&sent.request, bytes_data(self._untracked), bytes_len(self._untracked))
             sent.reply_count = 1
         if transaction == NULL:
             call.encode(&sent.request)
             sent.reply_count += 1
             sent.key = call.locate(call.keys()[0]).hashed if call.key_count == 1 and not call.command.uses_database else 0
         else:
-            append(&sent.request, text_of(self._multi), size_of(self._multi))
+            append(&sent.request, bytes_data(self._multi), bytes_len(self._multi))
             end = sent.request.size + spliced_bytes(&transaction.encoded)
             while sent.request.size < end:
                 queued = run_at(&transaction.encoded, run)
                 if queued.size:
                     append(&sent.request, queued.start, queued.size)
                 run += 1
-            append(&sent.request, text_of(self._exec), size_of(self._exec))
+            append(&sent.request, bytes_data(self._exec), bytes_len(self._exec))
             sent.reply_count += queued_count(transaction) + 2
             self.client.end_transaction()
         sent.place = self.reserve(call)

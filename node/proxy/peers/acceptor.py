@@ -78,7 +78,10 @@ class Acceptor:
         if hmac.compare_digest(challenge, self.challenge(client) or b""):
             with suppress(OSError):  # the connection has been closed, and the other node tries again
                 trunk = self.make_trunk(client, challenge)
-                trunk.user, trunk.on_open = client.user if client.secret is None else DEFAULT, self.accept
+                trunk.user, trunk.on_open = (
+                    client.user if client.plain_password is None else DEFAULT,
+                    self.accept,
+                )
                 trunk.push(OK)
 
     def make_trunk(self, client: Client, challenge: bytes) -> Trunk:
@@ -97,8 +100,10 @@ class Acceptor:
         if trunk is None or user is None:
             return head + login.user
         keys = [] if _is_open(user) else self._keys_of(user)
-        if client.password and client.password not in keys:  # the other node may not have the new one yet
-            keys.append(client.password)
+        if (
+            client.password_hash and client.password_hash not in keys
+        ):  # the other node may not have the new one yet
+            keys.append(client.password_hash)
         return b"".join([head, login.user, *[_proof(key, trunk, user) for key in keys]])
 
     def accept(self, trunk: Trunk | None, stream: Stream, introduction: bytes) -> None:

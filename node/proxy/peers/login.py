@@ -27,7 +27,9 @@ class Login(NamedTuple):
             tracking += [b"OPTOUT"] * (tracked.opts_in or tracked.opts_out)
             tracking += [arg for prefix in tracked.prefixes if prefix for arg in (b"PREFIX", prefix)]
         flags = client.no_touch, client.no_evict
-        return cls(client.user, client.secret, client.protocol, client.db.index, *flags, tuple(tracking))
+        return cls(
+            client.user, client.plain_password, client.protocol, client.db.index, *flags, tuple(tracking)
+        )
 
     def is_like(self, other: Login) -> bool:
         """Whether a client may have links for both at once."""

@@ -124,7 +124,7 @@ class _Relay:
         self._client = client
         self._deps = deps
         self._topology = deps.links.topology
-        login = Login(client.user, client.secret, protocol=3, no_evict=client.no_evict)
+        login = Login(client.user, client.plain_password, protocol=3, no_evict=client.no_evict)
         self._pool = LinkPool(deps.links, login, PoolCallbacks(self._pushed, self._lost))
         self.wanted: set[Subscription] = set()
         self._feeds: dict[Address, _Feed] = {}
@@ -215,7 +215,7 @@ class _Relay:
 
     async def _open(self, feed: _Feed) -> None:
         if self._pool.login.user == self._client.user:
-            self._pool.login = self._pool.login._replace(secret=self._client.secret)
+            self._pool.login = self._pool.login._replace(secret=self._client.plain_password)
         try:
             feed.link = await self._pool.link_to(feed.node, self._client)
         except NoLinkError as failed:

@@ -14,7 +14,7 @@ from libc.string cimport memset, strlen
 
 from node.base.borrowed cimport raise_pending
 from node.base.clock cimport now_ns
-from node.base.parallel cimport is_parallel, lock_node, this_thread, unlock_node
+from node.base.parallel cimport ensure_node_lock, is_parallel, this_thread, unlock_node
 from node.engine.core.buffer cimport clear, close as close_buffer
 from node.engine.core.doubles cimport DOUBLE_BYTES_MAX
 from node.engine.core.memory cimport allocate, free
@@ -29,7 +29,7 @@ from node.scripting.lua.heap cimport free_spare, reallocate
 from node.scripting.lua.json cimport push_cjson
 from node.scripting.lua.msgpack cimport push_cmsgpack
 from node.scripting.lua.replies cimport TOO_DEEP, TOO_LONG, argument_at, push_error, push_reply, write_reply
-from node.workers.exclusion cimport allow_brief
+from node.workers.exclusion cimport yield_to_pause
 
 cdef enum:
     BY_COUNT = 8  # the mask of the count hook
@@ -333,9 +333,9 @@ cdef void _ask_now(State* state, Host* host) noexcept nogil:
     cdef const char* verdict
     if not host.is_running:
         return
-    cdef bint has_lock = is_parallel and this_thread().holds_lock
-    lock_node()
-    allow_brief()
+    cdef bint has_lock = is_parallel and this_thread().holds_node_lock
+    ensure_node_lock()
+    yield_to_pause()
     verdict = _verdict(host)
     if not has_lock:
         unlock_node()

@@ -2,7 +2,7 @@
 
 from libc.stdint cimport INT64_MAX, int64_t, uint16_t, uint32_t, uint64_t
 
-from node.base.borrowed cimport text_of
+from node.base.borrowed cimport bytes_data
 from node.engine.core.buffer cimport Buffer
 from node.engine.core.table cimport Table
 from node.engine.keyspace.database cimport Keyspace
@@ -74,7 +74,7 @@ cdef inline bint was_current(View view, uint32_t doc) noexcept:
 
 cdef inline bint is_in_scope(View view, uint32_t doc) noexcept nogil:
     cdef const Document* document = &view.documents.all[doc]
-    return document.expire_at_ms > view.now_ms and (view.slots is None or text_of(view.slots)[document.slot])
+    return document.expire_at_ms > view.now_ms and (view.slots is None or bytes_data(view.slots)[document.slot])
 
 
 cdef inline bint is_purged(Documents documents, uint32_t doc) noexcept:

@@ -150,7 +150,7 @@ cdef class Documents:
 
 
 cdef inline void _tally_outside(Documents documents, uint32_t doc, int sign) noexcept:
-    if documents._slots is not None and not text_of(documents._slots)[documents.all[doc].slot]:
+    if documents._slots is not None and not bytes_data(documents._slots)[documents.all[doc].slot]:
         documents._outside_count += sign
         documents._outside_length += sign * documents.all[doc].length
 
@@ -167,7 +167,7 @@ cdef int _follow_slots(Documents documents, bytes slots) except -1:
 
 
 cdef inline bint _is_in_slots(View view, uint32_t doc) noexcept:
-    return view.slots is None or text_of(view.slots)[view.documents.all[doc].slot]
+    return view.slots is None or bytes_data(view.slots)[view.documents.all[doc].slot]
 
 
 cdef bint _close_some(Documents documents) noexcept:

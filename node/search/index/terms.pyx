@@ -15,7 +15,7 @@ cimport cython
 from libc.stdint cimport UINT64_MAX
 from libc.string cimport memcmp, memcpy, memset
 
-from node.base.borrowed cimport text_of
+from node.base.borrowed cimport bytes_data
 from node.engine.core.glob cimport matches
 from node.engine.core.memory cimport allocate, free, resized
 from node.engine.core.ranking cimport (
@@ -290,7 +290,7 @@ cdef class Terms:
         cdef const char* record = _record_of(self, name)
         if record == NULL:
             return NO_DOC
-        cdef const char* weighed = <const char*> NULL if weights is None else text_of(weights)
+        cdef const char* weighed = <const char*> NULL if weights is None else bytes_data(weights)
         cdef Reader reader = _reader(self, record)
         cdef uint32_t following = NO_DOC
         cdef uint64_t run
@@ -323,7 +323,7 @@ cdef class Terms:
         for run in range(<uint64_t> _postings_of(record).last_run + 1):
             at = 0
             while _skip_among(&reader, run, among, &at):
-                if _weight_of(&reader, text_of(weights)) >= 0:
+                if _weight_of(&reader, bytes_data(weights)) >= 0:
                     add_hit(hits, <uint32_t> reader.place, (<uint64_t> reader.field << POSITION_BITS + 1) + reader.position)
                 _advance(&reader)
 

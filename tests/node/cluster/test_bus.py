@@ -45,14 +45,14 @@ async def running(
         source_address=str,
         secure=secure,
         warn=events.warn,
-        serve_in=loop.call_guest_in,
+        serve_in=loop.call_bus_in,
     )
 
     def due() -> None:
-        loop.call_guest_in(3600)
+        loop.call_bus_in(3600)
         made.serve()
 
-    loop.guest = Mock(readable=made.serve, due=due)
+    loop.bus_handler = Mock(readable=made.serve, due=due)
     nursery.start_soon(loop.run)
     events.round = lambda serve: serve()
     events.accepted.side_effect = count(1)

@@ -146,38 +146,38 @@ def test_a_message_made_in_a_turn_leaves_with_it(node: Node, loop: EventLoop, st
 
 
 class Visitor:
-    """A guest that notes its calls."""
+    """A bus handler that notes its calls."""
 
     def __init__(self, loop: EventLoop, stack: ExitStack) -> None:
         self.ours, self.theirs = (stack.enter_context(end) for end in socket.socketpair())
         self.calls: list[str] = []
-        self._loop, loop.guest = loop, self
-        loop.poll_guest(self.ours.fileno())
+        self._loop, loop.bus_handler = loop, self
+        loop.poll_bus(self.ours.fileno())
 
     def readable(self) -> None:
         self.calls.append(self.ours.recv(100).decode())
 
     def due(self) -> None:
         self.calls.append("due")
-        self._loop.call_guest_in(3600)
+        self._loop.call_bus_in(3600)
 
 
 @pytest.mark.parametrize("is_busy", [False, True], ids=["parked", "busy"])
-async def test_the_guest_is_served_when_readable_and_when_due(
+async def test_the_bus_is_served_when_readable_and_when_due(
     loop: EventLoop, stack: ExitStack, nursery: trio.Nursery, is_busy: bool
 ) -> None:
-    guest = Visitor(loop, stack)
+    bus = Visitor(loop, stack)
     if is_busy:
         source = Ready(0, [], stack)
         loop.add(source.ours.fileno(), source)
     nursery.start_soon(loop.run)
-    loop.call_guest_in(0.01)
-    await wait_until_async(lambda: guest.calls == ["due"], "its deadline has passed")
-    guest.theirs.send(b"first")
-    await wait_until_async(lambda: guest.calls == ["due", "first"], "it has read")
-    loop.poll_guest(-1)
-    guest.theirs.send(b"second")
-    loop.call_guest_in(0.01)
-    await wait_until_async(lambda: guest.calls == ["due", "first", "due"], "only its deadline counts")
-    loop.poll_guest(guest.ours.fileno())
-    await wait_until_async(lambda: guest.calls[-1] == "second", "it is polled again")
+    loop.call_bus_in(0.01)
+    await wait_until_async(lambda: bus.calls == ["due"], "its deadline has passed")
+    bus.theirs.send(b"first")
+    await wait_until_async(lambda: bus.calls == ["due", "first"], "it has read")
+    loop.poll_bus(-1)
+    bus.theirs.send(b"second")
+    loop.call_bus_in(0.01)
+    await wait_until_async(lambda: bus.calls == ["due", "first", "due"], "only its deadline counts")
+    loop.poll_bus(bus.ours.fileno())
+    await wait_until_async(lambda: bus.calls[-1] == "second", "it is polled again")

@@ -57,7 +57,7 @@ def _make_every_call_outlast_the_slice(node: Node) -> None:
 def test_before_sleep_runs_only_after_a_turn_in_which_python_ran(node: Any, clients: Any) -> None:
     settled: list[None] = []
     node.loop.before_sleep.append(lambda: settled.append(None))
-    for count in range(1, 1000):  # it also runs after the `now_and_then` hooks
+    for count in range(1, 1000):  # it also runs after the `periodic_hooks` hooks
         clients[0].send(GET)
         assert node.loop.run_turns()
         assert _answered(clients) == 1
