@@ -58,6 +58,7 @@ cdef class Call(Request):
     cdef void encode(self, Buffer* into) noexcept nogil
     cdef void share(self, Spliced* into) noexcept nogil
     cdef int fail(self, bytes error) except -1
+    cdef void reply_with_error(self) noexcept nogil
     cdef int reply_bytes(self, bytes reply) except -1
     cdef bytes take_reply(self)
     cdef bint _may_queue(self, size_t size) noexcept nogil

@@ -178,6 +178,12 @@ cdef class Call(Request):
         append(&self.error, PyBytes_AS_STRING(error), PyBytes_GET_SIZE(error))
         return 0
 
+    cdef void reply_with_error(self) noexcept nogil:
+        """Appends the call's error to its replies."""
+        self.reply(b"-", 1)
+        self.reply(self.error.start, self.error.size)
+        self.reply(b"\r\n", 2)
+
     cdef int reply_bytes(self, bytes reply) except -1:
         return self.reply(PyBytes_AS_STRING(reply), PyBytes_GET_SIZE(reply))
 

@@ -1,7 +1,6 @@
 """See dispatcher.pyx."""
 
 from cpython.object cimport PyObject
-from libc.stdint cimport int64_t
 
 from node.base.clock cimport Clock
 from node.base.counters cimport Counters
@@ -9,37 +8,31 @@ from node.base.parallel cimport CACHE_LINE_BYTES
 from node.base.timetable cimport Timetable
 from node.client.client cimport Client
 from node.client.table cimport ClientTable
-from node.client.topics cimport Topic
-from node.dispatch.blocking cimport Blocking, Waiter
 from node.dispatch.call cimport Call
+from node.dispatch.call_stack cimport CallStack
 from node.dispatch.checks cimport Checks
 from node.dispatch.effects cimport Effects
 from node.dispatch.lock_set cimport LockSet
-from node.dispatch.observers cimport Observers
 from node.dispatch.propagation cimport PropagationLog
+from node.dispatch.retries cimport Retries
 from node.engine.core.blob cimport Blob
 from node.registry.command cimport CommandIndex
 
 
-cdef class Dispatcher:
+cdef class Dispatcher(CallStack):
     cdef readonly object table
-    cdef public object containment
     cdef Checks checks
     cdef LockSet lock_set
     cdef Effects effects
-    cdef Observers observers
+    cdef Retries retries
     cdef readonly PropagationLog log
     cdef ClientTable clients
-    cdef Blocking _blocking
     cdef Clock _clock
     cdef Counters stats
     cdef Timetable _timers
     cdef CommandIndex commands, declared_commands
     cdef list _known  # every command that there ever was, since clients borrow them
-    cdef list calls  # one for each level of nesting
-    cdef int depth
     cdef bint hooks_due  # in this turn: services may have work for its end
-    cdef bint _serves_waiters
     cdef char[CACHE_LINE_BYTES] _apart  # from the next worker's
 
     cdef size_t serve(self, Client client, const char* data, size_t size, Blob* blob) except? 0 nogil
@@ -49,8 +42,6 @@ cdef class Dispatcher:
     cdef int _process_postponed(self, Call call) except -1 with gil
     cdef int _end_for_protocol_error(self, Call call) except -1 with gil
     cdef size_t _intercept_many(self, Call call, const char* data, size_t size) except? 0 with gil
-    cdef PyObject* enter(self, Client client) except NULL nogil
-    cdef void leave(self, Call call) noexcept nogil
     cdef int process(self, Call call) except -1 nogil
     cdef int _process(self, Call call, Client client) except -1 nogil
     cdef inline void _append_pending_pushes(self, Call call) noexcept nogil
@@ -71,12 +62,3 @@ cdef class Dispatcher:
     cdef bint enter_unit(self, Client client) noexcept nogil
     cdef int leave_unit(self, Client client, bint was_in_unit) except -1 nogil
     cdef int _wait(self, Call call, size_t start) except -1 nogil
-    cdef int serve_waiters(self) except -1 nogil
-    cdef int serve_left_waiters(self) except -1 nogil
-    cdef int _leave_to_main(self, Client client, const Topic* key) except -1 nogil
-    cdef int _serve_key(self, const Topic* key) except -1 nogil
-    cdef bint _retry(self, Waiter waiter, const Topic* key) except -1 nogil
-    cdef int _try_again(self, Call call, Waiter waiter, const Topic* key) except -1 nogil
-    cdef bint _is_still_permitted(self, Call call) except -1 nogil
-    cdef int _retry_failed(self, Call call, Waiter waiter) except -1 with gil
-    cdef int _claim_later(self, Waiter waiter, int64_t delay_ms) except -1 with gil

@@ -4,7 +4,7 @@
 `serve` parses a client's input, and passes each request to `process`. That looks up the command, has it
 checked (checks.pyx), and either queues it for EXEC or calls `run`. `run` calls the handler, shows the call to
 its observers (observers.pyx) and applies its changes (effects.pyx). Then the clients that are blocked on the
-changed keys are served. Transactions and scripts call `run` for each of their commands, inside a *unit*: no
+changed keys are served (retries.pyx). Transactions and scripts call `run` for each of their commands, inside a *unit*: no
 other client's command runs in between, none blocks, and all changes are propagated together.
 
 The path needs no GIL (`node.base.borrowed`). What is declared `with gil` takes it, for a command written in
@@ -15,40 +15,36 @@ node's lock only for steps that touch what all threads share. Services know only
 """
 
 cimport cython
-from libc.string cimport memcmp
+from libc.stdint cimport int64_t
 
 from node.base.atomics cimport peek_int64
 from node.base.borrowed cimport list_item, list_len, raise_pending
 from node.base.parallel cimport add_count, ensure_node_lock, is_parallel, worker_count
-from node.base.state cimport DURABLE, IMPORT_MODE, PAUSED
+from node.base.state cimport DURABLE, IMPORT_MODE
 from node.client.blocks cimport Block
 from node.client.modes cimport NO_SLOT, Transaction
-from node.client.queue cimport Queue, dequeue, enqueue, has_items
-from node.client.topics cimport Interest, unpin
-from node.dispatch.blocking cimport make_ready, next_ready
-from node.dispatch.call cimport NOT_LOCATED, Serve, borrow_client, borrow_command
+from node.client.queue cimport enqueue, has_items
+from node.dispatch.call cimport NOT_LOCATED, Serve, borrow_command
 from node.dispatch.checks cimport ADMITTED, BLOCKED, REJECTED, RUN_ON_MAIN, TAKEN
 from node.dispatch.lock_set cimport GRANTED, STOPPED, record_queued_slots
+from node.dispatch.observers cimport Observers
 from node.engine.core.blob cimport is_in_blob
-from node.engine.core.buffer cimport KEPT_BYTES, Buffer, append, clear, close
+from node.engine.core.buffer cimport KEPT_BYTES, append, close
 from node.engine.core.memory cimport resized
 from node.engine.core.numbers cimport parse_integer
 from node.engine.request cimport BULK_FRAME_BYTES
 from node.registry.command cimport BLOCKING, CLIENT, EXEC, MAY_REPLICATE, READONLY, SELECT, WRITE, Command
 from node.resp.request cimport COMPLETE, INCOMPLETE, parse
-from node.workers.exclusion cimport COMMAND, is_brief, stop_for_main
+from node.workers.exclusion cimport COMMAND
 
 from contextlib import contextmanager
-from functools import partial
 
 from node.base.errors import CommandError
 from node.workers.exclusion import pause_workers
 from node.observe.redaction import WITH_SECRETS
-from node.dataset.value_types import type_name
 
 cdef enum:
     COMMIT_BYTES = 65536  # replies are given to the client when they reach this size, and its limit is checked
-    CLAIM_AGAIN_MS = 10
     INTERCEPTED_BYTES = 16384  # of the requests in one list for `intercept_many`
 
 cdef tuple _HTTP = (b"POST", b"HOST:")  # from a browser that was tricked into talking to us
@@ -56,21 +52,21 @@ cdef tuple _REDIRECTS = (b"MOVED ", b"ASK ", b"TRYAGAIN ", b"CROSSSLOT ", b"CLUS
 
 # For catching an exception: see `raise_pending`
 ctypedef int (*Invoking)(Dispatcher dispatcher, Call call) noexcept nogil
-ctypedef int (*Retrying)(Dispatcher dispatcher, Call call, Waiter waiter, const Topic* key) noexcept nogil
 
 
 @cython.final
-cdef class Dispatcher:
+cdef class Dispatcher(CallStack):
     """`containment` (node.app.containment) must be set before the first request."""
 
     def __init__(
         self, table, Counters stats not None, ClientTable clients not None, Timetable timers not None, Checks checks not None,
         Effects effects not None, Observers observers not None,
     ):
+        CallStack.__init__(self, observers)
         self.table, self.stats, self.clients, self._clock, self._timers = table, stats, clients, clients.clock, timers
-        self.checks, self.effects, self.observers = checks, effects, observers
-        self.log, self._blocking, self.calls, self._known = effects.log, effects.blocking, [], []
+        self.checks, self.effects, self.log, self._known = checks, effects, effects.log, []
         self.lock_set = LockSet(checks.state, self._clock, effects, observers.monitors, checks.deps.script_reach, checks.is_clustered)
+        self.retries = Retries(self, clients, timers, checks, effects, self.lock_set)
         table.on_change.append(self._follow_table)
         self._follow_table()
 
@@ -207,36 +203,6 @@ cdef class Dispatcher:
         finally:
             self.leave(call)
 
-    cdef PyObject* enter(self, Client client) except NULL nogil:
-        """The `Call` of the next level, for requests of `client` until `leave`."""
-        if self.depth == list_len(self.calls):
-            with gil:
-                self.calls.append(Call())
-        cdef PyObject* call = list_item(self.calls, self.depth)
-        borrow_client(<Call> call, client)
-        (<Call> call).dispatcher = <PyObject*> self
-        (<Call> call)._next = (<Call> call)._prefetched = (<Call> call).has_peeked = 0
-        self.depth += 1
-        client.depth += 1
-        return call
-
-    cdef void leave(self, Call call) noexcept nogil:
-        self.observers.end_run(call)
-        call.end_args()
-        call.source, call.may_share = NULL, False
-        clear(&call._keys)
-        call.drop_reply(0)
-        if call.has_lists():
-            with gil:
-                call.drop_lists()
-        self.depth -= 1
-        call.client.depth -= 1
-        if call.client.pending_pushes.size and not call.client.depth:
-            call.client.push_bytes(call.client.pending_pushes.start, call.client.pending_pushes.size)
-            close(&call.client.pending_pushes)
-        borrow_client(call, None)
-        borrow_command(call, None)
-
     cdef int process(self, Call call) except -1 nogil:
         """Serves a request that does not belong to a unit. Its reply follows the earlier ones in `call`."""
         return self._process(call, call.client)
@@ -285,7 +251,7 @@ cdef class Dispatcher:
                 self.stats.commands_processed += 1
         if has_items(&self.effects.ready):
             ensure_node_lock()
-            self.serve_waiters()
+            self.retries.serve_waiters()
         self._append_pending_pushes(call)
         borrow_command(call, None)
         return 0
@@ -505,7 +471,7 @@ cdef class Dispatcher:
         if not call.client.is_loader:
             ensure_node_lock()
             self.stats.count_error(call.error.start, call.error.size)
-        _reply_with_error(call)
+        call.reply_with_error()
 
     cdef int commit(self, Call call) except -1 nogil:
         if not call.client.is_connected:
@@ -515,13 +481,8 @@ cdef class Dispatcher:
     def apply_changes(self, Client client=None):
         """Applies the changes that were made outside a command: by expiry, eviction, or a command that failed."""
         self.effects.apply(None, client)
-        self.serve_waiters()
+        self.retries.serve_waiters()
         self.log.drain()
-
-    def current(self):
-        """The client whose request is being served, and the command that is running; None for each if none."""
-        cdef Call call = self.calls[self.depth - 1] if self.depth else None
-        return (None, None) if call is None else (call.client, call.command)
 
     # Units
 
@@ -562,7 +523,7 @@ cdef class Dispatcher:
     # Clients that wait
 
     cdef int _wait(self, Call call, size_t start) except -1 nogil:
-        """An engine handler has found nothing to take, or work that is too long to do at once."""
+        """Blocks the client whose handler has found nothing to take, or hands long work over to Python."""
         call.drop_reply(start)
         if not call.command.flags & BLOCKING and is_parallel:
             call.deferral = COMMAND
@@ -573,141 +534,7 @@ cdef class Dispatcher:
         if call.in_unit or call.from_primary:  # it times out at once; a move replies with one element
             return call.reply_null() if call.command.range_count > 1 else call.reply_null_array()
         ensure_node_lock()  # until the client's input and replies are where another worker, which may unblock it, expects them
-        return self._blocking.wait(call, &self.effects.ready)
-
-    cdef int serve_waiters(self) except -1 nogil:
-        """Serves blocked clients until no key is ready, since serving one may unblock another."""
-        cdef Topic* key
-        if self._serves_waiters or self.log.depth or is_brief:
-            return 0
-        while (key := next_ready(&self.effects.ready)) != NULL:
-            self._serves_waiters = True
-            try:
-                self._serve_key(key)
-            finally:
-                self._serves_waiters = False
-                unpin(key)
-        return 0
-
-    cdef int _leave_to_main(self, Client client, const Topic* key) except -1 nogil:
-        """A worker cannot retry a client without waiting. No request starts until the main thread has done it."""
-        cdef int worker
-        make_ready(<Topic*> key, &self._blocking.left)
-        for worker in range(1, worker_count + 1):
-            stop_for_main(worker)
-        client.main_loop.alert()
-        return 0
-
-    cdef int serve_left_waiters(self) except -1 nogil:
-        while has_items(&self._blocking.left):
-            enqueue(&self.effects.ready, dequeue(&self._blocking.left))
-        return self.serve_waiters()
-
-    cdef int _serve_key(self, const Topic* key) except -1 nogil:
-        cdef const Interest* each = key.interests.first
-        cdef Queue readers = Queue(Buffer(NULL, 0, 0), 0)
-        cdef void* reader
-        if key.detail_size:
-            while key.interests.count and self._retry(<Waiter> key.interests.first.holder, key):
-                pass
-            return 0
-        while each != NULL:
-            enqueue(&readers, each.holder)
-            each = each.next
-        try:
-            while (reader := dequeue(&readers)) != NULL:
-                if (<Waiter> reader).keys.count:
-                    self._retry(<Waiter> reader, key)
-        finally:
-            close(&readers.items)
-        return 0
-
-    cdef bint _retry(self, Waiter waiter, const Topic* key) except -1 nogil:
-        """Tries one waiter after `key` has changed; True if it is no longer blocked."""
-        cdef PyObject* call = self.enter(<Client> waiter.client)
-        try:
-            if (<Retrying> Dispatcher._try_again)(self, <Call> call, waiter, key) < 0:
-                self._retry_failed(<Call> call, waiter)
-            elif (<Call> call).out_bytes and waiter.keys.count:
-                self.clients.finish_block(<Client> waiter.client, (<Call> call).out, (<Call> call).out_bytes)
-        finally:
-            (<Call> call).forget_reply()
-            self.leave(<Call> call)
-        if not waiter.keys.count:
-            clear(&waiter.requests)
-        return not waiter.keys.count
-
-    cdef int _try_again(self, Call call, Waiter waiter, const Topic* key) except -1 nogil:
-        """Writes no reply if there is still nothing to take."""
-        cdef bint is_served
-        call.client.now_ms = self._clock.now_ms
-        if call.client.permissions is not None:
-            waiter.load_sent(call)
-            if is_parallel and not self.checks.knows_permission(call):
-                return self._leave_to_main(call.client, key)
-            if not self._is_still_permitted(call):
-                return 0
-        waiter.load_retry(call, key)
-        if is_parallel and not self.lock_set.try_keys(call):
-            return self._leave_to_main(call.client, key)
-        call.tries_again = not waiter.first
-        call.run(call.command.engine_handler)
-        is_served = not call.waits and not call.error.size
-        if not is_served:
-            call.drop_reply(0)
-        # A source key of the wrong type is skipped; a destination of the wrong type is an error.
-        if not call.waits and call.error.size and not (waiter.first and _is_wrong_type(call) and not _holds(call, key)):
-            _reply_with_error(call)
-        if is_served and waiter.first:
-            add_count(&self.effects.changes.total, 1 - call.change_count)  # as in Redis, one change for all events
-        if is_served and call.out_bytes >= self.observers.large_reply_bytes:
-            self.observers.report_large(call, call.out_bytes)
-        if is_served and call.lru_flag and not call.db.uses.counts_only_writes:
-            self.effects.touch_keys(call)
-        self.effects.apply(call, call.client)
-        if is_served and call.client.tracked is not None and call.command.reads_keys and call.client.tracked.tracks_reads():
-            self.effects.invalidation.remember(call)
-        if call.waits and waiter.claims and waiter.keys.count:
-            self._claim_later(waiter, max(call.wait_until_ms - call.now_ms, 0) if call.wait_until_ms else -1)
-        return 0
-
-    cdef bint _is_still_permitted(self, Call call) except -1 nogil:
-        """If not, the call has its reply."""
-        if self.checks.is_permitted(call) or self.checks.ask_acl(call) == ADMITTED:
-            return True
-        _reply_with_error(call)
-        return False
-
-    cdef int _retry_failed(self, Call call, Waiter waiter) except -1 with gil:
-        try:
-            raise_pending()
-        except Exception as failed:  # a bug costs only this client
-            waiter.load_sent(call)
-            with pause_workers(COMMAND):
-                self.containment.retry_failed(failed, call.client, call.command, call.arguments())
-        return 0
-
-    cdef int _claim_later(self, Waiter waiter, int64_t delay_ms) except -1 with gil:
-        """A negative delay: never."""
-        if waiter.claim_timer is not None:
-            waiter.claim_timer.cancel()
-        if delay_ms >= 0:
-            waiter.claim_timer = self._timers.at(self._clock.after(delay_ms), partial(self._claim_due, <Client> waiter.client))
-        return 0
-
-    def _claim_due(self, Client client not None):
-        cdef Waiter waiter = client.key_block
-        self._clock.refresh()
-        if self.checks.state.flags & PAUSED:  # claiming is a write
-            self._claim_later(waiter, CLAIM_AGAIN_MS)
-            return
-        cdef Topic* key = waiter.keys.first.topic
-        key.pins += 1
-        try:
-            self._retry(waiter, key)
-        finally:
-            unpin(key)
-        self.serve_waiters()  # its changes may unblock other clients
+        return self.effects.blocking.wait(call, &self.effects.ready)
 
 
 cdef bint _may_write(Call call) noexcept nogil:
@@ -718,27 +545,11 @@ cdef bint _may_write(Call call) noexcept nogil:
     return call.command.flags & WRITE or (call.command.runs_script and not call.command.flags & READONLY)
 
 
-cdef void _reply_with_error(Call call) noexcept nogil:
-    call.reply(b"-", 1)
-    call.reply(call.error.start, call.error.size)
-    call.reply(b"\r\n", 2)
-
-
 cdef int _reword_as_execabort(Call call) except -1 with gil:
     cdef bytes error = call.error.start[:call.error.size]
     if error.startswith(_REDIRECTS):
         return 0
     return call.fail(b"EXECABORT Transaction discarded because of: " + error.removeprefix(b"ERR "))
-
-
-cdef bint _is_wrong_type(Call call) noexcept nogil:
-    return call.error.size > 9 and memcmp(call.error.start, b"WRONGTYPE", 9) == 0
-
-
-cdef bint _holds(Call call, const Topic* key) except -1 with gil:
-    """Whether the key has the type that the command takes from."""
-    value = call.client.peek(key.name[:key.size])
-    return value is not None and type_name(value) == call.command.waits_for
 
 
 cdef bytes _unknown(table, list argv):

@@ -250,7 +250,7 @@ cdef class Turns(Connections):
         if self.failure is not None:
             with gil:
                 raise self.failure
-        self.dispatcher.serve_left_waiters()
+        self.dispatcher.retries.serve_left_waiters()
         (&errno)[0] = error
         return count
 
@@ -406,7 +406,7 @@ cdef class Turns(Connections):
         cdef ReplyBatch* batch
         cdef bint hooks_due, has_more = True
         while has_more:
-            self.dispatcher.serve_waiters()
+            self.dispatcher.retries.serve_waiters()
             self._serve_resumed()
             self.dispatcher.log.drain()
             hooks_due, self.dispatcher.hooks_due = self.dispatcher.hooks_due, False

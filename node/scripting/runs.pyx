@@ -132,7 +132,7 @@ cdef class ScriptCalls(Commands):
         self.current = self._call = None
         dispatcher.leave_unit(client, run.was_in_unit)
         if is_parallel or run.is_alone:  # the dispatcher of the script's request may be another
-            dispatcher.serve_waiters()
+            dispatcher.retries.serve_waiters()
             dispatcher.log.drain()
         if run.is_alone:
             end_exclusive()
