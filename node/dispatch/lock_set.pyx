@@ -21,7 +21,7 @@ from node.dispatch.checks cimport SERVED
 from node.dispatch.propagation cimport Sink
 from node.dispatch.watches cimport watched_slot
 from node.engine.core.buffer cimport append, clear, close
-from node.engine.timeseries.value cimport has_cross_slot_links
+from node.engine.key_links cimport has_cross_slot_links
 from node.registry.command cimport ADMIN, EXEC, READONLY
 from node.workers.exclusion cimport COMMAND, MODE, SCRIPT, SLOW_REPLICA, must_stop
 from node.workers.slot_locks cimport acquire_token, lock_slots, locks_of, prefetch_lock, release_token, try_slot, unlock_slots
@@ -215,7 +215,7 @@ cdef int record_queued_slots(Transaction* transaction, Call call) except -1 nogi
 
 
 cdef inline bint _may_reach_other_slots(LockSet lock_set) noexcept nogil:
-    """Whether a command on a time series may reach another slot. Ask with the slots locked: RENAME can make it so."""
+    """Whether a command may follow a link to a key in another slot. Ask with the slots locked: RENAME can make it so."""
     return has_cross_slot_links() and not lock_set._is_clustered
 
 

@@ -37,6 +37,12 @@ cdef struct Type:
     bint (*defragment)(Value* value, Progress* progress) noexcept nogil
     int (*save)(const char* record, Saving* to) noexcept nogil  # in RDB format; returns the RDB type code
     object (*shown)(const char* record)  # the value for Python code; NULL: a subclass of `Held`
+    # The rest may be NULL, and take a record with a big value
+    size_t (*inflated_bytes)(const char* record) noexcept nogil  # the size of its content if that is compressed, else 0
+    void (*stored)(const char* record) noexcept nogil  # it has been put under a key: loaded, copied, moved or renamed
+    # For a value that refers to other keys: see node.engine.key_links
+    bint (*links_other_slots)(const char* record) noexcept nogil
+    void (*rename)(void* request, const char* record, const char* name, size_t size) noexcept nogil  # before RENAME moves it
 
 
 cdef struct Value:
@@ -97,6 +103,7 @@ cdef const Type* type_of(const char* record) noexcept nogil
 cdef const char* type_name(const char* record) noexcept nogil
 cdef size_t big_bytes(const char* record) noexcept nogil
 cdef int64_t part_due_ms(const char* record) noexcept nogil
+cdef void notify_stored(const char* record) noexcept nogil
 
 
 cdef class Held:

@@ -9,9 +9,7 @@ from libc.string cimport strlen
 from posix.strings cimport strncasecmp
 
 from node.engine.core.buffer cimport close
-from node.engine.core.records cimport (
-    KIND, TYPE, VALUE, big_value, free_record, is_big, new_record, value_bytes, value_of,
-)
+from node.engine.core.records cimport KIND, TYPE, VALUE, big_value, free_record, is_big, new_record, value_bytes, value_of
 
 cdef enum:
     KINDS = 256
@@ -80,6 +78,12 @@ cdef size_t big_bytes(const char* record) noexcept nogil:
     if record == NULL or not is_big(record):
         return 0
     return big_value(record).type.bytes(big_value(record), SAMPLES)
+
+
+cdef void notify_stored(const char* record) noexcept nogil:
+    """Tells the type of an existing value that this is the record of its new key."""
+    if is_big(record) and big_value(record).type.stored != NULL:
+        big_value(record).type.stored(record)
 
 
 cdef int64_t part_due_ms(const char* record) noexcept nogil:

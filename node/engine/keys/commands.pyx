@@ -12,10 +12,10 @@ from node.engine.command cimport engine_handler
 from node.engine.core.lazyfree cimport DELETED, UNLINKED, because
 from node.engine.core.records cimport lru_of
 from node.engine.core.values cimport big_bytes, type_name
+from node.engine.key_links cimport leaves_to_main, rename_links
 from node.engine.keys.value cimport adopt, encoding_of
 from node.engine.keyspace.use_clock cimport FREQUENCIES, NOTHING, TIMES
 from node.engine.request cimport FAILED, Key, Request
-from node.engine.timeseries.rules cimport leaves_to_main, rename_links
 
 from node.registry.keyspec import key as key_at, keys
 from node.registry.spec import ACCESS, DELETE, DENYOOM, FAST, INSERT, OW, READONLY, RM, RO, RW, UPDATE, WRITE, Route, Trait, compiled

@@ -6,13 +6,12 @@ Source: https://redis.io/commands/dump/
 
 from libc.string cimport memset
 
-from node.engine.core.buffer cimport reserve
 from node.engine.command cimport engine_handler
-from node.engine.files.value cimport append_footer, close_saving, save_value
-from node.engine.lists.chunks cimport span_bytes
-from node.engine.lists.value cimport big_list, is_list
-from node.engine.request cimport Key, Request
+from node.engine.core.buffer cimport reserve
+from node.engine.core.records cimport big_value, is_big
 from node.engine.core.values cimport Saving, big_bytes
+from node.engine.files.value cimport append_footer, close_saving, save_value
+from node.engine.request cimport Key, Request
 
 from node.registry.keyspec import key as key_at
 from node.registry.spec import ACCESS, READONLY, RO, compiled
@@ -24,8 +23,8 @@ cdef int dump(Request request) noexcept nogil:
     if not request.read(&key, 1):
         return request.reply_null()
     cdef size_t size = big_bytes(key.record)
-    if size and is_list(key.record) and big_list(key.record).depth and not request.db.small.dump_compressed:
-        size += span_bytes(big_list(key.record), 0, big_list(key.record).count)
+    if is_big(key.record) and big_value(key.record).type.inflated_bytes != NULL and not request.db.small.dump_compressed:
+        size += big_value(key.record).type.inflated_bytes(key.record)
     if not request.has_memory(size * 3 // 2):  # a buffer grows by half
         return 0
     memset(&to, 0, sizeof(Saving))

@@ -15,11 +15,15 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 from libc.stdint cimport INT64_MAX, int64_t, uint64_t
 from libc.string cimport memset
 
-from node.engine.files.crc64 cimport sum_of
-from node.engine.keyspace.field_expiry cimport put_expiry
-from node.engine.core.buffer cimport Buffer, append, reserve
 from node.engine.command cimport engine_handler
+from node.engine.core.buffer cimport Buffer, append, reserve
 from node.engine.core.lazyfree cimport REPLACED
+from node.engine.core.numbers cimport write_integer
+from node.engine.core.records cimport (
+    INTEGER, KIND, STRING, STRING_BYTES_MAX, TYPE, VALUE, free_record, new_record, share_value, value_bytes, value_of,
+)
+from node.engine.core.values cimport FOR_ALL, Held, Loaded, Saving, notify_stored, part_due_ms
+from node.engine.files.crc64 cimport sum_of
 from node.engine.files.reading cimport Input, unsigned_at
 from node.engine.files.value cimport (
     CODE_MAX, FOOTER_BYTES, PORTABLE_VERSION, STRING_CODE, Content, append_footer, close_loaded, close_saving, code_of,
@@ -29,14 +33,9 @@ from node.engine.hashes.common cimport rewrite_expiry
 from node.engine.hashes.value cimport Cursor, Field, next_field, open_cursor
 from node.engine.keys.removal cimport rewrite_lazy_removal
 from node.engine.keys.value cimport adopt
-from node.engine.core.numbers cimport write_integer
-from node.engine.core.records cimport (
-    INTEGER, KIND, STRING, STRING_BYTES_MAX, TYPE, VALUE, free_record, new_record, share_value, value_bytes, value_of,
-)
+from node.engine.keyspace.field_expiry cimport put_expiry
 from node.engine.request cimport Key, Request
 from node.engine.strings.big cimport new_string
-from node.engine.timeseries.value cimport stored_as
-from node.engine.core.values cimport FOR_ALL, Held, Loaded, Saving, part_due_ms
 
 from node.registry.keyspec import key as key_at
 from node.registry.spec import ASKING, DENYOOM, OW, UPDATE, WRITE, Route, Trait, compiled
@@ -127,7 +126,7 @@ cdef bint _load(Request request, Loaded* value, Content* content) noexcept nogil
 
 cdef void _put(Request request, Key* key, const Content* content, int64_t due_ms) noexcept nogil:
     request.put(key, content.kind, content.start, content.size)
-    stored_as(key.record)
+    notify_stored(key.record)
     if due_ms:
         put_expiry(request.db.field_expiries, key.name, key.size, key.hashed, due_ms)
 

@@ -3,13 +3,12 @@
 
 from libc.stdint cimport int64_t
 
-from node.engine.keyspace.field_expiry cimport put_expiry
 from node.engine.core.records cimport (
     EDITED, INTEGER, KIND, STRING, TIMED, TYPE, big_value, expiry_of, is_big, share_value, value_bytes, value_of,
 )
+from node.engine.core.values cimport Value, notify_stored, part_due_ms, type_of
+from node.engine.keyspace.field_expiry cimport put_expiry
 from node.engine.strings.value cimport is_string
-from node.engine.timeseries.value cimport stored_as
-from node.engine.core.values cimport Value, part_due_ms, type_of
 
 
 cdef enum:
@@ -36,7 +35,7 @@ cdef void adopt(Request request, Key* key, const char* record, bint copies) noex
     else:
         share_value(record)
         request.put(key, kind, value_of(record), value_bytes(record))
-    stored_as(key.record)
+    notify_stored(key.record)
     if expire_at_ms:
         request.set_expiry(key, expire_at_ms)
     if due_ms:

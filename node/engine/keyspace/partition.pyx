@@ -14,18 +14,15 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from node.engine.core.lazyfree cimport because, let_go
 from node.engine.core.memory cimport give_block, take_block
 from node.engine.core.records cimport (
-    DOUBLE, INTEGER, KIND, HAS_LRU, STRING, STRING_BYTES_MAX, TRUE, TYPE, VALUE, big_value, free_record,
-    is_big, key_bytes, key_of, lru_of, record_bytes, share_value, timed_record,
-    value_bytes, value_object, value_of,
+    DOUBLE, HAS_LRU, INTEGER, KIND, STRING, STRING_BYTES_MAX, TRUE, TYPE, VALUE, big_value, free_record, is_big, key_bytes, key_of,
+    lru_of, record_bytes, share_value, timed_record, value_bytes, value_object, value_of,
 )
-from node.engine.strings.big cimport new_string
-from node.engine.timeseries.value cimport stored_as
-from node.engine.core.values cimport Held, held, type_of
 from node.engine.core.table cimport (
-    TAG_SHIFT,
-    Bucket, absorb, close_some, close_table, find, hash_of, set_lru_at, open_table, put_back,
-    record_at, store_at, table_bytes, take,
+    TAG_SHIFT, Bucket, absorb, close_some, close_table, find, hash_of, open_table, put_back, record_at, set_lru_at, store_at,
+    table_bytes, take,
 )
+from node.engine.core.values cimport Held, held, notify_stored, type_of
+from node.engine.strings.big cimport new_string
 
 
 BUCKET_KEYS = 1024
@@ -165,7 +162,7 @@ cdef class Table:
             share_value(record)
             is_new = self.store(text, size, hashed, record[0] & (KIND | TYPE), value_of(record), value_bytes(record))
             if is_big(record):
-                stored_as(record_at(find(self.data, text, size, hashed)))
+                notify_stored(record_at(find(self.data, text, size, hashed)))
             return is_new
         if type(value) is bytes:
             string = new_string(PyBytes_AS_STRING(value), PyBytes_GET_SIZE(value))

@@ -27,18 +27,18 @@ Source: the pages of the list commands; t_list.c of Redis 7.2 for when encodings
 from libc.stdint cimport INT64_MAX, int32_t, int64_t
 from libc.string cimport memcpy, memmove
 
-from node.engine.files.listpacks cimport entry_bytes
 from node.engine.core.buffer cimport append, reserve
-from node.engine.lists.chunks cimport (
-    Position, chunks_bytes, close_chunks, copy_chunks, drop_items, locate, push_item, put_item, remove_equal,
-)
-from node.engine.lists.runs cimport (
-    Cut, count_equal, cut_of, find_equal, spliced_text, text_at, text_bytes, write_spliced, write_text, write_without,
-)
 from node.engine.core.memory cimport Progress, allocate, defragmented, free
 from node.engine.core.records cimport VALUE, changed_record
 from node.engine.core.table cimport record_at, replace
 from node.engine.core.values cimport Value, register_type, release
+from node.engine.files.listpacks cimport entry_bytes
+from node.engine.lists.chunks cimport (
+    Position, chunks_bytes, close_chunks, copy_chunks, drop_items, locate, push_item, put_item, remove_equal, span_bytes,
+)
+from node.engine.lists.runs cimport (
+    Cut, count_equal, cut_of, find_equal, spliced_text, text_at, text_bytes, write_spliced, write_text, write_without,
+)
 
 cdef enum:
     LISTPACK_BYTES = 7  # an empty listpack
@@ -497,6 +497,10 @@ cdef bint _defragment(Value* value, Progress* progress) noexcept nogil:
     return True
 
 
+cdef size_t _inflated_bytes(const char* record) noexcept nogil:
+    return span_bytes(big_list(record), 0, big_list(record).count) if big_list(record).depth else 0
+
+
 list_type.name = b"list"
 list_type.encoding = _encoding
 list_type.length = _length
@@ -504,4 +508,5 @@ list_type.bytes = _bytes
 list_type.copy = _copy
 list_type.free = _free
 list_type.defragment = _defragment
+list_type.inflated_bytes = _inflated_bytes
 register_type(&list_type, SMALL_LIST)

@@ -4,16 +4,15 @@
 from libc.stdint cimport INT64_MAX, int64_t
 
 from node.engine.command cimport engine_handler
+from node.engine.key_links cimport leaves_to_main
 from node.engine.replies cimport reply_map
 from node.engine.request cimport Key, Request
 from node.engine.timeseries.buckets cimport aggregator_name
 from node.engine.timeseries.chunks cimport Chunk
-from node.engine.timeseries.common cimport (
-    existing_series, parse_range, reply_labels, reply_last, reply_name, reply_rows, reply_text,
-)
+from node.engine.timeseries.common cimport existing_series, parse_range, reply_labels, reply_last, reply_name, reply_rows, reply_text
 from node.engine.timeseries.labels cimport Name
 from node.engine.timeseries.ranges cimport Range, Reader, close_reader, has_next, open_reader
-from node.engine.timeseries.rules cimport leaves_to_main, source_of, target_of, view_of
+from node.engine.timeseries.rules cimport source_of, target_of, view_of
 from node.engine.timeseries.value cimport KEEP_SUM, Rule, Series, last_sample, series_bytes
 
 from node.registry.keyspec import key as key_at

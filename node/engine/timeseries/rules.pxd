@@ -9,14 +9,12 @@ from node.engine.timeseries.ranges cimport View
 from node.engine.timeseries.value cimport Late, Rule, Series
 
 
-cdef bint leaves_to_main(Request request, int arg) noexcept nogil
 cdef Series* stored_series(Request request, Key* key, Name name) noexcept nogil
 cdef bint has_expired(Request request, const Key* key) noexcept nogil
 cdef Rule* rule_for(const Series* series, Name target) noexcept nogil
 cdef Series* target_of(Request request, Key* key, const Series* series, const Rule* rule) noexcept nogil
 cdef Series* source_of(Request request, const Series* series, bint removes) noexcept nogil
 cdef void prune_links(Request request, Series* series) noexcept nogil
-cdef void rename_links(Request request, const char* record, const Key* renamed) noexcept nogil
 
 cdef bint stays_in_buckets(const Series* series, int64_t time) noexcept nogil
 cdef void compact_added(Request request, Series* series, Sample sample, bint is_last) noexcept nogil

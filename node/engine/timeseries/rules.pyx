@@ -8,18 +8,15 @@ kept until a rule is created or the series is renamed: the other key may still b
 A rule keeps the state of its open bucket, which is the latest that has had a sample. A late sample or a deletion
 makes it compute the affected buckets again from the source. Replicas get the commands, and do the same.
 
-Outside a cluster, the other series may be in a slot that a worker thread does not hold. A single request is then
-left to the main thread; transactions and scripts run alone while there is such a link (node.dispatch.lock_set).
+Outside a cluster, the other series may be in a slot that a worker thread does not hold: see `node.engine.key_links`.
 """
 
 from libc.math cimport isnan
-from libc.stdint cimport INT64_MAX, uint64_t
+from libc.stdint cimport INT64_MAX
 
-from node.base.parallel cimport is_parallel
 from node.engine.core.buffer cimport Buffer, append, close
 from node.engine.core.records cimport TIMED, expiry_of
 from node.engine.core.table cimport hash_of, record_at
-from node.engine.request cimport Located
 from node.engine.timeseries.buckets cimport (
     COUNT, COUNT_NAN, NO_TIME, STD_P, TWA, VAR_S, Bucket, add_samples, aggregate, begin_bucket, bucket_last, bucket_start,
     has_samples, later, loses_digits,
@@ -29,22 +26,12 @@ from node.engine.timeseries.ranges cimport (
     Range, Reader, Rows, close_reader, close_rows, has_next, neighbour, next_row, open_reader, open_rows, whole_range,
 )
 from node.engine.timeseries.value cimport (
-    KEEP_LAST, drop_rule, has_cross_slot_links, is_series, last_sample, note_links, oldest_time, put_late, put_sample,
-    remove_samples, series_in, set_name,
+    KEEP_LAST, drop_rule, is_series, last_sample, note_links, oldest_time, put_late, put_sample, remove_samples, series_in,
+    series_type, set_name,
 )
 
 
 # Links
-
-
-cdef bint leaves_to_main(Request request, int arg) noexcept nogil:
-    """Whether a worker cannot follow the links of the key in this argument. If so, the handler must return at once."""
-    if not is_parallel or request.in_unit or request.db.cluster_enabled() or not has_cross_slot_links():
-        return False
-    cdef const Located* key = request.locate(arg)
-    cdef uint64_t* entry = request.db.entry_of(request.argv[arg], request.sizes[arg], key.slot, key.hashed)
-    request.waits = entry != NULL and is_series(record_at(entry)) and series_in(record_at(entry)).crosses_slots
-    return request.waits
 
 
 cdef Series* stored_series(Request request, Key* key, Name name) noexcept nogil:
@@ -113,15 +100,14 @@ cdef void prune_links(Request request, Series* series) noexcept nogil:
     note_links(series)
 
 
-cdef void rename_links(Request request, const char* record, const Key* renamed) noexcept nogil:
-    """For RENAME of a value of any type, while nothing has the new name."""
-    cdef Name name = Name(renamed.name, renamed.size)
+cdef void _rename(void* request, const char* record, const char* name, size_t size) noexcept nogil:
+    _rename_links(<Request> request, series_in(record), Name(name, size))
+
+
+cdef void _rename_links(Request request, Series* series, Name name) noexcept nogil:
     cdef Series* other
     cdef Key key
     cdef size_t at
-    if not is_series(record):
-        return
-    cdef Series* series = series_in(record)
     prune_links(request, series)
     if (other := source_of(request, series, True)) != NULL:
         set_name(&rule_for(other, series.name).target, name)
@@ -322,3 +308,6 @@ cdef View view_of(Request request, const Series* series, bint wants_latest) noex
         if has_samples(&rule.bucket, rule.aggregator) or rule.aggregator == COUNT or rule.aggregator >= COUNT_NAN:
             view.latest = Sample(rule.start, _open_value(source, rule, Sample(NO_TIME, 0)))
     return view
+
+
+series_type.rename = _rename

@@ -78,8 +78,6 @@ cdef void set_name(Name* name, Name text) noexcept nogil
 cdef Rule* add_rule(Series* series, Name target, Grid grid, int aggregator) noexcept nogil
 cdef void drop_rule(Series* series, Rule* rule) noexcept nogil
 cdef void note_links(Series* series) noexcept nogil
-cdef bint has_cross_slot_links() noexcept nogil
-cdef void stored_as(const char* record) noexcept nogil
 
 cdef Sample last_sample(const Series* series) noexcept nogil
 cdef int64_t oldest_time(const Series* series) noexcept nogil

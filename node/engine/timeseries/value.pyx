@@ -5,25 +5,23 @@ A sample after the last is appended. Any other change decodes one chunk and enco
 retention are hidden at once, and freed when their whole chunk is past it.
 
 A series knows the name of its key: files have it, and the index of labels and the rules need it. Whatever stores
-a value under a key calls `stored_as`.
+a value under a key calls `notify_stored`.
 """
 
 from libc.math cimport isnan
 from libc.stdint cimport INT64_MAX
 from libc.string cimport memcpy, memmove, memset
 
-from node.base.atomics cimport add_int64, peek_int64
 from node.engine.core.crc16 cimport slot_of
 from node.engine.core.memory cimport Progress, allocate, allocate_movable, defragmented, free, resized
 from node.engine.core.records cimport big_value, is_big, key_bytes, key_of
+from node.engine.key_links cimport count_cross_slot_links
 from node.engine.timeseries.buckets cimport NO_TIME, begin_bucket
 from node.engine.timeseries.chunks cimport append_sample, chunk_memory, double_from, new_chunk, read_samples
 from node.engine.timeseries.labels cimport add_label, defragment_label, drop_label, is_same, label_bytes, label_name, label_value
 
 cdef enum:
     FREED_CHUNKS = 1024  # in one step
-
-cdef int64_t _crossing = 0  # the series of this process with `crosses_slots`
 
 
 cdef bint is_series(const char* record) noexcept nogil:
@@ -101,13 +99,12 @@ cdef void note_links(Series* series) noexcept nogil:
     for at in range(series.rule_count):
         crosses |= slot_of(series.rules[at].target.start, series.rules[at].target.size) != slot
     if crosses != series.crosses_slots:
-        add_int64(&_crossing, 1 if crosses else -1)
+        count_cross_slot_links(1 if crosses else -1)
         series.crosses_slots = crosses
 
 
-cdef bint has_cross_slot_links() noexcept nogil:
-    """Whether any series is linked to one in another slot."""
-    return peek_int64(&_crossing) != 0
+cdef bint _links_other_slots(const char* record) noexcept nogil:
+    return series_in(record).crosses_slots
 
 
 cdef void _drop_links(Series* series) noexcept nogil:
@@ -117,9 +114,9 @@ cdef void _drop_links(Series* series) noexcept nogil:
     note_links(series)
 
 
-cdef void stored_as(const char* record) noexcept nogil:
-    """For the new record of a key of any type. A series that gets another name loses its links."""
-    if is_series(record) and not is_same(series_in(record).name, Name(key_of(record), key_bytes(record))):
+cdef void _stored(const char* record) noexcept nogil:
+    """Gives a series the name of its key. It loses its links if that name is new."""
+    if not is_same(series_in(record).name, Name(key_of(record), key_bytes(record))):
         set_name(&series_in(record).name, Name(key_of(record), key_bytes(record)))
         _drop_links(series_in(record))
 
@@ -370,3 +367,5 @@ series_type.bytes = _bytes
 series_type.copy = _copy
 series_type.free = _free
 series_type.defragment = _defragment
+series_type.stored = _stored
+series_type.links_other_slots = _links_other_slots

@@ -12,6 +12,7 @@ from node.engine.core.doubles cimport parse_double
 from node.engine.core.memory cimport allocate, free
 from node.engine.core.numbers cimport parse_integer, write_integer
 from node.engine.core.records cimport VALUE
+from node.engine.key_links cimport leaves_to_main
 from node.engine.request cimport NOT_REWRITTEN, Key, Request
 from node.engine.rewriting cimport rewrite_args, rewrite_double, rewrite_option, rewrite_text
 from node.engine.timeseries.buckets cimport Grid, aggregator_named
@@ -20,8 +21,7 @@ from node.engine.timeseries.common cimport existing_series, is_time, name_in, pa
 from node.engine.timeseries.labels cimport Name, is_same
 from node.engine.timeseries.ranges cimport Range
 from node.engine.timeseries.rules cimport (
-    compact_added, compact_late, compact_removed, leaves_to_main, prune_links, rule_for, source_of, stays_in_buckets, stored_series,
-    target_of,
+    compact_added, compact_late, compact_removed, prune_links, rule_for, source_of, stays_in_buckets, stored_series, target_of,
 )
 from node.engine.timeseries.value cimport (
     BLOCK, CHUNK_BYTES, CHUNK_BYTES_MAX, CHUNK_BYTES_MIN, KEEP_LAST, KEEP_SUM, LABELS_MAX, NO_POLICY, Late, Rule, Series, Settings,

@@ -10,20 +10,19 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 from libc.stdint cimport INT64_MIN, int64_t, uint32_t, uint64_t
 from libc.string cimport memset
 
-from node.engine.keyspace.field_expiry cimport FieldExpiries
-from node.engine.keyspace.key_expiry cimport KeyExpiries
-from node.engine.files.listpacks cimport Text
-from node.engine.files.codes cimport OP_EXPIRE_MS, OP_FREQ, OP_IDLE
-from node.engine.keyspace.slots cimport Slots, table_at
-from node.engine.keyspace.use_clock cimport UseClock
 from node.engine.core.buffer cimport Buffer, close
-from node.engine.files.reading cimport Input, has, read_length, read_string, read_time
-from node.engine.timeseries.value cimport stored_as
-from node.engine.files.value cimport Content, close_loaded, code_of, drop_content, is_known, load_value
-from node.engine.keyspace.database cimport Keyspace
 from node.engine.core.records cimport HAS_LRU, new_record, write_lru
 from node.engine.core.table cimport Table, find, hash_of, insert
-from node.engine.core.values cimport Loaded
+from node.engine.core.values cimport Loaded, notify_stored
+from node.engine.files.codes cimport OP_EXPIRE_MS, OP_FREQ, OP_IDLE
+from node.engine.files.listpacks cimport Text
+from node.engine.files.reading cimport Input, has, read_length, read_string, read_time
+from node.engine.files.value cimport Content, close_loaded, code_of, drop_content, is_known, load_value
+from node.engine.keyspace.database cimport Keyspace
+from node.engine.keyspace.field_expiry cimport FieldExpiries
+from node.engine.keyspace.key_expiry cimport KeyExpiries
+from node.engine.keyspace.slots cimport Slots, table_at
+from node.engine.keyspace.use_clock cimport UseClock
 
 
 cdef struct Metadata:  # the metadata before a key's type
@@ -66,7 +65,7 @@ cdef bint _store(Table* table, Text* key, uint64_t hashed, const Content* conten
     if lru:
         write_lru(record, lru)
     insert(table, record, hashed)
-    stored_as(record)
+    notify_stored(record)
     return True
 
 
