@@ -4,6 +4,8 @@
 from libc.stdlib cimport free, malloc
 from libc.string cimport memchr, memcmp, memcpy
 
+from node.base.parallel cimport assert_node_locked
+
 
 cdef class Counters:
     """`batches` counts reads that contained complete requests, and `requests` counts those requests.
@@ -34,6 +36,7 @@ cdef class Counters:
         cdef const char* space = <const char*> memchr(text, c" ", size)
         cdef char* code
         cdef int number
+        assert_node_locked()
         size = size if space == NULL else <size_t> (space - text)
         self.error_replies += 1
         for number in range(self._error_codes):

@@ -1,12 +1,9 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""What all compiled code needs to know about worker threads. docs/architecture.md, "Worker threads", has the design.
+"""What all compiled code needs to know about worker threads. node/workers/README.md has the locking rules.
 
 `is_parallel` is True while workers may run at the same time. It is False while one thread runs alone: always
 without workers, and else between `begin_exclusive` and `end_exclusive` (`node.workers.exclusion`). It changes
 only while all other threads are stopped. Every lock here is skipped while it is False.
-
-The *node's lock* guards all that is neither data nor a worker's own: clients' buffers, subscriptions, timers,
-the replication stream, Python's objects. A thread takes it before the GIL, never after.
 
 Counters that every command changes would move between the processors' caches all the time. So each thread
 keeps its own changes (`add_count`), and they are added up before a thread runs alone.
@@ -69,7 +66,7 @@ cdef void become_worker(int number) noexcept nogil:
 
 
 def worker_number():
-    """Of the calling thread; 0 if it is not a worker."""
+    """The calling thread's number; 0 if it is not a worker."""
     return this_thread().number
 
 
@@ -108,32 +105,34 @@ def with_node_lock(work, *args):
     if not is_parallel or this_thread().holds_node_lock:
         return work(*args)
     with nogil:
-        ensure_node_lock()
+        was_held = enter_node_lock()
     try:
         return work(*args)
     finally:
-        unlock_node()
+        leave_node_lock(was_held)
 
 
 def without_node_lock(work):
     """Calls `work`, which takes long and touches nothing that is shared."""
-    unlock_node()
+    suspend_node_lock()
     try:
         return work()
     finally:
         with nogil:
-            ensure_node_lock()
+            resume_node_lock()
 
 
 cdef bint wait_for_change(int64_t until_ns) noexcept nogil:
     """Sleeps without the node's lock until any thread calls `announce_change`; False at the deadline. 0: none."""
+    assert_node_locked()
     if not until_ns:
         return pthread_cond_wait(&_node.changed, &_node.mutex) == 0
     return wait_at_most(&_node.changed, &_node.mutex, max(until_ns - now_ns(), 0)) != ETIMEDOUT
 
 
 cdef void announce_change() noexcept nogil:
-    """The caller holds the node's lock."""
+    """Wakes the threads in `wait_for_change`."""
+    assert_node_locked()
     pthread_cond_broadcast(&_node.changed)
 
 

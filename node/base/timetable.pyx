@@ -9,6 +9,8 @@ cimport cython
 from libc.math cimport INFINITY
 from libc.stdlib cimport abort, free, realloc
 
+from node.base.parallel cimport assert_node_locked
+
 
 cdef inline bint _is_before(Timer timer, Timer other) noexcept nogil:
     return timer.at_ms < other.at_ms or (timer.at_ms == other.at_ms and timer._number < other._number)
@@ -30,6 +32,7 @@ cdef class Timer:
 
     cdef void start(self, int64_t at_ms) noexcept nogil:
         """The timer must not be running."""
+        assert_node_locked()
         self._timetable._last += 1
         self.at_ms, self._number = at_ms, self._timetable._last
         if self._timetable._count == self._timetable._capacity:
@@ -45,6 +48,7 @@ cdef class Timer:
         cdef PyObject* last
         if self._position < 0:
             return
+        assert_node_locked()
         self._timetable._count -= 1
         last = self._timetable._heap[self._timetable._count]
         if last != <PyObject*> self:

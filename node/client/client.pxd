@@ -61,15 +61,14 @@ cdef class ClientLoop:
 
 
 cdef class Client:
-    # Identity
+    # The fields are grouped by what guards them: see node/workers/README.md.
+
+    # No lock: set before its first request, or by a thread that runs alone
     cdef readonly int64_t id
-    cdef public bytes address, local_address, name, lib_name, lib_version, user, password_hash
-    cdef public bint over_tls, authenticated
-    cdef readonly PermissionCache permissions  # of a restricted user, else None
-    cdef public int64_t created_ms, last_seen_ms  # steady time
-    cdef public int64_t total_commands
-    cdef PyObject* command  # its last, or NULL
-    # Its role
+    cdef readonly list databases
+    cdef readonly Changes changes
+    cdef ClientLoop main_loop
+    cdef ClientLoop worker  # the loop that polls its socket and has it in its queues
     cdef public bint is_replica, from_primary
     cdef public bint moves_slots  # another node's link for a slot migration: client limits do not apply
     cdef public bint is_loader  # replays a file: its commands are not counted, observed or propagated
@@ -77,57 +76,61 @@ cdef class Client:
     cdef readonly bint is_link  # this node forwards requests on it, and its input is replies: see node.proxy.forwarding.link
     cdef public int64_t origin_id  # for the far end of a link: the ID of the client whose requests it runs; else 0
     cdef public object proxy  # its `Forwarder` (node.dispatch.checks) if it came by a proxy port; else None
-    cdef public bytes plain_password  # in a cluster, to log in at other nodes on its behalf; or None
-    cdef public bint watches_remotely, blocks_remotely  # at another node
     cdef public object intercept, intercept_many, on_close
-    # What it has asked for
-    cdef readonly int protocol
-    cdef public ReplyMode reply_mode
-    cdef public bint readonly, asking, follows_redirects, imports, no_evict, no_touch
-    cdef Transaction* transaction  # or NULL
-    cdef Interests watched  # keys
-    cdef bint is_touched  # one of them has changed; it then watches none
-    cdef int touched_slot  # of that key
-    cdef Interests[3] subscriptions  # by Kind
-    cdef readonly bint is_subscribed
-    cdef Interests interests  # all others
-    cdef public Tracked tracked
-    cdef bint has_state  # a service may know it, and must be notified when it is gone
-    # What a handler sees
-    cdef readonly list databases
+    cdef bint has_stream  # as its `socket`, and no descriptor: see node.net.streams
+    cdef object tls_owner
+
+    # No lock: only the thread that serves it uses these. While it is blocked, that is whoever holds the node's lock.
     cdef public Keyspace db
-    cdef readonly Changes changes
     cdef public bytearray served
     cdef public int64_t now_ms
     cdef public int slot
     cdef int reply_version
     cdef readonly bint in_unit  # its command runs in a transaction, script or module, and must not block
     cdef bint in_script
-    # Its progress
+    cdef PyObject* command  # its last, or NULL
+    cdef public int64_t total_commands
+    cdef public ReplyMode reply_mode
+    cdef public bint readonly, asking, follows_redirects, imports, no_evict, no_touch
+    cdef Transaction* transaction  # or NULL
+    cdef bint holds_reply  # the reply that ends the block belongs to a write in the durable mode
+    cdef Parser parser
+    cdef Buffer input
+    cdef ClientLoad load
+
+    # The node's lock to write. The thread that serves it reads them without, since no other writes them meanwhile.
+    cdef public bytes address, local_address, name, lib_name, lib_version, user, password_hash
+    cdef public bint over_tls, authenticated
+    cdef public bytes plain_password  # in a cluster, to log in at other nodes on its behalf; or None
+    cdef readonly PermissionCache permissions  # of a restricted user, else None
+    cdef readonly int protocol
+    cdef readonly bint is_subscribed
+    cdef public Tracked tracked
     cdef int depth  # how many of its commands are running, one inside the other
     cdef PyObject* block  # while it is blocked, one of the next three; else NULL
     cdef Block python_block, key_block, replica_block
     cdef list postponed  # the request to run again when it resumes
-    cdef bint holds_reply  # the reply that ends the block belongs to a write in the durable mode
     cdef public bint closing  # no further request is run
-    # Its connection
-    cdef ClientLoop main_loop
-    cdef ClientLoop worker  # the loop that polls its socket and has it in its queues
-    cdef int deferral  # why the main thread has to serve it next (`ExclusiveReason`); 0: it does not
-    cdef bint is_stopped  # its worker has to resume it before it serves its events
-    cdef str close_reason  # not None: the main thread has to close it
-    cdef ClientLoad load
-    cdef bint has_unread  # TLS holds input of which the socket knows nothing
     cdef readonly bint is_connected
     cdef readonly int fd
     cdef readonly object socket  # None for a plain descriptor
-    cdef bint has_stream  # as its `socket`, and no descriptor: see node.net.streams
-    cdef object tls_owner
     cdef void* tls  # NULL unless OpenSSL is called directly
+
+    # The node's lock: any worker may push to a client, touch its watched keys or resume it
+    cdef public int64_t created_ms, last_seen_ms  # steady time
+    cdef public bint watches_remotely, blocks_remotely  # at another node
+    cdef Interests watched  # keys
+    cdef bint is_touched  # one of them has changed; it then watches none
+    cdef int touched_slot  # of that key
+    cdef Interests[3] subscriptions  # by Kind
+    cdef Interests interests  # all others
+    cdef bint has_state  # a service may know it, and must be notified when it is gone
+    cdef int deferral  # why the main thread has to serve it next (`ExclusiveReason`); 0: it does not
+    cdef bint is_stopped  # its worker has to resume it before it serves its events
+    cdef str close_reason  # not None: the main thread has to close it
+    cdef bint has_unread  # TLS holds input of which the socket knows nothing
     cdef bint has_encrypted  # OpenSSL holds output that the socket has not accepted
     cdef int events
-    cdef Parser parser
-    cdef Buffer input
     cdef Output output
     cdef HeldOutput held
     cdef Buffer pending_pushes  # they follow the running command's reply

@@ -17,7 +17,7 @@ Source: https://redis.io/docs/reference/protocol-spec/, "RESP3 Pushes"; redis.co
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 
-from node.base.parallel cimport Thread, is_parallel, this_thread
+from node.base.parallel cimport Thread, assert_node_locked, is_parallel, this_thread
 from node.client.held cimport backlog_of, drop_held, hold_reply, insert_before_last, new_batch, release_batch
 from node.client.modes cimport Kind, free_transaction, requests_of
 from node.client.output cimport append_output, count_chunks, move_output
@@ -235,7 +235,7 @@ cdef class Client:
             self.parser.max_bulk_bytes = max(self.parser.max_bulk_bytes, _MAX_BULK_BYTES)
 
     cdef size_t take_replies(self, const char* data, size_t size) except? 0 nogil:
-        """For a link; returns the bytes consumed."""
+        """Handles the input of a link; returns the bytes consumed."""
         raise NotImplementedError
 
     # Output
@@ -246,6 +246,7 @@ cdef class Client:
             append_output(self.open_output(), data, size)
 
     cdef void schedule(self) noexcept nogil:
+        assert_node_locked()
         if not self.is_scheduled and self.is_connected:
             self.is_scheduled = True
             enqueue(&self.worker.with_output, <void*> self)
@@ -253,7 +254,7 @@ cdef class Client:
             self.alert_worker()
 
     cdef void alert_worker(self) noexcept nogil:
-        """While workers run in parallel: the client has new output, or may go on."""
+        """Tells the client's worker that it has new output, or may go on."""
         cdef Thread* thread = this_thread()
         thread.has_pushed = True
         if self.worker.number != thread.number:
@@ -286,7 +287,8 @@ cdef class Client:
         self.push_bytes(PyBytes_AS_STRING(message), PyBytes_GET_SIZE(message))
 
     cdef void push_bytes(self, const char* data, size_t size) noexcept nogil:
-        """Never closes the connection, because the caller is looping over clients."""
+        """Queues a push. Never closes the connection, because the caller is looping over clients."""
+        assert_node_locked()
         if not self.is_connected or self.has_overflowed:
             return
         if is_parallel:
@@ -347,6 +349,7 @@ cdef class Client:
 
     cdef void hold_write(self, size_t offset, size_t size, bint is_error) noexcept nogil:
         """Holds the reply to a write (`node.client.held`), which starts `offset` bytes into what is written next."""
+        assert_node_locked()
         if self.is_connected:
             if self.worker.holding == NULL:
                 self.worker.holding = new_batch()
@@ -420,6 +423,7 @@ cdef class Client:
         self.proceed()
 
     cdef void proceed(self) noexcept nogil:
+        assert_node_locked()
         if self.is_connected and (self.input.size or self.postponed is not None or not self.events & READABLE or self.has_overflowed):
             enqueue(&self.worker.resumed, <void*> self)
             self.is_stopped = True
@@ -430,6 +434,7 @@ cdef class Client:
 
     cdef void defer(self, int reason) noexcept nogil:
         """Leaves the client to the main thread, until that has served its input."""
+        assert_node_locked()
         if not self.deferral:
             self.deferral = reason
             enqueue(&self.main_loop.deferred, <void*> self)

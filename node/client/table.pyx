@@ -3,7 +3,7 @@
 
 from cpython.object cimport PyObject
 
-from node.base.parallel cimport add_count
+from node.base.parallel cimport add_count, assert_node_locked
 from node.registry.command cimport Command
 
 from itertools import count
@@ -71,6 +71,7 @@ cdef class ClientTable:
 
     cdef int start_block(self, Client client, Block block) except -1 nogil:
         """Like `block`, with one that the client keeps."""
+        assert_node_locked()
         if block.has_deadline:
             if block.timer is None:
                 with gil:
@@ -116,6 +117,7 @@ cdef class ClientTable:
 
     cdef void stop_block(self, Client client) noexcept nogil:
         cdef PyObject* block = client.block
+        assert_node_locked()
         if block == NULL:
             return
         client.block = NULL

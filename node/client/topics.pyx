@@ -13,6 +13,7 @@ increments `pins` first, and calls `unpin` afterwards.
 from libc.string cimport memcmp, memcpy, memmove, memset
 
 from node.base.atomics cimport poke_size, poke_uint32
+from node.base.parallel cimport assert_node_locked
 from node.engine.core.buffer cimport append, close, reserve
 from node.engine.core.memory cimport give_block, take_block
 from node.engine.core.records cimport STRING, free_record, key_of, new_record, value_of
@@ -65,6 +66,7 @@ cdef inline void _count_topic(const Topic* topic, int change) noexcept nogil:
 cdef Topic* first_topic(const Topics* topics, const char* name, size_t size, uint64_t hashed) noexcept nogil:
     """The oldest topic of this name, or NULL; `other` leads to the rest."""
     cdef uint64_t* entry = find(&topics.table, name, size, hashed) if topics.count else NULL
+    assert_node_locked()
     return NULL if entry == NULL else <Topic*> _address_in(record_at(entry))
 
 
@@ -156,6 +158,7 @@ cdef void pin_all(Topics* topics, Buffer* pinned) noexcept nogil:
 
 
 cdef void unpin(Topic* topic) noexcept nogil:
+    assert_node_locked()
     topic.pins -= 1
     _free_if_unused(topic)
 
@@ -196,6 +199,7 @@ cdef Interest* add_interest(Topic* topic, Interests* own, void* holder) noexcept
     cdef Interest* interest = <Interest*> take_block(sizeof(Interest))
     cdef Pair pair = Pair(topic, own)
     cdef bint is_indexed = topic.topics != NULL and min(topic.interests.count, own.count) >= SEARCHED_MAX
+    assert_node_locked()
     interest[0] = Interest(topic, holder, own, topic.interests.last, NULL, own.last, NULL, 0, is_indexed)
     if is_indexed:
         record = new_record(<const char*> &pair, sizeof(pair), STRING, <const char*> &interest, sizeof(interest), 0, NULL)
@@ -212,6 +216,7 @@ cdef void drop_interest(Interest* interest) noexcept nogil:
     cdef Topic* topic = interest.topic
     cdef Interests* own = interest.own
     cdef Pair pair = Pair(topic, own)
+    assert_node_locked()
     if interest.is_indexed:
         free_record(take(&topic.topics.index, <const char*> &pair, sizeof(pair), _hash_of_pair(&pair)))
     (&topic.interests.first if interest.previous == NULL else &interest.previous.next)[0] = interest.next

@@ -39,6 +39,7 @@ cdef class Dispatcher(CallStack):
     cdef size_t _serve(self, Call call, const char* data, size_t size) except? 0 nogil
     cdef void _defer(self, Client client, int result) noexcept nogil
     cdef int _commit_batch(self, Call call) except -1 nogil
+    cdef inline int _restore_locks(self) except -1 nogil
     cdef int _process_postponed(self, Call call) except -1 with gil
     cdef int _end_for_protocol_error(self, Call call) except -1 with gil
     cdef size_t _intercept_many(self, Call call, const char* data, size_t size) except? 0 with gil

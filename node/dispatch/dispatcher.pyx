@@ -10,7 +10,7 @@ other client's command runs in between, none blocks, and all changes are propaga
 The path needs no GIL (`node.base.borrowed`). What is declared `with gil` takes it, for a command written in
 Python or for an unusual answer.
 
-Each worker thread has a dispatcher of its own. It claims what a request needs first (lock_set.pyx), and takes the
+Each worker thread has a dispatcher of its own. It locks what a request needs first (lock_set.pyx), and takes the
 node's lock only for steps that touch what all threads share. Services know only the main thread's dispatcher.
 """
 
@@ -19,7 +19,7 @@ from libc.stdint cimport int64_t
 
 from node.base.atomics cimport peek_int64
 from node.base.borrowed cimport list_item, list_len, raise_pending
-from node.base.parallel cimport add_count, ensure_node_lock, is_parallel, worker_count
+from node.base.parallel cimport add_count, assert_node_locked, ensure_node_lock, is_parallel, worker_count
 from node.base.state cimport DURABLE, IMPORT_MODE
 from node.client.blocks cimport Block
 from node.client.modes cimport NO_SLOT, Transaction
@@ -90,8 +90,11 @@ cdef class Dispatcher(CallStack):
     cdef size_t serve(self, Client client, const char* data, size_t size, Blob* blob) except? 0 nogil:
         """Runs the complete requests in `data` until the client is blocked or closing; returns the bytes consumed.
 
-        `blob` has the data, or is NULL. A worker holds the node's lock before and after, and may leave requests for later.
+        `blob` has the data, or is NULL. A worker may leave requests for later.
+
+        This is the scope of all locks that the requests take: a worker enters and leaves with the node's lock only.
         """
+        assert_node_locked()
         if client.is_link:
             return client.take_replies(data, size)
         cdef PyObject* call = self.enter(client)
@@ -100,9 +103,7 @@ cdef class Dispatcher(CallStack):
         try:
             return self._serve(<Call> call, data, size)
         finally:
-            if is_parallel:  # an exception may have skipped `_commit_batch`
-                ensure_node_lock()
-                self.lock_set.release()
+            self._restore_locks()
             self.leave(<Call> call)
 
     cdef size_t _serve(self, Call call, const char* data, size_t size) except? 0 nogil:
@@ -149,7 +150,7 @@ cdef class Dispatcher(CallStack):
         return at
 
     cdef void _defer(self, Client client, int result) noexcept nogil:
-        """The client's next request stays in its input."""
+        """Leaves the client's next request in its input, for later or for the main thread."""
         ensure_node_lock()
         if result == STOPPED:
             client.is_stopped = True
@@ -158,10 +159,15 @@ cdef class Dispatcher(CallStack):
             client.defer(result)
 
     cdef int _commit_batch(self, Call call) except -1 nogil:
+        self._restore_locks()
+        return self.commit(call)
+
+    cdef inline int _restore_locks(self) except -1 nogil:
+        """Leaves a worker with the locks that it entered `serve` with: the node's, and no slot's."""
         if is_parallel:
             ensure_node_lock()
             self.lock_set.release()
-        return self.commit(call)
+        return 0
 
     cdef int _process_postponed(self, Call call) except -1 with gil:
         arguments, call.client.postponed = call.client.postponed, None
@@ -310,7 +316,7 @@ cdef class Dispatcher(CallStack):
         return verdict
 
     cdef int _refuse_unknown(self, Call call, PyObject* command) except -1 with gil:
-        """There is no such command, or none with this number of arguments."""
+        """Rejects an unknown command, or a wrong number of arguments."""
         cdef Client client = call.client
         borrow_command(call, None)
         client.command = NULL
@@ -406,7 +412,7 @@ cdef class Dispatcher(CallStack):
         return self.effects.changes._removals[self.lock_set.thread.number if is_parallel else 0].size
 
     cdef int _invoke(self, Call call) except -1 nogil:
-        """In import mode, the client that copies sees expired keys, and a write removes them.
+        """Calls the handler. In import mode, the client that copies sees expired keys, and a write removes them.
 
         That client's writes have already run on another server, so the engine treats them as a primary's. This lifts
         limits and SORT's check of permissions, so it does not apply to a restricted user.
@@ -487,7 +493,7 @@ cdef class Dispatcher(CallStack):
     # Units
 
     cdef bint enter_unit(self, Client client) noexcept nogil:
-        """Returns what `leave_unit` needs."""
+        """Begins a unit; returns what `leave_unit` needs."""
         cdef bint was_in_unit = client.in_unit
         client.in_unit = True
         self.log.depth += 1

@@ -13,7 +13,7 @@ from cpython.object cimport PyObject
 
 from node.base.atomics cimport peek_int64
 from node.base.borrowed cimport bytearray_data, is_instance, list_item, list_len
-from node.base.parallel cimport ensure_node_lock, this_thread, unlock_node
+from node.base.parallel cimport ensure_node_lock, give_node_lock, this_thread
 from node.base.state cimport ASYNC_LOADING, BUSY, IMPORT_MODE, LOADING, PAUSED, REPLICA_BEHIND, SLOTS_HELD
 from node.client.modes cimport NO_SLOT
 from node.client.topics cimport Interest
@@ -33,7 +33,7 @@ cdef enum:
 
 @cython.final
 cdef class LockSet:
-    """One per dispatcher. `script_reach` gets a `Call` that runs a script, and returns its `ScriptReach`."""
+    """The locks that one dispatcher holds. `script_reach` returns the `ScriptReach` of a `Call` that runs a script."""
 
     def __init__(self, ServerState state, Clock clock, Effects effects, list monitors, script_reach, bint is_clustered):
         self._state, self._clock, self._effects, self._monitors = state, clock, effects, monitors
@@ -59,7 +59,7 @@ cdef class LockSet:
         return GRANTED
 
     cdef int acquire(self, Call call) except -2 nogil:
-        """For a prepared request. If it is granted, one with a server handler also has the node's lock."""
+        """Locks the slots of a prepared request. One with a server handler also gets the node's lock."""
         cdef bint is_queued = call.client.transaction != NULL and call.command.is_queued
         cdef int state = self._state.flags, result = GRANTED
         if state & MODES:
@@ -102,7 +102,7 @@ cdef class LockSet:
         return self._lock(<int*> self._wanted.start, self._wanted.size // sizeof(int))
 
     cdef int end_batch(self) except -1 nogil:
-        """Before the next requests are looked at. After writes a few slots are kept, which halves the appends to the
+        """Unlocks the slots of a batch. After writes a few slots are kept, which halves the appends to the
         log. A single slot is always kept, so that a hot one does not change hands all the time.
         """
         self._has_batch = False
@@ -172,7 +172,7 @@ cdef class LockSet:
         return self._try(<int*> self._wanted.start, self._wanted.size // sizeof(int))
 
     cdef bint acquire_in_script(self, Call call) except -1 nogil:
-        """False if the script must run alone from now on. Only the holder of the token waits for slots."""
+        """Locks the slots of a script's command; False if it must run alone from now on. Only the token's holder waits."""
         if not _runs_in_unit(call):
             return False
         if not self.try_keys(call):
@@ -201,7 +201,7 @@ cdef class LockSet:
         """
         if self.thread.holds_node_lock and not (in_unit and self.thread.has_pushed):
             self._effects.log.drain()
-            unlock_node()
+            give_node_lock()
         return 0
 
 
@@ -233,7 +233,7 @@ cdef bint _runs_in_unit(Call call) except -1 nogil:
 
 
 cdef int _add_slots(Buffer* slots, Call call) except -1 nogil:
-    """A keyword that precedes the keys may also occur earlier, as a name. So all arguments after it count as keys."""
+    """Appends the slots of a request's keys. All arguments after a keyword count, since it may also occur as a name."""
     cdef int number
     call.locate_keys()
     if call.key_count and call.command.ranges[0].keyword != NULL:

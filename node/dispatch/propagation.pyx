@@ -18,7 +18,7 @@ from libc.stdio cimport snprintf
 from libc.string cimport memcmp, memcpy
 
 from node.base.borrowed cimport is_instance, list_item, list_len, raise_pending
-from node.base.parallel cimport ensure_node_lock
+from node.base.parallel cimport assert_node_locked, ensure_node_lock
 from node.dispatch.call cimport append_bulk, append_length
 from node.engine.core.buffer cimport Buffer, append
 from node.engine.core.spliced cimport Run, append_range, clear_spliced, close_spliced, joined, lend_if_long, run_at, run_count
@@ -169,6 +169,7 @@ cdef class PropagationLog:
         cdef int db = self._pending_db, targets = self._pending_targets
         cdef Py_ssize_t at = 0
         cdef PyObject* sink
+        assert_node_locked()
         while at < list_len(self.sinks):
             sink = list_item(self.sinks, at)
             if is_instance(sink, <PyObject*> Sink):

@@ -9,7 +9,7 @@ from cpython.object cimport PyObject
 from libc.string cimport memcmp
 
 from node.base.borrowed cimport raise_pending
-from node.base.parallel cimport add_count, is_parallel, worker_count
+from node.base.parallel cimport add_count, assert_node_locked, is_parallel, worker_count
 from node.base.state cimport PAUSED
 from node.client.queue cimport Queue, dequeue, enqueue, has_items
 from node.client.topics cimport Interest, unpin
@@ -88,6 +88,7 @@ cdef class Retries:
     cdef bint _retry(self, Waiter waiter, const Topic* key) except -1 nogil:
         """Tries one waiter after `key` has changed; True if it is no longer blocked."""
         cdef PyObject* call = self._stack.enter(<Client> waiter.client)
+        assert_node_locked()
         try:
             if (<Retrying> Retries._try_again)(self, <Call> call, waiter, key) < 0:
                 self._retry_failed(<Call> call, waiter)

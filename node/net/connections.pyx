@@ -24,7 +24,7 @@ from libc.stdlib cimport free, malloc
 from libc.string cimport memcpy, strerror
 from posix.unistd cimport close
 
-from node.base.parallel cimport ensure_node_lock, is_parallel, this_thread, unlock_node
+from node.base.parallel cimport assert_node_locked, is_parallel, resume_node_lock, suspend_node_lock, this_thread
 from node.client.blocks cimport Block
 from node.client.client cimport MUTED, READABLE, WRITABLE
 from node.client.held cimport drop_held, release_held
@@ -158,7 +158,7 @@ cdef class Connections(ClientLoop):
         _drop_closed(&self.with_input)
 
     cdef void free_removed(self, Connections loop) noexcept with gil:
-        """Only when `loop`, which is this one or one of its workers, serves no request."""
+        """Frees the closed clients of this loop or of one of its workers, which must be serving no request."""
         _drop_closed(&self.replicas)
         _drop_closed(&self.deferred)
         loop.sort_queues()
@@ -201,6 +201,7 @@ cdef class Connections(ClientLoop):
             self.disconnect(client, "the connection now carries links between nodes")
 
     cdef int watch(self, Client client, int events) except -1 nogil:
+        assert_node_locked()
         if events != client.events and client.is_connected:
             client.events = events
             if client.has_stream:
@@ -210,8 +211,9 @@ cdef class Connections(ClientLoop):
         return 0
 
     cdef int disconnect(self, Client client, str reason) except -1 with gil:
-        """For the main thread's loop. A worker leaves it to the main thread if services have to be told."""
+        """Closes a client; call it on the main loop. A worker leaves it to the main thread if services have to be told."""
         cdef Connections worker = <Connections> client.worker
+        assert_node_locked()
         if is_parallel and (client.has_state or worker.number != this_thread().number):
             if not client.has_stream:
                 poll_for(worker.epoll, EPOLL_CTL_DEL, client.fd, 0)
@@ -302,7 +304,8 @@ cdef class Connections(ClientLoop):
         """Returns how many bytes it read. Closes the connection at its end, or after an error."""
         cdef ssize_t got
         cdef int error = 0
-        _unlock_for_io(client)
+        if _owns_socket(client):
+            suspend_node_lock()
         if client.socket is None:
             got = receive_bytes(client.fd, data, size)
         elif client.tls != NULL:
@@ -311,7 +314,7 @@ cdef class Connections(ClientLoop):
             got = (<Stream> client.socket).receive(data, size)
         else:
             got = _with_errno(_receive_from_object(client, data, size, &error), &error)
-        ensure_node_lock()
+        resume_node_lock()
         if got > 0:
             if not client.has_stream:
                 self.reads += 1
@@ -324,7 +327,7 @@ cdef class Connections(ClientLoop):
         return got
 
     cdef int hung_up(self, Client client) except -1 nogil:
-        """A client that stays is muted until it is flushed or resumed. Its hang-up is then reported again."""
+        """Handles a hang-up. A client that stays is muted until it is flushed or resumed, and then reported again."""
         if not _outlasts_hang_up(client):
             return client.main_loop.disconnect(client, "the client closed the connection")
         if client.proxy is not None:
@@ -373,6 +376,7 @@ cdef class Connections(ClientLoop):
         cdef int count
         cdef ssize_t sent
         cdef size_t size
+        assert_node_locked()
         client.is_scheduled = False
         if client.is_holding() and not client.depth:
             release_held(&client.held, &client.output)
@@ -408,7 +412,8 @@ cdef class Connections(ClientLoop):
         cdef size_t encrypted = 0
         cdef int number, error = 0
         cdef bint has_encrypted = client.has_encrypted
-        _unlock_for_io(client)
+        if _owns_socket(client):
+            suspend_node_lock()
         if client.socket is None:
             sent = send_parts(client.fd, parts, count, with_next)
         elif has_encrypted and not send_encrypted(client.tls, client.fd):
@@ -424,7 +429,7 @@ cdef class Connections(ClientLoop):
                 has_encrypted = encrypted
                 if more != <ssize_t> parts[number].iov_len:
                     break
-        ensure_node_lock()
+        resume_node_lock()
         client.has_encrypted = has_encrypted
         if sent >= 0:
             self.writes += 1
@@ -491,10 +496,9 @@ cdef inline uint32_t _polled(int events) noexcept nogil:
     return (EPOLLIN if events & READABLE else EPOLLRDHUP) | (EPOLLOUT if events & WRITABLE else 0)
 
 
-cdef inline void _unlock_for_io(Client client) noexcept nogil:
-    """Gives up the node's lock for a system call on a client's socket, if it may. `ensure_node_lock` leaves errno as it is."""
-    if is_parallel and not client.is_replica and (client.socket is None or client.tls != NULL):
-        unlock_node()
+cdef inline bint _owns_socket(Client client) noexcept nogil:
+    """Whether this is a worker that may use the client's socket without the node's lock."""
+    return is_parallel and not client.is_replica and (client.socket is None or client.tls != NULL)
 
 
 cdef void _drop_closed(Queue* clients) noexcept nogil:

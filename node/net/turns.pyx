@@ -25,7 +25,7 @@ from libc.string cimport strerror
 
 from node.base.borrowed cimport is_instance, list_item, list_len, raise_pending, set_len
 from node.base.clock cimport Clock, now_ns
-from node.base.parallel cimport add_count, ensure_node_lock, give_node_lock, is_parallel, take_node_lock
+from node.base.parallel cimport add_count, assert_node_locked, ensure_node_lock, give_node_lock, is_parallel, take_node_lock
 from node.base.platform cimport close_alarm, create_alarm, reset_alarm, ring_alarm
 from node.client.client cimport MUTED, READABLE
 from node.client.queue cimport dequeue, enqueue, has_items, queue_length
@@ -140,6 +140,7 @@ cdef class Turns(Connections):
             self.interrupt()
 
     cdef void alert(self) noexcept nogil:
+        assert_node_locked()
         self._is_alerted = True
         if self.is_waiting:
             self.is_waiting = False
@@ -230,7 +231,7 @@ cdef class Turns(Connections):
         return is_wanted
 
     cdef int _wait_beside_workers(self, int timeout_ms) except -2 nogil:
-        """Has the result of `epoll_wait`."""
+        """Lets the workers run during an `epoll_wait`, and returns its result."""
         cdef int64_t since_ns = now_ns()
         cdef Py_ssize_t at
         cdef int count, error
@@ -273,7 +274,7 @@ cdef class Turns(Connections):
         return is_wanted
 
     cdef int _begin_turn(self, int64_t now, bint is_first) except -1 nogil:
-        """Raises MemoryError if the node is out of memory and must exit."""
+        """Updates the clock and runs the periodic hooks. Raises MemoryError if the node is out of memory and must exit."""
         cdef int64_t now_ms = wall_ms(), since_ms = now_ms - self._hooks_ms
         cdef int64_t period_ms = WORKERS_HOOKS_MS if list_len(self.workers) else HOOKS_MS
         if is_exhausted():
@@ -405,6 +406,7 @@ cdef class Turns(Connections):
         cdef Py_ssize_t at
         cdef ReplyBatch* batch
         cdef bint hooks_due, has_more = True
+        assert_node_locked()
         while has_more:
             self.dispatcher.retries.serve_waiters()
             self._serve_resumed()
@@ -433,7 +435,7 @@ cdef class Turns(Connections):
         return list_item(self.workers, at - 1) if at else <PyObject*> self
 
     cdef bint _serve_resumed(self) except -1 nogil:
-        """Returns whether there were any."""
+        """Serves the clients that were resumed or left to this thread; returns whether there were any."""
         cdef void* client
         cdef Py_ssize_t at
         cdef bint has_served = False
@@ -479,7 +481,7 @@ cdef class Turns(Connections):
         return 0
 
     cdef int _write_changes(self, bint hooks_due) except -1 nogil:
-        """All that must precede the replies."""
+        """Writes the append-only file and the replication stream, and does all else that must precede the replies."""
         cdef Py_ssize_t at = 0
         cdef void* replica
         cdef Unwritten* unwritten = self.dispatcher.log.unwritten
@@ -503,7 +505,7 @@ cdef class Turns(Connections):
         return _call_each(self.before_sleep)
 
     cdef bint _flush_next(self, Queue* clients) except -1 nogil:
-        """False if there is none."""
+        """Flushes the first client of a queue; False if there is none."""
         cdef void* client
         while self._is_alerted and is_parallel:  # during our last system call, another worker has told a client of its changes
             self._is_alerted = False
@@ -538,7 +540,7 @@ cdef int _call_each(list hooks) except -1 with gil:
 
 
 cdef bint _call_source(source, uint32_t events) except -1 with gil:
-    """Whether it may have left work for the end of the turn."""
+    """Passes events to a source; returns whether it may have left work for the end of the turn."""
     if events & EPOLLIN:
         return source.readable() is not True
     (source.writable if events == EPOLLOUT else source.hung_up)()

@@ -91,7 +91,7 @@ cdef class Worker(Turns):
         return 0
 
     cdef int _poll_own(self) except -1 nogil:
-        """Events are dropped if a socket has left meanwhile, since its descriptor may be another's now. The others recur."""
+        """Fetches events. If a socket has left meanwhile, they are dropped and recur: its descriptor may have been reused."""
         cdef int count
         self.is_waiting = not self._has_work() and not self._is_stale
         self._is_stale, self._is_polling = False, True
@@ -160,7 +160,7 @@ cdef class Workers:
         self.dispatchers = [(<Worker> worker).dispatcher for worker in main.workers]
 
     def start(self, idleness):
-        """Raises RuntimeError if the system refuses a thread. `end` must follow in any case."""
+        """Starts the threads. Raises RuntimeError if the system refuses a thread. `end` must follow in any case."""
         take_node_lock()
         for worker in self._main.workers:
             thread = Thread(target=worker.run, args=(idleness,), name=f"worker {worker.number}", daemon=True)
@@ -168,7 +168,7 @@ cdef class Workers:
             self._threads.append(thread)
 
     def end(self):
-        """Afterwards the main thread runs alone for good."""
+        """Ends the threads. Afterwards the main thread runs alone for good."""
         end_work()
         for worker in self._main.workers:
             (<Worker> worker).alert()
@@ -190,7 +190,7 @@ cdef class Workers:
             worker.busy_ns, worker.waited_ns, worker.round = 0, 0, now
 
     cdef int _join_rivals(self, int64_t now) except -1:
-        """Only towards lower numbers, or two clients would swap their workers."""
+        """Moves clients to the workers that they wait for; only to lower numbers, or two would swap."""
         cdef Client client
         for client in self._main.dispatcher.clients.by_id.values():
             if client.load.round == self._round_ns and client.load.waited_ns > client.load.busy_ns // 100 * WAITED_MIN:
@@ -200,7 +200,7 @@ cdef class Workers:
         return 0
 
     cdef int _even_out(self, int64_t now, int64_t percent_ns) except -1:
-        """From the busiest worker to the least busy one."""
+        """Moves clients from the busiest worker to the least busy one."""
         cdef Worker worker, busiest = self._main.workers[0], idlest = busiest
         cdef Client client
         for worker in self._main.workers:

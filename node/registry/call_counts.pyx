@@ -11,7 +11,7 @@ from libc.stdio cimport snprintf
 from libc.string cimport memset
 
 from node.base.atomics cimport peek_pointer, poke_pointer
-from node.base.parallel cimport add_count, ensure_node_lock
+from node.base.parallel cimport add_count, enter_node_lock, leave_node_lock
 from node.engine.core.memory cimport allocate, free
 
 
@@ -41,10 +41,12 @@ cdef inline int64_t _highest_ns(int row, int step) noexcept nogil:
 
 cdef inline void* _zeros_at(void* pointer, size_t size) noexcept nogil:
     """What a pointer points to; the first call allocates it."""
+    cdef bint was_held
     if peek_pointer(pointer) == NULL:
-        ensure_node_lock()
+        was_held = enter_node_lock()
         if peek_pointer(pointer) == NULL:
             poke_pointer(pointer, memset(allocate(size), 0, size))
+        leave_node_lock(was_held)
     return peek_pointer(pointer)
 
 

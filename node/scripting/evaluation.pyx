@@ -5,7 +5,7 @@ This is the part of `node.scripting.service.Scripting` that every run passes. Co
 """
 
 from node.base.clock cimport now_ns
-from node.base.parallel cimport ensure_node_lock, is_parallel, unlock_node
+from node.base.parallel cimport is_parallel, resume_node_lock, suspend_node_lock
 from node.dispatch.dispatcher cimport Dispatcher
 from node.dispatch.lock_set cimport ANY_KEYS, DECLARED_KEYS, UNKNOWN
 from node.engine.core.numbers cimport parse_integer
@@ -96,9 +96,9 @@ cdef class Evaluation:
         try:
             if is_parallel:
                 with nogil:
-                    unlock_node()
+                    suspend_node_lock()
                     is_done = bridge.perform(&job, call)
-                    ensure_node_lock()
+                    resume_node_lock()
                 self.one_at_a_time_ns += now_ns() - run.started_ns if runs is self.runs else 0
             else:
                 is_done = bridge.perform(&job, call)

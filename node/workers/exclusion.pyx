@@ -73,7 +73,7 @@ cdef void stop_for_main(int worker) noexcept nogil:
 
 
 cdef void end_work() noexcept nogil:
-    """For the main thread, while it runs alone: no worker resumes."""
+    """Makes all workers end. The main thread calls it while it runs alone."""
     global _is_ending
     _is_ending = True
     announce_change()
@@ -114,7 +114,7 @@ cdef inline bint _is_at_work(int worker, int me, bint briefly) noexcept nogil:
 
 
 cdef bint _stop_others(int me, bint briefly) noexcept nogil:
-    """False if some are still at work after a moment."""
+    """Asks the other workers to stop; False if some are still at work after a moment."""
     global _since_ns
     cdef int64_t since_ns = now_ns()
     cdef int worker
@@ -140,7 +140,7 @@ cdef bint _has_late_worker(int me, bint briefly) noexcept nogil:
 
 
 cdef void _wait_for_long_commands(int me, bint briefly, bint is_lenient) noexcept nogil:
-    """A worker may also be late because it had no processor. So a lenient round holds none up for another's command."""
+    """Waits for the late workers. One may only have lacked a processor, so a lenient round holds none up for another."""
     cdef int worker
     while _has_late_worker(me, briefly):
         for worker in range(1, worker_count + 1):
@@ -154,12 +154,12 @@ cdef void _wait_for_long_commands(int me, bint briefly, bint is_lenient) noexcep
 
 
 cdef void _handle_signals() noexcept with gil:
-    """Python does that only in the main thread. A script asks whether the node is to shut down."""
+    """Runs Python's signal handlers, which only the main thread can: a long script asks about a shutdown."""
     PyErr_CheckSignals()
 
 
 cdef void end_exclusive() noexcept nogil:
-    """The thread keeps the node's lock."""
+    """Lets the workers go on. The thread keeps the node's lock."""
     global is_brief, _wants_brief
     cdef int worker, me = this_thread().number
     charge_to(BACKGROUND)
@@ -183,6 +183,7 @@ cdef void yield_to_pause() noexcept nogil:
 
 @contextmanager
 def pause_workers(ExclusiveReason reason):
+    """Runs the block alone while other workers may be in the middle of requests, so it must touch no data."""
     cdef bint has_begun = is_parallel
     if has_begun:
         with nogil:

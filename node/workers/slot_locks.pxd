@@ -3,7 +3,7 @@
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint64_t
 
 from node.base.atomics cimport peek_byte, replace_byte
-from node.engine.keyspace.slots cimport SLOTS
+from node.engine.keyspace.slots cimport SLOTS, slot_owners
 
 
 cdef extern from * nogil:
@@ -28,8 +28,6 @@ cdef struct SlotLocks:  # of a worker
     uint16_t[SLOTS] slots
 
 
-cdef uint8_t[SLOTS] owners  # the number of the worker that has locked each slot; 0: none
-
 cdef SlotLocks* locks_of(int worker) noexcept nogil
 cdef bint lock_slots(SlotLocks* locks, const int* slots, size_t count) noexcept nogil
 cdef void unlock_slots(SlotLocks* locks) noexcept nogil
@@ -38,13 +36,13 @@ cdef void release_token(SlotLocks* locks) noexcept nogil
 
 
 cdef inline void prefetch_lock(int slot) noexcept nogil:
-    _prefetch_to_write(&owners[slot])
+    _prefetch_to_write(&slot_owners[slot])
 
 
 cdef inline bint try_slot(SlotLocks* locks, int slot) noexcept nogil:
-    """Whether the worker has the slot now."""
-    cdef uint8_t owner = peek_byte(&owners[slot])
-    if owner or not replace_byte(&owners[slot], 0, <uint8_t> locks.worker):
+    """Locks a slot if it is free; returns whether the worker has it now."""
+    cdef uint8_t owner = peek_byte(&slot_owners[slot])
+    if owner or not replace_byte(&slot_owners[slot], 0, <uint8_t> locks.worker):
         return owner == locks.worker
     locks.slots[locks.count] = <uint16_t> slot
     locks.count += 1

@@ -11,7 +11,7 @@ takes the one *token*, and counts as having waited for longer than anybody else.
 
 from node.base.atomics cimport exchange_int, peek_int, poke_int, relax, release_byte
 from node.base.clock cimport now_ns
-from node.base.parallel cimport THREADS_MAX, announce_change, ensure_node_lock, unlock_node, wait_for_change
+from node.base.parallel cimport THREADS_MAX, announce_change, ensure_node_lock, give_node_lock, wait_for_change
 from node.workers.exclusion cimport PAUSED, RUNNING, must_stop, set_activity
 
 cdef enum:
@@ -24,13 +24,13 @@ cdef int _token_holder
 
 
 cdef SlotLocks* locks_of(int worker) noexcept nogil:
-    """For that worker's thread."""
+    """Returns a worker's locks. Only its own thread may call this."""
     _locks[worker].worker = worker
     return &_locks[worker]
 
 
 cdef bint lock_slots(SlotLocks* locks, const int* slots, size_t count) noexcept nogil:
-    """False if the worker must stop instead. Without the token, it may have to give up slots that it already has."""
+    """Locks the slots; False if the worker must stop instead. Without the token, it may lose slots that it had."""
     cdef size_t at = 0
     cdef bint has_waited = False
     while at < count:
@@ -48,7 +48,7 @@ cdef bint lock_slots(SlotLocks* locks, const int* slots, size_t count) noexcept 
 
 
 cdef bint _spin_for(SlotLocks* locks, int slot) noexcept nogil:
-    unlock_node()  # the owner needs it to log its changes
+    give_node_lock()  # the owner needs it to log its changes
     for _ in range(SPINS):
         relax()
         if try_slot(locks, slot):
@@ -57,7 +57,7 @@ cdef bint _spin_for(SlotLocks* locks, int slot) noexcept nogil:
 
 
 cdef bint _sleep_for(SlotLocks* locks, int slot) noexcept nogil:
-    """Until the slot is free; False if the worker must stop."""
+    """Sleeps until the slot is free; False if the worker must stop."""
     global _tickets
     cdef int owner
     ensure_node_lock()
@@ -65,11 +65,11 @@ cdef bint _sleep_for(SlotLocks* locks, int slot) noexcept nogil:
         locks.ticket = _tickets = _tickets + 1
     if locks.has_token:
         set_activity(locks.worker, PAUSED)
-    while (owner := peek_byte(&owners[slot])) and (locks.has_token or not must_stop(locks.worker)):
+    while (owner := peek_byte(&slot_owners[slot])) and (locks.has_token or not must_stop(locks.worker)):
         if not locks.has_token and (owner == _token_holder or 0 < _locks[owner].ticket < locks.ticket):
             unlock_slots(locks)
         exchange_int(&_locks[owner].is_awaited, True)
-        if peek_byte(&owners[slot]) == owner:
+        if peek_byte(&slot_owners[slot]) == owner:
             _wait_for(locks, owner)
     set_activity(locks.worker, RUNNING)
     return not owner
@@ -88,7 +88,7 @@ cdef void unlock_slots(SlotLocks* locks) noexcept nogil:
     if not locks.count:
         return
     for at in range(locks.count):
-        release_byte(&owners[locks.slots[at]], 0)
+        release_byte(&slot_owners[locks.slots[at]], 0)
     locks.count = 0
     if exchange_int(&locks.is_awaited, False):
         ensure_node_lock()
@@ -96,9 +96,9 @@ cdef void unlock_slots(SlotLocks* locks) noexcept nogil:
 
 
 cdef bint acquire_token(SlotLocks* locks) noexcept nogil:
-    """For a worker that has no slots; False if it must stop instead."""
+    """Takes the token, for a worker that has no slots; False if it must stop instead."""
     if peek_int(&_token_holder):
-        unlock_node()
+        give_node_lock()
     for _ in range(SPINS):
         if not peek_int(&_token_holder):
             break

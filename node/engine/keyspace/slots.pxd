@@ -1,6 +1,9 @@
 """The tables of a database, by slot: see slots.pyx."""
 
-from node.base.atomics cimport peek_pointer
+from libc.stdint cimport uint8_t
+
+from node.base.atomics cimport peek_byte, peek_pointer
+from node.base.parallel cimport CHECKS_LOCKS, is_parallel, lock_violation, this_thread
 from node.engine.core.table cimport Table
 
 
@@ -19,6 +22,15 @@ cdef class Slots:
     cdef void _put(self, int slot, Table* table) noexcept nogil
 
 
+cdef uint8_t[SLOTS] slot_owners  # the number of the worker that has locked each slot (node.workers.slot_locks); 0: none
+
+
+cdef inline void assert_slot_locked(int slot) noexcept nogil:
+    if CHECKS_LOCKS and is_parallel and not 0 < this_thread().number == peek_byte(&slot_owners[slot]):
+        lock_violation(b"Lock assertion failed: the thread does not hold the slot's lock")
+
+
 cdef inline Table* table_at(Slots slots, int slot) noexcept nogil:
     """The table of a slot, NULL while it has none."""
+    assert_slot_locked(slot)
     return (<Table**> peek_pointer(&slots.pages[slot >> PAGE_BITS]))[slot & (PAGE_SLOTS - 1)]

@@ -6,7 +6,7 @@ from libc.string cimport memset
 
 from node.base.borrowed cimport has_text
 from node.base.clock cimport now_ns
-from node.base.parallel cimport Mutex, ensure_node_lock, is_parallel, lock, pthread_mutex_init, unlock, unlock_node
+from node.base.parallel cimport Mutex, is_parallel, lock, pthread_mutex_init, resume_node_lock, suspend_node_lock, unlock
 from node.client.output cimport move_output, share_output
 from node.engine.core.blob cimport Blob
 from node.engine.core.spliced cimport Spliced
@@ -23,10 +23,10 @@ pthread_mutex_init(&_writer, NULL)
 
 cdef void _wait_for_writer() noexcept nogil:
     while _is_appending:
-        unlock_node()
+        suspend_node_lock()
         lock(&_writer)
         unlock(&_writer)
-        ensure_node_lock()
+        resume_node_lock()
 
 
 cdef class AofBuffer(Sink):
@@ -108,12 +108,12 @@ cdef class AofBuffer(Sink):
         cdef int error
         memset(&self._unwritten, 0, sizeof(Output))
         written_bytes[0], _is_appending = data.size, True
-        if is_parallel and pthread_mutex_trylock(&_writer):  # no thread waits for it while it has the node's lock
-            unlock_node()
+        cdef bint must_wait = is_parallel and pthread_mutex_trylock(&_writer) != 0
+        suspend_node_lock()
+        if must_wait:  # no thread waits for it while it has the node's lock
             lock(&_writer)
-        unlock_node()
         error = self.appender.append(&data)
-        ensure_node_lock()
+        resume_node_lock()
         written_bytes[0], _is_appending = written_bytes[0] - data.size, False
         unlock(&_writer)
         if data.size:

@@ -14,7 +14,7 @@ from libc.string cimport memset, strlen
 
 from node.base.borrowed cimport raise_pending
 from node.base.clock cimport now_ns
-from node.base.parallel cimport ensure_node_lock, is_parallel, this_thread, unlock_node
+from node.base.parallel cimport enter_node_lock, leave_node_lock
 from node.engine.core.buffer cimport clear, close as close_buffer
 from node.engine.core.doubles cimport DOUBLE_BYTES_MAX
 from node.engine.core.memory cimport allocate, free
@@ -333,12 +333,10 @@ cdef void _ask_now(State* state, Host* host) noexcept nogil:
     cdef const char* verdict
     if not host.is_running:
         return
-    cdef bint has_lock = is_parallel and this_thread().holds_node_lock
-    ensure_node_lock()
+    cdef bint was_held = enter_node_lock()
     yield_to_pause()
     verdict = _verdict(host)
-    if not has_lock:
-        unlock_node()
+    leave_node_lock(was_held)
     host.asked_ns = now_ns()
     if verdict != NULL:
         lua.sethook(state, <Hook> _on_count, BY_COUNT, 1)
