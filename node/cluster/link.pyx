@@ -97,12 +97,8 @@ cdef class BusLink(CompiledSource):
 
     cdef int _flag(self) except -1 with gil:
         """Has the main thread run its hooks for the end of a turn."""
-        cdef Turns loop = self._traffic.loop
         self._traffic.flagged.add(self)
-        loop.dispatcher.hooks_due = True
-        loop.alert()
-        if loop.is_parked:
-            loop.wake()
+        self._traffic.loop.request_hooks()
         return 0
 
     # Input

@@ -69,8 +69,7 @@ cdef int replconf(Call call) except -1 nogil:
     if not (call.argc > 4 and call.arg_is(3, b"fack") and parse_integer(call.argv[4], call.sizes[4], &synced_offset)):
         synced_offset = -1
     if parse_integer(call.argv[2], call.sizes[2], &offset):
-        if (<Sender> sender).acknowledged(call.client, offset, synced_offset):
-            (<Dispatcher> call.dispatcher).hooks_due = True
+        (<Sender> sender).acknowledged(<Dispatcher> call.dispatcher, call.client, offset, synced_offset)
     return 0
 
 
@@ -82,8 +81,9 @@ cdef int _configure(Call call) except -1 with gil:
             reader.is_awaited = True
             reader.wants_sync |= call.arg_is(2, b"aof")
         return 0
-    (<Dispatcher> call.dispatcher).hooks_due = call.client.has_state = True
-    return call.reply_bytes(configure_link(replication, access, call.client, call.arguments()))
+    call.client.has_state = True
+    arguments = replication, access, call.client, call.arguments()
+    return call.reply_bytes((<Dispatcher> call.dispatcher).call_service(configure_link, arguments))
 
 
 compiled(

@@ -32,7 +32,7 @@ cdef class Dispatcher(CallStack):
     cdef Timetable _timers
     cdef CommandIndex commands, declared_commands
     cdef list _known  # every command that there ever was, since clients borrow them
-    cdef bint hooks_due  # in this turn: services may have work for its end
+    cdef bint hooks_due  # services have run in this turn; only the dispatcher and its loop use this
     cdef char[CACHE_LINE_BYTES] _apart  # from the next worker's
 
     cdef size_t serve(self, Client client, const char* data, size_t size, Blob* blob) except? 0 nogil
@@ -58,6 +58,7 @@ cdef class Dispatcher(CallStack):
     cdef int _call_handler(self, Call call) except -1 nogil
     cdef int _handler_failed(self, Call call, size_t start) except -1 with gil
     cdef int _run_python(self, Call call) except -1 with gil
+    cdef object call_service(self, function, tuple arguments)
     cdef void write_error(self, Call call) noexcept nogil
     cdef int commit(self, Call call) except -1 nogil
     cdef bint enter_unit(self, Client client) noexcept nogil

@@ -191,9 +191,8 @@ cdef class Dispatcher(CallStack):
             at += parser.length
             requests.append(call.arguments())
             ends.append(at)
-        self.log.drain()
-        client.now_ms, self.hooks_due = self._clock.now_ms, True
-        at = ends[client.intercept_many(requests)] if requests else 0
+        client.now_ms = self._clock.now_ms
+        at = ends[self.call_service(client.intercept_many, (requests,))] if requests else 0
         if at:
             client.parser.scanned = client.parser.needed = call._next = call._prefetched = 0
         return at
@@ -272,10 +271,8 @@ cdef class Dispatcher(CallStack):
 
     cdef bint _intercept(self, Call call) except -1 with gil:
         self.commit(call)
-        self.log.drain()
-        self.hooks_due = True
         try:
-            return call.client.intercept(call.arguments())
+            return self.call_service(call.client.intercept, (call.arguments(),))
         except CommandError as refused:
             call.client.command = NULL
             call.fail(refused.text)
@@ -467,6 +464,12 @@ cdef class Dispatcher(CallStack):
         self.clients.block(client, <Block?> reply)
         self.hooks_due = True
         return 0
+
+    cdef object call_service(self, function, tuple arguments):
+        """Calls a service for compiled code. It sees all changes so far, and its hooks run at the end of the turn."""
+        self.log.drain()
+        self.hooks_due = True
+        return function(*arguments)
 
     cdef void write_error(self, Call call) noexcept nogil:
         """Makes the call's error its reply, and counts it."""

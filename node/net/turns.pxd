@@ -53,6 +53,7 @@ cdef class Turns(Connections):
     cdef bint _stands_in
 
     cdef int open_alarm(self) except -1
+    cdef void request_hooks(self) noexcept nogil
     cdef int _run_turns(self, object idleness, set runnable) except -1 nogil
     cdef bint _has_work(self) noexcept nogil
     cdef int _poll(self, int timeout_ms) except -1 nogil

@@ -146,6 +146,13 @@ cdef class Turns(Connections):
             self.is_waiting = False
             ring_alarm(&self._alarm)
 
+    cdef void request_hooks(self) noexcept nogil:
+        """Makes this loop run `before_sleep` soon. Any thread may call it."""
+        self.dispatcher.hooks_due = True
+        self.alert()
+        if self.is_parked:
+            self.wake()
+
     cdef void forget_events(self, int fd) noexcept:
         cdef int number
         for number in range(self._next_event, self._event_count):
@@ -397,10 +404,24 @@ cdef class Turns(Connections):
     # The end of a turn
 
     def end_turn(self):
-        """Ends a turn. A task outside the loop must call it after producing replies or unblocking clients."""
+        """Ends a turn at once, for a caller whose next statement depends on that."""
         self.dispatcher.hooks_due = True
         if not is_parallel:  # else the worker that calls it is about to end its own
             self._end_turn()
+
+    def end_task_step(self):
+        """Ends the turn of a task that has reached an `await`. The hooks run only if it has left work, so idle tasks
+        do not count as activity.
+        """
+        cdef Py_ssize_t at
+        cdef Turns loop
+        self.dispatcher.hooks_due |= self.dispatcher.log.has_unwritten() or has_items(&self.dispatcher.effects.ready)
+        for at in range(list_len(self.workers) + 1):
+            loop = <Turns> self._loop_at(at)
+            self.dispatcher.hooks_due |= has_items(&loop.with_output) or has_items(&loop.resumed)
+        self.dispatcher.hooks_due |= self._is_alerted
+        self.dispatcher.log.unwritten.is_dirty = True  # the task may have fed a writer directly
+        self._end_turn()
 
     cdef int _end_turn(self) except -1 nogil:
         cdef Py_ssize_t at

@@ -120,9 +120,8 @@ cdef class StreamReader(CompiledSource):
             self._dispatcher.log.drain()
             self._count(applied, blob)
         if self._refused is not None:
-            self._dispatcher.hooks_due = True
             with gil:
-                self._judge()
+                self._dispatcher.call_service(self._judge, ())
         return is_done
 
     cdef int _run_requests(self, Call call, size_t* applied) except -1 nogil:

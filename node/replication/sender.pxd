@@ -8,6 +8,7 @@ from node.base.counters cimport Counters
 from node.client.client cimport Client
 from node.client.held cimport ReplyBatch
 from node.client.output cimport Output
+from node.dispatch.dispatcher cimport Dispatcher
 from node.dispatch.propagation cimport TurnWriter
 from node.net.turns cimport ReplyHolder
 from node.persistence.aof.buffer cimport AofBuffer
@@ -43,4 +44,4 @@ cdef class Sender(TurnWriter):
     cdef int _send_to(self, Link link, const Output* data, bint with_next) except -1 nogil
     cdef PyObject* _link_of(self, Client client) noexcept nogil
     cdef bint needs_services(self, Client client) noexcept nogil
-    cdef bint acknowledged(self, Client client, int64_t offset, int64_t synced_offset) except -1 nogil
+    cdef int acknowledged(self, Dispatcher dispatcher, Client client, int64_t offset, int64_t synced_offset) except -1 nogil

@@ -178,19 +178,18 @@ cdef class Sender(TurnWriter):
             or self.confirmation.is_short
         )
 
-    cdef bint acknowledged(self, Client client, int64_t offset, int64_t synced_offset) except -1 nogil:
-        """REPLCONF ACK; `synced_offset` is its FACK, what the replica has on disk. True if services were called."""
+    cdef int acknowledged(self, Dispatcher dispatcher, Client client, int64_t offset, int64_t synced_offset) except -1 nogil:
+        """Handles REPLCONF ACK; `synced_offset` is its FACK, what the replica has on disk."""
         cdef PyObject* link = self._link_of(client)
         if link == NULL:
-            return False
+            return 0
         (<Link> link).ack_offset = max((<Link> link).ack_offset, offset)
         (<Link> link).synced_offset = max((<Link> link).synced_offset, synced_offset)
         (<Link> link).ack_ms = self._clock.steady()
         self.replicas.ack_count += 1
         self.confirmation.acknowledged()
-        cdef bint is_unusual = self.needs_services(client)
-        if is_unusual:
+        if self.needs_services(client):
             with gil:
-                self.heard_from(<Link> link)
+                dispatcher.call_service(self.heard_from, (<Link> link,))
         self.replicas.end_waits()
-        return is_unusual
+        return 0

@@ -46,11 +46,10 @@ cdef class Evaluation:
         if self.debugged and call.client.id in self.debugged:
             if by_name:
                 return call.reply_error(b"ERR Please use EVAL instead of EVALSHA for debugging")
-            (<Dispatcher> call.dispatcher).log.drain()
-            (<Dispatcher> call.dispatcher).hooks_due = True
             call.locate_keys()
             call.client.slot = max(call.slot, 0)
-            return call.reply_bytes(self.debugger.begin(call.client, call.arguments(), key_count, read_only))
+            arguments = call.client, call.arguments(), key_count, read_only
+            return call.reply_bytes((<Dispatcher> call.dispatcher).call_service(self.debugger.begin, arguments))
         script = (self._by_name if by_name else self._by_text).get(given)
         if is_parallel and not (<Dispatcher> call.dispatcher).lock_set.locks.has_token:
             interpreter = self.compile_for_worker(script)
