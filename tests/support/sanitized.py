@@ -65,6 +65,7 @@ NODE_RUN = [
     "tests/integration/test_search.py",
     "tests/integration/test_search_model.py",
 ]
+LOCK_ASSERTIONS = "tests/node/workers/test_assertions.py"
 THREAD_RUN = [
     "tests/random/test_workers.py",
     "tests/integration/test_worker_threads.py",
@@ -156,11 +157,16 @@ def _passes(sanitized: Sanitized, python: Path | str, tests: list[str], **variab
     return not failed and not reports
 
 
+def _self_test(*arguments: str) -> bool:
+    """Runs tests that make a mistake on purpose, and expect its report."""
+    return subprocess.run([PYTHON, "-m", "pytest", *arguments], cwd=ROOT, check=False).returncode == 0
+
+
 def _address_runs(directory: Path, arguments: list[str]) -> Iterator[bool]:
     _build("address", ())
     if not arguments:
-        self_test = [PYTHON, "-m", "pytest", "tests/node/engine/core/test_bounds.py"]
-        yield subprocess.run(self_test, cwd=ROOT, check=False).returncode == 0
+        yield _self_test("tests/node/engine/core/test_bounds.py")
+        yield _self_test(LOCK_ASSERTIONS, "-k", "address")
         sanitized = Sanitized(directory / "nodes", "address")
         print("With the nodes under ASan and UBSan, and records from malloc:", flush=True)
         yield _passes(sanitized, PYTHON, NODE_RUN, **{NODE_PYTHON: str(sanitized.python)})
@@ -172,6 +178,8 @@ def _address_runs(directory: Path, arguments: list[str]) -> Iterator[bool]:
 
 def _thread_runs(directory: Path, arguments: list[str]) -> Iterator[bool]:
     sanitized = Sanitized(directory, "thread", allocator="pages")
+    if not arguments:
+        yield _self_test(LOCK_ASSERTIONS, "-k", "thread")
     print("With the nodes under ThreadSanitizer:", flush=True)
     yield _passes(sanitized, PYTHON, arguments or THREAD_RUN, **{NODE_PYTHON: str(sanitized.python)})
 
