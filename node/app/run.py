@@ -159,7 +159,7 @@ class NodeRunner:
             await services.lifecycle.wait()
             self._manager.say_stopping()
             pid_file.remove()
-            services.loop.end_turn()
+            services.loop.end_last_turn()
             services.server.stop_listening()
             nursery.cancel_scope.cancel()
         if self._failed is not None:

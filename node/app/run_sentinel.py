@@ -48,7 +48,7 @@ class SentinelRunner:
                 self._manager.say_stopping()
                 self._sentinels.stop()
                 pid_file.remove()
-                services.loop.end_turn()
+                services.loop.end_last_turn()
                 services.server.stop_listening()
                 nursery.cancel_scope.cancel()
         log.warning("Sentinel is now ready to exit, bye bye...")

@@ -357,7 +357,7 @@ class Services:
             self.cluster.on_note[NOTES] = lambda sender, note: (
                 self.acceptor.confirm(note) if note.startswith(LINKS) else exchange().received(sender, note)
             )
-        self.searches = VsimJobs(self.config, self.clients, self.loop.end_turn)
+        self.searches = VsimJobs(self.config, self.clients)
         core = None if self.cluster is None else self.cluster.core
         scheduler = QueryScheduler(
             self.context, is_alone=lambda: not runs_in_parallel() and StateFlag.BUSY not in self.server_state

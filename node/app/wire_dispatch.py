@@ -36,6 +36,7 @@ def wire_serving(services: Services) -> None:
     services.loop.periodic_hooks.append(services.cron.keep_up)
     services.loop.after_bus_due.append(services.cron.after_heartbeat)
     services.replication.on_role_change.append(services.cron.stir)
+    services.forks.on_child.append(lambda _: services.cron.stir())  # a scheduled save or rewrite may start
     services.cron.every_second += [services.server.tend, services.replication.every_second]
     services.cron.every_round.append(services.saving.tick)
     services.cron.due_in_s.append(services.saving.due_in_s)

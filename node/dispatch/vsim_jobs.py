@@ -7,7 +7,6 @@ In transactions and scripts, where a client cannot block, the search runs inline
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
 from threading import Thread
 from typing import cast
 
@@ -28,10 +27,9 @@ BLOCKED_KIND = b"search"
 class VsimJobs:
     """One per node."""
 
-    def __init__(self, config: Config, clients: Clients, end_turn: Callable[[], None]) -> None:
+    def __init__(self, config: Config, clients: Clients) -> None:
         self._config = config
         self._clients = clients
-        self._end_turn = end_turn
         self._work: Threads | None = None  # set while `run` is there to collect results
         self._threads: list[Thread] = []  # the peak number of concurrent searches, at most one per core
         self._going: dict[LongSearch, tuple[Client, Block, int]] = {}  # with the protocol's version
@@ -44,7 +42,6 @@ class VsimJobs:
                 await trio.lowlevel.wait_readable(work.alarm)
                 for search in cast("list[LongSearch]", work.done()):
                     self._end(search)
-                self._end_turn()
         finally:
             self._work = None
             for search in self._going:

@@ -30,7 +30,6 @@ class QueryScheduler:
     def __init__(self, context: NodeContext, *, is_alone: Callable[[], bool]) -> None:
         self.clients = context.clients
         self.timers = context.timers
-        self.end_turn = context.loop.end_turn
         self.is_alone = is_alone
         self.nursery: trio.Nursery | None = None
         self._ready: deque[QueryJob] = deque()
@@ -43,7 +42,6 @@ class QueryScheduler:
                 while True:
                     await self._has_ready.wait()
                     self._ready.popleft().resume()
-                    self.end_turn()
                     if not self._ready:
                         self._has_ready = trio.Event()
         finally:

@@ -231,7 +231,6 @@ class FanoutQueries:
                     reply = error(refused.text)
                 if client.blocked is block:
                     self._clients.unblock(client, reply)
-            self._scheduler.end_turn()
 
         assert self._scheduler.nursery is not None
         self._scheduler.nursery.start_soon(serve)

@@ -90,9 +90,7 @@ class Cron:
             self.stir()
 
     def keep_up(self) -> None:
-        """Runs a nearly due round instead of the task. Call it only in a turn that will be ended by
-        `end_turn`.
-        """
+        """Runs a nearly due round instead of the task. Call it only within a turn."""
         if self._is_nearly_due():
             self._rest(self._work(is_round=True))
 

@@ -103,7 +103,7 @@ class RestoreJobs:
                 self._made[client.id] = load
                 self._clients.end_block(client)
                 client.resume()
-            self._end_turn()
+            self._end_turn()  # runs the command again
             self._made.pop(client.id, None)  # still there if a check rejected the command
 
     async def _outcome(self, payload: bytes, limits: Limits) -> RestoredValue | RdbError:

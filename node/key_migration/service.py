@@ -105,7 +105,6 @@ class KeyMigrator:
         self.flight = flight
         self.targets = targets
         self._apply_removed = apply_removed
-        self._end_turn = context.loop.end_turn
         self._is_replica = is_replica
         self._restore = b"RESTORE-ASKING" if in_cluster else b"RESTORE"
         self._nursery: trio.Nursery | None = None
@@ -145,7 +144,6 @@ class KeyMigrator:
                     self.flight.land(job.db, key)
             if client.blocked is block:
                 self._clients.unblock(client, reply)
-        self._end_turn()
 
     async def _attempts(self, job: _Job) -> bytes:
         """Sends all keys; returns the reply to the client."""
@@ -330,7 +328,6 @@ class KeyMigrator:
         for key in keys:
             del job.keys[key]
             self.flight.land(db, key)
-        self._end_turn()
 
 
 def _joined(pieces: list[bytes]) -> list[bytes]:

@@ -173,7 +173,7 @@ class Listener:
         self._release_reserve()
 
     def readable(self) -> bool:
-        """Accepts new connections. This needs no `end_turn`."""
+        """Accepts new connections. This leaves no work for the end of the turn."""
         self.accept(self._accepts_per_turn())
         return True
 

@@ -23,6 +23,7 @@ import trio
 from node.base.clock import Clock
 from node.base.platform import new_poller
 from node.net.idleness import Idleness
+from node.net.task_turns import TaskTurns
 from node.net.turns import Turns
 
 if TYPE_CHECKING:  # a node with one thread does not load it
@@ -57,6 +58,7 @@ class EventLoop(Turns):
     def __init__(self, clock: Clock) -> None:
         super().__init__(clock)
         self._parked = trio.CancelScope()
+        self._task_turns = TaskTurns(self.end_task_step)
         self.bus_handler: BusHandler | None = None
         self.after_bus_due: list[Callable[[], None]] = []
         self.threads: Workers | None = None
@@ -66,8 +68,17 @@ class EventLoop(Turns):
         """Ends the parked wait, because a client or the bus needs attention."""
         self._parked.cancel()
 
+    def end_last_turn(self) -> None:
+        """Sends the last replies at shutdown. Clients that cancelled tasks release later are not served."""
+        self.end_turn()
+        self._task_turns.stop()
+
     async def run(self) -> None:
         """The task; runs until cancelled. Raises NoThreadError."""
+        with self._task_turns.installed():
+            await self._run()
+
+    async def _run(self) -> None:
         idleness = Idleness()
         await idleness.begin()
         try:

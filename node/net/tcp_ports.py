@@ -136,7 +136,7 @@ class Handshake:
         loop.add_to_any(socket.fileno(), self)
 
     def readable(self) -> bool:
-        """Takes the next step. This needs no `end_turn`."""
+        """Takes the next step. This leaves no work for the end of the turn."""
         if self._ended is None:
             return True  # the event belongs to the connection that replaced this handshake
         try:

@@ -415,6 +415,8 @@ cdef class Turns(Connections):
         """
         cdef Py_ssize_t at
         cdef Turns loop
+        if self.dispatcher is None:  # the loop serves only the bus
+            return
         self.dispatcher.hooks_due |= self.dispatcher.log.has_unwritten() or has_items(&self.dispatcher.effects.ready)
         for at in range(list_len(self.workers) + 1):
             loop = <Turns> self._loop_at(at)

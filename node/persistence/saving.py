@@ -85,7 +85,6 @@ class SnapshotSaver:
         self._changes = context.changes
         self._forks = forks
         self._snapshots = snapshots
-        self._end_turn = context.loop.end_turn
         self._lock = NameLock()
         self._nursery: trio.Nursery | None = None
         self._child: Child | None = None
@@ -276,7 +275,6 @@ class SnapshotSaver:
                 self._log.notice("Background saving terminated with success")
                 self._succeeded()
                 self._child_ended(child)
-        self._end_turn()
 
     def _child_ended(self, child: Child) -> None:
         self._last_duration_s = int(time.monotonic() - child.started_s)

@@ -42,7 +42,6 @@ class Proxy:
         cluster: Cluster,
         table: CommandTable,
     ) -> None:
-        self._loop = context.loop
         self.topology = Topology(cluster.core, faults)
         self._links = LinkManager(
             context,
@@ -122,12 +121,10 @@ class Proxy:
         draining = set(self._sessions)
         with trio.move_on_after(DRAIN_S):
             while not draining.isdisjoint(self._sessions):
-                self._loop.end_turn()
                 await trio.sleep(REST_S)
                 self._update_ports()
         for session in draining & self._sessions:
             session.client.close(LEAVING)
-        self._loop.end_turn()
 
     def lend_pool(self, client: Client) -> LinkPool:
         """Returns links for one query, which closes them or gives them back."""
@@ -181,7 +178,6 @@ class Proxy:
             self._links.close_idle()
             self._links.flush_trunks()
         self._deps.watchers.tend()
-        self._loop.end_turn()
 
     def info(self) -> Sources:
         """Fields of INFO stats."""

@@ -75,7 +75,6 @@ class SnapshotTransfer:
             self._side.abort(failed, [replica.client for replica in self._left()])
         finally:
             self._side.transfer_ended()
-            self._end_turn()
 
     async def _run(self) -> None:
         self._replicas = self._side.alike(self._left())  # the others wait for the next transfer
@@ -141,7 +140,7 @@ class SnapshotTransfer:
         """Sends the next bytes to all replicas and waits until every socket has accepted them."""
         for replica in self._left():
             replica.client.send(data)
-        self._end_turn()
+        self._end_turn()  # usually the sockets accept it all, and nothing has to wait
         for replica in self._left():
             if not await replica.drained(self._side.stall_timeout_s()):
                 self._log.warning(f"Disconnecting timedout replica (full sync): {replica.name}")

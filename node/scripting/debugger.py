@@ -94,7 +94,6 @@ class Debugger:
         self._errors = context.errors
         self._clients = context.clients
         self._propagation = propagation
-        self._loop = context.loop
         self._forks = forks
         self._new_interpreter = new_interpreter
         self._is_moving_slot = is_moving_slot
@@ -164,7 +163,6 @@ class Debugger:
             if debugged.keeps:
                 self._clients.unpause(_PAUSE)
             client.close_after_reply()
-            self._loop.end_turn()
             with trio.CancelScope(shield=True):
                 await trio.to_thread.run_sync(os.waitpid, pid, 0)
 
@@ -179,7 +177,6 @@ class Debugger:
                         changes.append((int(message[1]), message[2:]))
                     elif message[0] == b"stop":
                         debugged.run.client.send(message[1])
-                        self._loop.end_turn()
                         await stream.send_all(command(await debugged.requests.receive()))
                     else:
                         return b"".join([message[1], self._keep(debugged, changes) or message[2]])

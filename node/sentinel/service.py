@@ -58,7 +58,6 @@ class SentinelService:
     ) -> None:
         self._config = context.config
         self._log = context.log
-        self._loop = context.loop
         self._pubsub = pubsub
         self._tls = tls
         self._clock = Clock()
@@ -106,10 +105,6 @@ class SentinelService:
     def now_ms(self) -> int:
         return self._clock.update_steady()
 
-    def end_turn(self) -> None:
-        """Flushes pending output, for a caller that answers a client outside its turn."""
-        self._loop.end_turn()
-
     async def run(self) -> None:
         """The task; runs until cancelled."""
         self._log.warning(f"Sentinel ID is {self.run_id}")
@@ -141,7 +136,6 @@ class SentinelService:
             if now_ms >= self.core.next_deadline_ms():
                 self.core.tick(now_ms)
                 self.carry_out()
-                self._loop.end_turn()
 
     def _start(self, task: Callable[..., Awaitable[None]], *args: object) -> None:
         if self._nursery is not None:

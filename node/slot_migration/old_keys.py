@@ -59,7 +59,6 @@ class OldKeys:
         self._databases = context.databases
         self._cleanup = cleanup
         self._propagate = propagate
-        self._end_turn = context.loop.end_turn
         self._found = trio.Event()
         self.slots = SlotSet()  # whose keys are still to be compared
         self.written_s = 0.0
@@ -142,7 +141,6 @@ class OldKeys:
                     database.remove(key, slot)
                 database.slots_replaced([slot])
                 self._propagate(database.index, [b"DEL", *batch])
-                self._end_turn()
                 await trio.sleep(0)
         return False
 

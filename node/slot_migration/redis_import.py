@@ -51,7 +51,6 @@ class RedisImportDeps(importing.ImportDeps, Protocol):
     def timeout_s(self) -> float: ...
     def changes_max_bytes(self) -> float: ...
     def my_id(self) -> str: ...
-    def end_turn(self) -> None: ...
     def restore_functions(self, payload: bytes) -> None: ...
     def define(self, argv: list[bytes]) -> None: ...
 
@@ -195,11 +194,9 @@ class RedisImport(Import):
             if self.job.ended or self.job.state is MigrationState.CLEANING_UP:
                 raise MigrationFailed(self.job.message)
             if at % _AT_ONCE == _AT_ONCE - 1:
-                self._host.end_turn()
                 await trio.lowlevel.checkpoint()
         if self._parser.error is not None:
             raise MigrationFailed("Protocol error from the source")
-        self._host.end_turn()
         await trio.lowlevel.checkpoint()
 
     async def _follow(self, stream: BufferedStream) -> None:

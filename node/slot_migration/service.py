@@ -86,7 +86,6 @@ class Migrations:
         self._aof = aof
         self._clients = context.clients
         self._watches = watches
-        self._loop = context.loop
         self._replication = replication
         self._cluster = cluster
         self._nursery: trio.Nursery | None = None
@@ -166,10 +165,8 @@ class Migrations:
                 await self._slot_cleanup.wanted.wait()
                 self._slot_cleanup.wanted = trio.Event()
                 while self._slot_cleanup.work(SLICE_S):
-                    self._loop.end_turn()
                     await trio.sleep(0)
                 self.exported_slots.announce()
-                self._loop.end_turn()
 
     def start(self, task: Callable[[], Awaitable[None]]) -> None:
         """Starts a task for one migration in this service's nursery."""
@@ -219,7 +216,6 @@ class Migrations:
                 self._clients.unblock(client, error(refused.text))
             else:
                 self._clients.unblock(client, OK)
-            self._loop.end_turn()
 
         self.start(start_later)
         return block

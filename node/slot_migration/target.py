@@ -76,7 +76,6 @@ class MigrationTarget:
         self._source = source
         self._timers = context.timers
         self._propagate = propagate
-        self._loop = context.loop
         self._scripting = scripting
         self._replication = replication
         self._admission = admission
@@ -239,13 +238,11 @@ class MigrationTarget:
             if self._replication.is_primary:
                 self._propagate(db_index, args)
             if count % 8 == 7:
-                self._loop.end_turn()
                 await trio.sleep(0)
         if self._replication.is_primary:
             self._propagate(0, protocol.finish_args(job, success=False))
         self._deleting -= 1
         self._end_failed(job)
-        self._loop.end_turn()
 
     def _end_failed(self, job: MigrationJob) -> None:
         job.finish(MigrationState.CANCELLED if job.cancelled else MigrationState.FAILED, job.message)
@@ -331,10 +328,6 @@ class MigrationTarget:
 
     def my_id(self) -> str:
         return self._cluster.core.state.me.node_id
-
-    def end_turn(self) -> None:
-        """Sends the output that has been propagated so far."""
-        self._loop.end_turn()
 
     def restore_functions(self, payload: bytes) -> None:
         """Loads a source's libraries, replacing ours of the same names."""

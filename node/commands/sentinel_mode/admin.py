@@ -79,7 +79,6 @@ def _wait_for_name(sentinels: SentinelService, clients: Clients, client: Client,
         if client.blocked is block:
             clients.end_block(client)
             client.resume()
-            sentinels.end_turn()
 
     if not sentinels.names.wait(host, go_on):
         raise CommandError(_BAD_HOST)

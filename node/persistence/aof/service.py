@@ -55,7 +55,6 @@ class Aof:
         self._clock = context.clock
         self._databases = context.databases
         self._propagation = propagation
-        self._loop = context.loop
         self._snapshots = snapshots
         self._is_importing = is_importing
         self.writer = writer
@@ -261,7 +260,6 @@ class Aof:
         else:
             self._log.notice("Background AOF rewrite finished successfully")
             await self._remove_history()
-        self._loop.end_turn()
 
     def _install(self, path: str, suffix: str) -> str:
         """Makes a rewrite's file the base; returns an error message, or "" on success."""

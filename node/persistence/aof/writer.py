@@ -234,7 +234,6 @@ class AofWriter(AofBuffer):
             self.flush()
             if self._synced.fed < self._wanted_fed and not self.error:
                 self._sync_soon()
-            self._loop.end_turn()
 
     def _synced_up_to(self, position: AofPosition) -> None:
         if position.fed >= self._synced.fed:

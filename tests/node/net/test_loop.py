@@ -136,6 +136,34 @@ async def test_a_message_from_outside_of_a_turn_makes_one_follow(node: Node, loo
         nursery.cancel_scope.cancel()
 
 
+async def test_a_tasks_replies_leave_at_its_next_await(node: Node, nursery: trio.Nursery) -> None:
+    sent: list[bytes] = []
+    client = _connect(node, sent)
+    nursery.start_soon(node.loop.run)
+    await trio.testing.wait_all_tasks_blocked()
+    client.send(b"reply")
+    await trio.lowlevel.checkpoint()
+    assert sent == [b"reply"]
+    node.loop.end_last_turn()
+    client.send(b"too late")
+    await trio.lowlevel.checkpoint()
+    assert sent == [b"reply"]
+
+
+async def test_a_failure_at_the_end_of_a_tasks_turn_ends_the_loop(node: Node, nursery: trio.Nursery) -> None:
+    def fail() -> None:
+        raise MemoryError
+
+    async def reply() -> None:
+        await trio.testing.wait_all_tasks_blocked()
+        node.loop.before_sleep.append(fail)
+        _connect(node, []).send(b"reply")
+
+    nursery.start_soon(reply)
+    with pytest.raises(MemoryError):
+        await node.loop.run()
+
+
 def test_a_message_made_in_a_turn_leaves_with_it(node: Node, loop: EventLoop, stack: ExitStack) -> None:
     sent: list[bytes] = []
     source = Ready(0, [], stack)

@@ -49,9 +49,6 @@ class FakeNode:
     def when_replicated(self, _then: object, _within_ms: int) -> None:
         """A required replica never acknowledges."""
 
-    def end_turn(self) -> None:
-        pass
-
 
 @pytest.fixture
 async def pull(node: Node, client: Any) -> RedisImport:
