@@ -60,10 +60,12 @@ cdef bint _has_database(Selector selector, int database) noexcept nogil:
 
 cdef bint _has_key(Selector selector, const char* key, size_t size) noexcept nogil:
     cdef Py_ssize_t at
+    cdef void* pattern
     if selector.patterns is None:
         return True
     for at in range(list_len(selector.patterns)):
-        if matches(bytes_data(<bytes> list_item(selector.patterns, at)), bytes_len(<bytes> list_item(selector.patterns, at)), key, size, False):
+        pattern = list_item(selector.patterns, at)
+        if matches(bytes_data(<bytes> pattern), bytes_len(<bytes> pattern), key, size, False):
             return True
     return False
 

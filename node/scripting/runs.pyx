@@ -241,7 +241,8 @@ cdef class ScriptCalls(Commands):
                     return call.fail(_in_script(b"TRYAGAIN", call.command))
         if self._state.is_reserved(call.slot, call.command.flags & WRITE):
             return call.reply_error(b"ERR Script attempted to access an undeclared key that a transaction across shards has reserved")
-        if bytearray_data(run.client.served)[call.slot] != SERVED and self._dispatcher.checks.route(call, call.slot, call.slot == run.slot):
+        cdef bint is_served = bytearray_data(run.client.served)[call.slot] == SERVED
+        if not is_served and self._dispatcher.checks.route(call, call.slot, call.slot == run.slot):
             with gil:
                 return call.fail(_in_script(call.error.start[:call.error.size], call.command))
         if run.flags != UNDECLARED and not run.flags & ALLOW_CROSS_SLOT_KEYS:
