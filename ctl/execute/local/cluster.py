@@ -28,7 +28,7 @@ import os
 import shlex
 import shutil
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import asdict, dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -435,12 +435,18 @@ def launch(cluster: LocalCluster, nodes: Sequence[LocalNode], server: tuple[str,
         cluster = _launch_forked(cluster, own)
         nodes = [node for node in nodes if node not in own]
     for node in nodes:
-        cluster = update(cluster, partial(_launch_one, node, server or cluster.server_of(node)))
+        with ExitStack() as held:
+            cluster = update(cluster, partial(_launch_one, held, node, server or cluster.server_of(node)))
     return cluster
 
 
-def _launch_one(node: LocalNode, server: tuple[str, ...], cluster: LocalCluster) -> LocalCluster:
-    """Runs under the record's lock, so that two callers cannot both start the node."""
+def _launch_one(
+    held: ExitStack, node: LocalNode, server: tuple[str, ...], cluster: LocalCluster
+) -> LocalCluster:
+    """Spawns the node's process, which waits until `held` is closed.
+
+    Runs under the record's lock, so that two callers cannot both start the node.
+    """
     recorded = next((each for each in cluster.nodes if each.port == node.port), None)
     if recorded is None:
         raise CtlError(f"node {node.port} has been removed from {cluster.directory}")
@@ -453,7 +459,7 @@ def _launch_one(node: LocalNode, server: tuple[str, ...], cluster: LocalCluster)
         if fork_own and server == OWN_SERVER:
             process = fork_own(arguments, log)
         else:
-            process = spawn([*server, *arguments], log)
+            process = held.enter_context(spawn([*server, *arguments], log))
     except OSError as error:
         raise CtlError(f"cannot start {server[0]}: {error.strerror}") from error
     return _with_started([node], [process], server, cluster)

@@ -7,14 +7,16 @@ A zombie counts as gone.
 
 from __future__ import annotations
 
+import errno
 import os
+import shutil
 import signal
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from subprocess import DEVNULL, Popen
+from subprocess import PIPE, Popen
 
 import trio
 
@@ -23,6 +25,7 @@ from node.base.platform import birth_of
 
 LOOK_EVERY_S = 0.02
 KILL_TIMEOUT_S = 5.0
+_AWAIT_START = ("/bin/sh", "-c", 'read -r _ && exec "$@" </dev/null', "sh")
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,12 +34,25 @@ class Process:
     birth: str
 
 
-def spawn(command: Sequence[str], log: Path) -> Process:
-    """Starts `command` in a session of its own; what it prints is appended to `log`. Raises OSError."""
+@contextmanager
+def spawn(command: Sequence[str], log: Path) -> Iterator[Process]:
+    """Starts `command` in a session of its own; what it prints is appended to `log`. Raises OSError.
+
+    As with `spawn_forks`, the process waits until the block has recorded it and ended without an error.
+    """
+    if shutil.which(command[0]) is None:
+        code = errno.EACCES if os.path.exists(command[0]) else errno.ENOENT
+        raise OSError(code, os.strerror(code), command[0])
     with open(log, "ab", opener=partial(os.open, mode=0o640)) as output:
-        process = Popen(command, stdin=DEVNULL, stdout=output, stderr=output, start_new_session=True)
+        process = Popen(
+            [*_AWAIT_START, *command], 0, stdin=PIPE, stdout=output, stderr=output, start_new_session=True
+        )
     process.returncode = 0  # it outlives us, so Popen need not warn that nobody has waited for it
-    return Process(process.pid, birth_of(process.pid) or "")
+    assert process.stdin is not None
+    with process.stdin:
+        yield Process(process.pid, birth_of(process.pid) or "")
+        with suppress(BrokenPipeError):  # it has been killed
+            process.stdin.write(b"\n")
 
 
 @contextmanager

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import signal
+import subprocess
 import sys
 from collections.abc import Callable, Iterator
 from dataclasses import replace
@@ -14,7 +15,7 @@ import pytest
 
 from ctl.execute.local.prefork import begin
 from ctl.execute.local.processes import Process, is_running, send_signal, spawn, spawn_forks, terminate
-from waiting import wait_until_async
+from waiting import wait_until, wait_until_async
 
 STUBBORN = "import signal; signal.signal(15, signal.SIG_IGN); print('ready', flush=True); signal.pause()"
 OBEDIENT = "import signal; print('ready', flush=True); signal.pause()"
@@ -25,8 +26,9 @@ def started(tmp_path: Path) -> Iterator[Callable[[str], Process]]:
     processes: list[Process] = []
 
     def start(program: str) -> Process:
-        processes.append(spawn([sys.executable, "-c", program], tmp_path / f"log{len(processes)}"))
-        return processes[-1]
+        with spawn([sys.executable, "-c", program], tmp_path / f"log{len(processes)}") as process:
+            processes.append(process)
+        return process
 
     yield start
     for process in processes:
@@ -92,8 +94,24 @@ async def test_a_program_that_ends_at_once_does_not_run(started: Callable[[str],
 
 
 def test_a_program_that_is_not_there(tmp_path: Path) -> None:
-    with pytest.raises(FileNotFoundError):
-        spawn([str(tmp_path / "none")], tmp_path / "log")
+    with pytest.raises(FileNotFoundError), spawn([str(tmp_path / "none")], tmp_path / "log"):
+        pass
+
+
+KILLED_BEFORE_RECORDING = """
+import signal, sys
+from ctl.execute.local.processes import spawn
+with spawn([sys.executable, "-c", "print('started')"], sys.argv[1]) as process:
+    print(process.pid, process.birth, flush=True)
+    signal.raise_signal(signal.SIGKILL)
+"""
+
+
+def test_a_program_never_starts_if_ctl_is_killed_before_recording_it(tmp_path: Path) -> None:
+    command = [sys.executable, "-c", KILLED_BEFORE_RECORDING, tmp_path / "log"]
+    pid, birth = subprocess.run(command, capture_output=True, text=True, check=False).stdout.split()
+    wait_until(lambda: not is_running(Process(int(pid), birth)), "it has exited")
+    assert (tmp_path / "log").read_text() == ""
 
 
 NODES = [["one"], ["two"]]
