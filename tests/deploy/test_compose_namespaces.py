@@ -341,7 +341,7 @@ def test_a_primary_that_is_restarted_at_once_loses_nothing(site: Callable[..., S
     here = site()
     created(here)
     here.client("machine", "127.0.0.1", 7000)
-    assert sizes(here) == [200, 200]
+    wait_until(lambda: sizes(here) == [200, 200], "the replicas have the keys")
     here.nodes["node-1"].kill()
     here.nodes["node-1"].wait()
     here.start_node("node-1")

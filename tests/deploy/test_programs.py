@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from internal_errors import reporting
-from waiting import wait_until
+from waiting import TIMEOUT_S, wait_until
 
 BIN = Path(__file__).parents[2] / "deploy" / "bin"
 PRIMARY = f"{'a' * 40} 172.30.77.131:7000@17000,127.0.0.1 myself,master - 0 0 1 connected 0-5460\n"
@@ -49,7 +49,7 @@ def start(tmp_path: Path, *words: str, **environment: str) -> subprocess.Popen[s
 
 def finished(process: subprocess.Popen[str]) -> tuple[int, str, str]:
     """Exit status, standard output, standard error."""
-    output, errors = process.communicate(timeout=10)
+    output, errors = process.communicate(timeout=TIMEOUT_S)
     return process.returncode, output, errors
 
 
@@ -97,7 +97,7 @@ class TestNodeHealth:
     def node(self) -> Iterator[tuple[socket.socket, list[bytes]]]:
         """A listening socket, and what it was sent; `answer` serves one connection."""
         with socket.create_server(("127.0.0.1", 0)) as listener:
-            listener.settimeout(10)
+            listener.settimeout(TIMEOUT_S)
             yield listener, []
 
     def ask(

@@ -18,6 +18,7 @@ from redis.exceptions import ConnectionError as NotThere
 from node.config import table as directives
 from node.config.file import load, parse_arguments
 from programs import program
+from waiting import wait_until
 
 FILE = "deploy/sentinel/compose.yml"
 KEYS = {
@@ -70,7 +71,9 @@ class Containers:
     def role(self, name: str) -> str | None:
         """`master` or `slave` and its link; None when it does not answer."""
         port = int(self.ports[self.services[name]["command"][1]])
-        with Redis(port=port, password=self.services[name]["environment"]["SHOAL_PASSWORD"]) as server:
+        with Redis(
+            port=port, password=self.services[name]["environment"]["SHOAL_PASSWORD"], retry=None
+        ) as server:
             try:
                 reported = server.info("replication")
             except NotThere:
@@ -108,11 +111,9 @@ def test_a_primary_that_was_replaced_comes_back_as_a_replica(containers: Contain
     for name in ("sentinel-1", "sentinel-2", "sentinel-3"):
         containers.start(name)
     secret = containers.services["sentinel-1"]["environment"]["SHOAL_PASSWORD"]
-    with Redis(port=int(containers.ports["26379"]), password=secret) as sentinel:
-        deadline = time.monotonic() + DEADLINE_S
-        while not _is_whole(sentinel):
-            assert time.monotonic() < deadline
-            time.sleep(0.05)
+    for port in ("26379", "26380", "26381"):  # any of them may be elected
+        with Redis(port=int(containers.ports[port]), password=secret, retry=None) as sentinel:
+            wait_until(lambda: _is_whole(sentinel), "it knows all others", timeout_s=DEADLINE_S)
 
     containers.processes["server-1"].send_signal(signal.SIGKILL)
     containers.processes["server-1"].wait()

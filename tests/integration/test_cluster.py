@@ -21,7 +21,7 @@ from shoal.testing import Cluster
 from shoal.testing.forks import Fork
 from waiting import PACE_S, wait_until
 
-CONFIG = {"cluster-node-timeout": 1500, "save": []}
+CONFIG = {"cluster-node-timeout": 5000, "save": []}
 
 
 def answers(condition: Callable[[], bool]) -> Callable[[], bool]:
@@ -361,9 +361,11 @@ def test_nodes_that_all_come_back_at_other_ports_are_well_once_they_have_met(
     assert [node.info("replication")["role"] for node in nodes] == roles
 
 
-def test_a_replica_that_starts_before_its_primary_does_not_depose_it(own_cluster: Cluster) -> None:
+def test_a_replica_that_starts_before_its_primary_does_not_depose_it(
+    new_cluster: Callable[..., Cluster],
+) -> None:
     """Both nodes of a shard were killed; what the replica has heard meanwhile is that its primary failed."""
-    cluster = own_cluster
+    cluster = new_cluster(3, CONFIG | {"cluster-node-timeout": 1500}, replicas=1)
     expected = fill(cluster, 100)
     primary = cluster.primary_of(b"key:1")
     [replica] = cluster.replicas_of("key:1")

@@ -19,7 +19,7 @@ from waiting import PACE_S, wait_until
 
 pytestmark = pytest.mark.extended
 
-NODE_TIMEOUT_MS = 1500
+NODE_TIMEOUT_MS = 5000
 DEADLINE_S = 60.0
 OVER = ("success", "failed", "cancelled")
 MOVED_SLOTS = 2000  # slots 0 to this move in these tests

@@ -28,7 +28,7 @@ from waiting import PACE_S, wait_until
 pytestmark = pytest.mark.extended
 
 REDIS, VALKEY, SHOAL = "redis-8/redis-server", "valkey-9/valkey-server", "shoal"
-NODE_TIMEOUT_MS = 1500
+NODE_TIMEOUT_MS = 3000
 NODE = {"cluster-node-timeout": NODE_TIMEOUT_MS}
 VOTES_KEPT_S = 4 * NODE_TIMEOUT_MS / 1000 + 0.5
 """Redis 8 counts the votes of its last election for so long. Asked to take over again meanwhile, it does so

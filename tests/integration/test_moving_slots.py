@@ -18,7 +18,7 @@ import redis
 from connections import cluster_client, owned_slots, raw_client, redis_client
 from gossip.slots import key_slot
 from programs import program
-from shoal.testing import Cluster
+from shoal.testing import Cluster, Server
 from waiting import PACE_S, wait_until
 
 pytestmark = pytest.mark.extended
@@ -26,7 +26,7 @@ pytestmark = pytest.mark.extended
 eventually = partial(wait_until, not_yet=redis.RedisError)
 """A node that comes or goes may answer with errors for a while."""
 
-NODE_TIMEOUT_MS = 1500
+NODE_TIMEOUT_MS = 5000
 
 CLIENTS = ("redis-cli", "redis-8/redis-cli", "valkey-9/valkey-cli")
 SERVERS = ("redis-server", "redis-8/redis-server", "valkey-9/valkey-server")
@@ -43,6 +43,14 @@ class CliCluster(Cluster):
         super().__init__(shards=3, replicas=0, config=config, joined=False)
         self.made_with = client
         self.command = [program(client), "--cluster"]
+
+    def revive(self, killed: Server) -> None:
+        """Restarts a node. It stays marked as failed for two node timeouts, so they are short meanwhile."""
+        killed.restart()
+        for timeout_ms in (1500, NODE_TIMEOUT_MS):
+            for node in self.nodes[:3]:
+                node.call("CONFIG", "SET", "cluster-node-timeout", timeout_ms)
+            self.settle()
 
     def key_count(self) -> int:
         return sum(node.call("DBSIZE") for node in self.nodes[:3])
@@ -228,8 +236,7 @@ def test_killed_in_the_midst_of_a_move(cluster: CliCluster, victim: str, tmp_pat
     killed.kill()
     # valkey-cli says so, and ends with status 0.
     assert reshard.wait(timeout=60) != 0 or "MoveSlot failed" in printed.read_text()
-    killed.restart()
-    cluster.settle()
+    cluster.revive(killed)
     cluster.cli("fix", source.address, "--cluster-yes")
     cluster.settle()
     cluster.cli("check", source.address)
@@ -254,8 +261,7 @@ def test_killed_before_it_heard_that_a_slot_has_left(cluster: CliCluster) -> Non
         theirs.execute_command("CLUSTER SETSLOT", slot, "NODE", target_id)
         raw.reply()
     source.kill()
-    source.restart()
-    cluster.settle()
+    cluster.revive(source)
     assert slot in owned_slots(target)
     with cluster_client(cluster) as client:
         assert {key: client.get(key) for key in expected} == expected

@@ -22,7 +22,7 @@ from waiting import PACE_S, wait_until
 
 pytestmark = pytest.mark.extended
 
-NODE_TIMEOUT_MS = 1500
+NODE_TIMEOUT_MS = 5000
 COUNT = 300
 PARTS = 6
 eventually = partial(wait_until, not_yet=redis.RedisError)

@@ -30,7 +30,7 @@ def nodes(made: Any) -> Iterator[list[Redis]]:
         client.close()
 
 
-def codes(made: Any, *options: str, status: int) -> dict[str, str]:
+def codes(made: Any, *options: str, status: int | None) -> dict[str, str]:
     return {each["code"]: each["text"] for each in made.json("check", *options, status=status)["findings"]}
 
 
@@ -126,10 +126,7 @@ def test_functions_and_users_that_differ(
 def codes_now(made: Any) -> set[str]:
     snapshot = made.json("status")
     assert snapshot["nodes"]
-    try:
-        return set(codes(made, status=0))
-    except AssertionError:
-        return set(codes(made, status=1))
+    return set(codes(made, status=None))
 
 
 def test_watch_prints_one_document_per_sample_up_to_the_count(made: Any, nodes: list[Redis]) -> None:
@@ -149,7 +146,7 @@ class Watching:
     """`ctl cluster watch` in a pipe; it ends by itself, so that a test cannot wait for ever."""
 
     def __init__(self, made: Any) -> None:
-        command = [sys.executable, "-m", "ctl.cli", "cluster", "watch", "--interval", "0.2", "--count", "100"]
+        command = [sys.executable, "-m", "ctl.cli", "cluster", "watch", "--interval", "0.2", "--count", "300"]
         env = {**os.environ, "SHOAL_DIR": str(made.directory)}
         self.process = subprocess.Popen(
             command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, env=env

@@ -51,8 +51,7 @@ class Bus:
 def unheard(start_redis: Callable[..., Any], free_port: Callable[[], int]) -> Iterator[Any]:
     """A node that three others get to know and then hear no more."""
     port = free_port()
-    soon = ("--cluster-node-timeout", "500")
-    server = start_redis("--cluster-enabled", "yes", "--cluster-announce-bus-port", str(port), *soon)
+    server = start_redis("--cluster-enabled", "yes", "--cluster-announce-bus-port", str(port))
     bus = Bus(port, server.port + 10_000, 3)
     yield server
     bus.close()
@@ -61,9 +60,8 @@ def unheard(start_redis: Callable[..., Any], free_port: Callable[[], int]) -> It
 def test_members_must_hear_a_joining_node_on_the_bus(
     ctl: Any, free_run: Callable[[int], int], unheard: Any
 ) -> None:
-    """It calls itself connected, and the others, which list it, soon suspect it."""
-    soon = ("--node-option", "cluster-node-timeout=500")
-    ctl("create", "--nodes", "3", "--replicas", "0", "--base-port", str(free_run(3)), *soon)
+    """It calls itself connected, and the others list it, but their pings get no reply."""
+    ctl("create", "--nodes", "3", "--replicas", "0", "--base-port", str(free_run(3)))
     said = ctl("add-node", unheard.address, "--yes", "--timeout", "4", status=1)
     assert f"has not heard from {unheard.address} on the bus" in said
     assert "`ctl cluster rollback` undoes what was done" in said

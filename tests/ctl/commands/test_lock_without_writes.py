@@ -98,11 +98,12 @@ async def test_only_one_of_several_gets_the_lock(single: Any, client: redis.Redi
 async def test_the_lock_outlives_its_key(single: Any, client: redis.Redis, stop: tuple[Any, ...]) -> None:
     async with taking(single) as lock:
         client.execute_command(*stop)
-        await wait_until_async(lambda: client.get(KEY) is None, "the key expires")
+        # In a thread, since blocking calls would delay the task that renews the lock.
+        await trio.to_thread.run_sync(wait_until, lambda: client.get(KEY) is None, "the key expires")
         lock.check()
         client.client_unpause()
         client.config_set("min-replicas-to-write", 0)
         await assert_locked(single)
-        await wait_until_async(lambda: client.get(KEY), "the key is written again")
+        await trio.to_thread.run_sync(wait_until, lambda: client.get(KEY), "the key is written again")
         lock.check()
     assert client.get(KEY) is None

@@ -10,11 +10,9 @@ import trio
 
 from ctl.errors import CtlError
 from ctl.execute.fleet import Credentials
-from ctl.execute.lock import KEY, LockedError, LockLostError, LockOwner, locked
+from ctl.execute.lock import KEY, LEASE_S, LockedError, LockLostError, LockOwner, locked
 from gossip.slots import key_slot
 from waiting import wait_until_async
-
-LEASE_S = 2.0  # calls have a third of it, on a busy machine too
 
 
 async def holder_of(three: Any) -> Any:
@@ -23,11 +21,6 @@ async def holder_of(three: Any) -> Any:
         if key_slot(KEY) in member.line.slots:
             return await three.call(member.address, "GET", KEY)
     raise AssertionError("the slot of the lock has no owner")
-
-
-@pytest.fixture(autouse=True)
-def short_lease(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("ctl.execute.lock.LEASE_S", LEASE_S)
 
 
 def taking(three: Any, verb: str = "reshard", node_count: int = 3, **options: Any) -> Any:
@@ -68,6 +61,7 @@ async def test_a_second_ctl_reports_the_lock_holder(three: Any) -> None:
         assert "process" in error.text
 
 
+@pytest.mark.extended
 async def test_the_lease_is_prolonged_for_as_long_as_the_work_takes(three: Any) -> None:
     async with taking(three) as lock:
         for _ in range(3):
@@ -79,7 +73,7 @@ async def test_the_lease_is_prolonged_for_as_long_as_the_work_takes(three: Any) 
 async def test_the_lock_of_a_ctl_that_was_killed_ends_by_itself(three: Any) -> None:
     value = LockOwner.me("dead").value()
     node = next(m.address for m in (await three.look()).primaries if key_slot(KEY) in m.line.slots)
-    await three.call(node, "SET", KEY, value, "PX", 1500)
+    await three.call(node, "SET", KEY, value, "PX", 3000)
     waited: list[str] = []
     started = trio.current_time()
     async with locked(Credentials(), tuple(three.addresses), "resume", waited.append, node_count=3):

@@ -136,6 +136,16 @@ class Scene:
                 return
             await trio.sleep(0.05)
 
+    async def replicated(self) -> None:
+        """Waits until every replica has applied what its primary has written so far."""
+        views = {view.myself.node_id: view for view in (await self.look()).views}
+        with trio.fail_after(DEADLINE_S):
+            for view in views.values():
+                if primary := views.get(view.myself.primary_id):
+                    offset = int(primary.info["master_repl_offset"])
+                    while (await self.call(view.address, "ROLE"))[4] < offset:
+                        await trio.sleep(0.01)
+
     def owner(self, snapshot: ClusterSnapshot, slot: int) -> Member:
         return next(member for member in snapshot.primaries if slot in member.line.slots)
 
@@ -153,6 +163,7 @@ class Scene:
             address = self.giver.address
             assert address is not None
             await fleet.pipeline(address, [("SET", key, value) for key, value in self.keys.items()])
+        await self.replicated()
         return Change("reshard", "move 3 slots", Roster.of(snapshot), (self._move(self.giver, self.taker),))
 
     def _move(self, giver: Member, taker: Member) -> Move:
@@ -176,6 +187,7 @@ class Scene:
 
     async def verify(self) -> None:
         """The taker's shard has the slots in everybody's eyes, and all keys; nothing is open."""
+        await self.replicated()
         snapshot = await self.look()
         owner = self.owner(snapshot, 0)
         for view in snapshot.views:

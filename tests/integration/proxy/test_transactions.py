@@ -217,9 +217,11 @@ def test_a_client_that_is_killed_leaves_all_or_nothing(cluster):
         assert len(set(killer.ask("MGET", *KEYS))) == 1
 
 
+@pytest.mark.extended
 def test_a_watched_key_does_not_expire_while_it_is_reserved(cluster):
+    """It takes real time, since DEBUG CLOCK-OFFSET would wait for the reservation."""
     key = KEYS[in_order(cluster)[0]]
-    client = cluster.connect(3, ("MGET", *KEYS), ("SET", key, 10, "EX", 2), ("WATCH", key))
+    client = cluster.connect(3, ("MGET", *KEYS), ("SET", key, 10, "EX", 8), ("WATCH", key))
     expiry_ms = client.ask("PEXPIRETIME", key)
     with held_up(cluster, client, INCREMENTS):
         wait_until(lambda: time.time() * 1000 > expiry_ms + 200)

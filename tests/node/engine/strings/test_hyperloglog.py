@@ -13,7 +13,7 @@ CORRUPTED = "INVALIDOBJ Corrupted HLL object detected"
 
 def dense(ranks: list[int]) -> bytes:
     """The string of these registers, its estimate being of old."""
-    packed = sum(rank << 6 * index for index, rank in enumerate(ranks))
+    packed = int("".join(f"{rank:02o}" for rank in reversed(ranks)), 8)  # six bits each
     return b"HYLL" + bytes(11) + b"\x80" + packed.to_bytes(REGISTERS * 6 // 8, "little")
 
 
