@@ -12,7 +12,7 @@ INTERNAL_USER = b"internal connection"
 
 
 cpdef bytes password_hash(bytes password):
-    """64 hexadecimal digits."""
+    """Returns a password's SHA-256 as 64 hexadecimal digits."""
     return (<str> sha256(password).hexdigest()).encode("ascii")
 
 

@@ -28,7 +28,7 @@ cdef inline int64_t _unix_ns() noexcept nogil:
 
 
 cdef class Clock:
-    """`now_ms` is Unix time and `steady_ms` steady time, in milliseconds, as of the last update."""
+    """The cached time. `now_ms` is Unix time and `steady_ms` steady time, in milliseconds, as of the last update."""
 
     def __init__(self):
         cdef int64_t before_ns = _read_ns(CLOCK_BOOTTIME), unix_ns = _unix_ns()

@@ -8,7 +8,9 @@ from node.base.parallel cimport assert_node_locked
 
 
 cdef class Counters:
-    """`batches` counts reads that contained complete requests, and `requests` counts those requests.
+    """Counters that compiled code updates.
+
+    `batches` counts reads that contained complete requests, and `requests` counts those requests.
 
     `prefetched_keys` were prefetched into the CPU cache before their commands ran, in `prefetched_batches`.
     `errors` counts error replies by their code. The event loop's `turns` took `turns_ns` in total; `serving_turns`
@@ -32,7 +34,7 @@ cdef class Counters:
         return {each.code[:each.size]: each.count for each in self._errors[:self._error_codes]}
 
     cdef void count_error(self, const char* text, size_t size) noexcept nogil:
-        """`text` is an error reply without its dash; its first word is the code."""
+        """Counts an error by its code. `text` is an error reply without its dash; its first word is the code."""
         cdef const char* space = <const char*> memchr(text, c" ", size)
         cdef char* code
         cdef int number

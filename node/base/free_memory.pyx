@@ -159,7 +159,7 @@ cdef void _narrow_to_cgroup(Room* room, const char* folder, const Hierarchy* nam
 
 
 cdef FILE* _opened(const char* folder, const char* name) noexcept nogil:
-    """`name` starts with a slash. NULL if the file cannot be read."""
+    """Opens a file for reading. `name` starts with a slash. NULL if the file cannot be read."""
     cdef char[PATH_BYTES] path
     if snprintf(path, PATH_BYTES, b"%s%s", folder, name) >= PATH_BYTES:
         return NULL

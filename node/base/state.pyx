@@ -8,7 +8,10 @@ cdef enum:
 
 
 cdef class ServerState:
-    """A slot is *held* while requests for it may have to wait, because its keys are moving to another node."""
+    """The conditions that decide whether a command may run.
+
+    A slot is *held* while requests for it may have to wait, because its keys are moving to another node.
+    """
 
     def __dealloc__(self):
         free(self.holds)

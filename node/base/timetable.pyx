@@ -31,7 +31,7 @@ cdef class Timer:
             self.callback = None  # it may refer to whatever keeps this timer
 
     cdef void start(self, int64_t at_ms) noexcept nogil:
-        """The timer must not be running."""
+        """Starts the timer, which must not be running."""
         assert_node_locked()
         self._timetable._last += 1
         self.at_ms, self._number = at_ms, self._timetable._last

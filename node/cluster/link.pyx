@@ -67,7 +67,7 @@ cdef class Traffic:
 
 @cython.final
 cdef class BusLink(CompiledSource):
-    """It `is_open` once frames may pass. The bus polls it for `events` (0: not at all)."""
+    """A connection of the cluster bus. It `is_open` once frames may pass. The bus polls it for `events` (0: not at all)."""
 
     def __init__(self, Traffic traffic not None, link_id, peer, address, reader):
         self._traffic, self.id, self.socket, self.address, self.reader = traffic, link_id, peer, address, reader

@@ -40,8 +40,10 @@ cdef enum:  # recipients, by whether the channel is a shard channel
 
 @cython.final
 cdef class Publisher(TurnWriter):
-    """`find_recipients` is called before the next message once `is_stale` has been set. It returns the links to all members,
-    each with whether it takes light frames; those of them to our shard; and a frame with our full header, if any needs one.
+    """Sends published messages to the other nodes.
+
+    `find_recipients` is called before the next message once `is_stale` has been set. It returns the links to all members, each
+    with whether it takes light frames; those of them to our shard; and a frame with our full header, if any needs one.
     """
 
     def __init__(self, Traffic traffic not None, Timetable timers not None, find_recipients):

@@ -111,7 +111,7 @@ cdef Pattern _pattern(const char* text, size_t size) noexcept nogil:
 
 
 cdef bint _read_options(Request request, Options* options, bint may_store) noexcept nogil:
-    """False if the request is refused. The caller frees `options.get` in either case."""
+    """Parses the options; False if the request is refused. The caller frees `options.get` in either case."""
     cdef int at = 2, left
     memset(options, 0, sizeof(Options))
     options.count = -1
@@ -494,7 +494,7 @@ cdef void _store(Request request, int arg, BigList* big) noexcept nogil:
 
 
 cdef void _run(Request request, bint may_store) noexcept nogil:
-    """In a script, and with STORE, the order is the same on every node."""
+    """Runs SORT or SORT_RO. In a script, and with STORE, the order is the same on every node."""
     cdef Options options
     cdef Elements elements
     cdef Key key

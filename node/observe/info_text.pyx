@@ -48,7 +48,7 @@ cdef class Group:
 
 
 cdef class Lines(Group):
-    """`fields` maps each name to its value, or to a source of it (`node.observe.info_sources`).
+    """A fixed group of fields. `fields` maps each name to its value, or to a source of it (`node.observe.info_sources`).
 
     A field whose value is None is omitted. `first` is called before the fields are read.
     """
@@ -109,7 +109,10 @@ cdef class Lines(Group):
 
 
 cdef class Listing(Group):
-    """`provider` returns names and values. If it returns the same object again, the text is reused."""
+    """A group of fields that a function provides.
+
+    `provider` returns names and values. If it returns the same object again, the text is reused.
+    """
 
     cdef Source _provider
     cdef object _fields  # as last provided

@@ -24,7 +24,7 @@ cpdef size_t table_bytes(Keyspace database) except? 0:
 
 
 cdef class MemoryFigures:
-    """All in bytes. `usage` is a `Usage`, and `buffers` are the clients' `Buffers`."""
+    """All in bytes. `usage` is a `Usage`, and `buffers` are the clients' `BufferTotals`."""
 
     cdef readonly int64_t peak, used, private, replicas, clients
     cdef readonly int64_t allocated  # by the whole process, its program included

@@ -28,8 +28,10 @@ cdef class ServerHandler:
 
 
 cdef class Command:
-    """`run(client, argv)` returns the encoded reply or a Block; a server handler has none, but may have a
-    `service`. `counts` holds the call statistics. See `node.registry.spec` for the other attributes.
+    """A runnable command.
+
+    `run(client, argv)` returns the encoded reply or a Block; a server handler has none, but may have a `service`. `counts` holds
+    the call statistics. See `node.registry.spec` for the other attributes.
     """
 
     def __init__(self, spec, run):

@@ -28,7 +28,7 @@ ctypedef int (*Reading)(StreamReader reader) noexcept nogil  # see `raise_pendin
 
 
 cdef class StreamReader(CompiledSource):
-    """See node.replication.apply.Applier, which has the methods for all that is unusual.
+    """Reads and runs the primary's stream. `node.replication.apply.Applier` handles the unusual cases.
 
     `is_awaited`: the primary has asked for our offset, and with `wants_sync` to fsync first. `long_restore` is a
     request that has not run yet, because it can be prepared in slices.

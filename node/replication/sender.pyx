@@ -56,7 +56,10 @@ cdef void _release(ReplyBatch* batch) noexcept nogil:
 
 
 cdef class ReplyQueue(ReplyHolder):
-    """See node.replication.confirmation.WriteConfirmation, which keeps the public attributes up to date."""
+    """Queues the replies that wait for replicas.
+
+    See node.replication.confirmation.WriteConfirmation, which keeps the public attributes up to date.
+    """
 
     def __init__(self, Links links not None, Stream stream not None, Clock clock not None):
         self._links, self._stream, self._clock, self.leads = links, stream, clock, True
@@ -111,8 +114,10 @@ cdef class ReplyQueue(ReplyHolder):
 
 
 cdef class Sender(TurnWriter):
-    """See node.replication.primary.Primary. While `offset_held_until_ms` is ahead, nothing is added to the stream:
-    a failover compares offsets. `has_too_few` says that writes are refused for lack of replicas.
+    """Sends the stream to the replicas in every turn.
+
+    See node.replication.primary.Primary. While `offset_held_until_ms` is ahead, nothing is added to the stream: a failover
+    compares offsets. `has_too_few` says that writes are refused for lack of replicas.
     """
 
     def __init__(self, Links replicas not None, Stream stream not None, Clock clock not None, Counters stats not None):

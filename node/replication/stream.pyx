@@ -30,15 +30,17 @@ NO_REPLID = b"0" * 40
 
 
 def new_replid():
-    """40 random hexadecimal digits."""
+    """Returns a new replication ID: 40 random hexadecimal digits."""
     return secrets.token_hex(20).encode()
 
 
 cdef class Stream(Sink):
-    """`offset` is the last byte fed; `data_offset` is the end of this node's last change (PINGs and the like
-    may follow it). `second_offset` is the first offset for which `replid2` is not valid. `is_torn` means that
-    the data includes part of a transaction after `offset`, so no partial resync can start here.
-    `is_produced`: this node feeds it. `is_for_older`: a replica is an older server, see node.dataset.downgrade.
+    """The replication stream.
+
+    `offset` is the last byte fed; `data_offset` is the end of this node's last change (PINGs and the like may follow it).
+    `second_offset` is the first offset for which `replid2` is not valid. `is_torn` means that the data includes part of a
+    transaction after `offset`, so no partial resync can start here. `is_produced`: this node feeds it. `is_for_older`: a replica
+    is an older server, see node.dataset.downgrade.
     """
 
     def __init__(self):
@@ -54,7 +56,7 @@ cdef class Stream(Sink):
         return 0
 
     cdef bint _take_for_older(self, int db, const Spliced* commands) except -1 with gil:
-        """False if they need no translation."""
+        """Translates commands for older replicas; False if they need no translation."""
         cdef size_t index
         for index in range(run_count(&commands.splices)):
             run = run_at(commands, index)

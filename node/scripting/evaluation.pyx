@@ -26,7 +26,9 @@ cdef enum:
 
 
 cdef class Evaluation:
-    """`loaded` has the function libraries, or is None. `debugged` has the ids of the clients that want the debugger.
+    """Runs EVAL, FCALL and their variants.
+
+    `loaded` has the function libraries, or is None. `debugged` has the ids of the clients that want the debugger.
 
     `exchange` is None outside a cluster. `resumed` has the clients whose next request has already waited for it.
 
@@ -174,7 +176,7 @@ cdef class Evaluation:
         return source.names_publish
 
     cpdef bytes publish_name(self):
-        """In lower case, after rename-command."""
+        """Returns the name of PUBLISH after rename-command, in lower case."""
         if self._publish_name is None:
             self._publish_name = (self.runs.deps.table.current_name(b"PUBLISH") or b"PUBLISH").lower()
         return self._publish_name

@@ -54,7 +54,7 @@ cdef class Run:
 
 
 cdef class ScriptCalls(Commands):
-    """`allows_all` (DEBUG SET-DISABLE-DENY-SCRIPTS) allows NOSCRIPT commands too."""
+    """Runs the commands that a script calls. `allows_all` (DEBUG SET-DISABLE-DENY-SCRIPTS) allows NOSCRIPT commands too."""
 
     def __init__(self, ServerState state not None):
         self._state = state
@@ -257,7 +257,7 @@ cdef inline bint _is_publish(Call call) noexcept nogil:
 
 
 cdef int64_t _count_remote_subscribers(Run run, Call call) except -1 with gil:
-    """0 if the script ignores the count. Sets the call's error if it is unknown."""
+    """Counts the subscribers on other nodes; 0 if the script ignores the count. Sets the call's error if it is unknown."""
     if not run.scripting.may_use_count(run.source):
         return 0
     try:

@@ -84,5 +84,5 @@ cdef class Arguments:
         return self.argv[self.at - count:self.at]
 
     def unknown(self):
-        """For the argument that was taken last."""
+        """Returns the error that the last argument taken is unknown."""
         return CommandError(b"Unknown argument `%b` at position %d for <main>" % (shown(self.argv[self.at - 1]), self.at - 3))

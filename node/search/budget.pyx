@@ -92,7 +92,7 @@ cdef class Budget:
             memory.unread[self._client] = memory.unread.get(self._client, 0) + self.size_bytes
 
     cpdef charge(self, int64_t size_bytes):
-        """Raises CommandError, and charges nothing, if that would exceed a limit."""
+        """Adds memory to the budget. Raises CommandError, and charges nothing, if that would exceed a limit."""
         if self.size_bytes + size_bytes > self._checked_bytes and size_bytes > 0:
             self._check(size_bytes)
         self.size_bytes += size_bytes

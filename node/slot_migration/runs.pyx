@@ -16,7 +16,7 @@ cdef Request _command = Request()
 
 
 def by_receiver(bytes encoded not None, dict of_one_key not None, dict receivers not None, int only_slot):
-    """Splits a sequence of complete commands by the receiver (recipient) of their slot, keeping their order.
+    """Splits a sequence of complete commands by the receiver of their slot, keeping their order.
 
     Commands named in `of_one_key` are returned as (receiver, encoded), with consecutive ones merged, and dropped
     if their slot has no receiver. Every other command is returned as (None, arguments). `only_slot` is that of the

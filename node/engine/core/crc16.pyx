@@ -94,10 +94,10 @@ cdef const char* tag_of(int slot) noexcept nogil:
 
 
 def key_slot(bytes key not None):
-    """As `gossip.slots.key_slot`."""
+    """Returns a key's hash slot, like `gossip.slots.key_slot`."""
     return slot_of(key, len(key))
 
 
 def shortest_key(int slot):
-    """For tests."""
+    """Returns the shortest key in a slot, for tests."""
     return <bytes> tag_of(slot)

@@ -292,7 +292,7 @@ cdef void _give_cached(char* block, size_t size) noexcept nogil:
 
 
 cdef void return_cached_blocks(int worker) noexcept nogil:
-    """For a thread that runs alone."""
+    """Returns a worker's cached blocks to their pages. The caller must run alone."""
     cdef int index
     for index in range(SIZES):
         while _caches[worker].counts[index]:
@@ -388,7 +388,7 @@ cdef Page* _new_page(size_t size) noexcept nogil:
 
 
 cdef void _free_page(Page* page) noexcept nogil:
-    """A system page may hold several of our pages; it is returned to the kernel with the last of them."""
+    """Frees a page. A system page may hold several of our pages; it is returned to the kernel with the last of them."""
     cdef Region* region = page.region
     cdef size_t number = (<char*> page - region.start) // PAGE_BYTES
     cdef size_t count = max(_system_page_bytes // PAGE_BYTES, <size_t> 1), first = number - number % count

@@ -487,7 +487,7 @@ cdef int _escape(Parser* parser) noexcept nogil:
 
 
 cdef int _brackets(Parser* parser) noexcept nogil:
-    """`[a-z]`, `[^a-z]`, `[[:alpha:]]`."""
+    """Parses a bracket expression: `[a-z]`, `[^a-z]`, `[[:alpha:]]`."""
     cdef const unsigned char* start
     cdef const unsigned char* name
     cdef bint is_not = _sees(parser, 0, c"^")
@@ -760,7 +760,10 @@ cdef bint regex_finds(Regex* regex, const char* text, size_t size) noexcept nogi
 
 
 def regex_matches(bytes pattern not None, bytes text not None, bint nocase=False):
-    """For Python. Raises ValueError with the reason if the pattern is invalid."""
+    """Whether a pattern matches anywhere in a text, for Python code.
+
+    Raises ValueError with the reason if the pattern is invalid.
+    """
     cdef Regex regex
     cdef const char* error = open_regex(&regex, pattern, len(pattern), nocase)
     cdef bint found = False

@@ -57,7 +57,7 @@ cdef Bucket* _new_bucket(Table* table, uint32_t capacity, uint32_t depth) noexce
 
 
 cdef inline uint64_t* _put(Bucket* bucket, uint64_t entry) noexcept nogil:
-    """The bucket must have spare capacity. Returns where it stands."""
+    """Inserts an entry into a bucket that has spare capacity. Returns where it stands."""
     cdef size_t at = home_index(entry, bucket.capacity)
     while bucket.entries[at]:
         at += 1

@@ -45,7 +45,10 @@ cdef uint64_t _identifier(const Type* type, int version) noexcept nogil:
 
 
 cdef int register_module_type(const Type* type, int oldest, int newest, Load load) except -1:
-    """`load` reads these versions of the layout. It gets the version as `code`, and starts after the identifier."""
+    """Registers a type that is a module's in Redis.
+
+    `load` reads these versions of the layout. It gets the version as `code`, and starts after the identifier.
+    """
     global _count
     assert _count < TYPES_MAX and len(type.name) == NAME_LETTERS
     _registered[_count] = Registered(_identifier(type, oldest), _identifier(type, newest), load)
@@ -93,7 +96,7 @@ cdef bint take_double(Input* data, double* number) noexcept nogil:
 
 
 cdef bint take_string(Input* data, Buffer* capacity, Text* text) noexcept nogil:
-    """`capacity` holds the string if it has to be decoded."""
+    """Reads a string item. `capacity` holds the string if it has to be decoded."""
     return _take_opcode(data, STRING_OPCODE, b"a module value with a missing string") and read_string(data, capacity, text)
 
 

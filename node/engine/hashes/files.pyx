@@ -197,7 +197,7 @@ cdef inline void _record_expiry(Loaded* value, int64_t expire_at_ms) noexcept no
 
 
 cdef bint _read_small(Elements* fields, Input* data, int code, const Limits* limits, Loaded* value) noexcept nogil:
-    """False if the hash is invalid or incomplete (see `data`), or too big for a record."""
+    """Loads a small hash. False if the hash is invalid or incomplete (see `data`), or too big for a record."""
     cdef Field field
     cdef Text name, text
     cdef uint32_t count = 0

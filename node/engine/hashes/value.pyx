@@ -234,7 +234,7 @@ cdef bint _set_big(
 
 
 cdef bint remove_field(Key* key, const char* name, size_t size) noexcept nogil:
-    """False if the field is missing. `name` may point into the hash."""
+    """Removes a field; False if it is missing. `name` may point into the hash."""
     cdef size_t position
     cdef const char* item
     cdef uint64_t hashed

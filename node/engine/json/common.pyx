@@ -79,7 +79,10 @@ cdef const char* _path_prefix(Request request, const Job* job) noexcept nogil:
 
 
 cdef int refuse(Request request, const Job* job, const char* wording, const char* found) noexcept nogil:
-    """In `wording`, % stands for the path as it was given, & for the same with its `$`, and # for `found`. NULL: replies null."""
+    """Replies with an error about a path.
+
+    In `wording`, % stands for the path as it was given, & for the same with its `$`, and # for `found`. NULL: replies null.
+    """
     cdef const char* text = <const char*> b"." if job.path_arg == ROOT else request.argv[job.path_arg]
     cdef size_t size = 1 if job.path_arg == ROOT else request.sizes[job.path_arg]
     if wording == NULL:

@@ -41,7 +41,7 @@ cdef int _order_of_strings(Item one, Item other, int64_t* steps_left) noexcept n
 
 
 cdef bint are_equal(Item one, Item other, bint is_strict, int64_t* steps_left) noexcept nogil:
-    """With `is_strict`, an integer never equals a float."""
+    """Whether two values are equal. With `is_strict`, an integer never equals a float."""
     cdef int kind = kind_of(one)
     cdef Children children, others
     cdef Item name, child, other_child = other
@@ -69,7 +69,7 @@ cdef bint are_equal(Item one, Item other, bint is_strict, int64_t* steps_left) n
 
 
 cdef bint is_less(Item one, Item other, int64_t* steps_left) noexcept nogil:
-    """Only two numbers or two strings have an order."""
+    """Whether one value is less than another. Only two numbers or two strings have an order."""
     if kind_of(one) & IS_NUMBER and kind_of(other) & IS_NUMBER:
         return _order_of_numbers(one, other) < 0
     return kind_of(one) == IS_STRING and kind_of(other) == IS_STRING and _order_of_strings(one, other, steps_left) < 0

@@ -29,7 +29,7 @@ cdef void open_big_at(Children* children, const Big* big, size_t position) noexc
 
 
 cdef void open_children_at(Children* children, Item container, size_t position) noexcept nogil:
-    """The next child is the one at `position`, which must exist."""
+    """Starts iterating at the child at `position`, which must exist."""
     if container.tag < ARRAY:
         open_big_at(children, big_in(container), position)
     else:
@@ -90,7 +90,7 @@ cdef int64_t find_member(Item container, Span name, Item* value) noexcept nogil:
 
 
 cdef void unindex_member(Big* big, Item name, size_t position) noexcept nogil:
-    """The object must have an index."""
+    """Removes a member from the object's index, which must exist."""
     cdef uint32_t mark
     cdef uint32_t at = _home(big, text_in(name), &mark)
     while big.index[at] != mark | (position + 1):

@@ -99,14 +99,14 @@ cdef void add_unsigned(Pile* out, uint64_t number) noexcept nogil:
 
 
 cdef void add_double(Pile* out, double number) noexcept nogil:
-    """`number` must be finite."""
+    """Appends a double, which must be finite."""
     cdef uint64_t word
     memcpy(&word, &number, 8)
     _add_word(out, DOUBLE, word, 8)
 
 
 cdef inline bint _add_decimal(Pile* out, bint is_negative, uint64_t digits, int64_t scale) noexcept nogil:
-    """False if the number is no DECIMAL."""
+    """Appends a number as a DECIMAL; False if it does not fit."""
     if not digits:
         scale = 1
     while scale > 1 and digits % 10 == 0:

@@ -34,7 +34,7 @@ cdef const char* END_IN_VALUE = b"EOF while parsing a value"
 
 
 cdef const char* _refuse(Parser* parser, const char* at, const char* why) noexcept nogil:
-    """`at` is the character that is wrong, or the end of the text."""
+    """Records a syntax error. `at` is the character that is wrong, or the end of the text."""
     parser.error, parser.error_end = why, at + (at < parser.end)
     return NULL
 
@@ -62,7 +62,7 @@ cdef const char* _read_hex(Parser* parser, const char* at, uint32_t* code) noexc
 
 
 cdef const char* _read_code_point(Parser* parser, const char* at) noexcept nogil:
-    """`at` is after the `u` of an escape."""
+    """Parses a Unicode escape. `at` is after the `u` of an escape."""
     cdef uint32_t code = 0, low = 0
     cdef unsigned char[4] text
     cdef int size, nth
@@ -109,7 +109,7 @@ cdef const char* _read_special(Parser* parser, const char* at, bint is_in_path) 
 
 
 cdef const char* read_string(Parser* parser, const char* at, char quote, bint is_in_path) noexcept nogil:
-    """`at` is after the opening quote."""
+    """Parses a string. `at` is after the opening quote."""
     cdef size_t head = begin_string(&parser.items)
     cdef const char* plain
     while at != NULL and (at == parser.end or at[0] != quote):

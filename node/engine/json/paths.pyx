@@ -80,7 +80,7 @@ cdef int _read_literal(Reader* reader, int kind) noexcept nogil:
 
 
 cdef bint _read_index(Reader* reader, int64_t* index) noexcept nogil:
-    """False if there is none; then `index` is unchanged."""
+    """Parses an index; False if there is none, and then `index` is unchanged."""
     cdef bint is_negative = _peek(reader) == c"-"
     cdef const char* at = reader.at + is_negative
     cdef int64_t number = 0
@@ -117,7 +117,7 @@ cdef int _read_selector(Reader* reader) noexcept nogil:
 
 
 cdef int _read_brackets(Reader* reader) noexcept nogil:
-    """`at` is after the opening one."""
+    """Parses the selectors after an opening bracket."""
     cdef int first = _read_selector(reader)
     cdef int last = first, following
     while last != NONE and _take(reader, b","):
@@ -276,7 +276,7 @@ cdef int _read_nested(Reader* reader, int nesting) noexcept nogil:
 
 
 cdef bint open_path(Path* path, const char* text, size_t size) noexcept nogil:
-    """False if the text is no path. Call `close_path` in either case."""
+    """Compiles a path; False if it is invalid. Call `close_path` in either case."""
     cdef Reader reader = Reader(path, text, text + size, 0)
     cdef const Node* node
     cdef int segment

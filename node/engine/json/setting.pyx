@@ -69,7 +69,7 @@ cdef void _add_empty(Pile* out, bint is_object) noexcept nogil:
 
 
 cdef int _plan_member(Request request, Job* job) noexcept nogil:
-    """For a path that matches nothing."""
+    """Plans a new member for a path that matches nothing."""
     cdef int kind
     if not job.path.is_static:
         return request.reply_error(b"Err wrong static path")
@@ -166,7 +166,7 @@ cdef int _set(Request request, Job* job) noexcept nogil:
 
 
 cdef void _propagate_without_skipped(Request request, const Triplet* triplets, int count) noexcept nogil:
-    """A replica has no limits, so it might carry out what was skipped here."""
+    """Propagates JSON.MSET without its skipped triplets. A replica has no limits, so it might carry out what was skipped here."""
     cdef int arg
     request.rewrite(1 + 3 * count)
     for arg in range(request.argc):
@@ -228,7 +228,7 @@ cdef void _make_base(Job* job, Item patch) noexcept nogil:
 
 
 cdef void _merge_into(Job* job, Item target, Route route, Item patch) noexcept nogil:
-    """`route` has room for the deepest position."""
+    """Applies a merge patch. `route` has room for the deepest position."""
     cdef Route deeper = Route(route.positions, route.depth + 1)
     cdef Children members
     cdef Item name, value, old
@@ -343,7 +343,7 @@ cdef void _remove_matches(Job* job) noexcept nogil:
 
 
 cdef int _del(Request request, Job* job) noexcept nogil:
-    """As in Redis, the key goes with the last child of its root."""
+    """Deletes the matches. As in Redis, the key goes with the last child of its root."""
     cdef int found = _select_all(request, job)
     cdef size_t nth
     if found != FOUND or not job.match_count:

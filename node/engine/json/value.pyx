@@ -121,7 +121,7 @@ cdef void replace_on(Key* key, Route route, const char* item, size_t size) noexc
 
 
 cdef void remove_member_on(Key* key, Route route) noexcept nogil:
-    """As in Redis, the object's last member takes its place."""
+    """Removes an object's member. As in Redis, the object's last member takes its place."""
     cdef size_t position = route.positions[route.depth - 1], last
     cdef Children children
     cdef Item container

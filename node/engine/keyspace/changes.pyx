@@ -13,7 +13,7 @@ from node.engine.core.table cimport hash_of
 
 
 cdef class Changes:
-    """One per node; empty between commands, and true while it is not.
+    """The pending changes to the keyspace. It is empty between commands, and true while it is not.
 
     `log` has the changes of Python code (`node.dataset.changes.Change`), of which `expired_logged` are not the
     running command's own. `expired` has the commands that are propagated for those, before the running command,

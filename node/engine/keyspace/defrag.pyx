@@ -99,7 +99,7 @@ cdef class DefragCycle:
         return True
 
     cdef void _step_in_value(self, const Table* table) noexcept:
-        """The key may have another value by now, or none."""
+        """Continues to defragment a big value. The key may have another value by now, or none."""
         cdef const char* record = NULL if table == NULL else find_hashed(table, self._hashed)
         cdef size_t hits = moves.hits
         cdef bint goes_on = record != NULL and _can_move_value(record)

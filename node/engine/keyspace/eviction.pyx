@@ -70,7 +70,10 @@ cdef class SlotSampler:
 
 
 cdef class KeyEvictor:
-    """`seed` decides all random choices. Keys of reserved slots are spared; `spared` counts those of the last call."""
+    """Chooses keys and evicts them.
+
+    `seed` decides all random choices. Keys of reserved slots are spared; `spared` counts those of the last call.
+    """
 
     cdef list _databases
     cdef ServerState _state
@@ -180,7 +183,7 @@ cdef class KeyEvictor:
         return slot
 
     cdef size_t _weight(self, Keyspace db, int slot) noexcept:
-        """A sample has all keys of a small slot, so such slots are equally likely."""
+        """Returns a slot's weight for sampling. A sample has all keys of a small slot, so such slots are equally likely."""
         cdef Table* table
         cdef size_t keys
         if self._volatile:
@@ -237,7 +240,7 @@ cdef class KeyEvictor:
         return count
 
     cdef int _draw_timed(self, Keyspace db, int slot, const char** records) noexcept:
-        """From the table if that finds any, which takes fewer accesses to memory than the index."""
+        """Samples keys with an expiry time. It tries the table first, which takes fewer memory accesses than the index."""
         cdef KeyExpiries expiries = db.expiries
         cdef size_t _
         cdef int number, count = 0

@@ -88,7 +88,7 @@ cdef inline size_t _heap_bytes(size_t capacity) noexcept nogil:
 
 
 cdef void _push(Heap* heap, uint64_t entry) noexcept nogil:
-    """The heap must have free capacity."""
+    """Pushes an entry onto a heap that has free capacity."""
     cdef size_t at = heap.size
     heap.size += 1
     while at and heap.entries[(at - 1) // 2] > entry:
@@ -175,7 +175,7 @@ cdef class KeyExpiries:
         return self._timed(key) != NULL
 
     def get(self, bytes key not None):
-        """None for a key without an expiry time."""
+        """Returns a key's expiry time, or None."""
         cdef const char* record = self._timed(key)
         return None if record == NULL else expiry_of(record)
 

@@ -39,7 +39,10 @@ cdef void _count_in(Table* table, size_t* tally) noexcept nogil:
 
 
 cdef class Slots:
-    """`slots[n]` is a handle of slot n's table, or None. `tables_bytes` is the memory of all tables, without their records."""
+    """The tables of a database, by slot.
+
+    `slots[n]` is a handle of slot n's table, or None. `tables_bytes` is the memory of all tables, without their records.
+    """
 
     def __cinit__(self):
         cdef int number

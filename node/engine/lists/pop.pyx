@@ -303,7 +303,10 @@ cdef void _rewrite_push(Request request, const Key* key, const Block* block) noe
 
 
 cdef void _move_block(Request request, Key* source, Key* target, Block* block) noexcept nogil:
-    """The keys are one struct if they are the same. The reply has the elements in their new order."""
+    """Moves a block of elements between lists.
+
+    The keys are one struct if they are the same. The reply has the elements in their new order.
+    """
     cdef int nth, at
     _copy_block(block, source.record)
     if source == target and block.count == list_length(source.record):

@@ -230,7 +230,7 @@ cdef bint add_member(Key* key, const Limits* limits, const Member* member) noexc
 
 
 cdef bint remove_member(Key* key, const Member* member) noexcept nogil:
-    """False if the member is missing."""
+    """Removes a member; False if it is missing."""
     cdef char[DIGITS_MAX] digits
     cdef Member spelled = member[0]
     cdef const char* item

@@ -45,7 +45,7 @@ cdef void empty_digest(Digest* digest) noexcept nogil:
 
 
 cdef inline size_t _precedes(const Centroid* one, const Centroid* other) noexcept nogil:
-    """1 or 0, without a branch. Equal means go by weight."""
+    """Returns 1 if one centroid sorts before the other, else 0, without a branch. Equal means go by weight."""
     return (one.mean < other.mean) | ((one.mean <= other.mean) & (one.weight < other.weight))
 
 
@@ -154,7 +154,7 @@ cdef const Point* _summary(Digest* digest) noexcept nogil:
 
 
 cdef void add_digest(Digest* digest, Digest* other) noexcept nogil:
-    """`other` is not `digest`."""
+    """Merges `other`, which must be a different digest, into `digest`."""
     cdef size_t at
     if not other.count:
         return

@@ -167,7 +167,7 @@ cdef inline bint _add_weighted(int64_t* total, int64_t value, int64_t weight) no
 
 
 cdef bint _merge(CountMin* target, const Source* sources, int count, uint32_t* merged) noexcept nogil:
-    """False if a sum is out of range. The target may be a source, so the sums go to `merged` first."""
+    """Merges sketches; False if a sum is out of range. The target may be a source, so the sums go to `merged` first."""
     cdef int64_t total
     cdef size_t index
     cdef int at

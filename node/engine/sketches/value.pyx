@@ -68,7 +68,7 @@ cdef bint is_valid_bloom(uint64_t layers, uint64_t options, uint64_t growth) noe
 
 
 cdef bint is_valid_layer(const Layer* layer, uint64_t size) noexcept nogil:
-    """`size` is the length of its bits in bytes."""
+    """Validates a layer of a Bloom filter. `size` is the length of its bits in bytes."""
     return (
         layer.capacity > 0 and not layer.capacity >> CAPACITY_BITS
         and 1 <= layer.probes <= PROBES_MAX and 0 < layer.rate < 1 and layer.bits > 0 and (layer.bits - 1) // 8 + 1 == size
@@ -84,7 +84,7 @@ cdef Bloom* new_bloom(uint64_t items, uint64_t options, uint64_t growth) noexcep
 
 
 cdef void add_layer(Bloom* bloom, const Layer* layer, const char* bits) noexcept nogil:
-    """`bits` is NULL for an empty layer."""
+    """Adds a layer to a Bloom filter. `bits` is NULL for an empty layer."""
     cdef size_t count = layer_count(bloom)
     (<Layer*> resize_part(&bloom.base, LAYERS, (count + 1) * sizeof(Layer)))[count] = layer[0]
     add_part(&bloom.base, bits, (layer.bits + 7) // 8)
@@ -112,7 +112,7 @@ cdef Cuckoo* new_cuckoo(const Cuckoo* shape) noexcept nogil:
 
 
 cdef TopK* new_top_k(const TopK* shape, const char* cells) noexcept nogil:
-    """With an empty heap. `cells` is NULL for zeros."""
+    """Creates a top-k with an empty heap. `cells` is NULL for zeros."""
     cdef TopK* top = <TopK*> _shaped(&top_k_type, shape, sizeof(TopK))
     cdef size_t at
     add_part(&top.base, cells, top.width * top.depth * sizeof(Cell))

@@ -44,7 +44,7 @@ cdef BigString* string_of(Buffer* buffer) noexcept nogil:
 
 
 cdef Blob* blob_of(BigString* string) noexcept nogil:
-    """For whoever wants to refer to the string's present bytes."""
+    """Returns a blob through which others can refer to the string's current bytes."""
     if string.blob == NULL:
         string.blob = new_blob(string.start, string.capacity)
         mark_blob(string.blob, True)

@@ -41,7 +41,7 @@ cdef struct Step:
 
 
 cdef bint _read_options(Request request, Step* step) noexcept nogil:
-    """False if the request is refused. The increment is the only number parsed here."""
+    """Parses the options; False if the request is refused. The increment is the only number parsed here."""
     cdef int arg = 2, ttl
     cdef int* position
     step.more = step.lowest = step.highest = step.amount = 0

@@ -17,7 +17,7 @@ cdef (const char*)[COUNT_ALL + 1] _NAMES = [
 
 
 cdef int aggregator_named(const char* name, size_t size) noexcept nogil:
-    """0 if there is none."""
+    """Looks up an aggregator by name; 0 if there is none."""
     cdef int aggregator = COUNT_ALL
     while aggregator and (strlen(_NAMES[aggregator]) != size or strncasecmp(_NAMES[aggregator], name, size)):
         aggregator -= 1
@@ -29,7 +29,7 @@ cdef const char* aggregator_name(int aggregator) noexcept nogil:
 
 
 cdef int64_t bucket_start(Grid grid, int64_t time) noexcept nogil:
-    """Of the bucket that has this time. That of the first bucket may be negative."""
+    """Returns the start of the bucket that contains this time. That of the first bucket may be negative."""
     cdef int64_t offset = (time - grid.alignment) % grid.duration
     return time - (offset + grid.duration if offset < 0 else offset)
 
@@ -68,7 +68,7 @@ cdef void _weigh(Bucket* bucket, const Sample* samples, size_t count) noexcept n
 
 
 cdef void add_samples(Bucket* bucket, const Sample* samples, size_t count, bint weighs) noexcept nogil:
-    """`weighs`: for TWA."""
+    """Adds samples to a bucket; `weighs` is for TWA."""
     cdef size_t at, first = 0, end = count, numbers = 0
     while first < end and isnan(samples[first].value):
         first += 1
@@ -132,7 +132,10 @@ cdef double _variance(const Bucket* bucket, bint of_sample) noexcept nogil:
 
 
 cdef double aggregate(const Bucket* bucket, int aggregator, Sample following, int64_t edge) noexcept nogil:
-    """For TWA, the bucket is left at `edge`, and `following` is the next sample; its time may be NO_TIME."""
+    """Returns a bucket's aggregated value.
+
+    For TWA, the bucket is left at `edge`, and `following` is the next sample; its time may be NO_TIME.
+    """
     if aggregator == TWA:
         return _weighted_mean(bucket, following, edge)
     if aggregator == SUM:

@@ -76,7 +76,7 @@ cdef Chunk* new_chunk(Sample first, size_t size, bint is_plain) noexcept nogil:
 
 
 cdef bint _make_room(Chunk** chunk, size_t bits) noexcept nogil:
-    """False if the chunk is full."""
+    """Grows a chunk for more bits; False if it is full."""
     cdef size_t needed = (chunk[0].bits + bits + 7) // 8, before = chunk[0].capacity
     if needed > chunk[0].size:
         return False
@@ -94,7 +94,7 @@ cdef inline uint64_t _word_at(const uint8_t* stream, size_t bit) noexcept nogil:
 
 
 cdef void _put(Chunk* chunk, uint64_t number, int width) noexcept nogil:
-    """`number` has no bits above its width."""
+    """Appends a number, which has no bits above `width`."""
     cdef uint8_t* at = stream_of(chunk) + (chunk.bits >> 3)
     cdef int shift = chunk.bits & 7
     cdef uint64_t word = at[0] | number << shift

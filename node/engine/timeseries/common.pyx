@@ -151,7 +151,7 @@ cdef bint parse_range(Request request, int arg, int end, Range* wanted) noexcept
 
 
 cdef bint has_too_many_empty(Request request, const Range* wanted) noexcept nogil:
-    """If so, the request is refused."""
+    """Refuses the request if it has too many empty buckets, and returns whether it did."""
     if wanted.empty_count > EMPTY_BUCKETS_MAX:
         request.reply_error(b"ERR TSDB: more than 1000000 empty buckets; use a shorter range, longer buckets or COUNT")
     return wanted.empty_count > EMPTY_BUCKETS_MAX
@@ -161,7 +161,7 @@ cdef bint has_too_many_empty(Request request, const Range* wanted) noexcept nogi
 
 
 cdef void reply_text(Request request, const char* text) noexcept nogil:
-    """`text` is encoded already."""
+    """Replies with text that is already encoded."""
     request.reply(text, strlen(text))
 
 
@@ -218,7 +218,7 @@ cdef int _write_digits(char* text, const char* number, int size) noexcept nogil:
 
 
 cdef int _write_value(char* text, double value) noexcept nogil:
-    """As Redis writes a sample in RESP2: `20.5`, `1E-1`, `1E21`, `NaN`. Returns the length."""
+    """Formats a sample as Redis does in RESP2: `20.5`, `1E-1`, `1E21`, `NaN`. Returns the length."""
     cdef char[DOUBLE_BYTES_MAX] number
     cdef int size
     if isnan(value):

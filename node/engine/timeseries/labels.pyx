@@ -102,7 +102,7 @@ cdef Name label_value(const Label* label) noexcept nogil:
 
 
 cdef size_t label_bytes(const Label* label) noexcept nogil:
-    """As if no other series shared its text."""
+    """Returns a label's memory, as if no other series shared its text."""
     return sizeof(Label) + record_bytes(label.pair.record)
 
 

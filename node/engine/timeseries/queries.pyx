@@ -95,7 +95,7 @@ cdef void _add_value(Filter* filter, Name value) noexcept nogil:
 
 
 cdef bint _parse_filter(Request request, Name text, Filter* filter) noexcept nogil:
-    """`label=value`, `label=(value,…)` or `label=`, or the same with `!=`. If it succeeds, `values` must be closed."""
+    """Parses `label=value`, `label=(value,…)` or `label=`, or the same with `!=`. If it succeeds, `values` must be closed."""
     cdef const char* at = <const char*> memchr(text.start, c"=", text.size)
     cdef const char* end = text.start + text.size
     cdef const char* comma
@@ -250,7 +250,7 @@ cdef void _take_deferred(Request request, const Filter* filters, int count, Rang
 
 
 cdef int _parse_reducer(Request request, const Range* wanted) noexcept nogil:
-    """0 if the request is refused."""
+    """Parses the reducer; 0 if the request is refused."""
     cdef int reducer = aggregator_named(request.argv[REDUCER_AT], request.sizes[REDUCER_AT])
     if not reducer or reducer == TWA:
         return request.reply_error(b"ERR TSDB: Invalid reducer type")

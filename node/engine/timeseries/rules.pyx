@@ -222,7 +222,7 @@ cdef bint stays_in_buckets(const Series* series, int64_t time) noexcept nogil:
 
 
 cdef void _advance(Request request, const Series* series, Rule* rule, Sample sample) noexcept nogil:
-    """For a sample after all others, and not before the open bucket."""
+    """Feeds a rule a sample that follows all others and is not before the open bucket."""
     cdef int64_t start = _start_for(rule, sample.time)
     cdef bint is_number = not isnan(sample.value), ends_gap = is_number and _ends_gap(rule)
     cdef Series* target
@@ -240,7 +240,7 @@ cdef void _advance(Request request, const Series* series, Rule* rule, Sample sam
 
 
 cdef void compact_added(Request request, Series* series, Sample sample, bint is_last) noexcept nogil:
-    """`is_last`: the sample was appended, and did not replace another."""
+    """Applies the compaction rules to a new sample. `is_last`: the sample was appended, and did not replace another."""
     cdef Rule* rule
     cdef size_t at
     for at in range(series.rule_count):

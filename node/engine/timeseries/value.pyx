@@ -125,7 +125,7 @@ cdef void _stored(const char* record) noexcept nogil:
 
 
 cdef Sample last_sample(const Series* series) noexcept nogil:
-    """Its time is NO_TIME if the series is empty."""
+    """Returns the newest sample. Its time is NO_TIME if the series is empty."""
     if not series.chunk_count:
         return Sample(NO_TIME, 0)
     cdef const Chunk* chunk = series.chunks[series.chunk_count - 1]
@@ -205,7 +205,7 @@ cdef size_t _sample_from(const Sample* samples, size_t count, int64_t time) noex
 
 
 cdef bint _resolve(double* stored, double value, int policy) noexcept nogil:
-    """False if the policy refuses the duplicate."""
+    """Applies the duplicate policy; False if it refuses the value."""
     if policy <= BLOCK or (policy >= KEEP_MIN and (isnan(stored[0]) != 0) != (isnan(value) != 0)):
         return False
     if policy == KEEP_SUM:
@@ -249,7 +249,7 @@ cdef void put_late(Series* series, Late* late, size_t count, int policy) noexcep
 
 
 cdef bint put_sample(Series* series, Sample sample, int policy) noexcept nogil:
-    """False if there is a sample with that time, and `policy` refuses another."""
+    """Stores a sample. False if there is a sample with that time, and `policy` refuses another."""
     cdef Late late = Late(series, sample, 0, False, False)
     if sample.time <= last_sample(series).time:
         put_late(series, &late, 1, policy)

@@ -30,9 +30,11 @@ cdef void _wait_for_writer() noexcept nogil:
 
 
 cdef class AofBuffer(Sink):
-    """A position in the log is a number of runs of commands that were `fed`. `written_fed` is the one up to which
-    they are in the file, and `written_offset` the matching offset of the replication `stream`. The writer keeps
-    the other public attributes up to date, and has the methods for all that is unusual.
+    """Buffers commands for the append-only file.
+
+    A position in the log is a number of runs of commands that were `fed`. `written_fed` is the one up to which they are in the
+    file, and `written_offset` the matching offset of the replication `stream`. The writer keeps the other public attributes up to
+    date, and has the methods for all that is unusual.
     """
 
     def __init__(self, Clock clock not None, Sink stream not None):
@@ -148,5 +150,5 @@ cdef class AofBuffer(Sink):
 
     @property
     def shared_bytes(self):
-        """Those of them that are not copies: see node.engine.core.blob."""
+        """The unwritten bytes that are shared rather than copied: see node.engine.core.blob."""
         return self._unwritten.shared_bytes

@@ -49,14 +49,16 @@ cdef class Forwarded(Place):
 
 
 cdef class Link(Client):
-    """`origin` is the client that it works for. `on_push` gets each frame that answers no request.
+    """A connection to a node, for the requests of one client.
+
+    `origin` is the client that it works for. `on_push` gets each frame that answers no request.
 
     `on_long_reply` gets the size of a long bulk string before it is buffered, and may close the link.
     `refusal` is the error if the other node has refused the link, and so has run none of its requests.
     """
 
     def connect(self, Connections loop not None, int fd, socket, Client origin not None):
-        """`socket` is as for `Connections.attach`. Raises OSError."""
+        """Attaches the link to a socket. `socket` is as for `Connections.attach`. Raises OSError."""
         self.is_link, self.has_state, self.origin = True, True, origin
         loop.attach(self, fd, socket)
 
@@ -81,7 +83,7 @@ cdef class Link(Client):
             share_output(self.open_output(), sent.request.start, sent.request.size, sent.blob)
 
     def ask(self, bytes requests not None, int reply_count, callback not None):
-        """`callback` gets the list of replies, or None if the link is lost first. The link must be connected."""
+        """Sends requests. `callback` gets the list of replies, or None if the link is lost first. The link must be connected."""
         cdef Sent* sent = new_sent()
         sent.reply_count = reply_count
         enqueue(&self._sent, sent)
@@ -138,7 +140,10 @@ cdef class Link(Client):
         return self._frames.size
 
     cdef bint _must_pause(self) noexcept nogil:
-        """A pause must end once the client reads. So a reply waits for earlier ones only if they cannot depend on it."""
+        """Whether the link must stop reading replies.
+
+        A pause must end once the client reads. So a reply waits for earlier ones only if they cannot depend on it.
+        """
         cdef void* order = <void*> self.origin.proxy
         if self.closing or not has_items(&self._sent) or self.origin.proxy is None:
             return False
@@ -160,7 +165,7 @@ cdef class Link(Client):
         return self._set_paused(True)
 
     def try_resume(self):
-        """For a paused link whose client has been flushed; returns whether the pause has ended."""
+        """Resumes a paused link, if possible, after its client was flushed; returns whether it did."""
         if not self._must_pause():
             self._set_paused(False)
         return not self._is_paused

@@ -80,6 +80,6 @@ cdef void fill(ReplyBatch* place, const char* reply, size_t size) noexcept nogil
 
 
 cdef void abandon(ReplyBatch* place) noexcept nogil:
-    """For a place whose client has gone, or is being freed."""
+    """Gives up a place whose client has gone or is being freed."""
     drop_interests(&place.clients.interests)
     fill(place, b"", 0)

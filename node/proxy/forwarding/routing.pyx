@@ -137,7 +137,7 @@ cdef class Routing(ReplyOrder):
     cdef public bint is_stale
     cdef readonly uint64_t tracked_requests  # whose replies the client may have cached
     cdef public bint has_hung_up  # the event loop has seen the end of the client's input
-    cdef public object watch  # a `Watch` of node.proxy.sessions.transactions, until its links know that it has ended
+    cdef public object watch  # a `WatchedKeys` of node.proxy.sessions.transactions, until its links know that it has ended
     cdef public bint is_in_rounds
 
     def __init__(self, client, clients, Owners owners not None, WrittenSlots written not None, requests):
@@ -260,7 +260,7 @@ cdef class Routing(ReplyOrder):
         return self.pool.link_for(self._owners, slot)
 
     cdef int _send(self, Sent* sent, int slot, PyObject* link) except -1 nogil:
-        """The caller has counted it among those `on_links`."""
+        """Sends a request on a link. The caller has counted it among those `on_links`."""
         sent.slot, sent.number, self._version = slot, self.sent_count, self._owners.version
         self.sent_count += 1
         self.sent_bytes += sent.request.size
@@ -392,7 +392,9 @@ cdef inline bint _is_write(Call call) noexcept nogil:
 
 
 cdef inline int _slot_of(Call call) noexcept nogil:
-    """After `locate_keys`. Scripts without keys all run at one primary, as a single server has one cache of scripts.
+    """Returns the slot to route a request by, after `locate_keys`.
+
+    Scripts without keys all run at one primary, as a single server has one cache of scripts.
 
     So does a write that is too malformed to have keys, which a replica would answer with READONLY.
     """

@@ -190,7 +190,7 @@ cdef class Part:
         return end
 
     cpdef bytes encode(self, bytes prefix):
-        """Its requests, after `prefix`."""
+        """Encodes the part's requests after `prefix`."""
         cdef Buffer encoded = Buffer(NULL, 0, 0)
         cdef size_t number, first, end = 0
         if prefix:

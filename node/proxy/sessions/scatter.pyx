@@ -38,7 +38,10 @@ cdef bytes _FOREIGN_OWNER = (
 
 @cython.final
 cdef class Scatter:
-    """`command` and `transaction` are work for a `RoundRunner`. Their steps raise PartFailedError with the client's reply."""
+    """Sends the parts of a request to their owners.
+
+    `command` and `transaction` are work for a `RoundRunner`. Their steps raise PartFailedError with the client's reply.
+    """
 
     cdef object _session, _requests, _retry_budget
     cdef Pieces _pieces
@@ -164,7 +167,7 @@ cdef class Scatter:
                 return
 
     async def _run_by_key(self, Part whole):
-        """For keys on both ends of a migration."""
+        """Runs a part key by key, because its keys are on both ends of a migration."""
         for part in whole.by_key():
             part.answer(*checked([await self._session.deliver(SlotRequest(part.slot, part.encode(b""), self._is_write))]), False)
             self._has_run = True

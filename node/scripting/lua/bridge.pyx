@@ -75,7 +75,7 @@ cdef class Commands:
 
 
 cdef class Bridge:
-    """One per Lua state.
+    """Connects one Lua state to the node.
 
     `failure` is an exception that Python raised in a call from Lua. It aborts the script, and the script's
     caller raises it again.

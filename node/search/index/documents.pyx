@@ -101,7 +101,7 @@ cdef class Documents:
         return self.of_key(key_of(record), key_bytes(record), hash_of(key_of(record), key_bytes(record)))
 
     def keys_in(self, bytes slots not None, uint32_t start, uint32_t count):
-        """Those of `count` numbers, in the slots whose byte is not 0; None after the last number."""
+        """Returns the keys of `count` document numbers in the slots whose byte is not 0; None after the last number."""
         cdef uint32_t doc
         if start >= self.end:
             return None
@@ -145,7 +145,7 @@ cdef class Documents:
         return done == STEP_DOCUMENTS
 
     def close_some(self):
-        """False when nothing is left to free."""
+        """Frees some of the memory; False when nothing is left."""
         return _close_some(self)
 
 
@@ -210,7 +210,7 @@ cdef inline bytes _key(const Document* document):
 @cython.final
 @cython.no_gc
 cdef class View:
-    """`slots` and `excluded` are those of `node.fanout.query.KeyScope`."""
+    """The documents that a query sees. `slots` and `excluded` are those of `node.fanout.query.KeyScope`."""
 
     def __cinit__(self, Documents documents not None, int64_t now_ms, bytes slots, excluded):
         cdef uint32_t doc
@@ -259,7 +259,7 @@ cdef class View:
 
     @property
     def end(self):
-        """The numbers of its documents are lower."""
+        """The exclusive upper bound of its document numbers."""
         return self.documents.end
 
     def sees_all_entries(self):
@@ -292,14 +292,14 @@ cdef class View:
         return [_key(&self.documents.all[<uint32_t> doc]) for doc in docs]
 
     def keys_marked(self, Hits hits not None, char mark):
-        """Those whose slot has this byte."""
+        """Returns the keys of the hits whose slot has this mark."""
         cdef size_t at
         cdef const Document* all = self.documents.all
         cdef const char* slots = self.slots
         return [_key(&all[hits.items[at].doc]) for at in range(hits.count) if slots[all[hits.items[at].doc].slot] == mark]
 
     def removed(self, list docs not None):
-        """Those whose keys are no longer in the index."""
+        """Returns the documents whose keys are no longer in the index."""
         if self.version == self.documents.version:
             return []
         return [doc for doc in docs if self.documents.current(doc) == NO_DOC]

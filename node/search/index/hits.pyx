@@ -39,7 +39,7 @@ cdef class Hits:
         return [self.items[at].doc for at in range(self.count)]
 
     def scores(self, list docs not None):
-        """None for a document that is not in the list."""
+        """Returns each document's score, or None if it is not in the list."""
         cdef size_t at = 0
         cdef uint32_t doc, last = 0
         cdef list scores = []
@@ -63,7 +63,7 @@ cdef class Hits:
         return part
 
     def extend(self, Hits other not None):
-        """The list is unsorted until `settle` is called."""
+        """Appends other hits. The list is unsorted until `settle` is called."""
         if other.count:
             memcpy(reserve_hits(self, other.count), other.items, other.count * sizeof(Hit))
             self.count += other.count
@@ -87,7 +87,7 @@ cdef class Hits:
         return self
 
     def scale(self, double factor):
-        """With 0, even an infinite score becomes 0."""
+        """Multiplies all scores. With 0, even an infinite score becomes 0."""
         cdef size_t at
         for at in range(self.count):
             self.items[at].score = self.items[at].score * factor if factor else 0

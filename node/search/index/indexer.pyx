@@ -75,7 +75,7 @@ cdef class Column:
         close(&self.values)
 
     cdef int read(self, const char* record, int64_t now_ms) except -1:
-        """Raises CommandError, like the methods below."""
+        """Reads the field's values from a record. Raises CommandError, like the methods below."""
         cdef Py_ssize_t at
         cdef const Found* found
         cdef Py_ssize_t count = self.source.find(record, now_ms, &found)
@@ -157,7 +157,9 @@ cdef class Column:
 
 @cython.final
 cdef class Indexer:
-    """`rules` decide about a key as a whole (`rules.Rules`). `missing` has the names of fields as its terms.
+    """Updates the index entries of a key.
+
+    `rules` decide about a key as a whole (`rules.IndexRules`). `missing` has the names of fields as its terms.
 
     `field_expiries` has the keys that must be indexed again when one of their fields expires.
     """
@@ -233,7 +235,7 @@ cdef class Indexer:
         self.indexing_ns += now_ns() - start_ns
 
     cdef bint _read(self, bytes key, const char* record, float* score, int* language) except -1:
-        """False if the key is not to be indexed."""
+        """Reads a key's fields; False if it is not to be indexed."""
         cdef Column column = None
         cdef int64_t now_ms = peek_int64(&self._clock.now_ms)
         try:
@@ -367,7 +369,7 @@ cdef Span _trimmed(const char* start, const char* end) noexcept:
 
 
 cdef double _cell_in(Span text) except -1:
-    """Of a longitude and a latitude, with a comma or a space between them."""
+    """Returns the geohash of a longitude and a latitude, separated by a comma or a space."""
     cdef Span whole = _trimmed(text.start, text.start + text.size), first, second
     cdef const char* gap = <const char*> memchr(whole.start, c",", whole.size)
     cdef Location location

@@ -60,7 +60,7 @@ cdef Hits _candidates(View view, uint32_t low, uint32_t high, Hits among, double
 
 @cython.final
 cdef class Everything(Matches):
-    """With frequencies of 1."""
+    """Matches all documents, with frequencies of 1."""
 
     cdef View _view
 
@@ -179,7 +179,7 @@ cdef class Complement(Matches):
 
 @cython.final
 cdef class Union(Matches):
-    """A score is the sum of those of its children, unless it `takes_highest`."""
+    """Matches what any of its children matches. A score is the sum of those of its children, unless it `takes_highest`."""
 
     cdef list _children
     cdef bint _takes_highest

@@ -64,7 +64,7 @@ cdef class Numbers:
         return ranking_bytes(&self._order) + RECORD_BYTES * self._order.count + self._first.capacity
 
     cdef void begin(self, uint32_t doc, bint is_null) noexcept:
-        """For each new document, before its values are added."""
+        """Registers a new document, before its values are added."""
         cdef double missing = copysign(NAN, 1)
         while self._first.size <= doc * sizeof(double):
             append(&self._first, &missing, sizeof(missing))
@@ -115,7 +115,7 @@ cdef class Numbers:
         return values
 
     def for_sorting(self, Hits among not None):
-        """With their first values as scores. A null is the lowest."""
+        """Returns the hits with their first values as scores. A null is the lowest."""
         cdef size_t at
         cdef Hits hits = Hits()
         cdef double value
@@ -145,7 +145,7 @@ cdef class Numbers:
         return following
 
     def close_some(self):
-        """False when nothing is left to free."""
+        """Frees some of the memory; False when nothing is left."""
         return _close_some(self)
 
 

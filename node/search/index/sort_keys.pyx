@@ -49,7 +49,7 @@ cdef class SortKeys:
         return end if end < count else 0
 
     def close_some(self):
-        """False when nothing is left to free."""
+        """Frees some of the memory; False when nothing is left."""
         return _close_some(self)
 
 

@@ -405,7 +405,7 @@ cdef class Terms:
         return stemmed, following
 
     def close_some(self):
-        """False when nothing is left to free."""
+        """Frees some of the memory; False when nothing is left."""
         return _close_some(self)
 
 

@@ -104,5 +104,5 @@ cdef int distance_within(str one, str other, int limit) noexcept:
 
 
 def distance_between(bytes one not None, bytes other not None, int limit):
-    """In characters; `limit` + 1 if it is more. `limit` is at most 4."""
+    """Returns the edit distance in characters, or `limit` + 1 if it is greater. `limit` is at most 4."""
     return distance_within(one.decode("utf-8", "surrogateescape"), other.decode("utf-8", "surrogateescape"), limit)

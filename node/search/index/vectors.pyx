@@ -111,7 +111,7 @@ cdef float _length_of(const Graph* graph, const char* vector) noexcept:
 @cython.final
 @cython.no_gc
 cdef class Vectors:
-    """`options` are `schema.VectorOptions`."""
+    """The index of a VECTOR field. `options` are `schema.VectorOptions`."""
 
     def __cinit__(self, Documents documents not None, options):
         self._documents, self._unclaimed = documents, {}
@@ -138,7 +138,7 @@ cdef class Vectors:
         return graph_bytes(&self.graph) + self._first.capacity + self.graph.count * 2 * sizeof(Owner)
 
     def close_some(self):
-        """False when nothing is left to free."""
+        """Frees some of the memory; False when nothing is left."""
         return _close_some(&self.graph)
 
     # Writing
@@ -225,7 +225,9 @@ cdef class Vectors:
         return self._scratch.start[:self.graph.vector_bytes]
 
     def measure(self, View view not None, Hits among, size_t start, size_t size, bytes vector not None, size_t count, double radius):
-        """Of `size` documents, at least the `count` nearest within the radius, and any as near as the last of them.
+        """Searches by brute force.
+
+        Of `size` documents, at least the `count` nearest within the radius, and any as near as the last of them.
 
         `among` None: all in the view, by their numbers. The distance of several vectors is the least.
         """
@@ -305,7 +307,10 @@ cdef class Vectors:
             close(&out)
 
     def load(self, bytes piece not None):
-        """The graph is used once its last piece has come. Raises ValueError, and then forgets all pieces."""
+        """Loads a piece of a saved graph.
+
+        The graph is used once its last piece has come. Raises ValueError, and then forgets all pieces.
+        """
         cdef Graph* draft = &self._draft
         cdef Input data = Input(piece, <const char*> piece + len(piece))
         cdef Head head
@@ -421,7 +426,7 @@ cdef bint _close_some(Graph* graph) noexcept:
 
 
 cdef bint _read(Input* data, void* to, size_t size) noexcept:
-    """With NULL it skips."""
+    """Reads bytes, or skips them if `to` is NULL."""
     if <size_t> (data.end - data.at) < size:
         return False
     if to != NULL:
@@ -463,7 +468,7 @@ cdef bint _load_nodes(Graph* graph, const Head* head, Input* data) noexcept:
 
 
 cdef bint _settle_links(const Graph* graph) noexcept:
-    """False unless each link leads to another node of its layer, and only once."""
+    """Validates the links of a loaded graph. False unless each link leads to another node of its layer, and only once."""
     cdef uint64_t* marks = <uint64_t*> memset(allocate(graph.count * sizeof(uint64_t)), 0, graph.count * sizeof(uint64_t))
     cdef uint64_t mark = 0
     cdef uint32_t position, count, at, link

@@ -27,7 +27,10 @@ cdef enum:
 
 @cython.final
 cdef class Page:
-    """`returned` has what to read, and its name in the reply; None: everything. The methods raise CommandError."""
+    """Loads and encodes the rows of a reply.
+
+    `returned` has what to read, and its name in the reply; None: everything. The methods raise CommandError.
+    """
 
     cdef object _budget, _highlighter
     cdef list _returned

@@ -31,7 +31,10 @@ cdef struct Row:
 @cython.final
 @cython.no_gc
 cdef class TopRows:
-    """`sign` is -1 for a descending order. After adding, call `settle_some` until it returns False."""
+    """Keeps the first rows of a stream of matches.
+
+    `sign` is -1 for a descending order. After adding, call `settle_some` until it returns False.
+    """
 
     cdef View _view
     cdef SortKeys _sort_keys  # has the texts; None: the rows own them
