@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -19,7 +20,7 @@ from ctl.execute.local.processes import Process
 def cluster(tmp_path: Path, free_run: Any, monkeypatch: pytest.MonkeyPatch) -> LocalCluster:
     """One node that was never started; what would be started is only recorded."""
     port = free_run(2)
-    monkeypatch.setattr(local, "spawn", lambda *_: Process(1, "birth"))
+    monkeypatch.setattr(local, "spawn", lambda *_: nullcontext(Process(1, "birth")))
     directives = (("maxmemory", "9mb"), ("requirepass", "pw"), ("save", "60 1"), ("save", "9 9"))
     return local.prepare(tmp_path / "c", "127.0.0.1", [port], ("server",), directives, Credentials())
 
