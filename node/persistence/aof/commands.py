@@ -16,7 +16,6 @@ import hiredis
 
 from node.dataset.database import Database, Partition, Value
 from node.dataset.downgrade import known_to_older
-from node.dataset.key_commands import ITEMS_PER_COMMAND, KeyCommands
 from node.engine.arrays.object import Array
 from node.engine.files.module_values import ModuleValue
 from node.engine.hashes.object import Hash
@@ -24,6 +23,7 @@ from node.engine.keyspace.key_expiry import KeyExpiries
 from node.engine.streams.object import Group, Producers, Stream, format_id
 from node.formats.rdb.primitives import RdbDialect
 from node.formats.rdb.value import dump_payload
+from node.persistence.aof.key_commands import ITEMS_PER_COMMAND, KeyCommands
 
 _PIECE_BYTES = 64 * 1024
 
