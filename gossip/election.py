@@ -224,13 +224,13 @@ class Candidate:
         self._attempt: ElectionAttempt | None = None
         self._last_request = (0, "")  # the latest election: its epoch, and the id of the primary to replace
         self._last_request_ms = 0
-        self._hindrance = ""
+        self._logged_reason = ""
         self._logged_ms = 0
 
     def reset(self) -> None:
         """Forget the current attempt; the next one need not wait for it."""
         self._attempt = None
-        self._hindrance = ""
+        self._logged_reason = ""
         self._ctx.timers.cancel(TimedTask.ELECTION)
 
     def voted(self, voter: Member, header: Header) -> None:
@@ -570,9 +570,9 @@ class Candidate:
     def _hindered(self, why: str) -> None:
         """Log why the failover is stalled, once it takes long; repeats a reason only after RELOG_MS."""
         ctx = self._ctx
-        if why == self._hindrance and ctx.now_ms - self._logged_ms < RELOG_MS:
+        if why == self._logged_reason and ctx.now_ms - self._logged_ms < RELOG_MS:
             return
-        self._hindrance = why
+        self._logged_reason = why
         primary = ctx.me.primary
         quiet_ms = ctx.settings.node_timeout_ms + QUIET_MS
         if primary is not None and primary.failed and ctx.now_ms - primary.failed_ms < quiet_ms:

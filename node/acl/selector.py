@@ -28,7 +28,7 @@ class DenialReason(IntEnum):
     TLS_CERT = 5
 
 
-Hindrance = tuple[DenialReason, int]
+SelectorDenial = tuple[DenialReason, int]
 """The reason, and the index of the denied argument (0 for the command)."""
 
 _PREFIXES = {Access.ALL: b"~", Access.READ: b"%R~", Access.WRITE: b"%W~"}
@@ -75,7 +75,7 @@ class Selector:
 
     # Checks
 
-    def hindrance(self, request: AclRequest) -> Hindrance | None:
+    def denial(self, request: AclRequest) -> SelectorDenial | None:
         """Why this selector denies a request; None if it allows it."""
         if self.databases is not None:
             for at, number in request.databases:

@@ -243,7 +243,7 @@ class Acl(Logins):
         request = _request(client, command, argv)
         worst = (DenialReason.DATABASE, 0)
         for selector in user.selectors:
-            found = selector.hindrance(request)
+            found = selector.denial(request)
             if found is None:
                 return None
             worst = max(worst, found)

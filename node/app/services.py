@@ -156,7 +156,10 @@ class Services:
             busy_text=self.scripting.runs.busy_text,
             route=self.cluster.router.route if self.cluster else None,
             moved=self.cluster.router.moved if self.cluster else [],
-            holds=[*([self.migrations.slot_pause] if self.migrations else []), self.moving.flight.hindrance],
+            holds=[
+                *([self.migrations.slot_pause] if self.migrations else []),
+                self.moving.flight.block_reason,
+            ],
             reservations=self.reservations,
             primary=lambda: self.replication.follower.primary,
             relieve_memory=self.eviction.relieve,

@@ -63,7 +63,7 @@ class KeysInFlight:
             self._clients.end_block(client)
             client.resume()
 
-    def hindrance(
+    def block_reason(
         self, client: Client, command: Command, argv: list[bytes], _slots: list[int]
     ) -> Block | None:
         """A Block if the request would write or reserve a key in flight: it waits, and is then run again."""

@@ -25,7 +25,7 @@ from node.observe.info import Of, Sources
 from node.observe.memory import MemoryWatch
 from node.persistence.child import ChildProcesses
 
-_HINDRANCES = (StateFlag.LOADING, StateFlag.ASYNC_LOADING, StateFlag.BUSY)
+_PAUSED_IN = (StateFlag.LOADING, StateFlag.ASYNC_LOADING, StateFlag.BUSY)
 _HINDERED_PAUSE_MS = 100
 _WALK_SHARE = 0.25  # of the waste must lie between the data, or a cycle does not walk over them
 _GAIN_SHARE = 0.03  # of the waste; a cycle that recovers less has gained nothing
@@ -157,7 +157,7 @@ class Defrag:
     def _is_hindered(self) -> bool:
         if self._forks.kind and not self._is_forced:
             return True
-        return any(flag in self._server_state for flag in _HINDRANCES)
+        return any(flag in self._server_state for flag in _PAUSED_IN)
 
     # A cycle
 

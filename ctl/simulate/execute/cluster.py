@@ -26,8 +26,8 @@ _LEFT_OUT: frozenset[Kind] = frozenset(("fail-heard", "unable"))
 class SimulatedCluster(Cluster):
     """A scenario's nodes in the simulator.
 
-    `changed` is set whenever a node's routes or state may have changed. `hindrances` has each replica's
-    last reason for not taking over, by name. `away` are the members that clients cannot reach now.
+    `changed` is set whenever a node's routes or state may have changed. `election_blockers` has each
+    replica's last reason for not taking over, by name. `away` are the members that clients cannot reach now.
     """
 
     def __init__(self, scenario: Scenario) -> None:
@@ -44,7 +44,7 @@ class SimulatedCluster(Cluster):
         self._repeats: Counter[int] = Counter()
         self.away = scenario.absent
         self.changed = False
-        self.hindrances: dict[str, str] = {}
+        self.election_blockers: dict[str, str] = {}
         self.messages = self.sent_bytes = 0
 
     def start_all(self) -> Iterator[int]:
@@ -129,7 +129,7 @@ class SimulatedCluster(Cluster):
             return
         kind = kind_of(text)
         if kind == "unable":
-            self.hindrances[member.name] = text.partition(": ")[2].rstrip(".")
+            self.election_blockers[member.name] = text.partition(": ")[2].rstrip(".")
         if kind is None or kind in _LEFT_OUT:
             return
         if kind in _SAID_BY_MANY:

@@ -221,6 +221,6 @@ class _ScenarioRunner:
         if standing.cause == "coverage":
             return FULL_COVERAGE
         replicas = self._scenario.inspection.snapshot.replicas_of(first_id)
-        said = [text for each in replicas if (text := self._cluster.hindrances.get(each.name))]
+        said = [text for each in replicas if (text := self._cluster.election_blockers.get(each.name))]
         text = f"nothing changed for {self._limit_ms / 1000:g} s"
         return RecoveryBlocker("stalled", f"{text}; a replica logs: {said[0]}" if said else text)
