@@ -19,11 +19,12 @@ BUILD = """
 import sys
 from Cython.Build import cythonize
 from setuptools import Extension, setup
-from setup import choose_compiler, headers
-from translate import DIRECTIVES
+sys.path.insert(0, "tools/build")
+from compiler import choose_compiler, python_headers
+from sources import DIRECTIVES
 file, name = sys.argv.pop(), sys.argv.pop()
 choose_compiler()
-made = [Extension(f"node.engine.zsets.{name}", [file], headers(), extra_compile_args=["-O0"])]
+made = [Extension(f"node.engine.zsets.{name}", [file], python_headers(), extra_compile_args=["-O0"])]
 setup(ext_modules=cythonize(made, include_path=["."], compiler_directives=DIRECTIVES))
 """
 START = """

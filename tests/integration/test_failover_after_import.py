@@ -117,6 +117,8 @@ def test_a_replica_that_reads_the_import_after_both_claims(cluster: Cluster) -> 
 def test_a_replica_that_missed_both_claims(cluster: Cluster, moves_back: bool) -> None:
     source, target, third, replica = cluster.nodes
     owner = source if moves_back else third
+    # The deaf replica takes over with a stale epoch, so the dead target's other slots may stay uncovered.
+    owner.call("CONFIG", "SET", "cluster-require-full-coverage", "no")
     with off_the_bus(replica):
         move(source, target)
         move(target, owner)

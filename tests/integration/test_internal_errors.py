@@ -35,6 +35,7 @@ DRAW = "node.commands.lolwut_art:draw"  # called by LOLWUT, and by the reader th
 UNKNOWN_COMMAND = "node.registry.registry:CommandTable.lookup"  # called to word the error
 OUTPUT_LIMIT = "node.app.admission:Server.output_limit"  # called for a long push, and when a socket is full
 LONG = "x" * 20_000  # a push that contains it is long
+AT_MOST_THE_INCR = ([], [1])  # its reply may leave while the next request waits for the main thread
 
 Start = Callable[..., Any]
 
@@ -213,7 +214,7 @@ def test_tracking_a_read_fails(ready_node: Start) -> None:
     subject = Subject(ready_node, "--tracking-table-max-keys", "1")
     assert subject.victim.call("CLIENT", "TRACKING", "ON") == b"OK"
     subject.break_once("node.dispatch.tracking:Tracking._shrink")
-    assert subject.victim.lines(packed("INCR n", "MGET a b")) == []
+    assert subject.victim.lines(packed("INCR n", "MGET a b")) in AT_MOST_THE_INCR
     subject.check()
 
 
@@ -243,7 +244,7 @@ def test_a_request_fails_before_its_handler(
     subject = Subject(ready_node, *user, *(threaded if threads else ()))
     assert subject.victim.call("AUTH", "worker", "any") == b"OK"
     subject.break_once(function)
-    assert subject.victim.lines(packed("INCR n") + request_) == []
+    assert subject.victim.lines(packed("INCR n") + request_) in AT_MOST_THE_INCR
     subject.check()
     assert subject.other.call("GET", "n") == b"1"
 
