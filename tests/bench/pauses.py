@@ -6,7 +6,7 @@
 percentile and longest time of an answer, while nothing else happens, with an append-only file, during a
 BGSAVE, the rewrite of an append-only file, a full synchronisation, and a start (whose answers are errors, but
 answers). `turns`: the longest time for which a Shoal node served nobody, during a full synchronisation under
-load at pipeline 16: any step of any of its tasks, but for the fork, and for the reactor's, which serves.
+load at pipeline 16: any step of any of its tasks, but for the fork, and for the loop's, which serves.
 
 Nothing is pinned: server, client and child share what processors there are, as they would anywhere.
 """
@@ -270,7 +270,7 @@ def serve(argv: list[str]) -> int:
             self.begun = (time.monotonic_ns(), time.thread_time(), self.queued_ns())
 
         def after_task_step(self, task: trio.lowlevel.Task) -> None:
-            if task.name == "node.net.reactor.Reactor.run":
+            if task.name == "node.net.loop.EventLoop.run":
                 return
             start_ns, cpu_s, queued_ns = self.begun
             wall_ms = (time.monotonic_ns() - start_ns - self.forked_ns) / 1e6

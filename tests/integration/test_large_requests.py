@@ -189,8 +189,8 @@ def test_editing_a_string_that_a_reply_still_refers_to_needs_memory_for_a_copy(r
     client, reader = node.connect(), node.connect()
     client.call("SETRANGE", "k", 100 * MB, "v")
     reader.send(b"GET k\r\n")
-    wait_until(lambda: b"cmd=get" in client.call("CLIENT", "LIST"), "the reply is waiting")
-    _limit(node, 48 * MB)
+    wait_until(lambda: b"cmdstat_get:calls=1," in client.call("INFO", "commandstats"), "the reply is waiting")
+    _limit(node, 24 * MB)  # a worker that is creating its malloc arena may yet return 64 MB
     assert _error(client.call(edit[0], "k", *edit[1:])) == NO_MEMORY
     assert client.call("GETRANGE", "k", 0, 0) == b"\0"
 
