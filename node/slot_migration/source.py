@@ -23,7 +23,7 @@ from node.replication.service import Replication
 from node.resp.encode import command
 from node.scripting.service import Scripting
 from node.slot_migration.channel import Channel
-from node.slot_migration.export import Export
+from node.slot_migration.export import Export, MigrationFailed
 from node.slot_migration.feed import ChangeFeed
 from node.slot_migration.flushes import FlushWatch, Watcher
 from node.slot_migration.job import MigrationState, new_name
@@ -40,7 +40,7 @@ def _begin(slots: SlotSet, target: str, core: Core, now_ms: int) -> None:
     core.slots_begin_to_leave(slots, target, now_ms)
 
 
-_FAILOVER_POLL_S = 0.01
+_POLL_S = 0.01
 
 
 class MigrationSource:
@@ -268,10 +268,39 @@ class MigrationSource:
 
     async def wait_for_turn(self, slots: SlotSet) -> None:
         """Returns when a hand-over may begin. During a failover, our successor would serve the slots too."""
+        await self._inform_replicas()
         await self._reservations.wait_until_free(slots)
         while self._cluster.core.pausing_for_failover:
-            await trio.sleep(_FAILOVER_POLL_S)
+            await trio.sleep(_POLL_S)
             await self._reservations.wait_until_free(slots)
+
+    async def _inform_replicas(self) -> None:
+        """In the durable mode, waits until replicas know which slots are leaving. Raises MigrationFailed.
+
+        Otherwise a successor would take its stale keys for the only copy (`ExportedSlots`).
+        """
+        if not self._replicas_to_inform():
+            return
+        primary = self._replication.primary
+        with trio.move_on_after(self.catch_up_ms() / 1000):
+            while primary.confirmation.confirming() < self._replicas_to_inform():
+                await trio.sleep(_POLL_S)
+            self._on_change()  # a full sync does not include the earlier announcements
+            offset = self._replication.offset()
+            primary.replicas.ask()
+            self._loop.end_turn()  # asks now
+            while primary.replicas.count(offset) < self._replicas_to_inform():
+                await trio.sleep(_POLL_S)
+            return
+        raise MigrationFailed("The source's replicas did not acknowledge the migration in time")
+
+    def _replicas_to_inform(self) -> int:
+        """As many as confirm writes. Failed ones do not count, so that slots can leave a damaged shard."""
+        confirmation = self._replication.primary.confirmation
+        if confirmation.is_short and not confirmation.refuses:  # degraded
+            return 0
+        alive = sum(not replica.failed for replica in self._cluster.core.state.me.replicas)
+        return min(confirmation.required, alive)
 
     @property
     def is_handing_over(self) -> bool:

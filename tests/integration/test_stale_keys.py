@@ -12,6 +12,7 @@ from waiting import wait_until
 
 KEY = "{b}"
 SLOT = key_slot(KEY.encode())
+CATCH_UP = "cluster-slot-migration-sync-buffer-drain-timeout"
 CONFIG = {"appendonly": "yes", "cluster-databases": 2, "cluster-allow-replica-migration": "no"}
 
 
@@ -88,3 +89,26 @@ def test_a_promoted_replica_keeps_the_only_copy_after_a_cancelled_export(ctl: Ca
         ctl("fix", "--addr", target.address, "--yes")
         assert target.call("GET", KEY) == b"old"
         assert b"db1:" in target.call("INFO", "keyspace")
+
+
+def test_a_durable_source_hands_over_only_when_its_replica_knows() -> None:
+    with Cluster(shards=3, replicas=0, config=CONFIG) as cluster:
+        source, target, _ = cluster.primaries
+        replica = cluster.join(cluster.start_node(), replica_of=source)
+        write_in_both_databases(source, replica)
+        source.call("CONFIG", "SET", "min-replicas-to-acknowledge", 1, CATCH_UP, 1000)
+        replica.call("CONFIG", "SET", "masterauth", "wrong")
+        replica.call("CLIENT", "KILL", "TYPE", "master")
+        order = ("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", target.node_id)
+        source.call(*order)
+        for node in (source, target):
+            wait_until(
+                lambda node=node: any(b"failed" in job for job in node.call("CLUSTER", "GETSLOTMIGRATIONS"))
+            )
+        assert source.call("GET", KEY) == b"old"
+
+        source.call("CONFIG", "SET", CATCH_UP, 60_000)
+        source.call(*order)
+        replica.call("CONFIG", "SET", "masterauth", "")
+        wait_until(lambda: is_empty(source) and is_empty(replica), "the slot has moved")
+        assert target.call("GET", KEY) == b"old"
