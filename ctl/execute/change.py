@@ -102,11 +102,14 @@ class ChangeResult:
 
 def check_may_begin(change: Change, snapshot: ClusterSnapshot, others: list[UnfinishedChange]) -> None:
     """Raises PlanError if the cluster has changed since `change` was planned, CtlError if one of `others`
-    must be finished first.
+    must be finished first. An unfinished move of slots allows a new replica, which it may be waiting for.
     """
     check_current(change, snapshot)
     every_step = range(len(change.steps))
+    adds_replica = change.verb == "add-node" and any(isinstance(step, Attach) for step in change.steps)
     for other in others:
+        if adds_replica and all(isinstance(step, Move) for step in other.change.steps):
+            continue
         if not other.rests or change.waits_at(every_step):
             raise CtlError(
                 f"{a(other.change.verb)} was not finished: {other.change.title}",

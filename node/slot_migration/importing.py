@@ -28,7 +28,7 @@ from node.base.integers import parse_integer
 from node.client.client import Client
 from node.observe.stats import Stats
 from node.slot_migration import protocol
-from node.slot_migration.job import MigrationJob, MigrationState
+from node.slot_migration.job import REPLICA_WAIT_S, MigrationJob, MigrationState
 from node.slot_migration.runs import encoded_bytes
 from node.slot_migration.staging import Staging, StagingError
 
@@ -36,6 +36,7 @@ DELETE_BATCH = 128
 MEASURE_EVERY_BYTES = 256 * 1024
 MESSAGE_BYTES = 1024  # more than any message of the protocol itself
 OUT_OF_MEMORY = "Ran out of memory (OOM) during slot import"
+NOT_REPLICATED = "The target's replicas did not acknowledge the migration in time"
 _WITH_DATA = (MigrationState.RECEIVING, MigrationState.WAITING_FOR_PAUSED, MigrationState.FAILOVER_REQUESTED)
 
 
@@ -64,6 +65,7 @@ class Import:
         self._round = b""
         self._asked_ms = 0.0
         self._waits = 0  # numbers the waits for replicas: only the latest one counts
+        self._unacknowledged_since_ms: float | None = None  # spans the pauses that the source abandons
         self._unmeasured_bytes = MEASURE_EVERY_BYTES  # received since memory was last measured
         self.heard_ms = node.now_ms()
         client.intercept, client.intercept_many = self.take, self.take_ordinary
@@ -177,8 +179,11 @@ class Import:
         """Called each second."""
         if self.job.ended or self.job.state is MigrationState.CLEANING_UP:
             return
-        if self._node.now_ms() - self.heard_ms > silence_max_ms:
+        now_ms, since_ms = self._node.now_ms(), self._unacknowledged_since_ms
+        if now_ms - self.heard_ms > silence_max_ms:
             self.fail("Timed out after too long with no interaction")
+        elif since_ms is not None and now_ms - since_ms > REPLICA_WAIT_S * 1000:
+            self.fail(NOT_REPLICATED)
         elif self.job.state is not MigrationState.WAIT_ACK:
             self._say(b"ACK")
 
@@ -201,8 +206,11 @@ class Import:
         self._round = rest[0] if rest else b""
         self._waits += 1
         wait = self._waits
+        if self._unacknowledged_since_ms is None:
+            self._unacknowledged_since_ms = self._node.now_ms()
 
         def ask() -> None:
+            self._unacknowledged_since_ms = None
             if wait == self._waits and self.job.state is MigrationState.WAITING_FOR_PAUSED:
                 self._asked_ms = self._node.now_ms()
                 self.job.move(MigrationState.FAILOVER_REQUESTED)

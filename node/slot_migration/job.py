@@ -14,6 +14,9 @@ from enum import Enum
 from gossip.slots import SlotSet
 from node.observe.log import Log
 
+REPLICA_WAIT_S = 10
+"""How long a hand-over in the durable mode waits for a replica that seems to be gone."""
+
 Clock = Callable[[], int]
 """Unix time in milliseconds."""
 

@@ -30,8 +30,8 @@ from node.resp.request import RequestParser
 from node.resp.stream import BufferedStream, LinkError, connect
 from node.slot_migration import importing, protocol
 from node.slot_migration.export import CONNECT_TIMEOUT_S, MigrationFailed, send_in_time
-from node.slot_migration.importing import Import
-from node.slot_migration.job import MigrationJob, MigrationState
+from node.slot_migration.importing import NOT_REPLICATED, Import
+from node.slot_migration.job import REPLICA_WAIT_S, MigrationJob, MigrationState
 from node.slot_migration.peers import Peers
 from node.slot_migration.staging import Staging
 
@@ -259,10 +259,10 @@ class RedisImport(Import):
     async def _take_over(self) -> None:
         replicated = trio.Event()
         self._host.when_replicated(replicated.set, self._host.max_pause_ms() // 2)
-        with trio.move_on_after(self._host.timeout_s()):
+        with trio.move_on_after(REPLICA_WAIT_S):
             await replicated.wait()
         if not replicated.is_set():
-            raise MigrationFailed("Timed out waiting for replicas to acknowledge the import")
+            raise MigrationFailed(NOT_REPLICATED)
         is_late = self._host.now_ms() - self._first_ack_ms > SURE_MS
         if is_late and not await self._host.peers.awaits_claim(self.job.source, self.job.name):
             raise MigrationFailed("The source stopped waiting before the slots were taken over")

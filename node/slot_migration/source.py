@@ -26,7 +26,7 @@ from node.slot_migration.channel import Channel
 from node.slot_migration.export import Export, MigrationFailed
 from node.slot_migration.feed import ChangeFeed
 from node.slot_migration.flushes import FlushWatch, Watcher
-from node.slot_migration.job import MigrationState, new_name
+from node.slot_migration.job import REPLICA_WAIT_S, MigrationState, new_name
 from node.slot_migration.jobs import MigrationJobs
 from node.slot_migration.ownership import owned
 from node.slot_migration.peers import Peers
@@ -282,25 +282,28 @@ class MigrationSource:
         if not self._replicas_to_inform():
             return
         primary = self._replication.primary
-        with trio.move_on_after(self.catch_up_ms() / 1000):
-            while primary.confirmation.confirming() < self._replicas_to_inform():
-                await trio.sleep(_POLL_S)
-            self._on_change()  # a full sync does not include the earlier announcements
-            offset = self._replication.offset()
-            primary.replicas.ask()
-            self._loop.end_turn()  # asks now
-            while primary.replicas.count(offset) < self._replicas_to_inform():
-                await trio.sleep(_POLL_S)
-            return
-        raise MigrationFailed("The source's replicas did not acknowledge the migration in time")
+        await self._wait_for_replicas(primary.confirmation.confirming)
+        self._on_change()  # a full sync does not include the earlier announcements
+        offset = self._replication.offset()
+        primary.replicas.ask()
+        self._loop.end_turn()  # asks now
+        await self._wait_for_replicas(lambda: primary.replicas.count(offset))
+
+    async def _wait_for_replicas(self, count: Callable[[], int]) -> None:
+        start_s = trio.current_time()
+        while count() < (needed := self._replicas_to_inform()):
+            alive = sum(not replica.failed for replica in self._cluster.core.state.me.replicas)
+            waited_s = trio.current_time() - start_s
+            if waited_s > self.catch_up_ms() / 1000 or (alive < needed and waited_s > REPLICA_WAIT_S):
+                raise MigrationFailed("The source's replicas did not acknowledge the migration in time")
+            await trio.sleep(_POLL_S)
 
     def _replicas_to_inform(self) -> int:
-        """As many as confirm writes. Failed ones do not count, so that slots can leave a damaged shard."""
+        """As many as confirm writes. Failed ones count too: they may return and be elected."""
         confirmation = self._replication.primary.confirmation
         if confirmation.is_short and not confirmation.refuses:  # degraded
             return 0
-        alive = sum(not replica.failed for replica in self._cluster.core.state.me.replicas)
-        return min(confirmation.required, alive)
+        return min(confirmation.required, len(self._cluster.core.state.me.replicas))
 
     @property
     def is_handing_over(self) -> bool:

@@ -32,8 +32,12 @@ MIGRATESLOTS = "cluster|migrateslots"
 LOOK_EVERY_S = 0.02
 TRIES_MAX = 3
 ENDED = ("success", "failed", "cancelled", "canceled")
-OUT_OF_MEMORY = "OOM"
-LASTING_CAUSES = (OUT_OF_MEMORY, "Failed to process", "does not have the command", "could not run")
+_REMEDIES = {
+    "OOM": REMEDY,
+    "replicas did not acknowledge": "Bring that shard's replicas back, or add one: "
+    "`ctl cluster add-node --replica-of NODE`.",
+}
+LASTING_CAUSES = (*_REMEDIES, "Failed to process", "does not have the command", "could not run")
 """Parts of the nodes' messages for failures that another attempt would only repeat."""
 _LINK_LOST = ("Connection lost", "Main channel", "RDB channel")
 PAUSE_FIELDS = ("pause_ms", "pause_duration_ms", "handover_pause_ms")
@@ -57,6 +61,11 @@ class MigrationJob(NamedTuple):
     @property
     def would_fail_again(self) -> bool:
         return any(cause in self.message for cause in LASTING_CAUSES)
+
+    @property
+    def remedy(self) -> str:
+        known = (remedy for cause, remedy in _REMEDIES.items() if cause in self.message)
+        return next(known, "The logs of both nodes may say more.")
 
 
 async def knows_atomic(fleet: Fleet, nodes: Sequence[Address], name: str = MIGRATESLOTS) -> bool:
@@ -152,7 +161,7 @@ class AtomicMover:
                     raise CtlError(
                         f"{route.source} did not hand over {slots_named(left)}: "
                         + (job.message or job.state),
-                        REMEDY if OUT_OF_MEMORY in job.message else "The logs of both nodes may say more.",
+                        job.remedy,
                     )
         except LinkError as error:
             raise UnreachableError(

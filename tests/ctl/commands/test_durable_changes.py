@@ -149,3 +149,28 @@ def test_a_new_primary_gets_functions_at_once_and_slots_only_with_a_replica(dura
         durable("add-node", "--replica-of", str(new), "--yes")
         durable(*reshard)
         durable("remove-node", str(new), "--yes")
+
+
+@pytest.mark.parametrize("damaged", ["source", "target"])
+def test_a_reshard_that_lacks_a_replica_stops_and_resumes_with_a_new_one(
+    ctl: Any, free_run: Callable[[int], int], damaged: str
+) -> None:
+    ctl("create", "--durable", "--base-port", str(free_run(7)))
+    source = shard(ctl)[0]
+    slot = call(source, "CLUSTER", "KEYSLOT", KEY)
+    target = next(node.port for node in ctl.cluster.nodes[:3] if node.port != source)
+    primary = source if damaged == "source" else target
+    call(source, "SET", KEY, "kept")
+    plan = str(ctl.directory / "plan.json")
+    ctl("reshard", "--slot", str(slot), "--to", str(target), "--out", plan)
+    [(_, replica, _)] = call(primary, "ROLE")[2]
+    ctl("stop", replica.decode())
+
+    refusal = ctl("apply", plan, "--yes", status=1)
+    assert f"The {damaged}'s replicas did not acknowledge" in refusal
+    assert "add-node --replica-of" in refusal
+    assert call(source, "GET", KEY) == b"kept"
+
+    ctl("add-node", "--replica-of", str(primary), "--yes")
+    ctl("resume", "--yes")
+    assert call(target, "GET", KEY) == b"kept"

@@ -14,7 +14,7 @@ from node.observe.log import Log
 from node.observe.stats import Stats
 from node.resp.stream import BufferedStream
 from node.slot_migration.export import MigrationFailed
-from node.slot_migration.job import MigrationJob, MigrationState
+from node.slot_migration.job import REPLICA_WAIT_S, MigrationJob, MigrationState
 from node.slot_migration.redis_import import RedisImport
 from node.slot_migration.staging import Staging
 
@@ -103,7 +103,7 @@ async def test_the_wait_for_replicas_times_out(
     pull: RedisImport, autojump_clock: trio.testing.MockClock
 ) -> None:
     with (
-        trio.fail_after(TIMEOUT_S + 1),
-        pytest.raises(MigrationFailed, match="Timed out waiting for replicas"),
+        trio.fail_after(REPLICA_WAIT_S + 1),
+        pytest.raises(MigrationFailed, match="replicas did not acknowledge"),
     ):
         await pull._take_over()
