@@ -7,7 +7,7 @@ A script is text, a request a line, arguments quoted as in a shell; an argument 
 escapes such as '\\x00'. A mark before a request says how far the replies may differ:
 
     (none)  not at all
-    ~       integers in it may differ by up to two seconds or 2000 ms (each server has its own clock)
+    ~       integers in it may differ by 2000, plus the milliseconds that the script has taken so far
     *       the order of an array does not count
     =       doubles are equal, however they are written: Redis adds a digit to some that need none
     -       not compared: the reply is random, or differs by design (say why in a comment)
@@ -26,6 +26,7 @@ import shutil
 import socket
 import subprocess
 import sys
+import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
@@ -114,8 +115,8 @@ def parse_script(text: str) -> list[Request]:
     return requests
 
 
-def agree(mark: str, ours: bytes, theirs: bytes) -> bool:
-    """Whether two replies are the same as far as the mark demands it."""
+def agree(mark: str, ours: bytes, theirs: bytes, start_s: float) -> bool:
+    """Whether two replies are the same as far as the mark demands it. The script began at `start_s`."""
     if ours == theirs or mark == "-":
         return True
     if mark == "*":
@@ -123,7 +124,8 @@ def agree(mark: str, ours: bytes, theirs: bytes) -> bool:
     if mark == "~":
         numbers = re.compile(rb"(?<=:)-?\d+")
         pairs = zip(numbers.findall(ours), numbers.findall(theirs), strict=False)
-        close = all(abs(int(a) - int(b)) <= CLOCKS_APART for a, b in pairs)
+        apart = CLOCKS_APART + (time.monotonic() - start_s) * 1000
+        close = all(abs(int(a) - int(b)) <= apart for a, b in pairs)
         return close and numbers.sub(b"", ours) == numbers.sub(b"", theirs)
     return mark == "=" and _with_doubles(ours) == _with_doubles(theirs)
 
@@ -151,11 +153,12 @@ class Pair:
 
     def run(self, requests: list[Request]) -> None:
         """Sends each request to both servers and compares; a failure shows what led to it."""
+        start_s = time.monotonic()
         for done, (mark, args) in enumerate(requests):
             self.ours.send([args])
             self.theirs.send([args])
             ours, theirs = self.ours.receive(), self.theirs.receive()
-            if not agree(mark, ours, theirs):
+            if not agree(mark, ours, theirs, start_s):
                 pytest.fail(_report(requests[: done + 1], ours, theirs), pytrace=False)
 
     def run_script(self, text: str, protocol: int) -> None:
@@ -165,6 +168,7 @@ class Pair:
     def run_at_once(self, requests: list[Request], protocol: int) -> str | None:
         """The same as one pipeline to each server, which is quicker; returns the first difference."""
         self.start(protocol)
+        start_s = time.monotonic()
         sent = [*(args for _, args in requests), [b"PING", SETTLED]]
         self.ours.send(sent)
         self.theirs.send(sent)
@@ -173,7 +177,7 @@ class Pair:
             return None
         replies = zip(requests, replies_in(all_ours), replies_in(all_theirs), strict=True)
         for done, ((mark, _), ours, theirs) in enumerate(replies):
-            if not agree(mark, ours, theirs):
+            if not agree(mark, ours, theirs, start_s):
                 return _report(requests[: done + 1], ours, theirs)
         return None
 
@@ -262,6 +266,7 @@ class Side:
     """The clients of one server. After each request all ask for an echo, so what came before is known."""
 
     def __init__(self, wire: Wire, protocols: list[int]) -> None:
+        self._wire = wire
         self.clients = [wire.again() for _ in protocols]
         wire.call(b"FLUSHALL")
         self._ids = [client.call(b"CLIENT", b"ID")[1:-2] for client in self.clients]
@@ -285,8 +290,11 @@ class Side:
         return [received[0] + received[1 + number], *received[1:]]
 
     def close(self) -> None:
+        """A worker may notice a closed socket late, and the next test counts subscribers and trackers."""
         for client in self.clients:
             client.socket.close()
+        for id in self._ids:
+            self._wire.call(b"CLIENT", b"KILL", b"ID", id)
 
 
 @pytest.fixture

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -15,25 +16,25 @@ from node.formats.rdb.value import load_payload
 ERRORS = """
 SET k v
 MIGRATE
-MIGRATE 127.0.0.1 1 k 0
-MIGRATE 127.0.0.1 1 nope 0 100
-MIGRATE 127.0.0.1 1 "" 0 100 KEYS nope nope2
-MIGRATE 127.0.0.1 1 "" 0 100 KEYS
-MIGRATE 127.0.0.1 1 nope x 100
-MIGRATE 127.0.0.1 1 nope 0 x
-MIGRATE 127.0.0.1 1 nope x y
-MIGRATE 127.0.0.1 1 nope 0 100 FOO
-MIGRATE 127.0.0.1 1 nope 0 100 COPY COPY REPLACE
-MIGRATE 127.0.0.1 1 nope 0 100 AUTH
-MIGRATE 127.0.0.1 1 nope 0 100 AUTH2 a
-MIGRATE 127.0.0.1 1 nope 0 100 KEYS a
-MIGRATE 127.0.0.1 1 "" 0 100 AUTH keys KEYS nope
-MIGRATE 127.0.0.1 1 "" 0 100 copy keys nope
-MIGRATE 127.0.0.1 1 k 0 100
-MIGRATE 127.0.0.1 1 "" 0 100 KEYS k nope
-MIGRATE 127.0.0.1 0 k 0 100
-MIGRATE 127.0.0.1 x k 0 100
-MIGRATE 127.0.0.1 1 k 0 -5
+MIGRATE 127.0.0.1 {port} k 0
+MIGRATE 127.0.0.1 {port} nope 0 100
+MIGRATE 127.0.0.1 {port} "" 0 100 KEYS nope nope2
+MIGRATE 127.0.0.1 {port} "" 0 100 KEYS
+MIGRATE 127.0.0.1 {port} nope x 100
+MIGRATE 127.0.0.1 {port} nope 0 x
+MIGRATE 127.0.0.1 {port} nope x y
+MIGRATE 127.0.0.1 {port} nope 0 100 FOO
+MIGRATE 127.0.0.1 {port} nope 0 100 COPY COPY REPLACE
+MIGRATE 127.0.0.1 {port} nope 0 100 AUTH
+MIGRATE 127.0.0.1 {port} nope 0 100 AUTH2 a
+MIGRATE 127.0.0.1 {port} nope 0 100 KEYS a
+MIGRATE 127.0.0.1 {port} "" 0 100 AUTH keys KEYS nope
+MIGRATE 127.0.0.1 {port} "" 0 100 copy keys nope
+MIGRATE 127.0.0.1 {port} k 0 60000
+MIGRATE 127.0.0.1 {port} "" 0 60000 KEYS k nope
+MIGRATE 127.0.0.1 0 k 0 60000
+MIGRATE 127.0.0.1 x k 0 60000
+MIGRATE 127.0.0.1 {port} k 0 -5
 GET k
 COMMAND GETKEYS MIGRATE h 1 k 0 5
 COMMAND GETKEYS MIGRATE h 1 "" 0 5 KEYS a b
@@ -48,7 +49,9 @@ RESTORE-ASKING k 0 x FOO
 
 @pytest.mark.parametrize("protocol", [2, 3])
 def test_errors(run_script: Callable[[str, int], None], protocol: int) -> None:
-    run_script(ERRORS, protocol)
+    with socket.socket() as deaf:
+        deaf.bind(("127.0.0.1", 0))
+        run_script(ERRORS.format(port=deaf.getsockname()[1]), protocol)
 
 
 NEWER_ENCODINGS = (b"list small", b"set small")
@@ -147,13 +150,13 @@ def test_errors_of_the_target_are_passed_on(both: Servers, direction: str) -> No
     source.mset({"a": 1, "b": 2})
     target.set("a", 3)
     with pytest.raises(redis.ResponseError, match="replied with error: BUSYKEY"):
-        source.migrate("127.0.0.1", port, ["a", "b"], 0, 1000)
+        source.migrate("127.0.0.1", port, ["a", "b"], 0, 60_000)
     assert source.keys() == [b"a"]
     with pytest.raises(redis.ResponseError, match="replied with error: ERR DB index is out of range"):
-        source.migrate("127.0.0.1", port, ["a"], 99, 1000)
+        source.migrate("127.0.0.1", port, ["a"], 99, 60_000)
     with pytest.raises(redis.ResponseError, match="replied with error: ERR AUTH <password> called without"):
-        source.migrate("127.0.0.1", port, ["a"], 0, 1000, auth="wrong")
-    assert source.migrate("127.0.0.1", port, ["a"], 0, 1000, replace=True, copy=True) == b"OK"
+        source.migrate("127.0.0.1", port, ["a"], 0, 60_000, auth="wrong")
+    assert source.migrate("127.0.0.1", port, ["a"], 0, 60_000, replace=True, copy=True) == b"OK"
     assert source.get("a") == target.get("a") == b"1"
-    assert source.migrate("127.0.0.1", port, ["a"], 3, 1000) == b"OK"
+    assert source.migrate("127.0.0.1", port, ["a"], 3, 60_000) == b"OK"
     assert target.execute_command("MOVE", "a", 3) == 0
