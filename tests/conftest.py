@@ -93,6 +93,17 @@ _PORTS = itertools.cycle(_ALL[_WORKER * len(_ALL) // _WORKERS : (_WORKER + 1) * 
 
 
 @pytest.hookimpl(optionalhook=True)
+def pytest_xdist_setupnodes(specs: Sequence[Any]) -> None:
+    """Seeds the hash of strings, which orders sets and the engine's tables, so that a seeded test repeats.
+    The processes that tests start keep their random hashes.
+    """
+    if "PYTHONHASHSEED" not in os.environ:
+        os.environ["PYTHONHASHSEED"] = os.environ.get("SHOAL_SEED", "1")
+        for spec in specs:
+            spec.env["PYTHONHASHSEED"] = "random"  # set once the worker runs
+
+
+@pytest.hookimpl(optionalhook=True)
 def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> Any:
     """Tests of one file share what they have started; those of tests/compat count what they compare, and
     those of the dashboard's page share a browser.
