@@ -5,6 +5,7 @@ bytes and as values.
 from __future__ import annotations
 
 import gc
+import os
 import random
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -12,6 +13,7 @@ from typing import Any
 
 import hiredis
 import pytest
+import trio
 
 import unhurried  # noqa: F401
 from node.app.node import Node
@@ -23,6 +25,12 @@ from node.resp.encode import RESP2, Encoder, command
 from node.resp.request import RequestParser
 from peers import NOW_MS, Peer, assert_alike, cut
 from propagated import on_propagated
+
+
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Seeds a node's random members, evictions and pauses, and the order in which trio runs ready tasks."""
+    for generator in (random, trio._core._run._r):
+        generator.seed(f"{item.name} {os.environ.get('SHOAL_SEED', '1')}")
 
 
 class FakeSocket:
@@ -146,6 +154,14 @@ def nothing_waits() -> None:
     while lazyfree.free_for(1):
         pass
     lazyfree.reset_freed()
+
+
+@pytest.fixture
+def no_collections() -> Iterator[None]:
+    """For measurements, which would otherwise include the freeing of earlier tests' nodes now and then."""
+    gc.disable()
+    yield
+    gc.enable()
 
 
 @pytest.fixture

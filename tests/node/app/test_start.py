@@ -25,6 +25,13 @@ from node.persistence.snapshot import Snapshots
 KEYS = 100_000
 
 
+@pytest.fixture(autouse=True)
+def _keep_frozen_objects(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A node that ends would unfreeze pytest's objects too, and make every later full collection slow."""
+    monkeypatch.setattr("gc.freeze", lambda: None)
+    monkeypatch.setattr("gc.unfreeze", lambda: None)
+
+
 @pytest.fixture
 def config(tmp_path: Path, free_port: Callable[[], int]) -> Config:
     database = Database(0, Changes(), Policy())

@@ -31,6 +31,7 @@ def test_an_entry(client, log):
     assert 0 <= took_us < 1_000_000
 
 
+@pytest.mark.usefixtures("no_collections")
 def test_only_what_takes_the_threshold_is_logged(client, node):
     def slow(_client, _argv) -> bytes:
         time.sleep(0.1)

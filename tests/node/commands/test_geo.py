@@ -81,6 +81,7 @@ def test_any_looks_no_further_than_it_must(client):
 
 
 @pytest.mark.parametrize("count", [(1 << 63) - 1, 1 << 62, (1 << 62) + 1])
+@pytest.mark.usefixtures("no_collections")
 def test_a_huge_count_costs_no_more_than_none(client, count):
     rng = random.Random(1)
     client.call("GEOADD", "g", *[arg for nth in range(3000) for arg in (rng.random(), rng.random(), nth)])

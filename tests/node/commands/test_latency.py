@@ -81,6 +81,7 @@ def test_slow_commands_are_events_by_their_flag(client, node, name, event):
 
 
 def test_rounds_of_expiry_and_forks_are_events(client, node):
+    node.timing.on_slow.clear()  # on a busy machine, CONFIG SET would be an event too
     client.call("CONFIG", "SET", "latency-monitor-threshold", 5)
     for hear in (*node.cron.on_expired, *node.forks.on_fork):
         hear(7.0)

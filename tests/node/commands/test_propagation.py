@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -403,6 +404,7 @@ def test_propagation_matches_redis_server(client, propagated_by_redis, name):
     for line in SCRIPTS[name].strip().splitlines():
         args = [payload if arg == "{hello}" else arg.encode() for arg in shlex.split(line)]
         propagated.clear()
+        client.node.clock.now_ms = time.time_ns() // 1_000_000  # Redis's has moved on with each fsync
         client.raw(*args)
         theirs = propagated_by_redis(args)
         assert len(propagated) == len(theirs), (line, propagated, theirs)

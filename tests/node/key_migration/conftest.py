@@ -69,7 +69,8 @@ class HandTarget:
 
 
 @pytest.fixture
-def target(monkeypatch: pytest.MonkeyPatch) -> HandTarget:
+def target(monkeypatch: pytest.MonkeyPatch, autojump_clock: trio.testing.MockClock) -> HandTarget:
+    """MIGRATE times out only if the test leaves it waiting."""
     hand = HandTarget()
     monkeypatch.setattr(targets, "connect", hand.connect)
     return hand

@@ -88,6 +88,7 @@ def test_keys_without_expiry_stay_and_writers_are_refused(client, limit, policy)
 
 
 @pytest.mark.parametrize("policy", ["allkeys-lru", "noeviction"])
+@pytest.mark.usefixtures("nothing_waits")
 def test_the_limit_is_checked_before_each_command_of_a_pipeline(client, policy):
     client.node.memory.started()
     client.call("CONFIG", "SET", "maxmemory", 5 << 20, "maxmemory-policy", policy)

@@ -20,10 +20,10 @@ async def _begun() -> Idleness:
 
 async def test_it_lasts_until_the_next_deadline() -> None:
     idleness = await _begun()
-    with trio.move_on_after(100):
-        assert 99 < idleness.seconds() <= 100
-        with trio.move_on_after(10):
-            assert 9 < idleness.seconds() <= 10
+    with trio.move_on_after(1000) as outer:
+        assert 1000 >= idleness.seconds() >= outer.deadline - trio.current_time()
+        with trio.move_on_after(100) as inner:
+            assert 100 >= idleness.seconds() >= inner.deadline - trio.current_time()
 
 
 async def test_tasks_that_woke_up_together_know_of_each_other() -> None:

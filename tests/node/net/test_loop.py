@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import socket
 import time
 from collections.abc import Callable, Iterator
@@ -80,9 +81,8 @@ def test_a_deferred_event_is_not_given_to_the_next_owner_of_the_descriptor(
     late = second if served == [1] else first
     descriptor = late.ours.fileno()
     loop.remove(descriptor)
-    late.ours.close()
     newcomer = Ready(3, served, stack)
-    assert newcomer.ours.fileno() == descriptor
+    os.dup2(newcomer.ours.fileno(), descriptor, inheritable=False)
     newcomer.ours.recv(1)  # it has nothing to read
     loop.add(descriptor, newcomer)
     loop.run_turns()

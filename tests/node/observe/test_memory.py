@@ -73,6 +73,7 @@ def test_measuring_costs_no_more_than_its_share(monkeypatch):
     assert watch.measure() == Usage(3, 3)
 
 
+@pytest.mark.usefixtures("no_collections")
 def test_the_program_is_not_counted(monkeypatch):
     monkeypatch.setattr(memory, "usage", lambda: Usage(20 * MB, 40 * MB, 27 * MB))
     watch = MemoryWatch(lambda: 4 * MB, int)

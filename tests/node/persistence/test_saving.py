@@ -295,14 +295,18 @@ async def test_no_process_to_be_had(running: Bench, monkeypatch: pytest.MonkeyPa
         ("0 0", 0, 100, False),
     ],
 )
-async def test_save_points(running: Bench, points: str, changes: int, since_s: int, due: bool) -> None:
+async def test_save_points(
+    running: Bench, points: str, changes: int, since_s: int, due: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """So many changes and more than so many seconds since the last save."""
     args = [int(arg) for arg in points.split()]
     running.config.store(
         directives.SAVE, tuple(SavePoint(*pair) for pair in zip(args[::2], args[1::2], strict=True))
     )
     running.changes.total += changes
-    running.saving._saved_s = time.monotonic() - since_s
+    now_s = time.monotonic()
+    monkeypatch.setattr(module.time, "monotonic", lambda: now_s)
+    running.saving._saved_s = now_s - since_s
     running.saving.tick()
     assert bool(running.forks.kind) == due
     await running.child_ends()

@@ -331,7 +331,7 @@ async def test_a_write_on_a_replica_replaces_an_expired_key(node: Node, client: 
     node.databases[0].check()
 
 
-async def test_a_request_to_sync_is_acknowledged(linked: Any) -> None:
+async def test_a_request_to_sync_is_acknowledged(autojump_clock: trio.testing.MockClock, linked: Any) -> None:
     getack = encode_command(["REPLCONF", "GETACK", "AOF"])
     await linked.say(getack)
     assert await linked.acknowledged() == 1000 + len(getack)

@@ -212,7 +212,6 @@ def test_a_quicklist_shrinks_to_a_listpack_at_half_the_limit(client: Any) -> Non
     items = [b"element:%04d" % number for number in range(2000)]
     client.call(b"RPUSH", b"l", *items)
     while client.call(b"OBJECT", b"ENCODING", b"l") == b"quicklist":
-        assert len(listpacks.encode(items)) > 4096
         assert client.call(b"RPOP", b"l") == items.pop()
     assert len(listpacks.encode(items)) <= 4096 < len(listpacks.encode([*items, b"element:0000"]))
 

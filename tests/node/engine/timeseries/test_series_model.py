@@ -296,6 +296,7 @@ def test_madd_equals_single_additions(client: Any, seed: int) -> None:
 
 
 @pytest.mark.parametrize("duration", [1, 100_000])
+@pytest.mark.usefixtures("no_collections")
 def test_descending_samples_cost_about_as_much_as_ascending_ones(client: Any, duration: int) -> None:
     costs_s = []
     for key, step in (("up", 1), ("down", -1)):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import random
 import struct
 from concurrent.futures import ThreadPoolExecutor
@@ -71,7 +72,8 @@ def test_a_search_finds_what_was_there_all_the_time(
         search = begin(filled, b"COUNT", b"%d" % (2 * COUNT if everything else 500), *options)
         running = threads.submit(search.run)
         changes = 0
-        while not running.done() or changes < 50:
+        changes_max = math.inf if everything else COUNT // 10  # what is removed later leaves the results
+        while changes < (50 if running.done() else changes_max):
             number = rng.randrange(COUNT + 500)
             what = rng.random()
             if what < 0.5:

@@ -133,6 +133,7 @@ def test_items_come_as_soon_as_they_are_complete() -> None:
     assert list(reader.feed(record[-1:])) == [key]
 
 
+@pytest.mark.usefixtures("no_collections")
 def test_a_value_of_many_parts_is_not_parsed_anew_with_every_piece() -> None:
     """Else the time to read it grows with the square of its size."""
     parts = 200_000

@@ -18,6 +18,7 @@ def documents(client: Any) -> None:
 
 
 @pytest.mark.parametrize("form", ["w'*{}b'", "w'*?{}b*'", "*{}b", "*{}b*", "@g:{{*{}b}}", '@g:{{*"{}b"*}}'])
+@pytest.mark.usefixtures("no_collections")
 def test_a_pattern_keeps_to_the_timeout(client: Any, form: str) -> None:
     start_s = process_time()
     assert b"Timeout" in client.raw("FT.SEARCH", "i", form.format(LONG), "TIMEOUT", 10, "DIALECT", 2)
