@@ -12,7 +12,7 @@ import pytest
 import redis
 from redis.cluster import RedisCluster
 
-from connections import cluster_client, owned_slots, redis_client
+from connections import cluster_client, owned_slots, redis_client, wait_for_log
 from gossip.slots import key_slot
 from shoal.testing import Cluster, Server
 from waiting import PACE_S, wait_until
@@ -40,11 +40,14 @@ class Member:
         return self.jobs()[0]
 
     def reaches(self, *states: str, timeout_s: float = DEADLINE_S) -> dict[str, Any]:
-        def there() -> dict[str, Any] | None:
-            found = self.jobs()
-            return found[0] if found and found[0]["state"] in states else None
+        def there() -> dict[str, Any]:
+            job = self.job()
+            assert job["state"] in states, job
+            return job
 
-        return wait_until(there, f"{states}, but {self.jobs()}", timeout_s=timeout_s)
+        # A source that has given all its slots away loads the target's data.
+        not_yet = (AssertionError, IndexError, redis.BusyLoadingError)
+        return wait_until(there, f"one of {states}", timeout_s=timeout_s, not_yet=not_yet)
 
     def migrate(self, first: int, last: int, target: Member) -> None:
         self.redis.execute_command("CLUSTER MIGRATESLOTS SLOTSRANGE", first, last, "NODE", target.id)
@@ -343,6 +346,7 @@ def test_old_keys_are_kept_when_their_new_owner_has_lost_them(
         return [reported["keys"] for reported in source.redis.info("keyspace").values()]
 
     wait_until(lambda: sizes() == [lost, lost], "what the new owner has is deleted at the old one")
+    wait_for_log(source.server, "loaded from old files")  # all keys have been compared
     address = f"127.0.0.1:{source.port}"
     wait_until(lambda: source.redis.execute_command("CLUSTER INFO")["cluster_state"] == "ok", "healthy")
     assert f"holds {2 * lost} keys" in ctl("check", address, status=1)
@@ -427,7 +431,8 @@ def test_a_target_killed_after_the_handover_is_replaced_with_all_data(
     make_cluster: Callable[..., Cluster],
 ) -> None:
     """What was acknowledged before the hand-over is on the target's replica when the target takes over."""
-    cluster = make_cluster(3, 1)
+    # The target waits for its replica for half of the longest pause.
+    cluster = make_cluster(3, 1, {"slot-migration-max-pause": 2 * NODE_TIMEOUT_MS})
     source, target, _ = primaries(cluster)
     keys = fill_with_every_type(source.redis)
     before = source.digests(keys)
@@ -515,7 +520,7 @@ def test_a_target_with_an_append_only_file(make_cluster: Callable[..., Cluster])
     target.restart()
     assert target.redis.dbsize() == 0
     source.reaches("failed")
-    wait_until(lambda: source.redis.execute_command("CLUSTER INFO")["cluster_state"] == "ok", "healthy")
+    cluster.settle()
     source.migrate(0, MOVED_SLOTS, target)
     source.reaches("waiting-to-pause")
     target.redis.bgrewriteaof()
@@ -523,6 +528,7 @@ def test_a_target_with_an_append_only_file(make_cluster: Callable[..., Cluster])
     assert (reported["aof_rewrite_in_progress"], reported["aof_rewrite_scheduled"]) == (0, 1)
     source.debug("PREVENT-PAUSE", False)
     assert source.reaches("success", "failed")["state"] == "success"
+    target.reaches("success")  # it replies once its file is written
     target.server.kill()
     target.restart()
     assert target.digests(keys) == before
@@ -542,6 +548,7 @@ def test_a_target_whose_disk_has_forgotten_the_handover(make_cluster: Callable[.
     map_of_then = (target.server.directory / "nodes.conf").read_bytes()
     source.debug("PREVENT-PAUSE", False)
     source.reaches("success")
+    target.reaches("success")  # it replies once its file is written
     wait_until(lambda: source.redis.dbsize() == 0, "the source has let go")
     wait_until(
         lambda: min(third.redis.execute_command("CLUSTER", "SLOTS"))[2][1] == target.port,

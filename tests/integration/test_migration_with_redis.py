@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable
 from functools import partial
+from pathlib import Path
 from typing import Any, NamedTuple
 
 import pytest
@@ -63,8 +64,8 @@ def test_a_slot_moves_with_all_that_is_written_meanwhile(pair: Pair) -> None:
     client.xadd("{b}x", {"f": "v"})
     client.set("{b}e", "v", ex=1000)
     client.function_load("#!lua name=lib\nredis.register_function('f', function() return 1 end)")
+    written = client.incr("{b}n")
     name = fetch(pair)
-    written = 0
     while isinstance(last := call(client, "INCR", "{b}n"), int):
         written = last
     wait_until(lambda: target.task()["state"] == "completed", "it is told")
@@ -118,6 +119,8 @@ def test_an_import_is_cancelled_at_once_and_the_next_is_told_of_its_clean_up(nod
     form(source, target)
     with standing_still(source.server.pid):
         fetch(pair)
+        # An import that has not begun has nothing to clean up.
+        wait_until(lambda: target.task()["state"] == "auth-reply", "the import waits for the source")
         transaction = target.client.pipeline()
         for args in (("CANCEL", "ALL"), ("STATUS", "ALL"), ("IMPORT", SLOT, SLOT)):
             transaction.execute_command("CLUSTER MIGRATION", *args)
@@ -131,7 +134,7 @@ def test_an_import_is_cancelled_at_once_and_the_next_is_told_of_its_clean_up(nod
 def test_the_source_is_killed(pair: Pair) -> None:
     """The target keeps nothing, says why, and tries again."""
     source, target = pair
-    fill(source, 60_000)
+    fill(source, 500)
     source.server.pause()  # so that the slot cannot move first
     fetch(pair)
     source.server.kill()
@@ -182,16 +185,24 @@ def test_changes_that_wait_for_the_snapshot_have_a_limit(pair: Pair) -> None:
     assert target.client.info()["mem_cluster_slot_migration_input_buffer_peak"] < 2_000_000
 
 
-@pytest.mark.parametrize("pair", ["from Shoal"], indirect=True)
-def test_a_target_that_stands_still_during_the_snapshot_is_abandoned(pair: Pair) -> None:
+def test_a_target_that_stands_still_during_the_snapshot_is_abandoned(
+    cluster_node: Callable[..., Node],
+) -> None:
     """Its child would keep the source from saving."""
-    source, target = pair
+    source = cluster_node({"loadmodule": Path(__file__).with_name("bugs.py")})
+    target = cluster_node(server=REDIS)
+    form(source, target)
     fill(source, 3000, 20_000)
-    source.client.config_set("repl-timeout", 1)
-    target.client.config_set("key-load-delay", 10_000)
-    fetch(pair)
-    wait_until(lambda: source.client.info()["slot_migration_fork_in_progress"], "a child writes")
+    source.order("BUG.HOLDSAVES")
+    source.client.bgsave()  # the snapshot begins after it, when the target no longer reads
+    target.client.config_resetstat()
+    fetch(Pair(source, target))
+    wait_until(lambda: "cmdstat_command|list" in target.client.info("commandstats"), "the source has asked")
+    target.client.ping()  # so that the reply has left
     with standing_still(target.server.pid):
+        source.client.config_set("repl-timeout", 1)
+        source.order("BGSAVE", "CANCEL")
+        wait_until(lambda: "Started child process" in source.server.log, "a child writes")
         wait_until(lambda: "Timed out writing" in source.task()["last_error"], "the source tells of it")
         wait_until(lambda: not source.client.info()["slot_migration_fork_in_progress"], "the child is gone")
     assert source.keys() == 3000

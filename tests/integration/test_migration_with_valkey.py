@@ -105,8 +105,10 @@ def test_info_reports_what_migrations_take(pair: Pair) -> None:
     wait_until(lambda: order(valkey, "COUNTKEYSINSLOT", SLOT) == 0, "the source has deleted its keys")
     shoal.execute_command("BUG.HOLDSAVES")
     shoal.bgsave()  # the snapshot begins after it, when the target no longer reads
+    valkey.config_resetstat()
     order(shoal, "MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", node_id(valkey))
     wait_until(lambda: state(shoal) == "waiting-to-snapshot", "the target has agreed")
+    wait_until(lambda: "cmdstat_hello" in valkey.info("commandstats"), "the source has asked for its version")
 
     def has_child_and_changes() -> bool:
         shoal.incr("{b}n")

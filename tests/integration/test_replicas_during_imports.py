@@ -73,6 +73,7 @@ class Move:
 
     def assert_copies_are_equal(self) -> None:
         """Compares the replica, and the files of both nodes, with the target."""
+        wait_until(lambda: not call(self.target, "INFO")["slot_migrations_ongoing"], "its imports have ended")
         offset = call(self.target, "INFO")["master_repl_offset"]
         wait_until(lambda: call(self.replica, "INFO")["slave_repl_offset"] >= offset)
         digest = call(self.target, "DEBUG", "DIGEST")

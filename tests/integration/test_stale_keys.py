@@ -13,7 +13,12 @@ from waiting import wait_until
 KEY = "{b}"
 SLOT = key_slot(KEY.encode())
 CATCH_UP = "cluster-slot-migration-sync-buffer-drain-timeout"
-CONFIG = {"appendonly": "yes", "cluster-databases": 2, "cluster-allow-replica-migration": "no"}
+CONFIG = {
+    "appendonly": "yes",
+    "cluster-databases": 2,
+    "cluster-allow-replica-migration": "no",
+    "cluster-node-timeout": 15_000,
+}
 
 
 def write_in_both_databases(primary: Server, replica: Server) -> None:

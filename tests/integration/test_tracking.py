@@ -89,6 +89,8 @@ def test_keys_of_lost_slots_are_invalidated(new_cluster) -> None:
 
     slot = key_slot(b"nothing")
     reader.call("GET", "nothing")
+    # An import raises the taker's epoch, so that the owner's next heartbeat does not take the slot back.
+    assert taker.call("CLUSTER", "SETSLOT", slot, "IMPORTING", one.node_id) == b"OK"
     for each in (taker, orders):
         assert each.call("CLUSTER", "SETSLOT", slot, "NODE", taker_id) == b"OK"
     assert pushed(reader) == [b"nothing"]

@@ -12,7 +12,9 @@ from typing import Any
 
 import pytest
 import redis
+from redis.backoff import ConstantBackoff
 from redis.cluster import RedisCluster
+from redis.retry import Retry
 
 from connections import cluster_client
 from gossip.slots import key_slot
@@ -42,7 +44,8 @@ def manage(cluster: Cluster, ctl: Callable[..., str]) -> Callable[..., str]:
 
 @pytest.fixture(scope="module")
 def client(cluster: Cluster) -> Iterator[RedisCluster]:
-    with cluster_client(cluster, decode_responses=False) as client:
+    patient = Retry(ConstantBackoff(0.1), 600)  # the default gives up after a few seconds, at random
+    with cluster_client(cluster, decode_responses=False, retry=patient) as client:
         yield client
 
 
@@ -112,7 +115,7 @@ def test_slots_move_while_somebody_searches(
             home = owner_of(client, slot)
             for port in (next(port for port in ports if port != home), home):
                 manage("reshard", "--slot", str(slot), "--to", str(port), *how)
-                assert owner_of(client, slot) == port
+                wait_until(lambda slot=slot, port=port: owner_of(client, slot) == port, "the client follows")
     assert searching.wrong == []
 
 
