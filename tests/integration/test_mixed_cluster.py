@@ -191,6 +191,7 @@ def test_nodes_of_three_kinds_replace_each_other(new_cluster: Callable[..., Clus
     mixed.cluster.form(*(shard[rank] for rank in (0, 1) for shard in shards), replicas=1)
     expected: dict[str, str] = {}
     with traffic(mixed) as all_served:
+        eventually(all_served, "each key exists before a kill can lose its first write")
         for primary, replica in shards:
             expected |= write_confirmed(primary, f"killed {primary.port}")
             primary.kill()

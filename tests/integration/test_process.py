@@ -119,7 +119,8 @@ class TestStart:
 
     def test_logfile_and_loglevel(self, start_node):
         node = start_node("--logfile", "node.log", "--loglevel", "warning")
-        assert node.connect_when_up().call("PING") == b"PONG"
+        client = node.connect_when_up()
+        wait_until(lambda: client.call("PING") == b"PONG", "the node has left the loading state")
         assert node.logged() == ""
         node.process.terminate()
         assert node.exit_status() == 0

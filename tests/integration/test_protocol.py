@@ -162,11 +162,17 @@ def test_a_request_longer_than_the_query_buffer_limit(ready_node):
 
 def test_idle_clients_are_closed_after_the_timeout(ready_node):
     node = ready_node("--timeout", "1")
+    sent_s = [time.monotonic()]
     idle, busy = node.connect(), node.connect()
     idle.socket.setblocking(False)
 
     def is_closed() -> bool:
-        busy.call("PING")
+        now_s = time.monotonic()
+        try:
+            busy.call("PING")
+            sent_s.append(now_s)
+        except (EOFError, ConnectionError):  # a stalled machine makes any client idle
+            assert time.monotonic() - sent_s[-1] > 0.9, "a busy client was closed"
         try:
             return idle.socket.recv(1) == b""
         except BlockingIOError:

@@ -6,6 +6,7 @@ import os
 import random
 import shutil
 import signal
+import time
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
@@ -333,18 +334,24 @@ def test_uses_of_keys_survive_in_both_directions(shoal, start_redis, data: Path,
     ours = shoal(data, *arguments)
     ours.set("k", "v")
     payload = ours.dump("k")
+    restored_s = time.monotonic()
+
+    def assert_survived(client: redis.Redis, key: str) -> None:
+        gain = client.execute_command("OBJECT", question, key) - idle[1]
+        assert 0 <= gain <= 5 + (time.monotonic() - restored_s if question == "IDLETIME" else 0)
+
     ours.execute_command("RESTORE", "used", 0, payload, *idle)
     end(ours)
     theirs = start_redis("--dir", str(data), *arguments)
     other = client_of(theirs.port)
-    assert 0 <= other.execute_command("OBJECT", question, "used") - idle[1] <= 5
+    assert_survived(other, "used")
     other.execute_command("RESTORE", "used too", 0, payload, *idle)
     other.execute_command("SAVE")
     theirs.process.kill()
     theirs.process.wait()
     again = shoal(data, *arguments)
     for key in ("used", "used too"):
-        assert 0 <= again.execute_command("OBJECT", question, key) - idle[1] <= 5
+        assert_survived(again, key)
 
 
 def test_check_rdb_counts_by_type(shoal, check_rdb, data: Path) -> None:

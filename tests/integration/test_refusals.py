@@ -80,12 +80,12 @@ def test_a_cluster_config_file_that_is_a_pipe(start_node, tmp_path):
     assert pipe.is_fifo()
 
 
-def test_a_pipe_is_not_replaced_by_a_config_or_acl_file(start_node, tmp_path):
+def test_a_pipe_is_not_replaced_by_a_config_or_acl_file(ready_node, tmp_path):
     conf, users = tmp_path / "node.conf", tmp_path / "users.acl"
     conf.write_text(f"aclfile {users}\n")
     users.touch()
-    node = start_node(str(conf))
-    client = node.connect_when_up()
+    node = ready_node(str(conf))
+    client = node.connect()
     for path in (conf, users):
         path.unlink()
         os.mkfifo(path)

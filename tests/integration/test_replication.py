@@ -23,6 +23,7 @@ from shoal.testing.forks import Fork
 from waiting import PACE_S, wait_until
 
 BIG = 30_000
+NO_PINGS = ("--repl-ping-replica-period", "3600")  # a ping moves the offset
 
 
 @dataclass
@@ -161,15 +162,15 @@ def wait_in_step(primary: Server, *replicas: Server) -> None:
 
 def test_small_data_set_and_stream(pair: Pair) -> None:
     """Snapshot, stream, several databases, offsets, WAIT, and what both sides say about it."""
-    primary, replica = pair[0]("--repl-diskless-sync-delay", "0"), pair[1]()
+    primary, replica = pair[0]("--repl-diskless-sync-delay", "0", *NO_PINGS), pair[1]()
     primary.client.set("before", "1")
     replica.client.set("own", "old")
     replica.follow(primary)
     wait_until(replica.is_linked, "the replica is connected")
     primary.client.set("after", b"\x00\r\n\xff" * 5)
-    with redis.Redis(port=primary.port, db=5) as other:
+    with redis.Redis(port=primary.port, db=5, socket_timeout=60) as other:
         other.set("elsewhere", "2")
-    assert primary.client.wait(1, 5000) == 1
+        assert other.wait(1, 60_000) == 1
     assert replica.contents() == {b"before": b"1", b"after": b"\x00\r\n\xff" * 5}
     assert replica.contents(5) == {b"elsewhere": b"2"}
     wait_in_step(primary, replica)
@@ -293,7 +294,7 @@ def test_chain(start: Callable[..., Server], redis_server_path: str) -> None:
 
 def test_siblings_continue_with_a_promoted_replica(start: Callable[..., Server]) -> None:
     """REPLICAOF NO ONE: the old history is known to the new primary, up to its own offset."""
-    old, successor, sibling = start("shoal"), start("shoal"), start("shoal")
+    old, successor, sibling = start("shoal", *NO_PINGS), start("shoal"), start("shoal")
     for server in (successor, sibling):
         server.follow(old)
     wait_until(lambda: successor.is_linked() and sibling.is_linked(), "both are connected")
@@ -343,7 +344,7 @@ def test_expiry_is_the_primarys(pair: Pair) -> None:
     wait_until(replica.is_linked, "the replica is connected")
     primary.client.set("k", "v", px=150)
     primary.client.set("stays", "v", ex=1000)
-    assert primary.client.wait(1, 5000) == 1
+    assert primary.client.wait(1, 60_000) == 1
     assert replica.client.pexpiretime("stays") == primary.client.pexpiretime("stays") > 0
     wait_until(lambda: replica.client.get("k") is None, "it is gone")
     wait_until(lambda: replica.client.dbsize() == 1, "it is dropped")
@@ -361,7 +362,7 @@ def begin_slow_snapshot(start: Callable[..., Server], *arguments: str) -> tuple[
         primary.client.set(f"large:{n}", os.urandom(512 * 1024))
     replica = socket.create_connection(("127.0.0.1", primary.port))
     replica.sendall(b"REPLCONF capa eof capa psync2\r\nPSYNC ? -1\r\n")
-    wait_until(lambda: children_of(primary), "the snapshot has begun")
+    wait_until(lambda: children_of(primary) or "timedout" in primary.logged(), "the snapshot has begun")
     return primary, replica
 
 

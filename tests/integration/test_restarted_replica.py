@@ -15,7 +15,8 @@ from waiting import wait_until
 pytestmark = pytest.mark.extended
 
 KEYS = [f"{{06S}}{number}" for number in range(300)]  # the first node's
-NODE_TIMEOUT_MS = 1500
+IMPATIENT = {"cluster-node-timeout": 1500}
+"""Only for the replica. With this timeout the primaries would replace one that merely stalls."""
 eventually = partial(wait_until, not_yet=redis.RedisError)
 
 
@@ -24,7 +25,7 @@ class Shards:
 
     def __init__(self, cluster: Cluster) -> None:
         self.first = cluster.nodes[0]
-        self.replica = cluster.join(cluster.start_node(), replica_of=self.first)
+        self.replica = cluster.join(cluster.start_node(config=IMPATIENT), replica_of=self.first)
         with redis_client(self.first) as node:
             for key in KEYS:
                 eventually(partial(node.set, key, "confirmed"), "writes are confirmed")
@@ -39,7 +40,7 @@ class Shards:
 @pytest.fixture
 def shards(request: pytest.FixtureRequest, new_cluster: Callable[..., Cluster]) -> Shards:
     """Their files are kept as the test's parameter says."""
-    config = {"min-replicas-to-acknowledge": 1, "cluster-node-timeout": NODE_TIMEOUT_MS}
+    config = {"min-replicas-to-acknowledge": 1, "min-replicas-acknowledge-timeout": 60_000}
     return Shards(new_cluster(3, config | request.param))
 
 

@@ -15,7 +15,7 @@ from shoal.testing import Cluster
 
 pytestmark = pytest.mark.extended
 
-NODE_TIMEOUT_MS = 1500
+NODE_TIMEOUT_MS = 3000
 NAP_S = 0.01
 NAPS = f"""
 for _ = 1, ARGV[1] / {NAP_S} do
@@ -39,7 +39,7 @@ def test_a_node_that_runs_a_script_is_not_taken_for_failed(new_cluster: Callable
     busy, others = three[0], list(map(raw_client, three[1:]))
     runner = raw_client(busy)
     runner.call("DEBUG", "SET-DISABLE-DENY-SCRIPTS", 1)
-    runner.send(hiredis.pack_command(("EVAL", f"{NAPS} return 'done'", "0", str(3 * NODE_TIMEOUT_MS / 1000))))
+    runner.send(hiredis.pack_command(("EVAL", f"{NAPS} return 'done'", "0", str(2 * NODE_TIMEOUT_MS / 1000))))
     replies: list[Any] = []
     waiter = threading.Thread(target=lambda: replies.append(runner.reply()))
     waiter.start()

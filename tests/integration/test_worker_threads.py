@@ -26,6 +26,7 @@ def shared(request, threaded):
 
 @pytest.fixture
 def node(shared):
+    shared.connect().call("CONFIG", "SET", "busy-reply-threshold", 60_000)  # some tests lower it
     yield shared
     shared.connect().call("FLUSHALL")
     assert "Traceback" not in shared.logged()
