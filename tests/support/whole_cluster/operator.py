@@ -18,6 +18,8 @@ from whole_cluster.effects import Effects
 from whole_cluster.session import RESUME_S
 
 _DEADLINE_S = 90.0
+_CONCURRENT_VERBS = ("backup", "failover")
+"""They may end while add-node has recorded a node that does not listen yet."""
 
 
 class CtlFailedError(AssertionError):
@@ -60,7 +62,8 @@ class Operator:
         finally:
             process.kill()
             process.wait()
-        deployment.find_servers()
+        if words[0] not in _CONCURRENT_VERBS:
+            deployment.find_servers()
         text = output.read_text()
         deployment.note(f"ctl {words[0]} exits with {process.returncode}\n{text:.3000}")
         assert "Traceback" not in text, text
