@@ -34,6 +34,8 @@ from node.resp.encode import error
 
 LATE_MS = 20
 """A timeout noticed later than this is not a replica's fault: we stalled, and its ACK may be unread."""
+EXTENSION_MS_MAX = 500
+"""The time to read that ACK. On a machine that has just stalled us, a worker may wait long for a core."""
 GRACE_POLL_MS = 100
 
 
@@ -138,7 +140,8 @@ class WriteConfirmation(ReplyQueue):
             self.watch_time()
             return
         if now_ms - due_ms > LATE_MS and oldest_ms not in (None, self._spared_ms):
-            self._spared_ms, self._not_before_ms = oldest_ms, now_ms + LATE_MS
+            extension_ms = min(max(self._timeout_ms // 4, LATE_MS), EXTENSION_MS_MAX)
+            self._spared_ms, self._not_before_ms = oldest_ms, now_ms + extension_ms
             self.watch_time()
             return
         self._spared_ms = None

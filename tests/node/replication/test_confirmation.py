@@ -63,3 +63,21 @@ def test_a_primary_that_may_have_been_replaced_confirms_nothing(
     replies = writer.write()
     acknowledge(node, replica)
     assert replies.sent == b"+OK\r\n"
+
+
+def test_a_primary_that_has_stalled_takes_time_to_read_acknowledgements(
+    node: Node, writer: Writer, replica: Any
+) -> None:
+    def stall(for_ms: int) -> None:
+        node.clock.now_ms += for_ms
+        node.timers.run_due(node.clock.steady_ms)
+
+    confirmed = writer.write()
+    offset = node.replication.stream.offset
+    lost = writer.write()
+    stall(3000)
+    stall(400)
+    replica.say("REPLCONF", "ACK", offset)
+    assert (confirmed.sent, lost.sent) == (b"+OK\r\n", b"")
+    stall(100)
+    assert lost.sent.startswith(b"-UNCONFIRMED The write was made")
