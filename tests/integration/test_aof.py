@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import random
 import resource
 import threading
@@ -15,7 +16,7 @@ import pytest
 
 from connections import raw_client
 from shoal.testing import Cluster
-from waiting import wait_until
+from waiting import wait_unlocked, wait_until
 
 DEADLINE_S = 60.0
 Client = Any
@@ -155,11 +156,12 @@ def crash_often(ready_node: Start, directory: Path, fsync: str, times: int, lost
     for _ in range(times):
         writer = Writer(node.connect(), length + 1, rng)
         time.sleep(rng.random() * 0.3)
+        safe_s = time.monotonic() - lost_s if lost_s else math.inf
         node.process.kill()
-        killed_s = time.monotonic()
         node.process.wait()
         writer.wait()
-        sure = max([n for at_s, n in writer.acknowledged if at_s < killed_s - lost_s], default=length)
+        wait_unlocked(directory / "appendonlydir")
+        sure = max([n for at_s, n in writer.acknowledged if at_s < safe_s], default=length)
         node = ready_node(*arguments)
         client = node.connect()
         log = client.call("LRANGE", "log", 0, -1)
@@ -207,7 +209,7 @@ def test_a_full_disk_refuses_writes_until_there_is_space(ready_node: Start, tmp_
     limit_files(node, len(whole) + 100)
     client.call("SET", "b", "x" * 1000)
     wait_until(lambda: persistence(client)["aof_last_write_status"] == "err", "the failure is told")
-    assert increment.read_bytes() == whole, "half a command is taken back"
+    wait_until(lambda: increment.read_bytes() == whole, "half a command is taken back, after each attempt")
     refusal = "MISCONF Errors writing to the AOF file: File too large"
     assert str(client.call("SET", "c", "1")).startswith(refusal)
     assert str(client.call("PING")).startswith("MISCONF")

@@ -15,7 +15,7 @@ import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
-from waiting import wait_until
+from waiting import wait_unlocked, wait_until
 
 pytestmark = pytest.mark.extended
 
@@ -92,6 +92,7 @@ def test_an_orphan_does_not_replace_what_its_parents_successor_saved(ready_node,
     client.execute_command("BGSAVE")
     node.process.kill()
     node.process.wait()
+    wait_unlocked(data / ".dump.rdb.lock")
     second = ready_node("--dir", str(data))
     client = client_of(second.port)
     write_generation(client, 2)

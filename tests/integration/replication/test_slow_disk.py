@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 import redis
 
-from waiting import wait_until
+from waiting import wait_unlocked, wait_until
 
 pytestmark = pytest.mark.extended
 
@@ -29,6 +29,8 @@ def start_pair(lab: Any, *arguments: str, durable: int = 2) -> tuple[Any, Any]:
     wait_until(lambda: primary.call("WAIT", 1, 100) == 1, "the replica acknowledges")
     for server in (primary, replica)[:durable]:
         server.call("CONFIG", "SET", *DURABLE)
+    if durable:
+        wait_until(lambda: primary.info("replication")["confirmation_state"] == "ok", "the replica confirms")
     return primary, replica
 
 
@@ -49,6 +51,7 @@ def lengths_after_kill(*servers: Any) -> list[int]:
         server.process.kill()
     for server in servers:
         server.end()
+        wait_unlocked(server.directory / "appendonlydir")
         server.begin()
     return [server.call("LLEN", "log") for server in servers]
 
