@@ -19,7 +19,7 @@ from gossip.slots import key_slot
 from programs import program
 from shoal.testing import Cluster
 from shoal.testing.forks import Fork
-from waiting import PACE_S, wait_until
+from waiting import PACE_S, TIMEOUT_S, wait_until
 
 CONFIG = {"cluster-node-timeout": 5000, "save": []}
 
@@ -283,9 +283,10 @@ def test_the_links_of_a_peer_stand_together(cluster: Cluster) -> None:
 )
 def test_garbage_on_the_bus_port_disturbs_nobody(cluster: Cluster, garbage: bytes) -> None:
     port = cluster.nodes[0].port
-    with socket.create_connection(("127.0.0.1", port + 10_000), timeout=5) as peer:
+    with socket.create_connection(("127.0.0.1", port + 10_000), timeout=TIMEOUT_S) as peer:
         peer.sendall(garbage)
-        peer.shutdown(socket.SHUT_WR)
+        with contextlib.suppress(OSError):  # the node has reset the connection already
+            peer.shutdown(socket.SHUT_WR)
         with contextlib.suppress(ConnectionResetError):  # closed with some of the garbage unread
             assert peer.recv(100) == b""
     assert all(is_healthy(redis_client(node)) for node in cluster.nodes)
@@ -365,7 +366,8 @@ def test_a_replica_that_starts_before_its_primary_does_not_depose_it(
     new_cluster: Callable[..., Cluster],
 ) -> None:
     """Both nodes of a shard were killed; what the replica has heard meanwhile is that its primary failed."""
-    cluster = new_cluster(3, CONFIG | {"cluster-node-timeout": 1500}, replicas=1)
+    config = CONFIG | {"cluster-node-timeout": 1500, "cluster-replica-no-failover": "yes"}
+    cluster = new_cluster(3, config, replicas=1)
     expected = fill(cluster, 100)
     primary = cluster.primary_of(b"key:1")
     [replica] = cluster.replicas_of("key:1")
@@ -373,7 +375,10 @@ def test_a_replica_that_starts_before_its_primary_does_not_depose_it(
     redis_client(primary).save()
     epoch = redis_client(other).cluster("INFO")["cluster_current_epoch"]
     kill_together(primary, replica)
+    with (replica.directory / "node.conf").open("a") as file:  # no other election may change the epoch
+        file.write("cluster-replica-no-failover no\n")
     replica.restart()
+    assert replica.call("CONFIG", "GET", "cluster-replica-no-failover")[1] == b"no"
     with redis_client(replica) as node:
         known = answers(lambda: "fail" in node.execute_command("CLUSTER NODES")[address]["flags"])
         address = primary.address

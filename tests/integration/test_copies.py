@@ -23,7 +23,12 @@ from waiting import PACE_S, freeze, wait_until
 
 pytestmark = pytest.mark.extended
 
-NODE_TIMEOUT_MS = 1500
+DIRECTIVES = (
+    "cluster-ping-interval=750",
+    "cluster-node-timeout=15000",
+    "min-replicas-acknowledge-timeout=60000",
+)
+"""An original that is silent for the node timeout is replaced by its copy."""
 CLIENT_WRITES = 10
 """Then another client begins, which asks for the map of slots."""
 
@@ -100,7 +105,7 @@ def original(
 ) -> Iterator[Original]:
     directory = tmp_path / "original"
     position = ["--dir", str(directory)]
-    options = f"--base-port {free_port()} --node-option cluster-node-timeout={NODE_TIMEOUT_MS}".split()
+    options = [f"--base-port={free_port()}", *(f"--node-option={each}" for each in DIRECTIVES)]
     mode = ["--durable"] if request.param == "durable" else []
     made = json.loads(ctl("create", "--json", "--timeout", "120", *options, *mode, *position))
     yield Original(directory, [int(each["address"].rsplit(":", 1)[1]) for each in made["nodes"]])
@@ -121,7 +126,8 @@ def start_copy(
             not_yet=(shutil.Error,),
         )
         own = free_port()
-        start_node(str(copied / "node.conf"), "--dir", str(copied), "--logfile", "", port=own)
+        options = ("--logfile", "", "--cluster-node-timeout", "1500")  # after which it stands aside for good
+        start_node(str(copied / "node.conf"), "--dir", str(copied), *options, port=own)
         return own
 
     return start

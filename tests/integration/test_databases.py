@@ -14,7 +14,7 @@ from redis.cluster import ClusterNode, RedisCluster
 from connections import shut_down
 from gossip.slots import key_slot
 from programs import program
-from shoal.testing import Cluster, Server
+from shoal.testing import Cluster
 from waiting import wait_until
 
 pytestmark = pytest.mark.extended
@@ -76,16 +76,16 @@ def is_whole(port: int) -> bool:
 
 
 @pytest.fixture
-def cluster(new_cluster: Callable[..., Cluster]) -> dict[int, Server]:
+def cluster(new_cluster: Callable[..., Cluster]) -> Cluster:
     """Three primaries, each with a replica."""
-    return {node.port: node for node in new_cluster(3, CONFIG, replicas=1).nodes}
+    return new_cluster(3, CONFIG, replicas=1)
 
 
 def test_all_databases_move_fail_over_and_come_back(
-    cluster: dict[int, Server], ctl: Callable[..., str], tmp_path: Any
+    cluster: Cluster, ctl: Callable[..., str], tmp_path: Any
 ) -> None:
     """With the slots, by each way; with the role, when a primary is killed; and from a backup."""
-    first = next(iter(cluster))
+    first = cluster.nodes[0].port
     fill(first)
     one, two, three = sorted(set(owners(first).values()))
     for ways in ([], ["--no-atomic"]):
@@ -97,10 +97,10 @@ def test_all_databases_move_fail_over_and_come_back(
     ctl("backup", str(tmp_path / "backup"), "--addr", f"127.0.0.1:{first}")
     with client(two, 1) as node:
         eventually(partial(node.wait, 1, 1000), "its replica has all")
-    cluster[two].kill()
+    next(node for node in cluster.nodes if node.port == two).kill()
     alive = three
-    eventually(lambda: order(alive, "INFO")["cluster_state"] == "ok", "the cluster serves again")
     eventually(lambda: two not in owners(alive).values(), "the replica has taken over")
+    cluster.settle()
     eventually(partial(is_whole, alive), "nothing is missing")
 
     entry = [ClusterNode("127.0.0.1", alive)]
@@ -112,8 +112,8 @@ def test_all_databases_move_fail_over_and_come_back(
     assert is_whole(alive)
 
 
-def test_valkey_cli_moves_all_databases(cluster: dict[int, Server]) -> None:
-    first = next(iter(cluster))
+def test_valkey_cli_moves_all_databases(cluster: Cluster) -> None:
+    first = cluster.nodes[0].port
     fill(first)
     one, two, _ = sorted(set(owners(first).values()))
     args = [
@@ -176,7 +176,7 @@ def test_a_slot_goes_to_valkey_and_back_with_all_databases(pair: tuple[int, int]
             node.execute_command("DEBUG", "SLOTMIGRATION", "PREVENT-PAUSE", 0)
         wait_until(lambda state=state: "success" in state(), "the slot has moved")
         assert contents(target) == expected
-        wait_until(lambda source=source: contents(source) == {}, "the source has deleted its keys")
+        eventually(lambda source=source: contents(source) == {}, "the source has deleted its keys")
 
 
 def test_keys_of_an_open_slot_are_looked_for_in_their_database(pair: tuple[int, int]) -> None:

@@ -7,6 +7,7 @@ from contextlib import contextmanager
 
 import pytest
 
+from connections import wait_for_log
 from gossip.slots import key_slot
 from shoal.testing import Cluster, Error, Server
 from waiting import wait_until
@@ -91,7 +92,7 @@ def test_slots_that_moved_back_stay_there(cluster: Cluster, way: str) -> None:
 
 def test_a_replica_that_replays_an_old_import_from_its_aof(cluster: Cluster) -> None:
     source, target, _, replica = cluster.nodes
-    wait_until(lambda: b"aof_rewrite_in_progress:0" in replica.call("INFO", "persistence"))
+    wait_for_log(replica, "AOF rewrite finished successfully")  # a later one would leave the import out
     move(source, target)
     move(target, source)
     wait_for_import(replica)
@@ -132,11 +133,13 @@ def test_a_replica_that_missed_both_claims(cluster: Cluster, moves_back: bool) -
 @pytest.mark.parametrize("source_has_heard", [True, False])
 def test_an_interrupted_take_over_is_completed(cluster: Cluster, source_has_heard: bool) -> None:
     source, target, third, replica = cluster.nodes
-    with off_the_bus(*([replica] if source_has_heard else [source, third, replica])):
-        source.call("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", target.node_id)
-        wait_for_import(replica)
-        wait_until(lambda: sees_owner(source, target) == source_has_heard)
-        target.kill()
-    replica.call("CLUSTER", "FAILOVER", "TAKEOVER")
+    with off_the_bus(replica):  # or it might be elected before it gets the order
+        with off_the_bus(*([] if source_has_heard else [source, third])):
+            source.call("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", target.node_id)
+            wait_for_import(replica)
+            wait_until(lambda: sees_owner(source, target) == source_has_heard)
+            target.kill()
+        replica.call("CLUSTER", "FAILOVER", "TAKEOVER")
+        wait_for_log(replica, "Took over slots")
     wait_until(lambda: sees_owner(source, replica), "the replica has claimed the slot")
     assert read_when_up(replica) == b"old"

@@ -145,7 +145,7 @@ def test_changes_are_sent_when_their_command_is_disabled_for_clients(cluster_nod
 
 
 def test_a_silent_source_is_not_closed_as_an_idle_client(cluster_node: Start) -> None:
-    source, target = cluster_node(), cluster_node()
+    source, target = (cluster_node({"cluster-node-timeout": 60_000}) for _ in range(2))
     form(source, target)
     with moving(source, target, pulled=False), standing_still(source.server.pid):
         target.client.config_set("timeout", 1)

@@ -21,7 +21,12 @@ pytestmark = pytest.mark.extended
 
 SLOT = 77
 KEYS = [key for number in range(200_000) if key_slot((key := f"k{number}").encode()) == SLOT]
-CONFIG = {"appendonly": "yes", "appendfsync": "always", "cluster-node-timeout": 3000}
+CONFIG = {
+    "appendonly": "yes",
+    "appendfsync": "always",
+    "cluster-node-timeout": 3000,
+    "cluster-replica-no-failover": "yes",  # a restart may take longer than the node timeout
+}
 eventually = partial(wait_until, not_yet=(redis.RedisError, Error))
 
 
@@ -34,6 +39,7 @@ class Shards:
         with cluster_client(self.cluster) as client:
             for key in KEYS:
                 client.set(key, "old")
+        assert self.a.call("WAIT", 1, 0) == 1
 
     def wait_for_link(self, replica: Server) -> None:
         def is_up() -> bool:
@@ -64,11 +70,15 @@ class Shards:
         self.b.call("CLUSTER", "SETSLOT", SLOT, "IMPORTING", self.a.node_id)
         self.a.call("CLUSTER", "SETSLOT", SLOT, "MIGRATING", self.b.node_id)
         self.a.call("MIGRATE", self.b.host, self.b.port, "", 0, 60_000, "KEYS", *KEYS)
+        for primary in (self.a, self.b):
+            assert primary.call("WAIT", 1, 0) == 1
         self.cut_off_a()
         self.raise_epoch_of_a()
         self.b.call("CLUSTER", "SETSLOT", SLOT, "NODE", self.b.node_id)
 
     def move_at_one_go(self) -> None:
+        for node in self.cluster.nodes:  # until its restart: b serves only while a has not failed
+            node.call("CONFIG", "SET", "cluster-node-timeout", 60_000)
         self.cut_off_a()
         self.a.call("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", self.b.node_id)
         eventually(lambda: SLOT in owned_slots(self.b), "the slot has moved")
@@ -126,6 +136,7 @@ def test_the_successor_of_the_new_owner_keeps_its_claim(shards: Shards) -> None:
     shards.of_b.kill()
     shards.of_b.restart()
     shards.wait_for_link(shards.of_b)
+    shards.of_b.call("CONFIG", "SET", "cluster-replica-no-failover", "no")
     shards.b.kill()
     shards.heal([shards.c, shards.of_c, shards.of_b])
     eventually(lambda: SLOT in owned_slots(shards.of_b), "its replica has the slot")

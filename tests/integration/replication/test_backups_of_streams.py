@@ -10,10 +10,11 @@ from shoal.testing import Cluster, Node
 from wire import Wire
 
 ADD = ("XADD", "s", "IDMP", "producer", "first", "*", "a", 1)
+CONFIG = {"cluster-node-timeout": 15_000}
 
 
 def test_a_backup_has_the_producer_ids(tmp_path):
-    with Cluster(shards=1, replicas=0) as cluster:
+    with Cluster(shards=1, replicas=0, config=CONFIG) as cluster:
         added = cluster.nodes[0].call(*ADD)
         ctl = (Path(sys.executable).with_name("ctl"), "cluster", "backup", tmp_path / "backup")
         subprocess.run([*ctl, "--dir", cluster.directory, "--yes"], check=True)
@@ -25,7 +26,7 @@ def test_a_backup_has_the_producer_ids(tmp_path):
 
 
 def test_replicas_get_producer_ids_after_a_snapshot_for_an_older_reader():
-    with Cluster(shards=1, replicas=1) as cluster:
+    with Cluster(shards=1, replicas=1, config=CONFIG) as cluster:
         primary, replica = cluster.nodes
         reader = Wire(primary.port, primary.directory / "node.log")
         with reader.socket:

@@ -181,7 +181,7 @@ def findings(port: int) -> dict[str, dict[str, Any]]:
 
 def test_a_replica_that_lacks_writes_takes_over_by_order_only() -> None:
     """Valkey 9 with several databases in a cluster, where a node of Shoal has one."""
-    config = {"cluster-node-timeout": 1000, "cluster-databases": 4}
+    config = {"cluster-node-timeout": 15_000, "cluster-ping-interval": 500, "cluster-databases": 4}
     with Cluster(replicas=0, server=[program(VALKEY)] * 3, config=config) as cluster:
         first = cluster.primary_of("k")
         replica = cluster.join(cluster.start_node(config={"cluster-databases": 1}), replica_of=first)
@@ -193,6 +193,8 @@ def test_a_replica_that_lacks_writes_takes_over_by_order_only() -> None:
         assert found["severity"] == "warning"
         assert f"{replica.address} cannot apply a command of its primary: SELECT" in found["text"]
 
+        for node in cluster.nodes:
+            node.call("CONFIG", "SET", "cluster-node-timeout", 1000)
         first.kill()
         reason = "Currently unable to failover: This replica could not apply some writes."
         wait_until(lambda: reason in replica.log, "it says why it does not take over")
