@@ -146,7 +146,11 @@ def test_a_stack_overflow_is_reported(node_with):
 def test_a_stack_overflow_in_another_thread_is_reported(node_with, line):
     node = node_with("--worker-threads", "2")
     node.connect().call("SCRIPT", "LOAD", RECURSIVE)
-    report = crashed_by(node, *line)
+    client = node.connect()
+    with pytest.raises(EOFError):  # a busy main thread stands in for the workers, and has enough stack
+        wait_until(lambda: "stack overflow" not in str(client.call(*line)), "another thread runs it")
+    assert node.exit_status() == -signal.SIGSEGV
+    report = node.logged()
     assert f"Process: {node.process.pid}, thread " in report
     assert END in report
 

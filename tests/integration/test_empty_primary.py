@@ -53,7 +53,7 @@ def test_outside_a_cluster_it_has_to_be_asked_for(ready_node, chosen: str, kept:
         assert ours.get("key:7") == b"7"
         ours.execute_command("REPLICAOF", "NO", "ONE")
         ours.execute_command("REPLICAOF", "127.0.0.1", primary.port)  # an order to follow it is obeyed
-    wait_until(lambda: linked(ours) and ours.dbsize() == 1)
+    wait_until(lambda: linked(ours) and ours.dbsize() == 1, not_yet=redis.BusyLoadingError)
 
 
 @pytest.mark.slow
@@ -72,7 +72,7 @@ def test_data_that_were_deleted_are_gone(ready_node) -> None:
         theirs.set("filler", "x" * 1000)
     theirs.delete("filler")
     replica.process.send_signal(signal.SIGCONT)
-    wait_until(lambda: linked(ours) and ours.dbsize() == 0)
+    wait_until(lambda: linked(ours) and ours.dbsize() == 0, not_yet=redis.BusyLoadingError)
 
 
 class Shards:

@@ -162,9 +162,11 @@ def test_documents_are_deleted_in_batches_between_other_requests(ready_node):
             with socket.create_connection(("127.0.0.1", node.port)) as other:
                 other.sendall(f'BLPOP none 0.001\r\nEVAL "{script}" 0 {command}\r\n'.encode() * 500)
                 wait_until(lambda: client.info()["blocked_clients"] == 2, "both requests wait")
+                ask("DEBUG FAULT SLOW-SYNC 50 60000")  # the batches must outlast a worker's wait for a core
                 ask("CLIENT UNPAUSE")
                 reply = replies.readline()
                 ask("CLIENT KILL ADDR {}:{}".format(*other.getsockname()))
+                ask("DEBUG FAULT HEAL")
             return reply
 
         assert interrupted("a", "FT.ALIASUPDATE a j").startswith(b"-The index was replaced")

@@ -31,17 +31,17 @@ def filled(shared_node: Any) -> Any:
 def test_a_directive_keeps_searches_in_the_main_thread(filled: Any) -> None:
     """The first test, since threads stay once they are started."""
 
-    def threads() -> int:
-        return len(os.listdir(f"/proc/{filled.process.pid}/task"))
+    def threads() -> set[str]:
+        return set(os.listdir(f"/proc/{filled.process.pid}/task"))
 
     client = filled.connect()
     before = threads()
     client.call("CONFIG", "SET", "vset-force-single-threaded-execution", "yes")
     expected = client.call(*ASKED)
-    assert threads() == before
+    assert threads() <= before  # an idle thread of trio's may end
     client.call("CONFIG", "SET", "vset-force-single-threaded-execution", "no")
     assert client.call(*ASKED) == expected
-    assert threads() == before + 1
+    assert len(threads() - before) == 1
     client.close()
 
 

@@ -156,13 +156,12 @@ class Proxy:
         except OSError:
             near.close()
             return
-        if not self.is_open:
-            near.close()
-            far.close()
-            return
         for end in (near, far):
             end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._pairs.append((near, far))
+        if not self.is_open:  # only now, or a cut could fall between the check and the list
+            for end in self._pairs.pop():
+                end.close()
 
     def _pass_on(self, source: socket.socket, target: socket.socket) -> None:
         try:

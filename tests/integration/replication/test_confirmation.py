@@ -5,6 +5,7 @@ from __future__ import annotations
 import signal
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
@@ -67,10 +68,13 @@ def test_a_write_that_is_made_and_not_confirmed_says_so(
     """Also one that found nothing to do: it tells of a write that is not safe."""
     primary, replica = pair
     primary.call("SADD", "set", "member")
-    stop(replica, primary)
-    with primary.client.pipeline(transaction=False) as pipe:
+    stop(replica, primary, 60_000)  # a timeout between the two writes would refuse the second
+    with ThreadPoolExecutor() as pool, primary.client.pipeline(transaction=False) as pipe:
         pipe.execute_command("SET", "other", "x").execute_command(*args).execute_command("GET", "other")
-        first, second, read = pipe.execute(raise_on_error=False)
+        replies = pool.submit(pipe.execute, raise_on_error=False)
+        wait_until(lambda: "cmdstat_get" in primary.info("commandstats"), "all three have run")
+        primary.call("CONFIG", "SET", "min-replicas-acknowledge-timeout", 100)
+        first, second, read = replies.result()
     for reply in (first, second):
         assert str(reply).startswith("UNCONFIRMED The write was made, but fewer than 1 replicas")
     assert read == b"x"

@@ -27,7 +27,7 @@ def sent(server: Server, *args: object) -> Iterator[redis.Connection]:
 
 
 def call(server: Server, *args: object) -> Any:
-    with redis.Redis.from_url(server.url) as client:
+    with redis.Redis.from_url(server.url, socket_timeout=TIMEOUT_S) as client:
         return client.execute_command(*args)
 
 

@@ -37,9 +37,11 @@ def test_a_link_cut_again_and_again_with_enough_backlog(lab: Any, kinds: str) ->
     """One full synchronisation, the first; then the backlog has whatever was missed."""
     primary, replica, proxy = lab.pair(kinds, "--repl-backlog-size", "64mb")
     with lab.workload(primary.port, seed=5) as work:
+        lab.wait_until(lambda: work.count, "the writes begin")
         disturb(lab, [proxy], random.Random(5), rounds=5, away_s=0.1)
+        seen = work.count
+        lab.wait_until(lambda: work.count > seen + 100, "more is written")
     lab.in_step(primary, replica)
-    assert work.count > 100
     stats = primary.info("stats")
     assert (stats["sync_full"], stats["sync_partial_ok"] > 0) == (1, True)
 

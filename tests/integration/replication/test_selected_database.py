@@ -19,7 +19,7 @@ def test_a_lagging_replica_that_changes_its_primary_stays_in_the_database() -> N
     ):
         for replica in (promoted, lagging):
             replica.replicaof(first.host, first.port)
-        wait_until(lambda: primary.info()["connected_slaves"] == 2)
+        wait_until(lambda: all(each.info()["master_link_status"] == "up" for each in (promoted, lagging)))
         primary.set("early", 1)
         wait_until(lambda: lagging.get("early"))
         lagging.config_set("masterauth", "wrong")
