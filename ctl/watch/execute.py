@@ -47,7 +47,7 @@ class Sampler:
             await trio.sleep(max(0.0, self._last.clock_s + self._last.period_s - time.monotonic()))
         at_s, clock_s = time.time(), time.monotonic()
         try:
-            snapshot = await gather(self._fleet, self._seeds)
+            snapshot = await self._snapshot()
         except UnreachableError as error:
             if self._last is None:
                 raise
@@ -63,6 +63,13 @@ class Sampler:
 
     async def aclose(self) -> None:
         await self._fleet.__aexit__(None, None, None)
+
+    async def _snapshot(self) -> ClusterSnapshot:
+        if self._last is not None:
+            return await gather(self._fleet, self._seeds)
+        # A failure of the first poll ends the verb, so the usual timeout applies, however short the interval.
+        async with Fleet(self._fleet.credentials) as fleet:
+            return await gather(fleet, self._seeds, patience_s=PATIENCE_S)
 
     async def _moving(self, snapshot: ClusterSnapshot) -> tuple[OpenMove, ...]:
         ways: dict[tuple[str, str], set[int]] = {}
