@@ -162,7 +162,10 @@ def _owners(before: Sample, now: Sample) -> Iterator[ClusterEvent]:
     earlier = owners(before.snapshot)
     for new, slots in owners(now.snapshot).items():
         gained = slots - earlier.get(new, SlotSet())
-        for old, had in earlier.items() if gained else ():
+        # The last sample shows no owner if the new one answered before the change, and the others after it.
+        member = before.snapshot.member(new)
+        believed = member.view.owners() if gained and member and member.view else {}
+        for old, had in (*earlier.items(), *believed.items()) if gained else ():
             if old != new and (moved := gained & had):
                 gained = gained - moved
                 many = count(len(moved), "slot")

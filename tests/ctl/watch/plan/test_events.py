@@ -45,6 +45,17 @@ def test_a_node_that_dies_and_is_replaced(clusters: Any) -> None:
     ]
 
 
+def test_a_move_in_the_middle_of_a_sample_names_its_source(clusters: Any) -> None:
+    specs = clusters.three_shards()
+    old = clusters.build(*specs)
+    specs[0].slots, specs[1].slots = "0-5560", "5561-10922"
+    new = clusters.build(*specs)
+    torn = ClusterSnapshot((old.views[0], *new.views[1:]))
+    assert events_between(torn, new) == [
+        ("slots", "100 slots moved from 10.0.0.2:7001 to 10.0.0.1:7000: 5461-5560")
+    ]
+
+
 def test_stale_claims_of_a_returning_node_are_ignored(clusters: Any) -> None:
     specs = clusters.three_shards()
     specs[0].answers = False
