@@ -7,28 +7,37 @@ import os
 import signal
 import subprocess
 import sys
-import threading
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack
+from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
 import pytest
+import trio
 from click.testing import CliRunner
 from redis import Redis
 
 from ctl.cli import cli
+from ctl.drill.execute import faults
 from ctl.drill.execute.history_file import read_history
+from ctl.drill.execute.run import DrillRunner
+from ctl.drill.plan.history import Write, WriteOutcome
+from ctl.drill.plan.records import DrillRecords
 from ctl.errors import CtlError
 from ctl.execute.local import cluster as local
-from waiting import wait_until
+from waiting import wait_until, wait_until_async
 
 pytestmark = pytest.mark.extended
 
-NODE_TIMEOUT_MS = 1000
+NODE_TIMEOUT_MS = 3000  # also the sentinels' down-after-milliseconds
+BRIEF = ("--duration", "0.1")  # `hold` prolongs these two
+PAST_THE_TIMEOUT = ("--duration", "3.1")
+PATIENT = ("--client-timeout-ms", "60000", "--max-unavailable-ms", "60000")
 QUICK = ("--warm-up", "0.2", "--rate", "200", "--keys", "16", "--yes")
 TIMEOUT_S = 60
+
+Hold = Callable[..., None]
 
 
 @dataclass(frozen=True)
@@ -87,13 +96,83 @@ def watched(
     directory = tmp_path_factory.mktemp("drills") / "sentinel"
     server = ["--server", request.getfixturevalue("redis_server_path")] if request.param == "redis" else []
     ports = ["--base-port", str(free_run(3)), "--sentinel-port", str(free_run(3))]
-    args = ["create", "--dir", str(directory), *ports, "--down-after", "1000", *(server or ["--durable"])]
-    result = CliRunner().invoke(cli, ["sentinel", *args])
+    args = ["create", "--dir", str(directory), *ports, *(server or ["--durable"])]
+    result = CliRunner().invoke(cli, ["sentinel", *args, "--down-after", str(NODE_TIMEOUT_MS)])
     assert result.exit_code == 0, result.output
     try:
+        tell_sentinels(Drills(directory), "failover-timeout", 10_000)  # a split vote costs twice this time
         yield Drills(directory)
     finally:
         CliRunner().invoke(cli, ["sentinel", "destroy", "--dir", str(directory), "--yes", "--timeout", "0.5"])
+
+
+def tell_sentinels(watched: Drills, option: str, value: int) -> None:
+    for port in watched.ports[-3:]:
+        with Redis(port=port) as sentinel:
+            sentinel.sentinel_set("mymaster", option, value)
+
+
+@pytest.fixture
+def hold(monkeypatch: pytest.MonkeyPatch) -> Hold:
+    """Makes a fault outlast its duration, until the given function returns."""
+    break_it = DrillRunner._break_it
+
+    def until(
+        ended: Callable[[DrillRecords], Awaitable[None]], before: Callable[[], None] = lambda: None
+    ) -> None:
+        async def break_and_hold(runner: DrillRunner) -> None:
+            before()
+            await break_it(runner)
+            await ended(runner._records)
+
+        monkeypatch.setattr(DrillRunner, "_break_it", break_and_hold)
+        monkeypatch.setattr(faults, "LONGER_MS", 2 * TIMEOUT_S * 1000)
+
+    return until
+
+
+def acknowledged(records: DrillRecords) -> list[Write]:
+    """The successful writes to the victim's shard."""
+    writes = (each.write for each in records.writes if each.shard in records.setup.drill.out_of_reach)
+    return [write for write in writes if write.outcome is WriteOutcome.OK]
+
+
+def stands_out(records: DrillRecords, by_ms: float) -> bool:
+    """Whether the victim's shard has now taken no write for so much longer than ever before."""
+    times = [write.done_ms for write in acknowledged(records)]
+    longest_ms = max((late - early for early, late in pairwise(times)), default=0)
+    return trio.current_time() * 1000 - times[-1] > longest_ms + by_ms
+
+
+async def clients_get(records: DrillRecords, error: str) -> None:
+    await wait_until_async(lambda: any(error in each.text for each in records.errors), error)
+
+
+async def failed_over(records: DrillRecords) -> None:
+    def is_known() -> bool:
+        kinds = [mark.kind for mark in records.marks]
+        return (
+            "promoted" in kinds
+            if records.setup.drill.patience == "node timeout"
+            else kinds.count("named") >= 3
+        )
+
+    await wait_until_async(is_known, "the failover is recorded")
+    gone = records.setup.drill.out_of_reach
+    await wait_until_async(lambda: acknowledged(records)[-1].node not in gone, "the successor takes writes")
+
+
+@pytest.fixture
+def replica(shoal: Drills) -> Iterator[Redis]:
+    for port in shoal.ports:
+        with Redis(port=port) as node:
+            if node.info("replication")["role"] == "slave":
+                yield node
+                return
+
+
+def primary_port(replica: Redis) -> str:
+    return str(replica.info("replication")["master_port"])
 
 
 def milestones(report: Any) -> list[str]:
@@ -108,11 +187,19 @@ def no_trace(drills: Drills) -> None:
             assert node.config_get("loglevel") == {"loglevel": "notice"}
 
 
-def test_kill_reports_the_failover(shoal: Drills, tmp_path: Path) -> None:
+def test_kill_reports_the_failover(shoal: Drills, replica: Redis, hold: Hold, tmp_path: Path) -> None:
+    async def fail_over_once_noticed(records: DrillRecords) -> None:
+        await clients_get(records, "connection refused")
+        await wait_until_async(lambda: stands_out(records, by_ms=10))
+        replica.config_set("cluster-replica-no-failover", "no")
+        await failed_over(records)
+
+    replica.config_set("cluster-replica-no-failover", "yes")
+    hold(fail_over_once_noticed)
     page, charts = tmp_path / "kill.html", tmp_path / "charts"
     history, charts_again = str(tmp_path / "history"), tmp_path / "charts-again"
     pages = ("--report", str(page), "--html", str(charts), "--history", history)
-    report = shoal.report("kill", "--duration", "3", "--max-unavailable-ms", "20000", *pages)
+    report = shoal.report("kill", primary_port(replica), *BRIEF, *PATIENT, *pages)
     assert report["verdict"] == "passed"
     reached = milestones(report)
     assert [name for name in ("FAIL", "election", "promotion") if name not in reached] == []
@@ -133,29 +220,18 @@ def test_kill_reports_the_failover(shoal: Drills, tmp_path: Path) -> None:
     no_trace(shoal)
 
 
-def test_a_later_wait_is_not_taken_for_the_fail_over(shoal: Drills) -> None:
+def test_a_later_wait_is_not_taken_for_the_fail_over(shoal: Drills, replica: Redis, hold: Hold) -> None:
     """The shard takes writes soon after the promotion, and then none for longer."""
-    roles = {port: Redis(port=port) for port in shoal.ports}
-    with ExitStack() as stack:
-        for node in roles.values():
-            stack.enter_context(node)
-        successor = next(port for port, node in roles.items() if node.info("replication")["role"] == "slave")
-        victim = roles[successor].info("replication")["master_port"]
 
-        def written() -> int:
-            calls: int = roles[successor].info("commandstats").get("cmdstat_set", {}).get("calls", 0)
-            return calls
+    async def make_it_wait(records: DrillRecords) -> None:
+        await failed_over(records)
+        replica.client_pause(TIMEOUT_S * 1000, all=False)
+        await wait_until_async(lambda: stands_out(records, by_ms=2010))
+        replica.client_unpause()
 
-        def make_it_wait() -> None:
-            wait_until(lambda: roles[successor].info("replication")["role"] == "master", "it takes over")
-            before = written()
-            wait_until(lambda: written() > before + 5, "it takes writes")
-            roles[successor].client_pause(2500, all=False)
-
-        waiting = threading.Thread(target=make_it_wait)
-        waiting.start()
-        report = shoal.report("kill", str(victim), "--duration", "5")
-        waiting.join()
+    hold(make_it_wait)
+    victim = primary_port(replica)
+    report = shoal.report("kill", victim, *BRIEF, "--client-timeout-ms", "1500")
     times = {each["name"]: each["at_ms"] for each in report["milestones"]}
     [hurt] = [each for each in report["outages"] if each["shard"].endswith(f":{victim}")]
     assert hurt["longest_ms"] > 2000
@@ -163,9 +239,15 @@ def test_a_later_wait_is_not_taken_for_the_fail_over(shoal: Drills) -> None:
     assert [each["at_ms"] for each in report["timeline"] if each["kind"] == "gap"] == [hurt["end_ms"]]
 
 
-def test_sentinels_are_drilled_with_the_same_report(watched: Drills, tmp_path: Path) -> None:
+def test_sentinels_are_drilled_with_the_same_report(watched: Drills, hold: Hold) -> None:
+    async def fail_over_once_noticed(records: DrillRecords) -> None:
+        await clients_get(records, "connection refused")
+        tell_sentinels(watched, "quorum", 2)
+        await failed_over(records)
+
+    hold(fail_over_once_noticed, before=lambda: tell_sentinels(watched, "quorum", 4))
     at = ("--sentinel", "--dir", str(watched.directory))
-    report = watched.report("kill", *at, "--duration", "4", "--max-unavailable-ms", "30000")
+    report = watched.report("kill", *at, *BRIEF, *PATIENT)
     assert report["verdict"] == "passed"
     reached = ["fault", "first SDOWN", "ODOWN", "election", "first vote", "promotion", "told to clients"]
     assert [name for name in milestones(report) if name in reached] == reached
@@ -179,30 +261,50 @@ def test_sentinels_are_drilled_with_the_same_report(watched: Drills, tmp_path: P
 
 
 @pytest.mark.needs("redis-cli")
-def test_sentinels_are_drilled_by_commands_of_the_operator(watched: Drills, tmp_path: Path) -> None:
+def test_sentinels_are_drilled_by_commands_of_the_operator(
+    watched: Drills, hold: Hold, tmp_path: Path
+) -> None:
     """As for servers of other machines, whose logs nobody reads here."""
+    hold(failed_over)
     sentinel = str(watched.ports[-1])
     victim = tmp_path / "victim"
     find = "redis-cli -p $NODE_PORT INFO server | sed -n 's/^process_id:\\([0-9]*\\).*/\\1/p'"
     args = ("--fault-command", f"{find} >{victim}; kill -STOP $(cat {victim})")
     args += ("--heal-command", f"kill -CONT $(cat {victim})")
-    report = watched.report("pause", "--sentinel", "--addr", sentinel, "--duration", "4", *args)
+    report = watched.report("pause", "--sentinel", "--addr", sentinel, *PAST_THE_TIMEOUT, *args)
     assert "told to clients" in milestones(report)
 
 
-def test_partition_reports_lost_writes_acknowledged_by_the_minority(shoal: Drills) -> None:
+def test_partition_reports_lost_writes_acknowledged_by_the_minority(shoal: Drills, hold: Hold) -> None:
     """A primary alone goes on until the node timeout; the drill must see that, or it sees nothing."""
-    report = shoal.report("partition", "--duration", "3", "--max-lost", "0", status=1)
+    cut_ms = 0.0
+
+    async def note_the_cut(records: DrillRecords) -> None:
+        nonlocal cut_ms
+        cut_ms = trio.current_time() * 1000 - records.reached_ms["fault"]
+        await clients_get(records, f"{records.setup.drill.out_of_reach[0]}: CLUSTERDOWN")
+        await failed_over(records)
+
+    hold(note_the_cut)
+    report = shoal.report("partition", *BRIEF, "--max-lost", "0", status=1)
     failed = [each["what"] for each in report["judgements"] if not each["passed"]]
     assert failed == ["acknowledged writes lost"]
     alone = report["sides"][0]
     assert {each["node"] for each in report["lost"]} == set(alone)
-    # Replication is asynchronous: of the others, each may lose what was acknowledged just as the cut came.
-    others = [each["key"] for each in report["lost"] if ":side-1:" not in each["key"]]
-    assert len(others) == len(set(others)) < len(report["lost"]) - len(others)
+    # The other side's client reaches that primary until all nodes have confirmed the cut. After that, only
+    # its write in flight can be lost.
+    later = [each["key"] for each in report["lost"] if each["acked_ms"] > cut_ms + 1]
+    others = [key for key in later if ":side-1:" not in key]
+    assert len(others) <= 1 < len(later) - len(others)
     assert [each["expected"] for each in report["outages"]] == [False] * 3 + [True] * 3
     assert "promotion" in milestones(report)
     no_trace(shoal)
+
+
+def test_a_fault_lasts_for_its_duration(shoal: Drills) -> None:
+    report = shoal.report("slow-disk", "--delay-ms", "1", "--duration", "0.5")
+    [healed] = [each for each in report["milestones"] if each["name"] == "healed"]
+    assert healed["at_ms"] >= 500
 
 
 def test_invalid_options_are_rejected_before_the_drill_starts(shoal: Drills) -> None:
@@ -267,7 +369,9 @@ def test_the_history_survives_a_killed_ctl(shoal: Drills, tmp_path: Path) -> Non
 
 
 def test_rolling_restart_of_redis_servers_loses_nothing(redis: Drills) -> None:
-    report = redis.report("restart-rolling", "--max-lost", "0", "--max-unavailable-ms", "20000")
+    report = redis.report(
+        "restart-rolling", "--max-lost", "0", "--client-timeout-ms", "20000", "--max-unavailable-ms", "20000"
+    )
     assert report["verdict"] == "passed"
     assert len(report["victims"]) == 6
     steps = [each["text"] for each in report["timeline"] if each["kind"] == "step"]
@@ -282,8 +386,9 @@ def test_redis_servers_cannot_be_partitioned(redis: Drills) -> None:
 
 @pytest.mark.slow
 @pytest.mark.needs("redis-cli")
-def test_commands_of_the_operator_are_run_for_each_victim(shoal: Drills, tmp_path: Path) -> None:
+def test_commands_of_the_operator_are_run_for_each_victim(shoal: Drills, hold: Hold, tmp_path: Path) -> None:
     """A cluster that ctl did not start; there are no logs to read, so it is polled."""
+    hold(failed_over)
     pid = tmp_path / "pid"
     stop = (
         f"redis-cli -p $DRILL_PORT info server | tr -d '\\r' | sed -n 's/^process_id://p' > {pid};"
@@ -291,7 +396,7 @@ def test_commands_of_the_operator_are_run_for_each_victim(shoal: Drills, tmp_pat
     )
     where = f"127.0.0.1:{shoal.ports[0]}"
     commands = ("--fault-command", stop, "--heal-command", f"kill -CONT $(cat {pid})")
-    report = shoal.report("pause", "--addr", where, *commands)
+    report = shoal.report("pause", "--addr", where, *PAST_THE_TIMEOUT, *commands)
     assert report["verdict"] == "passed"
     assert {"FAIL", "promotion", "healed"} <= set(milestones(report))
     assert {each["source"] for each in report["timeline"]} >= {"poll", "clients", "ctl"}
@@ -302,8 +407,9 @@ def test_commands_of_the_operator_are_run_for_each_victim(shoal: Drills, tmp_pat
 
 @pytest.mark.slow
 @pytest.mark.parametrize("drill", ["kill", "pause"])
-def test_redis_servers_are_drilled(redis: Drills, drill: str) -> None:
-    report = redis.report(drill)
+def test_redis_servers_are_drilled(redis: Drills, hold: Hold, drill: str) -> None:
+    hold(failed_over)
+    report = redis.report(drill, *PAST_THE_TIMEOUT)
     assert report["verdict"] == "passed"
     assert {"first PFAIL", "FAIL", "first vote", "promotion", "first accepted write"} <= set(
         milestones(report)
@@ -311,8 +417,9 @@ def test_redis_servers_are_drilled(redis: Drills, drill: str) -> None:
 
 
 @pytest.mark.slow
-def test_a_paused_primary_produces_no_phantom_values(shoal: Drills) -> None:
-    report = shoal.report("pause", "--max-lost", "0")
+def test_a_paused_primary_produces_no_phantom_values(shoal: Drills, hold: Hold) -> None:
+    hold(failed_over)
+    report = shoal.report("pause", *PAST_THE_TIMEOUT, "--max-lost", "0")
     assert report["verdict"] == "passed"
     assert "no answer" in {each["kind"] for each in report["errors"]}
 
