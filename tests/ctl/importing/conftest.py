@@ -52,6 +52,7 @@ def start(
     sources: list[Source] = []
 
     def run(name: str, *arguments: str) -> Source:
+        arguments = ("--repl-diskless-sync-delay", "0", *arguments)
         if name == "shoal":
             port = free_port()
             directory = tmp_path / str(port)
@@ -60,7 +61,7 @@ def start(
                 argv = ["--port", str(port), "--dir", str(directory), "--save", "", *arguments]
                 nodes.append(fork_node(argv, output=log.fileno(), directory=directory))
         else:
-            server = start_peer(name, "--repl-diskless-sync-delay", "0", *arguments)
+            server = start_peer(name, *arguments)
             port, directory = server.port, server.directory
         source = Source(port, directory)
         sources.append(source)

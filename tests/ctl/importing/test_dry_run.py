@@ -63,7 +63,7 @@ def test_users(target: Any, node: Redis, start: Any) -> None:
 
 @pytest.mark.parametrize("policy", ["noeviction", "allkeys-lru"])
 def test_memory(target: Any, node: Redis, start: Any, policy: str) -> None:
-    source = start("shoal", "--repl-diskless-sync-delay", "0")
+    source = start("shoal")
     for number in range(60):
         source.set(f"{{a}}string{number}", bytes(100_000))
         source.set(f"{{a}}expiring{number}", bytes(100_000), ex=600)

@@ -37,7 +37,7 @@ def call(target: Any, tmp_path: Path) -> Iterator[Caller]:
 
 @pytest.fixture
 def source(start: Any) -> Any:
-    source = start("shoal", "--appendonly", "yes", "--appendfsync", "no", "--repl-diskless-sync-delay", "0")
+    source = start("shoal", "--appendonly", "yes", "--appendfsync", "no")
     define(source.execute_command)
     fill(source.execute_command)
     return source
@@ -85,7 +85,7 @@ def test_a_server_and_its_aof_bring_their_indexes(target: Any, call: Caller, sou
 def test_a_live_import_follows_definitions(
     target: Any, call: Caller, start: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    source, cut_over = start("shoal", "--repl-diskless-sync-delay", "0"), live.SyncSession.cut_over
+    source, cut_over = start("shoal"), live.SyncSession.cut_over
     source.execute_command("FT.CREATE", "gone", "SCHEMA", "t", "TEXT")
 
     async def after_writes(*args: Any) -> None:

@@ -49,6 +49,7 @@ def test_every_mode_works_with_tls_and_durable_writes(
             ctl("verify", *both)
         assert int(target.call("GET", "{a}2")) == 4
         ctl("import", *both, "--reopen", "--yes")
+        one.settle()  # the link of its replica was killed too
         assert source.call("INCR", "{a}1") == 5
 
 

@@ -163,6 +163,7 @@ def test_the_page_reuses_its_sample(
 ) -> None:
     fill(nodes[0], 10)
     monkeypatch.setattr(details, "SAMPLED_KEYS_PER_S", 0.001)
+    monkeypatch.setattr(details, "PATIENCE_S", None)
     monkeypatch.setattr("ctl.doctor.execute.RATE_WINDOW_S", 0)
 
     async def look_twice() -> list[int]:

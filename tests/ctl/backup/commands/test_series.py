@@ -23,8 +23,9 @@ from ctl.backup.execute import series
 from ctl.backup.execute import take as backup
 from ctl.backup.execute.restore import trial as restore_trial
 from ctl.backup.execute.schedule import Schedule
+from ctl.execute import shell
 from ctl.execute.local import cluster as local
-from waiting import wait_until
+from waiting import wait_until, wait_until_async
 
 pytestmark = pytest.mark.extended
 
@@ -241,7 +242,16 @@ def test_files_go_to_a_store_and_come_back(source: Any, tmp_path: Path) -> None:
     source("restore", str(tmp_path / second), "--replace", "--yes", **commands)
 
 
-def test_a_store_that_fails_or_hangs_loses_nothing(source: Any, tmp_path: Path) -> None:
+def test_a_store_that_fails_or_hangs_loses_nothing(
+    source: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    end_session = shell._end_session
+
+    async def end_once_it_hangs(process: Any) -> None:
+        await wait_until_async((tmp_path / "pid").read_text, not_yet=FileNotFoundError)
+        await end_session(process)
+
+    monkeypatch.setattr(shell, "_end_session", end_once_it_hangs)
     folder, store = tmp_path / "backups", tmp_path / "store"
     old = take(source, folder)
     options = (str(folder), "--keep-last", "1")

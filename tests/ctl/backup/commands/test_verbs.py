@@ -7,7 +7,6 @@ import resource
 import shutil
 import signal
 import threading
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -313,30 +312,20 @@ def test_slots_that_move_meanwhile_are_noticed(
     first, second, third = (Redis(port=int(address.rpartition(":")[2])) for address in nodes)
     ids = list(nodes.values())
 
-    def give(owner: str) -> None:
-        for client in (second, first, third) if owner == ids[1] else (first, second, third):
-            client.cluster("SETSLOT", slot, "NODE", owner)
-
     begin = ReplicationLink.begin
 
     async def move_then_begin(link: ReplicationLink) -> None:
-        give(ids[1])
+        """The slot stays with the higher epoch: gossip on its way could undo a move back."""
+        for client in (second, first, third):
+            client.cluster("SETSLOT", slot, "NODE", ids[1])
         await begin(link)
 
-    monkeypatch.setattr(ReplicationLink, "begin", move_then_begin)
-    try:
-        assert "the slot map changed while the backup was taken" in source(
-            "backup", str(tmp_path / "b"), status=1
-        )
-    finally:
-        give(ids[0])
-        for client in (first, second, third):
-            client.close()
+    with first, second, third, monkeypatch.context() as patch:
+        patch.setattr(ReplicationLink, "begin", move_then_begin)
+        said = source("backup", str(tmp_path / "b"), status=1)
+    assert "the slot map changed while the backup was taken" in said
     assert list(tmp_path.iterdir()) == []
-    deadline = time.monotonic() + 60
-    while "changed" in source("backup", str(tmp_path / "after"), status=None):  # until all have heard
-        assert time.monotonic() < deadline
-        shutil.rmtree(tmp_path / "after", ignore_errors=True)
+    source("backup", str(tmp_path / "after"))
 
 
 # --- import

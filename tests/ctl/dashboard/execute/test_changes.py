@@ -32,7 +32,7 @@ for arg in args:
         sys.exit()
 if args[0] == "rollback":
     sys.exit(print("half a docum"))
-print(end="", flush=True)
+sys.stdin.read()  # it is closed once the launcher knows this process
 open(args[-1] + ".begun", "w").close()
 time.sleep(600)
 """

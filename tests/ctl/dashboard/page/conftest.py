@@ -30,6 +30,12 @@ QUIET = (
     "--disable-component-update", "--disable-sync", "--disable-dev-shm-usage", "--hide-scrollbars",
     "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",  # or it asks for its maker's servers
 )  # fmt: skip
+CTL = f"""
+import runpy
+from ctl.memory import execute
+execute.SAMPLED_WITHIN_S = {DEADLINE_S}  # a busy machine would end the scan of keys early
+runpy.run_module("ctl.cli", run_name="__main__", alter_sys=True)
+"""
 
 
 class Browser:
@@ -147,7 +153,7 @@ def browser(chromium: Browser) -> Iterator[Browser]:
 @contextmanager
 def running(*arguments: str) -> Iterator[str]:
     """The address of the page that `ctl cluster dashboard` serves; Ctrl-C has to end it well."""
-    command = [sys.executable, "-m", "ctl.cli", "cluster", "dashboard", "--no-browser", "--json", *arguments]
+    command = [sys.executable, "-c", CTL, "cluster", "dashboard", "--no-browser", "--json", *arguments]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None
         try:

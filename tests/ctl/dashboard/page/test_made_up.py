@@ -179,7 +179,7 @@ def test_one_of_200_nodes_is_found(browser: Any, made_up: Callable[[int], str]) 
     browser.until(f"({last}.scrollIntoView(), {last}.innerText.includes('µs'))")  # rows above may grow
     browser.run("document.querySelector('#filter').focus()")
     browser.press(*"10.0.0.77:", "\ue004")
-    found = browser.run("return document.activeElement.innerText")
+    found = browser.until("document.activeElement.innerText")  # empty until the row is drawn
     assert found.startswith("10.0.0.77:"), found
     assert len(browser.run("return [...document.querySelectorAll('#nodes [data-id]:not([hidden])')]")) == 2
 

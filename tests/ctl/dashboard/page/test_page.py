@@ -59,6 +59,7 @@ def test_it_shows_nodes_and_slots_and_a_fail_over(
     assert "--forget" not in browser.run(f"return {FINDINGS}")
     assert "took over from its primary" in browser.text("#events")
     assert "slots moved" not in browser.text("#events")
+    browser.run("return new Promise(requestAnimationFrame)")  # the band is drawn in the next frame
     assert browser.run(f"return {COLOURS}") == colours, "a shard keeps its colour"
     browser.until(
         "document.querySelector('#failovers').innerText.includes(arguments[0])",
@@ -101,6 +102,7 @@ def test_the_page_shows_one_big_key_among_many_and_the_slow_log_of_a_replica(
     browser.open(dashboard("--dir", str(ctl.directory)))
     browser.until("document.querySelector('#memory').textContent.includes('30,001 keys, all scanned')")
     assert browser.run("return document.querySelector('#memory .name').textContent") == "big"
+    browser.until("document.querySelector('#slow').textContent.includes('ECHO')")  # a late node is left out
     slow = browser.run("return [...document.querySelectorAll('#slow li')].map((each) => each.textContent)")
     assert any("ECHO took" in line and line.endswith(f":{replica.port}") for line in slow)
     assert "secret" not in "".join(slow)
