@@ -424,12 +424,16 @@ async def _acquire(key: LockKey, owner: LockOwner, on_wait: Callable[[str], None
     left_ms = -1
     while True:
         lock = Lock(key, owner, lease_s)
+        is_last = trio.current_time() > deadline  # before asking: a late reply may show an expired lease
         try:
             rival = await lock.take()
         except LinkError as error:
+            if isinstance(error, TimedOut) and not is_last:
+                on_wait(str(error))
+                continue
             raise CtlError(f"ctl cannot take its lock: {error}") from error
         except ReplyError as error:
-            if error.code not in PASSING_ERRORS or trio.current_time() > deadline:
+            if error.code not in PASSING_ERRORS or is_last:
                 raise refused(key.address, "to store ctl's lock", error) from error
             on_wait(f"the cluster refuses writes: {error.text}")
             await trio.sleep(LOOK_EVERY_S)
@@ -438,7 +442,7 @@ async def _acquire(key: LockKey, owner: LockOwner, on_wait: Callable[[str], None
             return lock
         holder, ms = rival
         prolonged = 0 <= left_ms < ms
-        if prolonged or trio.current_time() > deadline:
+        if prolonged or is_last:
             raise LockedError(
                 f"another ctl is running here: {holder.verb}, by {holder.who}",
                 "Wait for it or stop it. Its lock then expires.",

@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import json
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
+from redis import Redis
 
 from ctl.errors import CtlError
 from ctl.execute.fleet import Credentials
-from ctl.execute.lock import KEY, LEASE_S, LockedError, LockLostError, LockOwner, locked
+from ctl.execute.lock import KEY, LEASE_S, Lease, Lock, LockedError, LockLostError, LockOwner, locked
+from ctl.snapshot import Address
 from gossip.slots import key_slot
+from node.resp.client import TimedOut
 from waiting import wait_until_async
 
 
@@ -73,12 +77,34 @@ async def test_the_lease_is_prolonged_for_as_long_as_the_work_takes(three: Any) 
 async def test_the_lock_of_a_ctl_that_was_killed_ends_by_itself(three: Any) -> None:
     value = LockOwner.me("dead").value()
     node = next(m.address for m in (await three.look()).primaries if key_slot(KEY) in m.line.slots)
-    await three.call(node, "SET", KEY, value, "PX", 3000)
+    await three.call(node, "SET", KEY, value, "PX", 60_000)
     waited: list[str] = []
+
+    def shorten_the_lease(why: str) -> None:
+        waited.append(why)
+        with Redis(node.host, node.port) as client:
+            client.pexpire(KEY, 500, lt=True)
+
     started = trio.current_time()
-    async with locked(Credentials(), tuple(three.addresses), "resume", waited.append, node_count=3):
+    async with locked(Credentials(), tuple(three.addresses), "resume", shorten_the_lease, node_count=3):
         assert trio.current_time() - started > 0.2
     assert "is not being renewed" in waited[0]
+
+
+@pytest.mark.parametrize("first", [Lease(LockOwner.me("dead"), 100), TimedOut("node", "no answer")])
+async def test_it_asks_again_after_a_late_reply(
+    first: Lease | TimedOut, monkeypatch: pytest.MonkeyPatch, autojump_clock: object
+) -> None:
+    reply = AsyncMock(side_effect=[first, None])
+
+    async def take(_lock: Lock) -> Any:
+        await trio.sleep(2 * LEASE_S)
+        return await reply()
+
+    monkeypatch.setattr(Lock, "take", take)
+    monkeypatch.setattr(Lock, "release", AsyncMock())
+    async with locked(Credentials(), (Address("127.0.0.1", 7000),), "resume", node_count=1):
+        assert reply.await_count == 2
 
 
 async def test_it_waits_while_the_cluster_is_down_for_a_moment(three: Any) -> None:
