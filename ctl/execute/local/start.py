@@ -16,12 +16,15 @@ from ctl.execute.local.ports import require_free
 from ctl.execute.local.proxy_port import proxy_ports_of, require_for_start, wait_listening
 from ctl.execute.local.reservations import reserved_ports
 from ctl.execute.local.versions import record_versions
+from ctl.plan.bus_contact import heard
 from ctl.plan.create import meet_command
 from ctl.plan.durable import unacknowledged
 from ctl.plan.findings.nodes import moved
 from ctl.plan.steps import OnEvent, StageDone, StageStarted, Waiting, first_unmet
-from ctl.snapshot import ClusterSnapshot, NodeView
+from ctl.snapshot import Address, ClusterSnapshot, NodeView
 from ctl.text import count
+
+LINKED_WITHIN_S = 5.0
 
 
 async def start_nodes(
@@ -49,7 +52,7 @@ async def start_nodes(
                     on_event(Waiting(missing))
                     await pause_after(looked.views)
                     looked = await gather_only(fleet, running, "replication")
-                snapshot = await gather(fleet, running)
+                snapshot = await _once_linked(fleet, running)
                 record_versions(cluster, snapshot, on_event)
                 return snapshot
     except trio.TooSlowError:
@@ -86,6 +89,22 @@ async def _introduce_moved(fleet: Fleet, snapshot: ClusterSnapshot) -> None:
         for member in moved(snapshot, view):
             assert member.view is not None, "it answers"
             await fleet.call(view.address, *meet_command(member.view))
+
+
+async def _once_linked(fleet: Fleet, running: Sequence[Address]) -> ClusterSnapshot:
+    """A snapshot in which the nodes have reopened their bus links. The wait is limited, because the cluster
+    already serves without them. Raises UnreachableError.
+    """
+    deadline_s = min(
+        trio.current_time() + LINKED_WITHIN_S, trio.current_effective_deadline() - LINKED_WITHIN_S
+    )
+    while True:
+        snapshot = await gather(fleet, running)
+        ids = {view.myself.node_id for view in snapshot.views}
+        lines = (line for view in snapshot.views for line in view.others if line.node_id in ids)
+        if all(map(heard, lines)) or trio.current_time() > deadline_s:
+            return snapshot
+        await pause_after(snapshot.views)
 
 
 def _behind(view: NodeView, running: set[str]) -> bool:
