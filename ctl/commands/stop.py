@@ -17,8 +17,6 @@ from ctl.render import json_output
 from ctl.render.console import say
 from ctl.render.formatting import plural
 
-ANSWER_TIMEOUT_S = 2.0
-
 
 @click.command("stop", cls=Verb, example="ctl cluster stop 7001")
 @click.argument("nodes", type=node_name, nargs=-1, metavar="[NODE]...")
@@ -62,6 +60,6 @@ async def _keep_and_stop(
     cluster: LocalCluster, nodes: list[LocalNode], timeout_s: float
 ) -> tuple[list[str], list[int]]:
     """Returns notes on what could not be saved, and the ids of processes that did not exit."""
-    async with Fleet(cluster.credentials, timeout_s=ANSWER_TIMEOUT_S) as fleet:
+    async with Fleet(cluster.credentials) as fleet:
         notes = await save_state(cluster, nodes, fleet)
     return notes, await local.stop(nodes, timeout_s=timeout_s)

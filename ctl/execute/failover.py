@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 import trio
 
 from ctl.errors import CtlError, UnreachableError
-from ctl.execute.fleet import Fleet, primary_exception
+from ctl.execute.fleet import DEFAULT_TIMEOUT_S, Fleet, primary_exception
 from ctl.execute.gather import gather_only, pause_after, refused
 from ctl.execute.redirects import parse_redirect
 from ctl.execute.settings import node_timeout
@@ -102,7 +102,7 @@ class WriteProbe:
                     self.since, self.successes = now, self.successes + 1
                 await trio.sleep(PROBE_EVERY_S)
         finally:
-            with trio.CancelScope(shield=True), trio.move_on_after(1):
+            with trio.CancelScope(shield=True), trio.move_on_after(DEFAULT_TIMEOUT_S):
                 await self._clean_up(self._key)
 
     def begin(self) -> float:
