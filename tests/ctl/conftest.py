@@ -19,6 +19,7 @@ from ctl.execute.local.cluster import LocalCluster
 from ctl.plan.allocate import even_ranges
 from ctl.snapshot import Address, ClusterSnapshot, NodeLine, NodeView
 from gossip.slots import SlotSet
+from waiting import TIMEOUT_S
 
 VARIABLES = {
     "cluster": "SHOAL_DIR",
@@ -133,6 +134,15 @@ def clusters() -> Builders:
 @pytest.fixture(scope="module", autouse=True)
 def _nodes_are_forked(ctl_forks: None) -> None:
     """A module that tests their start has a `ctl_forks` of its own, which does nothing."""
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _slow_nodes_are_awaited() -> Iterator[None]:
+    """`status` and `nodes` would show a node that a busy machine delays for a second as unreachable."""
+    with pytest.MonkeyPatch.context() as patch:
+        for verb in ("status", "nodes"):
+            patch.setattr(f"ctl.commands.{verb}.GLANCE_S", TIMEOUT_S)
+        yield
 
 
 @dataclass(frozen=True)

@@ -25,6 +25,7 @@ def original(shared_ctl: Any, free_run: Callable[[int], int]) -> Any:
         for number in range(100):
             client.set(f"key:{number}", number)
     shared_ctl("call", "SAVE")
+    shared_ctl("call", "CLUSTER", "SAVECONFIG")
     return shared_ctl
 
 
@@ -32,7 +33,7 @@ def original(shared_ctl: Any, free_run: Callable[[int], int]) -> Any:
 def copy(original: Any, tmp_path: Path) -> Iterator[Any]:
     """`ctl` for a copy of its directory."""
     directory = tmp_path / "copy"
-    shutil.copytree(original.directory, directory)
+    shutil.copytree(original.directory, directory, ignore=shutil.ignore_patterns("*.tmp", "temp-*"))
     copy = type(original)(directory)
     yield copy
     if local.load(directory) is not None:
@@ -137,6 +138,9 @@ def test_directories_of_unmanaged_nodes_are_adopted(
                 )
         addr = ",".join(f"127.0.0.1:{port}" for port in range(first, first + len(folders)))
         wait_until(lambda: health(copy, addr).isdisjoint(("unreachable", "none")), "all answer")
+        wait_until(
+            lambda: copy("call", "--addr", addr, "PING", status=None).count("PONG") == 4, "all have loaded"
+        )
         copy("fix", "--addr", addr, "--yes")
         wait_until(lambda: health(copy, addr) == {"ok"}, "they are a cluster")
         with RedisCluster(host="127.0.0.1", port=first) as client:

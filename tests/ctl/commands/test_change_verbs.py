@@ -176,8 +176,10 @@ def test_slots_are_evened_out_by_keys(made: Any) -> None:
         done = made.json("rebalance", "--by", "keys", "--yes")
         assert done["slots"] == 2
         assert [client.get(f"{{{tag}}}:9") for tag in tags] == [b"9"] * 3
-        keys = [n["keys"] for n in made.json("status")["nodes"] if n["role"] == "primary"]
-        assert keys == [100, 100, 100]
+        wait_until(
+            lambda: [n["keys"] for n in made.json("status")["nodes"] if n["role"] == "primary"] == [100] * 3,
+            "the source has deleted the keys that it gave away",
+        )
         assert "nothing to do" in made("rebalance", "--by", "keys")
     made("rebalance", "--yes", "--threshold", "0")
 

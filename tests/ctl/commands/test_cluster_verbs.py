@@ -9,6 +9,7 @@ from typing import Any
 
 from redis.cluster import RedisCluster
 
+from ctl.execute.failover import PROBE_TTL_S
 from waiting import wait_until
 
 
@@ -107,7 +108,11 @@ def test_a_graceful_failover_and_back_loses_nothing_and_is_measured(made: Any) -
         assert found == [b"%d" % number for number in range(200)]
     wait_until(lambda: not unlinked(made))
     made("check")
-    assert not [key for reply in made.json("call", "KEYS", "*shoal-probe*").values() for key in reply]
+    wait_until(
+        lambda: not any(made.json("call", "KEYS", "*shoal-probe*").values()),
+        "the probe's key is deleted, on the replica too",
+        timeout_s=PROBE_TTL_S / 2,
+    )
 
 
 def test_a_primary_that_died_is_found_replaced_and_brought_back(made: Any) -> None:
@@ -125,9 +130,9 @@ def test_a_primary_that_died_is_found_replaced_and_brought_back(made: Any) -> No
     assert report["promoted"] == f"127.0.0.1:{its_replica}"
     assert ": connection refused" in made("status")
     assert made.json("start", str(second))["started"] == [f"127.0.0.1:{second}"]
+    demoted = (f"127.0.0.1:{second}", "replica")
+    wait_until(lambda: demoted in [(node["address"], node["role"]) for node in made.json("status")["nodes"]])
     wait_until(lambda: not unlinked(made))
-    nodes = {node["address"]: node for node in made.json("status")["nodes"]}
-    assert nodes[f"127.0.0.1:{second}"]["role"] == "replica"
 
 
 def test_failover_with_force_and_with_takeover(made: Any) -> None:

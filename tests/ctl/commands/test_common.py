@@ -46,7 +46,11 @@ def test_ctrl_c_is_acknowledged_while_a_step_finishes(
         common.run(work)
 
 
-def test_ctrl_c_is_silent_when_nothing_is_pending(capsys: pytest.CaptureFixture[str]) -> None:
+def test_ctrl_c_is_silent_when_nothing_is_pending(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(common, "STOPPING_NOTICE_S", 20.0)
+
     async def work() -> None:
         os.kill(os.getpid(), signal.SIGINT)
         await trio.sleep_forever()

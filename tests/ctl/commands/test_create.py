@@ -32,13 +32,13 @@ def test_create_and_destroy(ctl: Any, redis_server_path: str, free_run: Callable
     """Directives, from --node-option and after --, reach every node; destroy leaves nothing."""
     base = free_run(3)
     arguments = ["--nodes", "3", "--replicas", "0", "--server", redis_server_path, "--base-port", str(base)]
-    options = ["--node-option", "requirepass=password", "--", "--cluster-node-timeout", "2345", "--save", ""]
+    options = ["--node-option", "requirepass=password", "--", "--cluster-node-timeout", "23456", "--save", ""]
     document = ctl.json("create", *arguments, *options)
     assert (document["state"], document["directory"]) == ("ok", str(ctl.directory))
     assert [node["address"] for node in document["nodes"]] == [f"127.0.0.1:{base + n}" for n in range(3)]
     assert [node["slots"] for node in document["nodes"]] == [[[0, 5460]], [[5461, 10922]], [[10923, 16383]]]
     values = ctl.json("call", "CONFIG", "GET", "cluster-node-timeout")
-    assert set(map(tuple, values.values())) == {("cluster-node-timeout", "2345")}
+    assert set(map(tuple, values.values())) == {("cluster-node-timeout", "23456")}
     assert "NOAUTH" in ctl("status", "--addr", f"127.0.0.1:{base}", status=3)
     assert "cluster warning" in ctl("status", "--addr", f"127.0.0.1:{base}", SHOAL_PASSWORD="password")
     assert "already holds a cluster (3 of its 3 nodes running)" in ctl("create", status=1)
@@ -60,7 +60,7 @@ def test_create_and_destroy(ctl: Any, redis_server_path: str, free_run: Callable
 
 def test_a_durable_cluster(ctl: Any, free_run: Callable[[int], int]) -> None:
     """Replicas confirm writes from the start; each directive may be overruled, and doctor knows it."""
-    options = ["--node-option", "cluster-node-timeout=1500", "--node-option", "appendfsync=everysec"]
+    options = ["--node-option", "appendfsync=everysec"]
     ctl.json("create", "--durable", "--base-port", str(free_run(6)), *options)
     for name, value in (
         ("min-replicas-to-acknowledge", "1"),
@@ -268,6 +268,7 @@ def test_ctrl_c_leaves_no_process_and_no_file(
 ) -> None:
     command = [sys.executable, "-m", "ctl.cli", "cluster", "create", "--server", redis_server_path]
     command += ["--base-port", str(free_run(6)), "--dir", str(ctl.directory)]
+    command += ["--node-option", "repl-diskless-sync-delay=600"]  # so it cannot finish before the signal
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as process:
         processes = _wait_started(ctl.directory)
         process.send_signal(signal.SIGINT)

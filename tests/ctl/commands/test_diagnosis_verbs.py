@@ -15,6 +15,7 @@ from typing import Any
 import pytest
 from redis import Redis
 
+from ctl.execute.fleet import Fleet
 from waiting import wait_until
 
 
@@ -129,7 +130,11 @@ def codes_now(made: Any) -> set[str]:
     return set(codes(made, status=None))
 
 
-def test_watch_prints_one_document_per_sample_up_to_the_count(made: Any, nodes: list[Redis]) -> None:
+def test_watch_prints_one_document_per_sample_up_to_the_count(
+    made: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # At this interval, a node that answers 0.2 s late would have no rate.
+    monkeypatch.setattr("ctl.watch.execute.Fleet", lambda credentials, **_: Fleet(credentials))
     lines = made("watch", "--json", "--count", "3", "--interval", "0.1").splitlines()
     samples = [json.loads(line) for line in lines]
     assert [len(sample["nodes"]) for sample in samples] == [6, 6, 6]

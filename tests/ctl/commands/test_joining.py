@@ -6,20 +6,26 @@ import socket
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from dataclasses import replace
 from typing import Any
 
 import pytest
 
-from waiting import wait_until
+from ctl.execute import runner, steps
+from ctl.plan.steps import Plan
+from waiting import TIMEOUT_S, wait_until
+
+MEET = 2
 
 
 class Bus:
-    """Stands before the bus port of a node. It lets `handshakes` answers through, then none: links are made
-    and closed again and again, as with a node whose messages the others refuse.
+    """Stands before the bus port of a node. It lets one MEET through for each of `members` nodes, then
+    nothing: links are made and closed again and again, as with a node whose messages the others refuse.
     """
 
-    def __init__(self, port: int, bus_port: int, handshakes: int) -> None:
-        self._to, self._left = bus_port, handshakes
+    def __init__(self, port: int, bus_port: int, members: int) -> None:
+        self._to, self._members = bus_port, members
+        self._met: set[bytes] = set()
         self._listening = socket.create_server(("127.0.0.1", port))
         self._thread = threading.Thread(target=self._serve)
         self._thread.start()
@@ -29,17 +35,21 @@ class Bus:
             while True:
                 link, _ = self._listening.accept()
                 with link, suppress(OSError):
-                    if self._left:
+                    if len(self._met) < self._members:
                         self._pass_one(link)
 
     def _pass_one(self, link: socket.socket) -> None:
         """One message and its answer."""
         link.settimeout(5)
+        message = link.recv(65536)
+        kind, sender = int.from_bytes(message[12:14]), message[40:80]
+        if kind != MEET or sender in self._met:
+            return
         with socket.create_connection(("127.0.0.1", self._to), timeout=5) as node:
-            node.sendall(link.recv(65536))
+            node.sendall(message)
             if answer := node.recv(65536):
                 link.sendall(answer)
-                self._left -= 1
+                self._met.add(sender)
 
     def close(self) -> None:
         self._listening.shutdown(socket.SHUT_RDWR)
@@ -57,11 +67,19 @@ def unheard(start_redis: Callable[..., Any], free_port: Callable[[], int]) -> It
     bus.close()
 
 
+async def run_timing_the_last_stage(plan: Plan, *args: Any, timeout_s: float) -> None:
+    """The earlier stages must not use up the timeout."""
+    await runner.run(replace(plan, stages=plan.stages[:-1]), *args, timeout_s=TIMEOUT_S)
+    await runner.run(replace(plan, stages=plan.stages[-1:]), *args, timeout_s=timeout_s)
+
+
 def test_members_must_hear_a_joining_node_on_the_bus(
-    ctl: Any, free_run: Callable[[int], int], unheard: Any
+    ctl: Any, free_run: Callable[[int], int], unheard: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It calls itself connected, and the others list it, but their pings get no reply."""
-    ctl("create", "--nodes", "3", "--replicas", "0", "--base-port", str(free_run(3)))
+    timeout = ("--node-option", "cluster-node-timeout=5000")  # rollback waits until handshakes time out
+    ctl("create", "--nodes", "3", "--replicas", "0", "--base-port", str(free_run(3)), *timeout)
+    monkeypatch.setattr(steps, "run", run_timing_the_last_stage)
     said = ctl("add-node", unheard.address, "--yes", "--timeout", "4", status=1)
     assert f"has not heard from {unheard.address} on the bus" in said
     assert "`ctl cluster rollback` undoes what was done" in said

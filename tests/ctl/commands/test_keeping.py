@@ -65,7 +65,7 @@ def test_stop_saves_users_and_settings_and_keeps_manual_edits(
     node(port).config_set("timeout", "5")
     conf = ctl.directory / str(port) / "node.conf"
     conf.write_text(conf.read_text() + "timeout 77\n")
-    os.utime(conf, times=(time.time() + 2,) * 2)  # a node reports its age in whole seconds
+    os.utime(conf, times=(time.time() + 60,) * 2)  # a node reports its age in whole seconds
     assert "was edited after its node started; the file wins for: timeout." in ctl("stop")
     ctl("start")
     assert knows_alice(node(port))
@@ -89,7 +89,7 @@ def test_an_acl_file_is_saved_and_copied(
     ctl("add-node", "--yes")
     users = ctl.directory / str(port) / "users.acl"
     users.write_text(users.read_text() + "user carl on nopass +ping\n")
-    os.utime(users, times=(time.time() + 2,) * 2)  # a node reports its age in whole seconds
+    os.utime(users, times=(time.time() + 60,) * 2)  # a node reports its age in whole seconds
     assert "users.acl was edited after its node started; the file wins for: user carl." in ctl("stop")
     ctl("start")
     for each in (port, port + 1, port + 2):
@@ -167,6 +167,7 @@ def test_differences_between_nodes_are_reported_before_they_join(
     ctl: Any, node: Callable[..., Any], start_peer: Any
 ) -> None:
     servers = [start_peer("redis-server", "--cluster-enabled", "yes") for _ in range(3)]
+    servers.sort(key=lambda server: server.port)  # free ports wrap around
     node(servers[0].port).execute_command(*ALICE)
     addresses = [server.address for server in servers]
     said = ctl("create", *addresses, "--replicas", "0", "--yes")

@@ -32,7 +32,7 @@ def test_the_port_is_named_kept_and_never_shared_with_another_cluster(
     assert line in ctl("start")
 
     copy = ctl.directory.with_name("copy")
-    shutil.copytree(ctl.directory, copy)
+    shutil.copytree(ctl.directory, copy, ignore=shutil.ignore_patterns("*.tmp"))
     ctl("adopt-copy", "--dir", str(copy), "--base-port", str(base + 3), "--yes")
     assert f"cluster-proxy-port {port}\n" not in (copy / str(base + 3) / "node.conf").read_text()
 

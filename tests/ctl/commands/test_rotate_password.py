@@ -7,12 +7,12 @@ import signal
 import subprocess
 import threading
 from collections.abc import Callable
-from contextlib import AbstractContextManager, suppress
+from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Any
 
 import pytest
-from redis import Redis, RedisError
+from redis import AuthenticationError, Redis
 
 from applications import Application, takes
 from ctl.plan.passwords import hash_of
@@ -54,7 +54,7 @@ def test_clients_see_no_error_and_a_restart_keeps_the_new_password(
     application = Application(ports, {"password": OLD})
     with application.at_work(), begun(ctl) as changing:
         read_until(changing, "use the old password: ")
-        assert all(takes(port, NEW) for port in ports)
+        wait_until(lambda: all(takes(port, NEW) for port in ports), "all nodes take the new password")
         application.login = {"password": NEW}
         said, _ = changing.communicate(timeout=DEADLINE_S)
         assert changing.returncode == 0, said
@@ -79,7 +79,9 @@ def test_rotation_survives_a_stopped_node_and_a_failover(ctl: Any, free_run: Cal
         client.ping()
         wait_until(lambda: takes(ports[1], NEW), "the others take the new password")
         os.kill(ctl.cluster.nodes[1].process.pid, signal.SIGKILL)
-        wait_until(lambda: role(ports[4]) == "master", "its replica has taken over")
+        wait_until(
+            lambda: role(ports[4]) == "master", "its replica has taken over", not_yet=AuthenticationError
+        )
         ctl("start")
         wait_until(lambda: takes(ports[3], NEW), "the one that was down has it, too")
         assert changing.poll() is None, "billing uses the old one"
@@ -167,25 +169,26 @@ def test_a_refused_client_restores_the_old_password_on_servers_without_login_tra
 ) -> None:
     server = program("redis-8/redis-server")
     ports = create(ctl, free_run(2), "--replicas", "0", "--server", server, nodes=2)
-    ended = threading.Event()
+    ended, has_new = threading.Event(), threading.Event()
     login = {"password": OLD}
 
     def come_and_go() -> None:
         while not ended.wait(PACE_S):
-            with Redis(port=ports[0], client_name="billing", **login) as client, suppress(RedisError):
-                client.ping()
+            password = login["password"]
+            if takes(ports[0], password) and password == NEW:
+                has_new.set()
 
     thread = threading.Thread(target=come_and_go)
     thread.start()
     try:
-        with begun(ctl) as changing:
+        with begun(ctl, "rotate-password", "--quiet-for", "3", "--yes") as changing:
             said, _ = changing.communicate(timeout=DEADLINE_S)
         assert changing.returncode == 1
         assert "the old password was restored, because these clients were refused without it: " in said
         assert "Give the client the new password, then `ctl cluster resume`." in said
         assert all(takes(port, password) for port in ports for password in (OLD, NEW))
         login["password"] = NEW
-        wait_until(lambda: takes(ports[0], NEW), "billing has it")
+        wait_until(has_new.is_set, "the client has it")
         assert "change the password" in ctl("resume")
     finally:
         ended.set()

@@ -24,7 +24,7 @@ def test_a_tls_only_cluster(ctl: Any, files: Any, free_run: Callable[[int], int]
     """It is made, grown and changed over TLS; the local record knows how, and others must say it."""
     base = free_run(3)
     size = ("--nodes", "2", "--replicas", "0", "--base-port", str(base))
-    text = ctl("create", *size, *files("node"), "--", "--cluster-node-timeout", "3000")
+    text = ctl("create", *size, *files("node"))
     assert "cluster ok" in text
     assert f"redis-cli -c -h 127.0.0.1 -p {base} --tls --cacert {certificates / 'ca.crt'} --cert" in text
     settings = ctl.json("call", "CONFIG", "GET", "port", "tls-port", "tls-cluster", "tls-replication")

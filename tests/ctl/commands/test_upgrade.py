@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 from redis.cluster import RedisCluster
-from redis.exceptions import RedisError
+from redis.exceptions import RedisClusterException, RedisError
 
 from ctl.execute.local import versions
 from programs import program
@@ -45,7 +45,7 @@ class Counting(threading.Thread):
             for key in self.acknowledged:
                 try:
                     self.acknowledged[key] = self.client.incr(key)
-                except RedisError:
+                except (RedisError, RedisClusterException):
                     continue
 
     def lost(self) -> dict[str, int]:

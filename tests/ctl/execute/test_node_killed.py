@@ -38,7 +38,7 @@ from gossip.slots import SlotSet, key_slot
 KEYS = 8
 CHANGING = ("MIGRATE", "SETSLOT")
 DEADLINE_S = 60.0
-OPTIONS = (("save", '""'), ("cluster-node-timeout", "1000"))
+OPTIONS = (("save", '""'), ("cluster-node-timeout", "5000"))  # a killed node is noticed sooner: it refuses
 DURABLE = (("appendonly", "yes"), ("appendfsync", "always"))  # everysec postpones writes on a slow disk
 SLOTS = SlotSet([6001, 6002, 6003])
 # A group is opened at the target and at the source, its keys are sent, it is closed at the target and at the
@@ -183,6 +183,8 @@ class Scene:
         snapshot = await self.look()
         found = next(iter(unfinished(self.where.journals, snapshot)), None) or leftover(snapshot)
         if found is not None:
+            keeper = next(view for view in snapshot.views if key_slot(lock.KEY) in view.myself.slots)
+            await self.call(keeper.address, "PEXPIRE", lock.KEY, 100, "XX")  # shortens the wait for its lease
             await resume(self.where, found, lambda _: None)
 
     async def verify(self) -> None:
@@ -219,11 +221,9 @@ def _content(view: NodeView) -> bool:
 
 @pytest.fixture
 def executioner(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> type[Executioner]:
-    """With small groups, journals below `tmp_path`, and a ctl that gives up soon."""
+    """With small groups, and journals below `tmp_path`."""
     monkeypatch.setattr(change_module, "Fleet", Executioner)
     monkeypatch.setattr(move_step, "GROUP_SLOTS", 2)
-    monkeypatch.setattr(slot_move, "AGREE_TIMEOUT_S", 3.0)
-    monkeypatch.setattr(lock, "LEASE_S", 3.0)
     monkeypatch.setattr(Executioner, "left", None)
     monkeypatch.setattr(Executioner, "amid", False)
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
@@ -259,9 +259,15 @@ async def killed(scene: Scene, executioner: type[Executioner], victim: str, step
     """Kills the victim at the step of that number; whether ctl came so far."""
     change = await scene.prepare()
     member = scene.giver if victim == "source" else scene.taker
-    executioner.left, executioner.strike = step, staticmethod(lambda: scene.kill(member))
+
+    def strike() -> None:
+        patch.setattr(slot_move, "AGREE_TIMEOUT_S", 1.0)  # this run soon gives up on the dead node
+        scene.kill(member)
+
+    executioner.left, executioner.strike = step, staticmethod(strike)
     with trio.fail_after(DEADLINE_S):
-        await scene.run(change)
+        with pytest.MonkeyPatch.context() as patch:
+            await scene.run(change)
         if executioner.left is not None:
             executioner.left = None
             return False

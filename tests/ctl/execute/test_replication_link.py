@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 
 import pytest
 import trio
@@ -43,13 +43,17 @@ async def node(
                 await stream.aclose()
                 return
 
+    async def serve_until_reset(stream: trio.SocketStream) -> None:
+        with suppress(trio.BrokenResourceError):  # ctl has left with a reply unread
+            await serve(stream)
+
     async with trio.open_nursery() as nursery:
         listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
         port = listeners[0].socket.getsockname()[1]
 
         async def listen() -> None:
             with listening:
-                await trio.serve_listeners(serve, listeners, handler_nursery=nursery)
+                await trio.serve_listeners(serve_until_reset, listeners, handler_nursery=nursery)
 
         nursery.start_soon(listen)
         yield Address("127.0.0.1", port), heard
