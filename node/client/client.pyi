@@ -37,6 +37,7 @@ class Client:
     lib_version: bytes
     user: bytes
     password_hash: bytes
+    password: bytes
     over_tls: bool
     authenticated: bool
     permissions: PermissionCache | None
@@ -54,6 +55,7 @@ class Client:
     is_awaiting: bool
     proxy: Any
     plain_password: bytes | None
+    secret: bytes | None
     watches_remotely: bool
     blocks_remotely: bool
     intercept: Callable[[list[bytes]], bool] | None
@@ -100,10 +102,6 @@ class Client:
     def break_transaction(self) -> None: ...
     def discard_transaction(self) -> None: ...
     def subscribed_to(self, kind: Kind) -> list[bytes]: ...
-    @property
-    def password(self) -> bytes: ...
-    @property
-    def secret(self) -> bytes | None: ...
     def speak(self, encoder: Encoder) -> None: ...
     def restrict(self, user: _User) -> None: ...
     def trust(self) -> None: ...

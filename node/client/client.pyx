@@ -152,10 +152,18 @@ cdef class Client:
         """`password_hash`, by the name that modules know."""
         return self.password_hash
 
+    @password.setter
+    def password(self, bytes value):
+        self.password_hash = value
+
     @property
     def secret(self):
         """`plain_password`, by the name that modules know."""
         return self.plain_password
+
+    @secret.setter
+    def secret(self, bytes value):
+        self.plain_password = value
 
     @property
     def last_command(self):

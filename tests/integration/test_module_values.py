@@ -200,6 +200,7 @@ def test_a_mistake_is_an_error_and_changes_nothing(
         ("call.session.restricted, call.session.rights, call.session.deny_blocking", (False, None, False)),
         ("call.session.speaks.version, call.session.database is db", (2, True)),
         ("setattr(call.session, 'name', b'n'), call.session.update_guard(), call.name", (None, None, b"n")),
+        ("setattr(call, 'password', b''), setattr(call, 'secret', b's'), call.secret", (None, None, b"s")),
         ("call.session in {call.session}, call.session.transport.descriptor() == call.fd", (True, True)),
         ("db.deadlines.get(k), k in db.deadlines, len(db.deadlines)", (FAR_MS, True, 1)),
         (f"db.deadlines.first_due({FAR_MS - 1}), db.deadlines.first_due({FAR_MS})", (None, b"k")),
