@@ -21,6 +21,7 @@ from node.registry.command import Command
 from node.registry.spec import Flag
 
 _MAY_WRITE = Flag.WRITE | Flag.MAY_REPLICATE
+_EXPORT = b""  # a slot has one export at a time
 
 
 class SlotPause:
@@ -29,7 +30,7 @@ class SlotPause:
     def __init__(self, server_state: ServerState, end_block: Callable[[Client], None]) -> None:
         self._server_state = server_state
         self._end_block = end_block
-        self._held: dict[int, bool] = {}  # slot → whether reads wait too
+        self._held: dict[int, dict[bytes, bool]] = {}  # slot → holder → whether reads wait too
         self._throttled: set[int] = set()
         self._waiting: list[Client] = []
 
@@ -37,20 +38,25 @@ class SlotPause:
     def is_on(self) -> bool:
         return bool(self._held)
 
-    def close(self, slots: SlotSet, *, reads: bool) -> None:
-        """Holds requests for these slots. For slots that are already held, it can add reads."""
+    def close(self, slots: SlotSet, *, reads: bool, holder: bytes = _EXPORT) -> None:
+        """Holds requests for these slots. For slots that are already held, it can add reads.
+
+        An import gives its name as `holder`: its slots may be exported again before it has opened them.
+        """
         for slot in slots:
             if slot not in self._held:
                 self._server_state.hold_slot(slot)
-            self._held[slot] = reads
+            self._held.setdefault(slot, {})[holder] = reads
 
-    def open(self, slots: SlotSet) -> None:
+    def open(self, slots: SlotSet, holder: bytes = _EXPORT) -> None:
         """Releases these slots, and lets all waiting clients retry."""
         found = False
         for slot in slots:
-            if self._held.pop(slot, None) is not None:
-                self._server_state.release_slot(slot)
+            if self._held.get(slot, {}).pop(holder, None) is not None:
                 found = True
+                if not self._held[slot]:
+                    del self._held[slot]
+                    self._server_state.release_slot(slot)
         if found:
             self._wake()
 
@@ -80,8 +86,8 @@ class SlotPause:
             return None
         writes = bool(command.flags & _MAY_WRITE)
         if slot >= 0:
-            reads = held.get(slot, False if slot in self._throttled else None)
-            if reads is None or not (reads or writes):
+            holds = held.get(slot, {})
+            if not ((holds or slot in self._throttled) and (writes or any(holds.values()))):
                 return None
         elif not (writes and held):
             return None

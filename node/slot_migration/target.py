@@ -275,7 +275,7 @@ class MigrationTarget:
         for incoming in list(self._imports.values()):
             job = incoming.job
             incoming.close()
-            self._slot_pause.open(job.slots)
+            self._slot_pause.open(job.slots, job.name)
             if incoming in self._postponed:
                 incoming.fail("A failover occurred during slot import")
             elif not job.ended and job.state is not MigrationState.CLEANING_UP:
@@ -382,7 +382,7 @@ class MigrationTarget:
         if source is None or not owned(job.slots, source.slots) or not self._replication.is_primary:
             incoming.fail("Slots are no longer owned by source node")
             return True
-        self._slot_pause.close(job.slots, reads=True)
+        self._slot_pause.close(job.slots, reads=True, holder=job.name)
         self._propagate(0, protocol.finish_args(job, success=True))
         self._cluster.order(lambda core, now_ms: core.take_slots(job.slots, above_epoch, now_ms))
         job.keys = self.publish(incoming.staging)
@@ -400,5 +400,5 @@ class MigrationTarget:
         job = incoming.job
         if self._imports.pop(job.name, None) is not None:
             self._cluster.order(lambda core, now_ms: core.insist_on(job.slots, job.source, now_ms))
-            self._slot_pause.open(job.slots)
+            self._slot_pause.open(job.slots, job.name)
             self._timers.after(0, self._rest)

@@ -95,6 +95,20 @@ def test_the_end_of_throttling_does_not_end_a_pause(slot_pause: SlotPause, clien
     assert client.transport.sent == b"+OK\r\n"
 
 
+@pytest.mark.parametrize("holders", [([b"import"], []), ([], [b"import"])], ids=["import", "export"])
+def test_an_import_and_an_export_end_only_their_own_pause(
+    node: Node, slot_pause: SlotPause, client: Any, holders: tuple[list[bytes], list[bytes]]
+) -> None:
+    slot_pause.close(SLOTS, reads=True, holder=b"import")
+    slot_pause.close(SLOTS, reads=False)
+    assert client.raw("SET", KEY, "v") is None
+    slot_pause.open(SLOTS, *holders[0])
+    assert client.transport.sent == b""
+    slot_pause.open(SLOTS, *holders[1])
+    assert client.transport.sent == b"+OK\r\n"
+    assert StateFlag.SLOTS_HELD not in node.server_state
+
+
 def test_a_client_that_goes_away_is_forgotten(node: Node, slot_pause: SlotPause, client: Any) -> None:
     slot_pause.close(SLOTS, reads=False)
     assert client.raw("SET", KEY, "v") is None
