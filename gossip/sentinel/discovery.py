@@ -107,6 +107,7 @@ class Discovery:
             ctx.save()
             if hello.master != master.address:
                 ctx.event(Level.WARNING, "+config-update-from", peer)
+                master.failover = None  # ours was about the old primary, and would replace the new one
                 self.switch(master, hello.master, leads=False)
         self._compare(master, peer, hello)
 

@@ -60,11 +60,19 @@ class ReplicaReconfigurer:
         if ctx.now_ms < due_ms:
             ctx.timers.by(master, due_ms)
             return
+        if self._awaits_report(replica):
+            return
         replica.ordered_ms = ctx.now_ms
         ctx.event(Level.NOTICE, "+convert-to-slave" if is_master else "+fix-slave-config", replica)
         ctx.network.append(Follow(replica.link.id, master.address))
         self._links.ask_info(replica.link)
         ctx.timers.by(master, ctx.now_ms + _ORDER_HOLDS_MS)
+
+    def _awaits_report(self, replica: Replica) -> bool:
+        """Whether INFO has yet to show the effect of our last order. Each order disconnects all clients."""
+        link = replica.link
+        is_reported = replica.ordered_ms < link.info_ms and not link.info_pending
+        return replica.ordered_ms >= link.opened_ms and not is_reported
 
     def _is_well(self, master: Master) -> bool:
         """Whether the primary is healthy enough to be followed."""

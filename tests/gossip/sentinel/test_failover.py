@@ -155,6 +155,19 @@ class TestOldPrimary:
         assert orders(replaced) == [("10.0.0.1", SECOND)]
         assert "+convert-to-slave" in replaced.events()
 
+    @pytest.mark.parametrize("obeys", [True, False])
+    def test_the_order_is_repeated_only_if_it_had_no_effect(self, replaced, obeys):
+        """Each order disconnects the server's clients."""
+        for number, run_id in enumerate(replaced.others):
+            replaced.hear(run_id, number, epoch=1, master=SECOND)
+        if not obeys:
+            replaced._follow = lambda _link, _address: None
+        replaced.dead.clear()
+        while not orders(replaced):
+            replaced.advance(10)
+        replaced.advance(1_500)
+        assert orders(replaced) == [("10.0.0.1", SECOND)] * (1 if obeys else 2)
+
     def test_a_possibly_partitioned_sentinel_delays_reconfiguration(self, replaced):
         """There may be a newer configuration, in which it is the primary again."""
         replaced.advance(10_000)
@@ -219,6 +232,20 @@ class TestByOrder:
 
 class TestNews:
     """What hellos and INFO report about addresses."""
+
+    @pytest.mark.parametrize(("after_ms", "step"), [(150, "select_slave"), (300, "wait_promotion")])
+    def test_a_failover_ends_when_another_leader_has_replaced_the_primary(self, watch, after_ms, step):
+        """The loser of an election may win the next one while the first leader is still at work."""
+        watch.core.state.current_epoch = 1
+        watch.agree()
+        watch.silent.add(SECOND)
+        watch.kill(PRIMARY)
+        watch.advance(after_ms)
+        assert watch.master.failover.step.value == step
+        watch.events()
+        watch.hear(watch.others[0], 0, epoch=1, master=SECOND)
+        watch.advance(300)
+        assert (watch.master.address, watch.master.failover, orders(watch)) == (SECOND, None, [])
 
     def test_a_replica_that_another_sentinel_promotes_is_left_alone(self, watch):
         """It says that it is a primary before the news of that has come."""

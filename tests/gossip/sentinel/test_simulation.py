@@ -46,5 +46,5 @@ def test_two_votes_in_an_epoch_are_noticed(monkeypatch):
 
     monkeypatch.setattr(Election, "vote", forgetful)
     with pytest.raises(InvariantError, match="has two leaders") as caught:
-        _play_all(range(29, 129))  # the first of them shows it, and none before
+        _play_all(range(140, 240))  # the first of them shows it, and none before
     assert "again with" in caught.value.__notes__[-1]
