@@ -107,6 +107,7 @@ class PasswordRotator:
         self._step = step
         self._new = frozenset((step.password,))
         self._old = frozenset(each for hashes in step.before.values() for each in hashes) - self._new
+        self._unconfirmed: list[Address] = []  # nodes whose connection broke during a change
         self._started = trio.current_time()
         self._planned = self._started - (time.time() - step.since_s)  # the plan may be another process's
 
@@ -179,6 +180,7 @@ class PasswordRotator:
             if errors := [reply for reply in (*replies, *inner) if isinstance(reply, ReplyError)]:
                 raise refused(node, what, errors[0])
         except LinkError:
+            self._unconfirmed.append(node)
             return
         if commands[0][:2] == ("ACL", "SETUSER"):
             await self._mark(node)
@@ -284,13 +286,15 @@ class PasswordRotator:
         suspects = await self._refused(found, trio.current_time() - self._step.quiet_s)
         started = trio.current_time()
         while True:
+            self._unconfirmed.clear()
             for view in found.snapshot.views:
                 holding = found.holdings.get(view.myself.node_id)
                 if holding is not None and holding.passwords is not None:
                     await self._limit(view.address, holding, wanted(view.myself.node_id), found)
-            if not found.missing:
+            left = [*found.missing, *(f"{node} does not answer" for node in self._unconfirmed)]
+            if not left:
                 break
-            await self._wait(found.missing)
+            await self._wait(left)
             found = await self._round(safe)
         if any(holding.logins is None for _, holding in found.nodes):
             await self._bring_back_if_refused(found, started, suspects)
