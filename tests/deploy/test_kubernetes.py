@@ -222,12 +222,12 @@ class Pods:
     def create(self) -> str:
         return self.run("shoal-0", *self.job["command"], *self.job["args"])
 
-    def nodes(self) -> Any:
-        words = ("ctl", "cluster", "status", "--json", "--addr", f"{self.addresses['shoal-0']}:6379")
-        return json.loads(self.run("shoal-0", *words))["nodes"]
+    def ask(self, name: str, *words: str) -> str:
+        return self.run(name, "ctl", "cluster", *words, "--addr", f"{self.addresses[name]}:6379")
 
     def node_of(self, name: str) -> Any:
-        return next(node for node in self.nodes() if node["address"] == f"{self.addresses[name]}:6379")
+        nodes = json.loads(self.ask(name, "status", "--json"))["nodes"]
+        return next(node for node in nodes if node["address"] == f"{self.addresses[name]}:6379")
 
     def write(self, prefix: str) -> None:
         """As a client that finds the nodes by their names."""
@@ -270,5 +270,5 @@ def test_pods_that_end_hand_over_and_all_may_come_back_at_other_addresses(pods: 
     pods.move(50)
     pods.start()
     assert "already exists and is healthy" in pods.create()
-    assert sum(node["keys"] for node in pods.nodes() if node["role"] == "primary") == KEYS
+    assert pods.ask("shoal-0", "call", "--node", "primaries", "KEYS", "before:*").count("before:") == KEYS
     pods.write("after")

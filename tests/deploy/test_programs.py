@@ -172,9 +172,13 @@ class TestNodeHealth:
 
         primary, replica = free_port(), free_port()
         begin(replica, "--replicaof", f"127.0.0.1 {primary}")
-        refused = (1, "", f"port {replica}: Connection refused\n")
-        wait_until(lambda: health(replica) != refused, "the replica answers")
-        status, _, errors = health(replica)
+
+        def verdict() -> tuple[int, str] | None:
+            status, _, errors = health(replica)
+            is_starting = any(text in errors for text in ("Connection refused", "timed out", "LOADING"))
+            return None if is_starting else (status, errors)
+
+        status, errors = wait_until(verdict, "the replica answers")
         assert (status, errors.partition(" 127.")[0]) == (1, f"port {replica}: replica of")
         begin(primary)
         wait_until(lambda: health(primary)[0] == 0, "the primary is in step with itself")

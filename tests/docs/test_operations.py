@@ -29,6 +29,11 @@ for node in ?-????; do
   until redis-cli -h 10.0.0.${node%-*} -p ${node#*-} PING 2>&1 | grep -q NOAUTH; do sleep 0.05; done
 done
 """
+# `status` gives a node one second.
+STATUS = """
+while status=$(ctl cluster status) || exit; [[ $status == *"no answer within"* ]]; do :; done
+echo "$status"
+"""
 
 
 @pytest.mark.extended
@@ -37,7 +42,7 @@ def test_every_line_for_several_machines_works_as_typed(
 ) -> None:
     """Each machine is an address of a network of the test's own."""
     script = typed("docs/operations.md").replace("SHOAL_PASSWORD=…", "SHOAL_PASSWORD=secret")
-    reported = run_typed(f"{MACHINES}{script}\nctl cluster status", tmp_path, private_network)
+    reported = run_typed(f"{MACHINES}{script}\n{STATUS}", tmp_path, private_network)
     assert "10.0.0.2:7001 is primary in place of 10.0.0.1:7000" in reported
     status = reported.rpartition("\ncluster ")[2]
     assert "4 primaries, 2 replicas" in status  # the replica that was removed has no successor
@@ -47,21 +52,19 @@ def test_every_line_for_several_machines_works_as_typed(
 
 @pytest.mark.extended
 def test_a_cluster_grows_shrinks_and_is_upgraded_under_load(
-    typed: Callable[..., str], run_typed: Callable[..., str], tmp_path: Path, free_port: Callable[[], int]
+    typed: Callable[..., str], run_typed: Callable[..., str], tmp_path: Path, free_run: Callable[[int], int]
 ) -> None:
     """By the same lines, for nodes that ctl started. An application that tries again while a node restarts
     sees no error.
     """
-    first = free_port()
+    first = free_run(7)
     grow = typed("docs/operations.md", "Growing, shrinking, moving")
     script = grow.replace("10.0.0.4:7000", "").replace("10.0.0.1:7000", str(first + 1))
     run_typed(f"ctl cluster create --base-port {first}", tmp_path)
     application = Application([first, first + 2], {"retry": Retry(ConstantBackoff(0.05), 1000)})
     try:
         with application.at_work():
-            reported = run_typed(
-                f"exec < <(yes)\n{script}\nctl cluster upgrade\nctl cluster status", tmp_path
-            )
+            reported = run_typed(f"exec < <(yes)\n{script}\nctl cluster upgrade\n{STATUS}", tmp_path)
         status = reported.rpartition("\ncluster ")[2]
         assert status.startswith("ok")
         assert f"127.0.0.1:{first + 6}" in status

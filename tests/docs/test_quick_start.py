@@ -10,8 +10,8 @@ import pytest
 
 SERVERS, SENTINELS = "6379", "26379"
 REPLACED = (
-    f"while redis-cli -p {SENTINELS} SENTINEL GET-MASTER-ADDR-BY-NAME mymaster | grep -qx {SERVERS}; "
-    "do sleep 0.1; done"
+    f"for port in $(seq {SENTINELS} $(({SENTINELS} + 2))); do "
+    "until redis-cli -p $port SENTINEL REPLICAS mymaster | grep -q s_down; do sleep 0.1; done; done"
 )
 
 
@@ -23,7 +23,7 @@ def test_every_line_works_as_typed(
     tmp_path: Path,
     free_port: Callable[[], int],
 ) -> None:
-    """The failover is awaited instead of the second that it usually needs."""
+    """The failover is awaited at every sentinel, instead of the second that it usually needs."""
     script = typed("docs/quick-start.md", "One primary with sentinels")
     for line, run in (("sleep 1 ", f"{REPLACED} "), ("ctl sentinel create ", "ctl sentinel create $PORTS ")):
         assert script.count(line) == 1

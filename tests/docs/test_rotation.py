@@ -26,16 +26,16 @@ TLS = "--tls --cacert old/ca.crt --cert old/node.crt --key old/node.key"
 
 @pytest.mark.extended
 def test_a_password_is_changed_as_typed(
-    typed: Callable[..., str], run_typed: Callable[..., str], tmp_path: Path, free_port: Callable[[], int]
+    typed: Callable[..., str], run_typed: Callable[..., str], tmp_path: Path, free_run: Callable[[int], int]
 ) -> None:
     script = typed("docs/rotation.md", "A password").replace("=…", f"={NEW}")
-    first = free_port()
+    first = free_run(6)
     run_typed(f"ctl cluster create --base-port {first} -- --requirepass {OLD} --masterauth {OLD}", tmp_path)
     application = Application([first, first + 1], {"password": OLD})
 
     def change_over() -> None:
         """As its operator does: when the new password works."""
-        wait_until(lambda: takes(first + 5, NEW), "the new password works")
+        wait_until(lambda: all(takes(first + each, NEW) for each in range(6)), "the new password works")
         application.login = {"password": NEW}
 
     operator = threading.Thread(target=change_over)
@@ -75,11 +75,11 @@ def test_certificates_and_their_authority_are_changed_as_typed(
     typed: Callable[..., str],
     run_typed: Callable[..., str],
     tmp_path: Path,
-    free_port: Callable[[], int],
+    free_run: Callable[[int], int],
     login: Any,
 ) -> None:
     """Clients show certificates, and do between two lines what ctl tells their operator."""
-    port = free_port()
+    port = free_run(6)
     run_typed(f"ctl cluster create --base-port {port} {TLS}", tmp_path)
     application = Application([port, port + 1], login("old", "old/ca.crt"))
     [renewal] = typed("docs/rotation.md", "A certificate").splitlines()

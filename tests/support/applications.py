@@ -43,7 +43,8 @@ class Application:
             login = self.login
             connect = self.connect or partial(RedisCluster, host="127.0.0.1", port=self.ports[0])
             with connect(**login) as client:
-                while not ended.wait(PACE_S) and login is self.login:
+                # It changes last: ctl waits for this connection, and may not see the other client's.
+                while not ended.wait(PACE_S) and (login is self.login or self.taken[1] is not self.login):
                     client.incr(f"key:{self.done[0] % 300}")
                     self.done[0] += 1
                     self.taken[0] = login

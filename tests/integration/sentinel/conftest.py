@@ -5,6 +5,7 @@ from __future__ import annotations
 import signal
 import subprocess
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -165,9 +166,15 @@ class Site:
         for sentinel in self.sentinels:
             until(lambda sentinel=sentinel: is_known(sentinel), f"{sentinel.port} knows everybody")
 
-    def finder(self) -> Sentinel:
+    @contextmanager
+    def finder(self) -> Iterator[Sentinel]:
         """redis-py's client of all sentinels."""
-        return Sentinel([("127.0.0.1", each.port) for each in self.sentinels], socket_timeout=1.0)
+        finder = Sentinel([("127.0.0.1", each.port) for each in self.sentinels], socket_timeout=DEADLINE_S)
+        try:
+            yield finder
+        finally:
+            for client in finder.sentinels:
+                client.close()
 
     def stop(self) -> None:
         for program in self.started:

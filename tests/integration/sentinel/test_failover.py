@@ -18,15 +18,14 @@ class TestKilledPrimary:
         for _ in range(3):
             site.sentinel("shoal")
         site.settle()
-        primary = site.finder().master_for(NAME, socket_timeout=1.0)
-        assert _write(primary, "before")
-        assert primary.wait(2, 10_000) == 2
+        with site.finder() as finder, finder.master_for(NAME) as primary:
+            assert _write(primary, "before")
+            assert primary.wait(2, 30_000) == 2
 
-        old = site.servers[0]
-        old.end()
-        site.until(lambda: _write(primary, "after"), "a write")
-
-        address = site.finder().discover_master(NAME)
+            old = site.servers[0]
+            old.end()
+            site.until(lambda: _write(primary, "after"), "a write")
+            address = finder.discover_master(NAME)  # it first asks the sentinel that knew
         assert address[1] in {each.port for each in site.servers[1:]}
         switch = f"+switch-master {NAME} 127.0.0.1 {old.port} 127.0.0.1 {address[1]}"
         site.until(lambda: all(switch in each.logged() for each in site.sentinels), "all agree")

@@ -9,7 +9,7 @@ import pytest
 pytestmark = pytest.mark.extended
 
 NAME = "mymaster"
-NEVER = "9"
+NEVER = 9
 
 
 @pytest.mark.parametrize("servers", ["shoal", "redis"])
@@ -20,11 +20,12 @@ def test_either_leads_and_all_follow(site, leader, servers):
     site.down_after_ms = 1_000
     for _ in range(3):
         site.server(servers)
-    for kind in (leader, other, other):
-        site.sentinel(kind)
+    # Redis waits twice this time after an attempt for which a replica reported too late.
+    site.sentinel(leader, f"sentinel failover-timeout {NAME} 5000")
+    site.quorum = NEVER
+    for _ in range(2):
+        site.sentinel(other)
     site.settle()
-    for voter in site.sentinels[1:]:
-        voter.client.sentinel_set(NAME, "quorum", NEVER)
     old = site.servers[0]
     old.end()
 

@@ -10,6 +10,8 @@ from typing import Any
 
 import pytest
 
+from waiting import wait_until
+
 NAME = "mymaster"
 _AGES = {
     "last-ping-sent", "last-ok-ping-reply", "last-ping-reply", "info-refresh", "role-reported-time",
@@ -156,6 +158,7 @@ def test_the_same_commands_are_there(both):
 def test_info_has_the_same_sections_and_the_same_fields_of_sentinels(both):
     ours, theirs = (each.ask("INFO", "everything") for each in both)
     assert re.findall("^# .*", ours, re.MULTILINE) == re.findall("^# .*", theirs, re.MULTILINE)
+    wait_until(lambda: not any(each.client.info()["sentinel_tilt"] for each in both), "pauses are forgotten")
     ours, theirs = (each.ask("INFO", "sentinel") for each in both)
     assert ours == theirs
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import subprocess
 import sys
+import time
+from functools import partial
 
 import pytest
 
@@ -14,6 +16,11 @@ NAME = "mymaster"
 
 def master_of(sentinel):
     return sentinel.client.sentinel_master(NAME)
+
+
+def has_pong_since(sentinel, since_s):
+    passed_ms = (time.monotonic() - since_s) * 1000
+    return master_of(sentinel)["last-ok-ping-reply"] + 1 < passed_ms
 
 
 class TestManners:
@@ -90,11 +97,13 @@ class TestPauses:
         """It lets our hellos wait, and answers our PINGs."""
         site.quorum = 1
         site.server("shoal")
-        sentinel = site.sentinel("shoal", f"sentinel down-after-milliseconds {NAME} 1000")
+        sentinel = site.sentinel("shoal")
         site.until(lambda: master_of(sentinel)["runid"], "INFO came")
         server = site.servers[0].client
-        assert server.client_pause(4000, all=False)
-        server.set("key", "the pause is over")
+        assert server.client_pause(600_000, all=False)
+        site.until(lambda: any("b" in each["flags"] for each in server.client_list()), "a hello waits")
+        for _ in range(2):  # the first PING may be older than the hello
+            site.until(partial(has_pong_since, sentinel, time.monotonic()), "a PING is answered")
         assert "+sdown" not in sentinel.logged()
 
 
@@ -141,8 +150,8 @@ class TestScripts:
         site.servers[0].end()
         switch = f"+switch-master {NAME} 127.0.0.1 {old} 127.0.0.1 {new}"
         reconfigure = f"{NAME} leader start 127.0.0.1 {old} 127.0.0.1 {new}"
-        site.until(lambda: {switch, reconfigure} <= set(reported.read_text().splitlines()), "both were run")
-        assert f"+sdown master {NAME} 127.0.0.1 {old}" in reported.read_text().splitlines()
+        calls = {f"+sdown master {NAME} 127.0.0.1 {old}", switch, reconfigure}  # they run side by side
+        site.until(lambda: calls <= set(reported.read_text().splitlines()), "all were run")
         site.until(lambda: sentinel.ask("SENTINEL", "PENDING-SCRIPTS") == [], "none is left")
 
     @pytest.mark.parametrize("kind", ["shoal", "redis"])

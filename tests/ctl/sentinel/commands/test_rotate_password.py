@@ -2,19 +2,21 @@
 
 from __future__ import annotations
 
-import os
 import signal
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 import pytest
-from redis import Redis, Sentinel
+from redis import ConnectionError as Disconnected
+from redis import Redis
 
 from applications import Application, takes
+from ctl.execute.fleet import Fleet
 from programs import program
 from verbs import DEADLINE_S, begun, read_until
 from waiting import wait_until
+from watching import DOWN_AFTER_MS, kill_primary, primary_client, problems
 
 pytestmark = pytest.mark.extended
 
@@ -30,26 +32,9 @@ SERVERS = [
 def create(watched: Any, free_run: Callable[[int], int], *options: str) -> tuple[list[int], list[int]]:
     """The ports of three servers, the primary first, and of three sentinels."""
     servers, sentinels = free_run(3), free_run(3)
-    port_options = ("--base-port", str(servers), "--sentinel-port", str(sentinels), "--down-after", "2000")
-    watched("create", *port_options, "--password", OLD, *options)
+    port_options = ("--base-port", str(servers), "--sentinel-port", str(sentinels))
+    watched("create", *port_options, "--down-after", str(DOWN_AFTER_MS), "--password", OLD, *options)
     return [servers + number for number in range(3)], [sentinels + number for number in range(3)]
-
-
-def client_of(sentinels: list[int]) -> Callable[..., Any]:
-    """Makes clients of the primary."""
-
-    @contextmanager
-    def connect(password: str) -> Iterator[Any]:
-        login = {"password": password}
-        found = Sentinel([("127.0.0.1", port) for port in sentinels], sentinel_kwargs=login, **login)
-        try:
-            with found.master_for("mymaster") as client:
-                yield client
-        finally:
-            for sentinel in found.sentinels:
-                sentinel.close()
-
-    return connect
 
 
 def epoch(watched: Any) -> int:
@@ -64,9 +49,9 @@ def test_rotation_causes_no_client_error_or_failover_and_survives_a_restart(
     command = server if server == "shoal" else program(server)
     servers, sentinels = create(watched, free_run, "--server", command)
     everybody = [*servers, *sentinels]
-    application = Application(everybody, {"password": OLD}, client_of(sentinels))
+    application = Application(everybody, {"password": OLD}, partial(primary_client, sentinels))
     with application.at_work(), begun(watched, "rotate-password", *QUIET, SHOAL_NEW_PASSWORD=NEW) as changing:
-        read_until(changing, "the old password")
+        read_until(changing, "the old password: ")  # it waits for the clients
         wait_until(lambda: all(takes(port, NEW) for port in everybody), "all take the new one")
         application.take_up({"password": NEW})
         said, _ = changing.communicate(timeout=DEADLINE_S)
@@ -77,9 +62,8 @@ def test_rotation_causes_no_client_error_or_failover_and_survives_a_restart(
     watched("start")
     assert all(takes(port, NEW) for port in everybody)
     assert not any(takes(port, OLD) for port in everybody)
-    assert "no problems found" in watched("check")
-    os.kill(watched.cluster.nodes[0].process.pid, signal.SIGKILL)
-    wait_until(lambda: epoch(watched) > 0, "sentinels log in at the others and promote one")
+    assert not problems(watched)
+    kill_primary(watched, sentinels, NEW)  # they must log in at each other and at the replicas
     assert OLD not in said
     assert NEW not in said
 
@@ -94,12 +78,11 @@ def test_a_fail_over_and_a_sentinel_that_was_down(watched: Any, free_run: Callab
     ):
         client.ping()
         wait_until(lambda: takes(servers[0], NEW), "the others take the new password")
-        os.kill(watched.cluster.nodes[0].process.pid, signal.SIGKILL)
-        wait_until(lambda: epoch(watched) > 0, "a replica has taken over")
+        kill_primary(watched, sentinels[:2], OLD)
         after = epoch(watched)
         watched("start")
         wait_until(lambda: takes(sentinels[2], NEW), "the one that was down has it, too")
-        wait_until(lambda: takes(servers[0], NEW), "and so has the old primary")
+        wait_until(lambda: takes(servers[0], NEW), "and so has the old primary", not_yet=Disconnected)
         assert changing.poll() is None, "billing uses the old one"
         client.close()
         said, _ = changing.communicate(timeout=DEADLINE_S)
@@ -107,7 +90,7 @@ def test_a_fail_over_and_a_sentinel_that_was_down(watched: Any, free_run: Callab
     assert f"127.0.0.1:{sentinels[2]} does not answer" in said
     assert not any(takes(port, OLD) for port in (*servers, *sentinels))
     assert epoch(watched) == after
-    assert "no problems found" in watched("check")
+    assert not problems(watched)
 
 
 @pytest.mark.parametrize("server", SERVERS)
@@ -140,7 +123,7 @@ def test_rotation_is_stopped_resumed_and_rolled_back(
     assert "nothing is unfinished" in watched("resume")
     watched("stop")
     watched("start")
-    assert "no problems found" in watched("check")
+    assert not problems(watched)
 
 
 @pytest.mark.parametrize("server", SERVERS)
@@ -157,12 +140,12 @@ def test_only_the_sentinels_password_is_rotated(
     watched("stop")
     watched("start")
     watched("add", "--sentinel")
-    assert "no problems found" in watched("check")
+    assert not problems(watched)
     assert takes(sentinels[2] + 1, NEW)
     # They differ now, so the next one is of the servers alone.
     assert "on 3 servers\n" in watched("rotate-password", *QUIET, SHOAL_NEW_PASSWORD="third")
     assert all(takes(port, NEW) for port in sentinels)
-    assert "no problems found" in watched("check")
+    assert not problems(watched)
 
 
 @pytest.mark.needs("valkey-9/valkey-server")
@@ -198,6 +181,25 @@ def test_usage_errors_are_immediate_and_a_plan_can_be_applied_later(
     assert takes(sentinels[0], NEW)
     assert not takes(servers[0], OLD)
     assert "already has this password everywhere" in watched("rotate-password", **given)
+
+
+def test_the_old_password_is_removed_from_a_server_that_disconnects_ctl(
+    watched: Any, free_run: Callable[[int], int], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """As one does that a sentinel gives another role."""
+    servers, _ = create(watched, free_run, "--replicas", "0", "--sentinels", "1")
+    pipeline, killed = Fleet.pipeline, []
+
+    async def disconnected(fleet: Fleet, address: Any, commands: Any, **options: Any) -> Any:
+        if not killed and address.port == servers[0] and any("resetpass" in each for each in commands):
+            with Redis(port=address.port, password=NEW) as server:
+                killed.append(server.client_kill_filter(_id=await fleet.call(address, "CLIENT", "ID")))
+        return await pipeline(fleet, address, commands, **options)
+
+    monkeypatch.setattr(Fleet, "pipeline", disconnected)
+    watched("rotate-password", *QUIET, SHOAL_NEW_PASSWORD=NEW)
+    assert killed == [1]
+    assert not takes(servers[0], OLD)
 
 
 def test_the_sentinels_password_can_be_given_alone(watched: Any, free_run: Callable[[int], int]) -> None:

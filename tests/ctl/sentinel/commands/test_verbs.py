@@ -2,25 +2,21 @@
 
 from __future__ import annotations
 
-import os
-import signal
 import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
-from redis import Redis, Sentinel
-from redis.sentinel import MasterNotFoundError
+from redis import Redis
 
 from ctl.execute.fleet import Credentials
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
 from waiting import wait_until
+from watching import DOWN_AFTER_MS, NAME, kill_primary, primary_client, problems
 
 pytestmark = pytest.mark.extended
-
-DOWN_AFTER_MS = "2000"
 
 
 def ports_of(free_run: Callable[[int], int]) -> list[str]:
@@ -31,7 +27,7 @@ def ports_of(free_run: Callable[[int], int]) -> list[str]:
         "--sentinel-port",
         str(free_run(3)),
         "--down-after",
-        DOWN_AFTER_MS,
+        str(DOWN_AFTER_MS),
     ]
 
 
@@ -39,12 +35,11 @@ def addresses(document: Any, kind: str) -> list[tuple[str, int]]:
     return [(host, int(port)) for host, port in (each["address"].split(":") for each in document[kind])]
 
 
-def port_of_primary(sentinel: Sentinel) -> int | None:
-    """None while the sentinels hold it for down."""
-    try:
-        return int(sentinel.discover_master("mymaster")[1])
-    except MasterNotFoundError:
-        return None
+def has_candidate(sentinel: Redis) -> bool:
+    """Once the primary is down, a sentinel promotes only a replica that has reported in the last seconds."""
+    return sentinel.sentinel_master(NAME)["is_sdown"] and all(
+        each["info-refresh"] < 1000 for each in sentinel.sentinel_slaves(NAME)
+    )
 
 
 @pytest.fixture(params=["shoal", "redis"])
@@ -65,14 +60,14 @@ def test_create_and_destroy(watched: Any, free_run: Callable[[int], int], server
         assert node.config_get("save") == {"save": ""}
 
     # A client finds the primary, and after its end the next one.
-    secret = {"password": password}
-    sentinel = Sentinel(addresses(made, "sentinels"), sentinel_kwargs=secret, **secret)
-    sentinel.master_for("mymaster").set("greeting", "hello")
-    assert sentinel.master_for("mymaster").wait(2, 5000) == 2
-    primary = next(node for node in watched.cluster.nodes if not node.is_sentinel)
-    os.kill(primary.process.pid, signal.SIGKILL)
-    wait_until(lambda: port_of_primary(sentinel) not in (None, primary.port), "another is the primary")
-    assert sentinel.master_for("mymaster").get("greeting") == b"hello"
+    sentinels = [port for _, port in addresses(made, "sentinels")]
+    with primary_client(sentinels, password) as client:
+        client.set("greeting", "hello")
+        wait_until(lambda: client.wait(2, 100) == 2, "the replicas have the key")
+    primary = watched.cluster.servers[0]
+    kill_primary(watched, sentinels, password)
+    with primary_client(sentinels, password) as client:
+        assert client.get("greeting") == b"hello"
 
     assert not watched.json("check", status=1)["ok"]
     started = watched.json("start")
@@ -96,15 +91,16 @@ def test_a_manual_failover_reports_how_long_writes_waited(
     document = watched.json("failover")
     assert document["in_place_of"] == made["primary"]
     assert document["promoted"] in [each["address"] for each in made["servers"][1:]]
-    assert 0 < document["writes_refused_ms"] < 2000
+    assert 0 < document["writes_refused_ms"] < DOWN_AFTER_MS
     assert watched.json("status")["primary"] == document["promoted"]
 
     # One sentinel and no primary are left: nobody can agree, and the operator's command is enough.
     dead, *gone = (each["address"] for each in (watched.json("status")["servers"][0], *made["sentinels"][1:]))
     watched("stop", *gone)
     watched("stop", dead)
-    found = {each["code"]: each["action"] for each in watched.json("check", status=1)["findings"]}
-    assert found["no-primary"] == "ctl sentinel failover"
+    assert problems(watched)["no-primary"] == "ctl sentinel failover"
+    with Redis(*addresses(made, "sentinels")[0]) as sentinel:
+        wait_until(lambda: has_candidate(sentinel), "the replicas have reported")
     assert watched.json("failover")["in_place_of"] == dead
     assert watched.json("start", gone[0])["state"] == "ok"
     watched("start")
@@ -197,8 +193,7 @@ def test_replicas_and_sentinels_are_added_and_removed(
 def test_a_new_replica_and_a_new_sentinel_are_started(watched: Any, free_run: Callable[[int], int]) -> None:
     options = ["--replicas", "0", "--sentinels", "1", "--password", "secret"]
     watched("create", *ports_of(free_run), *options)
-    found = {each["code"] for each in watched.json("check", status=1)["findings"]}
-    assert found == {"no-replica", "few-sentinels"}
+    assert set(problems(watched)) == {"no-replica", "few-sentinels"}
     replica = watched.json("add")["added"]
     assert len(watched.json("add", "--sentinel")["sentinels"]) == 2
     document = watched.json("failover")
