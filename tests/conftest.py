@@ -89,7 +89,8 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
 _WORKERS = int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
 _WORKER = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
 _ALL = range(12_004, 20_000, 4)  # shoal.testing and `backup --test-restore` take ports from 20,000 to 22,000
-_PORTS = itertools.cycle(_ALL[_WORKER * len(_ALL) // _WORKERS : (_WORKER + 1) * len(_ALL) // _WORKERS])
+_OWN = _ALL[_WORKER * len(_ALL) // _WORKERS : (_WORKER + 1) * len(_ALL) // _WORKERS]
+_PORTS = itertools.cycle(_OWN[: len(_OWN) - min(10, len(_OWN) // 4)])  # a cluster at the last one needs room
 
 
 @pytest.hookimpl(optionalhook=True)
@@ -153,12 +154,13 @@ def _is_free(port: int) -> bool:
 
 @pytest.fixture(scope="session")
 def free_port() -> Callable[[], int]:
-    """Ports of 127.0.0.1 that are free now, as is each bus port (+ 10000), and were not given before."""
+    """Ports of 127.0.0.1 that are free now, as are the next three and their bus ports (+ 10000)."""
     for _ in range(random.Random(os.getpid()).randrange(len(_ALL))):  # two test runs at once start apart
         next(_PORTS)
 
     def find() -> int:
-        return next(port for port in _PORTS if _is_free(port) and _is_free(port + 10_000))
+        offsets = [bus + nth for bus in (0, 10_000) for nth in range(_ALL.step)]
+        return next(port for port in _PORTS if all(_is_free(port + offset) for offset in offsets))
 
     return find
 
