@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 import hiredis
@@ -15,7 +16,15 @@ from shoal import testing
 from waiting import wait_until
 from wire import Wire
 
-CONFIG = {"cluster-databases": 4, "cluster-unsharded-databases": "yes", "cluster-node-timeout": 15_000}
+CONFIG = {
+    "cluster-databases": 4,
+    "cluster-unsharded-databases": "yes",
+    "cluster-node-timeout": 15_000,
+    "cluster-manual-failover-timeout": 60_000,
+    "cluster-proxy-timeout": 50_000,
+    "min-replicas-acknowledge-timeout": 60_000,
+}
+PATIENCE = ("--loadmodule", str(Path(__file__).with_name("patience.py")))
 
 
 class Connection(Wire):
@@ -50,8 +59,8 @@ class Connection(Wire):
 class Cluster:
     """Nodes 0, 1 and 2 begin as the primaries of the tags {b}, {c} and {a}. Node 3 is a replica of node 1."""
 
-    def __init__(self, nodes: tuple[testing.Server, ...], proxy_ports: list[int]) -> None:
-        self.nodes, self.proxy_ports = nodes, proxy_ports
+    def __init__(self, setup: testing.Cluster, proxy_ports: list[int]) -> None:
+        self.nodes, self.settle, self.proxy_ports = setup.nodes, setup.settle, proxy_ports
         self.connections: list[Connection] = []
         self.admins = [self.direct(number) for number in range(4)]
         self.ids = [admin.ask("CLUSTER", "MYID") for admin in self.admins]
@@ -79,6 +88,19 @@ class Cluster:
         redirect = f"-MOVED {slot} 127.0.0.1:{self.nodes[target].port}"
         for admin in self.admins[:target] + self.admins[target + 1 :]:
             wait_until(lambda admin=admin: admin.ask("TYPE", key) == redirect, "the slot has moved")
+        ends = self.admins[source], self.admins[target]
+        wait_until(
+            lambda: all(admin.info("stats")["slot_migrations_ongoing"] == "0" for admin in ends),
+            "the slot may move again",
+        )
+
+    def has_leftovers(self) -> bool:
+        """Whether any node has a client on its proxy port, or one that is blocked."""
+        return any(
+            admin.ask("CLIENT", "LIST", "LADDR", f"127.0.0.1:{port}")
+            or admin.info("clients")["blocked_clients"] != "0"
+            for admin, port in zip(self.admins, self.proxy_ports, strict=True)
+        )
 
     def close_connections(self, first: int = 0) -> None:
         while len(self.connections) > first:
@@ -97,7 +119,7 @@ def running(free_port: Callable[[], int], *options: str) -> Iterator[Cluster]:
     own = [{"cluster-proxy-port": port} for port in ports]
     with testing.Cluster(shards=3, replicas=0, config=config, node_config=own[:3]) as setup:
         setup.join(setup.start_node(config=own[3]), replica_of=setup.nodes[1])
-        cluster = Cluster(setup.nodes, ports)
+        cluster = Cluster(setup, ports)
         yield cluster
         cluster.close_connections()
         cluster.assert_no_internal_error()
@@ -135,11 +157,13 @@ def cluster(shared_cluster: Cluster) -> Iterator[Cluster]:
     """An empty cluster, in which the test may move the slot of {c}, but nothing else."""
     yield shared_cluster
     shared_cluster.close_connections(len(shared_cluster.admins))
+    wait_until(lambda: not shared_cluster.has_leftovers(), "the test's clients are gone")
     for admin in shared_cluster.admins[:3]:
         assert admin.ask("FLUSHALL") == b"OK"
     for number in (0, 2):
         if shared_cluster.admins[number].ask("TYPE", "c") == b"none":
             shared_cluster.move(b"c", number, 1)
+    assert shared_cluster.admins[1].ask("WAIT", 1, 0) == 1
     shared_cluster.assert_no_internal_error()
 
 

@@ -124,6 +124,7 @@ def test_scans_survive_a_restart(two_secrets):
 def test_scans_that_alternate_between_primary_and_replica_end(two_secrets):
     """With 8,192 members, each node has split about half of its buckets."""
     with testing.Sentinels(sentinels=1) as setup:
+        setup.sentinels[0].call("SENTINEL", "SET", setup.name, "down-after-milliseconds", 60_000)
         primary, replica = (node.port for node in setup.nodes)
         Reconnecting(primary).ask("SADD", "s", *(b"m%d" % number for number in range(8192)))
         wait_until(lambda: Reconnecting(replica).ask("EXISTS", "s"), "the replica has the set")

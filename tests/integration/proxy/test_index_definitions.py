@@ -135,7 +135,7 @@ def test_a_node_that_is_behind_catches_up_for_a_query(start_cluster):
 
 
 def test_a_node_that_was_down_learns_of_a_creation_and_of_a_drop(start_cluster):
-    cluster = start_cluster("--appendonly", "yes", *SOON_BACK)
+    cluster = start_cluster("--appendonly", "yes", "--appendfsync", "no", *SOON_BACK)  # postpones no write
     first = cluster.admins[0]
     fill(cluster.connect(0))
     assert first.ask("FT.CREATE", "old", "SCHEMA", "t", "TEXT") == b"OK"
@@ -158,7 +158,7 @@ def test_a_node_that_was_down_learns_of_a_creation_and_of_a_drop(start_cluster):
 
 
 def test_a_promoted_replica_has_the_index(start_cluster):
-    cluster = start_cluster()
+    cluster = start_cluster("--cluster-replica-no-failover", "yes")
     fill(cluster.connect(0))
     assert cluster.admins[1].pipeline(CREATE, ("HSET", "{c}", "n", 2), ("WAIT", 1, 0)) == [b"OK", 0, 1]
     cluster.nodes[1].kill()
@@ -247,6 +247,7 @@ def test_the_flush_of_a_primary_that_has_yet_to_learn_the_definitions_counts(sta
     behind = cluster.admins[2]
     assert behind.ask("DEBUG", "DROP-CLUSTER-PACKET-FILTER", MODULE_MESSAGES) == b"OK"
     wait_until(lambda: behind.ask("SET", "a", 1) == b"OK", "the cluster is up")
+    cluster.settle()  # flushes are not reported to a node that is still marked as failed
     assert behind.pipeline(("DEBUG", "DROP-CLUSTER-PACKET-FILTER", -1), ("FLUSHALL",)) == [b"OK"] * 2
     assert [admin.ask("FLUSHALL") for admin in cluster.admins[:2]] == [b"OK"] * 2
     wait_until(lambda: client.ask("FT._LIST") == [], "the index is removed")

@@ -8,6 +8,8 @@ import pytest
 
 from waiting import wait_until
 
+from .conftest import PATIENCE
+
 LEAVING = pytest.mark.parametrize("order", [("CLUSTER", "RESET"), ("SHUTDOWN", "NOSAVE")], ids=" ".join)
 
 
@@ -27,7 +29,7 @@ def is_refused(port):
 
 @LEAVING
 def test_a_forwarded_write_gets_its_reply(start_cluster, order):
-    cluster = start_cluster()
+    cluster = start_cluster(*PATIENCE)
     idle, subscriber = cluster.connect(3, ("PING",)), cluster.connect(3, ("SSUBSCRIBE", "a"))
     popping, reading, writer = cluster.connect(3), cluster.connect(3), held_write(cluster)
     popping.post(("BLPOP", "a", 0))
@@ -49,7 +51,7 @@ def test_a_write_that_takes_too_long_ends_with_its_connection(start_cluster):
 
 
 def test_an_aborted_shutdown_reopens_the_port(start_cluster):
-    cluster = start_cluster()
+    cluster = start_cluster(*PATIENCE)
     writer = held_write(cluster)
     cluster.direct(3).post(("SHUTDOWN", "NOSAVE"))
     wait_until(lambda: is_refused(cluster.proxy_ports[3]), "the proxy port is closed")

@@ -89,7 +89,12 @@ def test_membership_alone_logs_nobody_in(start_cluster):
 
 def test_a_certificate_logs_its_user_in_at_all_nodes(free_port, tls_arguments, certificates):
     ports = [{"tls-port": free_port(), "cluster-proxy-tls-port": free_port()} for _ in range(2)]
-    config = {"requirepass": "secret", "masterauth": "secret", "tls-auth-clients-user": "cn"}
+    config = {
+        "requirepass": "secret",
+        "masterauth": "secret",
+        "tls-auth-clients-user": "cn",
+        "cluster-node-timeout": 15_000,
+    }
     config.update(zip(tls_arguments[::2], tls_arguments[1::2], strict=True))
     with Cluster(shards=2, replicas=0, config=config, node_config=ports) as pair:
         for node in pair.nodes:
@@ -113,7 +118,8 @@ def test_a_challenge_alone_grants_nothing():
 @pytest.mark.parametrize("peer", ["redis-server", "valkey-9/valkey-server"])
 def test_another_server_gets_a_connection_with_the_password(free_port, peer):
     port, value = free_port(), bytes(1 << 20)
-    with Cluster(shards=1, replicas=0, server=program(peer), config={"requirepass": "secret"}) as cluster:
+    config = {"requirepass": "secret", "cluster-node-timeout": 15_000}
+    with Cluster(shards=1, replicas=0, server=program(peer), config=config) as cluster:
         cluster.join(cluster.start_node(server="shoal", config={"cluster-proxy-port": port}))
         with redis.Redis(port=port, password="secret") as client:
             assert wait_until(lambda: client.set("key", value), not_yet=redis.ConnectionError)

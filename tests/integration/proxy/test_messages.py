@@ -102,6 +102,8 @@ def test_no_message_is_lost_in_a_planned_failover_or_an_atomic_move(start_cluste
     publish_until_served_by(1)
     assert cluster.admins[3].ask("CLUSTER", "FAILOVER") == b"OK"
     wait_until(partial(publish_until_served_by, 3))
+    redirect = f"-MOVED {slot} 127.0.0.1:{cluster.nodes[3].port}"
+    wait_until(lambda: cluster.admins[2].ask("TYPE", "c") == redirect, "the target knows the new owner")
     move = ("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", slot, slot, "NODE", cluster.ids[2])
     wait_until(lambda: cluster.admins[3].ask(*move) == b"OK")
     wait_until(partial(publish_until_served_by, 2))
@@ -176,9 +178,10 @@ def test_an_invalidation_follows_the_blocking_read_that_it_concerns(cluster, at)
 
 
 def test_a_push_follows_a_held_write_but_not_the_blocking_command_after_it(start_cluster):
-    cluster = start_cluster("--min-replicas-acknowledge-timeout", "60000")
+    cluster = start_cluster()
     client = cluster.connect(1, ("HELLO", 3), ("SUBSCRIBE", "news"))
     assert cluster.admins[1].ask("CONFIG", "SET", "min-replicas-to-acknowledge", 1) == b"OK"
+    wait_until(lambda: cluster.admins[1].info("replication")["confirming_replicas"] == "1")
     cluster.nodes[3].pause()
     client.post(("SET", "c", 1), ("BLPOP", "a", 0), ("PING",))
     wait_until(lambda: cluster.admins[2].info("clients")["blocked_clients"] == "1")

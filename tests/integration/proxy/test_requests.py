@@ -138,8 +138,8 @@ def test_a_split_command_is_one_request_for_each_node_and_propagated_by_key(clus
     assert client.ask("DEL", *keys) == 100
     for command in ("mset", "mget", "del"):
         assert cluster.admins[1].info("commandstats")[f"cmdstat_{command}"].startswith("calls=1,")
-    replayed = wait_until(lambda: cluster.admins[3].info("commandstats").get("cmdstat_del"))
-    assert replayed.startswith(f"calls={count},")
+    assert cluster.admins[1].ask("WAIT", 1, 0) == 1
+    assert cluster.admins[3].info("commandstats")["cmdstat_del"].startswith(f"calls={count},")
 
 
 def test_an_error_says_if_a_part_of_a_split_write_has_run(cluster):

@@ -24,6 +24,13 @@ def new_script(body="return 1"):
     return text, sha1(text.encode()).hexdigest()
 
 
+def wait_until_spread(nodes, sha):
+    """The reply to EVAL does not wait for that. On a node's own port, SCRIPT EXISTS fetches nothing."""
+    wait_until(
+        lambda: all(node.call("SCRIPT", "EXISTS", sha) == [1] for node in nodes), "all have the script"
+    )
+
+
 def test_evalsha_follows_eval_in_a_pipeline(cluster, at):
     client = cluster.connect(at)
     for first in "abc" * 30:  # so many that they are sent in batches
@@ -84,7 +91,7 @@ def test_scripts_and_functions_outlive_every_node():
     with testing.Cluster(shards=3, replicas=0, proxy=True, config=config) as setup:
 
         def ask(*request):
-            with redis.from_url(setup.proxy_url) as client:
+            with redis.from_url(setup.proxy_url, socket_timeout=60) as client:
                 return client.execute_command(*request)
 
         def check():
@@ -92,6 +99,7 @@ def test_scripts_and_functions_outlive_every_node():
             assert [ask("FCALL", "call", 1, key, "EXISTS", key) for key in "abc"] == [0] * 3
 
         assert (ask(*LOAD), ask("EVAL", text, 1, "b")) == (b"lib", 1)
+        wait_until_spread(setup.nodes, sha)
         for node in setup.nodes:
             node.kill()
             node.restart()
@@ -103,8 +111,9 @@ def test_scripts_and_functions_outlive_every_node():
 
 
 def test_a_script_outlives_the_only_node_that_ran_it(start_cluster):
-    cluster, (text, sha) = start_cluster(), new_script()
+    cluster, (text, sha) = start_cluster("--cluster-replica-no-failover", "yes"), new_script()
     assert cluster.connect(1).ask("EVAL", text, 1, "c") == 1
+    wait_until_spread(cluster.nodes, sha)
     cluster.nodes[1].kill()
     assert cluster.admins[3].ask("CLUSTER", "FAILOVER", "TAKEOVER") == b"OK"
     assert [cluster.connect(0).ask("EVALSHA", sha, 1, key) for key in "abc"] == [1] * 3

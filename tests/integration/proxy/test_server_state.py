@@ -9,7 +9,15 @@ import pytest
 from node.proxy.commands import info_fields
 from waiting import wait_until
 
+from .conftest import PATIENCE, running
+
 EVENTS = "notify-keyspace-events"
+
+
+@pytest.fixture(scope="module")
+def shared_cluster(free_port):
+    with running(free_port, *PATIENCE) as cluster:
+        yield cluster
 
 
 def listed(client, *filters):
@@ -66,6 +74,9 @@ def test_a_client_is_unblocked_wherever_it_waits(cluster, at, request_, how, rep
     number = waiter.ask("CLIENT", "ID")
     waiter.post(request_.split())
     wait_until(lambda: listed(caller, "ID", number, "FLAGS", "b"))
+    if request_.startswith("WAIT"):  # UNBLOCK ends only the parts that have reached their shards
+        links = ("NAME", "shoal-proxy", "FLAGS", "b")
+        wait_until(lambda: all(listed(admin, *links) for admin in cluster.admins[:3]))
     assert caller.info("clients")["blocked_clients"] == "1"
     assert caller.ask("CLIENT", "UNBLOCK", number, how) == 1
     assert waiter.next() == reply
