@@ -6,6 +6,7 @@ import json
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 
 import pytest
 from click.testing import CliRunner
@@ -163,10 +164,11 @@ def test_a_recipe_runs(name: str, redis: RedisCluster, monkeypatch: pytest.Monke
             for name, value in options.items()
             if name in ("protocol", "cache", "decode_responses")
         }
-        return RedisCluster(host=node.host, port=node.port, **others)
+        return clients.enter_context(RedisCluster(host=node.host, port=node.port, **others))
 
     monkeypatch.setattr(module, "RedisCluster", connect)
-    module.main()
+    with ExitStack() as clients:
+        module.main()
 
 
 def test_refresh_ahead(redis: RedisCluster, source: Source) -> None:

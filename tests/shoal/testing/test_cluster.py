@@ -120,11 +120,17 @@ def test_settle_says_what_is_missing(cluster: Cluster) -> None:
 def test_a_replica_replaces_a_silent_primary(
     fault: Callable[..., None], free_run: Callable[[int], int]
 ) -> None:
-    with Cluster(port=free_run(6), config={"cluster-node-timeout": 1000}) as cluster:
+    def set_timeout(timeout_ms: int) -> None:
+        for node in set(cluster.nodes) - {primary}:
+            node.call("CONFIG", "SET", "cluster-node-timeout", timeout_ms)
+
+    with Cluster(port=free_run(6), config={"cluster-node-timeout": 15_000}) as cluster:
         primary = write(cluster)
         fault(*([primary] if fault is Server.pause else [cluster, primary]))
+        set_timeout(1000)
         cluster.settle()
         assert cluster.primary_of(KEY) is not primary
+        set_timeout(15_000)
         cluster.heal()
         assert {cluster.primary_of(KEY), *cluster.replicas_of(KEY)} == {cluster.nodes[1], cluster.nodes[4]}
         assert read(cluster) == b"Ada"
