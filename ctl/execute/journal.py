@@ -24,10 +24,10 @@ import fcntl
 import json
 import os
 import secrets
-import time
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
+from time import sleep, strftime
 from typing import TYPE_CHECKING
 
 from ctl.errors import CtlError
@@ -115,7 +115,7 @@ class Journal:
         """Creates a journal that holds the plan. It is on disk when this returns."""
         from ctl.plan.change_file import to_json  # callers that only look for a journal need not import it
 
-        name = f"{time.strftime('%Y%m%dT%H%M%S')}-{change.verb}-{secrets.token_hex(3)}{SUFFIX}"
+        name = f"{strftime('%Y%m%dT%H%M%S')}-{change.verb}-{secrets.token_hex(3)}{SUFFIX}"
         path = directory / name
         try:
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -143,13 +143,14 @@ class Journal:
             descriptor = os.open(found.path, os.O_RDWR | os.O_APPEND)
         except OSError as error:
             raise CtlError(f"cannot open {found.path}: {error.strerror}") from error
-        try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            os.close(descriptor)
-            raise CtlError(
-                f"another ctl is already running this {found.change.verb}", f"Its journal is {found.path}."
-            ) from None
+        while not _try_lock(descriptor):
+            if at_work(found):
+                os.close(descriptor)
+                raise CtlError(
+                    f"another ctl is already running this {found.change.verb}",
+                    f"Its journal is {found.path}.",
+                )
+            sleep(0.01)  # a dashboard or `status` is only testing the lock
         # Drop a truncated last line, or it would become the start of the next record.
         os.ftruncate(descriptor, found.path.read_bytes().rfind(b"\n") + 1)
         return cls(found.path, descriptor)
@@ -207,6 +208,14 @@ def at_work(found: UnfinishedChange) -> bool:
     except OSError:
         return False
     return False
+
+
+def _try_lock(descriptor: int) -> bool:
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return False
+    return True
 
 
 def _paths(directory: Path) -> list[Path]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fcntl
 import os
 import stat
 from pathlib import Path
@@ -51,6 +52,18 @@ def test_a_reopened_journal_drops_a_truncated_line(tmp_path: Path, change: Chang
     found = read(journal.path)
     assert found is not None
     assert found.rolling_back
+
+
+def test_a_reader_that_tests_the_lock_is_waited_for(
+    tmp_path: Path, change: Change, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    journal = Journal.create(tmp_path, change)
+    journal.close()
+    with journal.path.open() as reader:
+        fcntl.flock(reader, fcntl.LOCK_SH)
+        monkeypatch.setattr("ctl.execute.journal.sleep", lambda _: reader.close())
+        Journal.reopen(read(journal.path)).finish()
+        assert reader.closed
 
 
 def test_one_ctl_at_a_time_writes_it(tmp_path: Path, change: Change) -> None:
