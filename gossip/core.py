@@ -684,6 +684,8 @@ class Core:
     def keep_whole(self) -> None:
         """Record in nodes.conf whether a replica's files hold what it acknowledges; call before each ack."""
         ctx = self._ctx
+        if ctx.settings.must_acknowledge:
+            ctx.position()  # notes the stream's epoch, in case the link breaks before our next heartbeat
         if ctx.me.is_replica and (whole := ctx.host.whole()) != self.state.whole:
             self.state.whole = whole
             ctx.save(fsync=True)

@@ -309,10 +309,15 @@ class Candidate:
         return has_data and sum(map(self._cannot_vouch, ctx.state.siblings())) < wanted
 
     def _cannot_vouch(self, sibling: Member) -> bool:
-        """Whether it has failed, or has replaced its data with that of our primary's new process."""
+        """Whether it has failed, has replaced its data with that of our primary's new process, or keeps data
+        that cannot be compared with ours: then each of us would wait for the other.
+        """
         primary, mine = self._ctx.me.primary, self._ctx.host.history()
         if sibling.failed or primary is None or primary.run is None or not primary.unproven:
             return sibling.failed
+        position = self._ctx.position()
+        if sibling.doubts and not (position.covers(sibling.position) or sibling.position.covers(position)):
+            return True
         return sibling.position.history == primary.position.history not in (0, mine)
 
     def _unfit(self, *, manual: bool) -> str:

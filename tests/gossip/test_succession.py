@@ -7,6 +7,7 @@ from random import Random
 
 import pytest
 
+from gossip.admin import FailoverMode
 from gossip.settings import Settings, StreamState
 from gossip.testing.checkers import unsettled
 from gossip.testing.cluster import Cluster, Life
@@ -197,3 +198,33 @@ def test_a_candidate_collects_the_positions_of_several_siblings(replicas: int, c
     cluster = formed(0, replicas, confirmed_by)
     cluster.crash(PRIMARY)
     assert cluster.advance_until(lambda: bool(serving(cluster)), 2 * TIMEOUT_MS), "\n".join(cluster.trace)
+
+
+def test_a_replica_knows_the_election_of_a_stream_that_it_had_only_between_heartbeats(
+    cluster: InstantCluster,
+) -> None:
+    old, new, replica = cluster.cluster(1, 2, SETTINGS.replace(must_acknowledge=1))
+    cluster.run(TIMEOUT_MS)
+    old.host.link = StreamState.AWAITED
+    cluster.order(new, new.core.failover, FailoverMode.TAKEOVER)
+    cluster.run(TIMEOUT_MS)
+    assert new.me.is_primary
+    replica.host.history_name = 2
+    replica.core.keep_whole()
+    replica.host.link = StreamState.LOST
+    cluster.restart(new).host.history_name = 3
+    cluster.run(5 * TIMEOUT_MS)
+    assert replica.me.is_primary
+
+
+def test_replicas_that_cannot_compare_their_data_follow_the_restarted_primary(
+    cluster: InstantCluster,
+) -> None:
+    primary, *replicas = cluster.cluster(1, 2, SETTINGS.replace(must_acknowledge=1))
+    replicas[0].host.history_name = 2
+    cluster.run(5 * TIMEOUT_MS)
+    primary = cluster.restart(primary)
+    primary.host.history_name = 3
+    cluster.run(20 * TIMEOUT_MS)
+    assert primary.core.ok
+    assert all(each.core.may_follow for each in replicas)
