@@ -60,6 +60,8 @@ class TakeoverRecovery:
         # A source that resumes takes a new epoch. We must not take one while we hand over slots ourselves.
         if ours is None or source.config_epoch != epoch or state.leaving or not state.me.is_primary:
             return False
+        if self._cluster.core.pausing_for_failover:
+            return False
         if slots := ours & job.slots & source.slots:
             self._cluster.order(lambda core, now_ms: core.take_slots(slots, state.greatest_epoch(), now_ms))
         else:

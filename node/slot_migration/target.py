@@ -376,7 +376,7 @@ class MigrationTarget:
         job = incoming.job
         if self.prevent_failover:
             return True
-        if self._source.granted():
+        if self._source.granted() or self._cluster.core.pausing_for_failover:
             return False
         source = self._cluster.core.state.members.get(job.source)
         if source is None or not owned(job.slots, source.slots) or not self._replication.is_primary:
