@@ -351,7 +351,10 @@ cdef class Turns(Connections):
             if events & EPOLLIN:
                 self.read(<Client> source)
             elif events & (EPOLLHUP | EPOLLRDHUP | EPOLLERR):
-                self.hung_up(<Client> source)
+                if (<Client> source).events & (READABLE | MUTED) == READABLE:
+                    self.read(<Client> source)  # it was resumed after the poll, and may have unread requests
+                else:
+                    self.hung_up(<Client> source)
             if events & EPOLLOUT:
                 (<Client> source).schedule()
         elif events & EPOLLIN and is_instance(source, <PyObject*> CompiledSource):

@@ -85,6 +85,21 @@ def test_clients_that_did_not_fit_in_a_slice_are_served_first_in_the_next(node: 
     assert set(served) == set(clients)
 
 
+@pytest.mark.linux
+def test_a_hang_up_that_was_polled_before_a_client_resumed_drops_no_request(node: Any, clients: Any) -> None:
+    pusher, waiter, _ = clients
+    for request in (b"BLPOP list 0\r\n", b"SET key value\r\n"):
+        waiter.send(request)
+        while node.loop.run_turns():
+            pass
+    _make_every_call_outlast_the_slice(node)
+    pusher.send(b"RPUSH list job\r\n")
+    waiter.shutdown(socket.SHUT_WR)
+    while node.loop.run_turns():
+        pass
+    assert waiter.recv(1000).endswith(b"job\r\n+OK\r\n")
+
+
 def test_one_client_that_sends_without_end_does_not_take_trios_time(node: Any, clients: Any) -> None:
     turns: list[None] = []
 
