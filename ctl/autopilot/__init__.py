@@ -1,0 +1,1 @@
+"""`ctl cluster autopilot`: keeps a cluster in its declared shape."""
