@@ -39,6 +39,7 @@ import trio
 from ctl.errors import CtlError, UsageError
 from ctl.execute.fleet import Credentials, Fleet, concurrently
 from ctl.execute.local.node_conf import Directive, directory_of, render, shifted
+from ctl.execute.local.node_files import remove_tree
 from ctl.execute.local.prefork import OWN_SERVER, begun
 from ctl.execute.local.processes import Process, is_running, spawn, spawn_forks, terminate
 from ctl.execute.tls import TlsOptions
@@ -552,9 +553,7 @@ def remove(cluster: LocalCluster) -> None:
     """Removes the files that `prepare` created, and all in the nodes' directories. Raises CtlError."""
     try:
         for node in cluster.nodes:
-            home = cluster.node_directory(node)
-            if home.is_dir() and not home.is_symlink():
-                shutil.rmtree(home)
+            remove_tree(cluster.node_directory(node))
         shutil.rmtree(cluster.directory / JOURNALS, ignore_errors=True)
         (cluster.directory / AUTHORITIES).unlink(missing_ok=True)
         (cluster.directory / STATE_FILE).unlink(missing_ok=True)

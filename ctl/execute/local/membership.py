@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -11,7 +10,7 @@ from ctl.errors import CtlError
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.node_conf import Directive, quoted, render, shifted
-from ctl.execute.local.node_files import read_directives, users_file
+from ctl.execute.local.node_files import read_directives, remove_tree, users_file
 from ctl.execute.local.ports import CLUSTER, SENTINELS, SERVERS, taken
 from ctl.plan.passwords import NODES
 
@@ -106,10 +105,8 @@ async def end_node(cluster: LocalCluster, port: int, *, remove: bool) -> LocalCl
         raise CtlError(f"cannot stop process {left[0]}")
     if not remove:
         return cluster
-    home = cluster.node_directory(node)
     try:
-        if home.is_dir() and not home.is_symlink():
-            shutil.rmtree(home)
+        remove_tree(cluster.node_directory(node))
     except OSError as error:
         raise CtlError(f"cannot remove {error.filename}: {error.strerror}") from error
     return local.update(cluster, lambda now: now.without_node(port))

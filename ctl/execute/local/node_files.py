@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import shutil
 from collections.abc import Iterable, Sequence
@@ -19,8 +20,24 @@ from node.resp.client import LinkError, ReplyError
 
 ASIDE = "set-aside"
 COPIES_MAX = 5
+REMOVALS_MAX = 5
 LOOK_EVERY_S = 0.05
 _DATA = {"dbfilename": "dump.rdb", "appenddirname": "appendonlydir", "appendfilename": "appendonly.aof"}
+
+
+def remove_tree(directory: Path) -> None:
+    """Removes a stopped node's directory, unless it is missing or a symbolic link. Raises OSError.
+
+    A child of a killed node may still create or rename a file meanwhile.
+    """
+    for attempt in range(1, REMOVALS_MAX + 1):
+        if directory.is_symlink() or not directory.is_dir():
+            return
+        try:
+            shutil.rmtree(directory)
+        except OSError as error:
+            if error.errno not in (errno.ENOTEMPTY, errno.ENOENT) or attempt == REMOVALS_MAX:
+                raise
 
 
 def read_directives(path: Path) -> list[Directive]:
@@ -151,7 +168,7 @@ class DataFiles:
             for name in names:
                 path = self._home / name
                 if path.is_dir() and not path.is_symlink():
-                    shutil.rmtree(path)
+                    remove_tree(path)
                 else:
                     path.unlink()
         except OSError as error:

@@ -94,10 +94,14 @@ def is_running(process: Process) -> bool:
 
 
 def send_signal(process: Process, number: signal.Signals) -> None:
-    """Signals the process only if it is still the same one."""
+    """Signals the process only if it is still the same one.
+
+    SIGKILL goes to its process group too, or a child that saves a snapshot would go on writing files.
+    """
     if is_running(process):
         with suppress(ProcessLookupError):
-            os.kill(process.pid, number)
+            has_group = number == signal.SIGKILL and os.getpgid(process.pid) == process.pid
+            (os.killpg if has_group else os.kill)(process.pid, number)
 
 
 async def terminate(processes: Iterable[Process], *, timeout_s: float, kill: bool) -> list[Process]:

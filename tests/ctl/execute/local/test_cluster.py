@@ -189,3 +189,18 @@ def test_a_directory_that_was_moved_is_no_copy(tmp_path: Path) -> None:
     moved = local.load(tmp_path / "moved")
     assert moved is not None
     assert (moved.copied_from, len(moved.running)) == (None, 1)
+
+
+def test_a_file_that_appears_during_the_removal_is_removed(tmp_path: Path, monkeypatch) -> None:
+    cluster = prepared(tmp_path / "c")
+    late, rmdir = [cluster.node_directory(cluster.nodes[0]) / "temp.rdb"], os.rmdir
+
+    def rmdir_after_a_write(*args, **options) -> None:
+        if late:
+            late.pop().touch()
+        rmdir(*args, **options)
+
+    monkeypatch.setattr(os, "rmdir", rmdir_after_a_write)
+    local.remove(cluster)
+    assert not late
+    assert not cluster.directory.exists()

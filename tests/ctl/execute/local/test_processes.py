@@ -15,6 +15,7 @@ import pytest
 
 from ctl.execute.local.prefork import begin
 from ctl.execute.local.processes import Process, is_running, send_signal, spawn, spawn_forks, terminate
+from node.base.platform import birth_of
 from waiting import wait_until, wait_until_async
 
 STUBBORN = "import signal; signal.signal(15, signal.SIG_IGN); print('ready', flush=True); signal.pause()"
@@ -39,6 +40,14 @@ def started(tmp_path: Path) -> Iterator[Callable[[str], Process]]:
 
 async def printed(log: Path, text: str) -> None:
     await wait_until_async(lambda: text in log.read_text(), f"{text!r} is printed")
+
+
+async def test_a_killed_process_leaves_no_child(started: Callable[[str], Process], tmp_path: Path) -> None:
+    process = started(f"import os, signal; os.fork() or (signal.alarm(120), signal.pause()); {STUBBORN}")
+    await printed(tmp_path / "log0", "ready")
+    [child] = psutil.Process(process.pid).children()
+    assert await terminate([process], timeout_s=0, kill=True) == []
+    await wait_until_async(lambda: birth_of(child.pid) is None, "the child has exited")
 
 
 async def test_a_process_has_its_own_session_and_logs_what_it_prints(
