@@ -38,6 +38,7 @@ MEASURE_EVERY_BYTES = 256 * 1024
 MESSAGE_BYTES = 1024  # more than any message of the protocol itself
 OUT_OF_MEMORY = "Ran out of memory (OOM) during slot import"
 NOT_REPLICATED = "The target's replicas did not acknowledge the migration in time"
+CANNOT_TAKE_OVER = "The target is handing over slots itself, or failing over"
 _WITH_DATA = (MigrationState.RECEIVING, MigrationState.WAITING_FOR_PAUSED, MigrationState.FAILOVER_REQUESTED)
 
 
@@ -233,7 +234,7 @@ class Import:
             if self._peer_is_ours:
                 self._decline()
             else:
-                self.fail("This node is handing over slots itself")
+                self.fail(CANNOT_TAKE_OVER)
 
     def _decline(self) -> None:
         """Tells the source that we have not used the grant, and will not."""

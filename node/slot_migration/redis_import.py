@@ -30,7 +30,7 @@ from node.resp.request import RequestParser
 from node.resp.stream import BufferedStream, LinkError, connect
 from node.slot_migration import importing, protocol
 from node.slot_migration.export import CONNECT_TIMEOUT_S, MigrationFailed, send_in_time
-from node.slot_migration.importing import NOT_REPLICATED, Import
+from node.slot_migration.importing import CANNOT_TAKE_OVER, NOT_REPLICATED, Import
 from node.slot_migration.job import REPLICA_WAIT_S, MigrationJob, MigrationState
 from node.slot_migration.peers import Peers
 from node.slot_migration.staging import Staging
@@ -268,7 +268,7 @@ class RedisImport(Import):
             raise MigrationFailed("The source stopped waiting before the slots were taken over")
         self.job.move(MigrationState.GRANTED)
         if not self._host.take_over(self, 0):
-            raise MigrationFailed("This node is handing over slots itself")
+            raise MigrationFailed(CANNOT_TAKE_OVER)
 
     def cut_off(self) -> None:
         for stream in self._streams:
