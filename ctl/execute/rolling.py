@@ -118,13 +118,19 @@ async def _hand_over(
     now = snapshot.member(node)
     if not (now and now.reachable and now.is_primary and now.line.slots and snapshot.replicas_of(node)):
         return None
-    replica = best_replica(snapshot, now)
-    if lacks := lacking(snapshot, replica.node_id):
+    return await promote(fleet, snapshot, best_replica(snapshot, now).node_id, on_step, timeout_s)
+
+
+async def promote(
+    fleet: Fleet, snapshot: ClusterSnapshot, replica: str, on_step: Callable[[str], None], timeout_s: float
+) -> FailoverReport:
+    """Runs a planned failover to the replica with this id. Raises CtlError."""
+    if lacks := lacking(snapshot, replica):
         raise CtlError(
             lacks, "It must not take over. Restart it first, so that it copies all data of its primary."
         )
-    on_step(f"{replica.name} takes over from {now.name}")
-    failover = plan_failover(snapshot, str(replica.address), "graceful")
+    failover = plan_failover(snapshot, replica, "graceful")
+    on_step(f"{failover.replica.name} takes over from {failover.primary.name}")
     observers = [view.address for view in snapshot.views]
 
     def progress(step: str) -> None:

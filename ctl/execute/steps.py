@@ -15,6 +15,7 @@ from ctl.execute.local.reservations import reserved_ports
 from ctl.execute.local.save_state import save_state
 from ctl.execute.passwords import PasswordRotator
 from ctl.execute.repairs import run_repair
+from ctl.execute.rolling import promote
 from ctl.execute.runner import run
 from ctl.execute.upgrade import restart
 from ctl.execute.upgrade_trial import run_trial
@@ -25,6 +26,7 @@ from ctl.plan.change import (
     Attach,
     Configure,
     CopyUsers,
+    Failover,
     Join,
     Leave,
     Move,
@@ -36,6 +38,7 @@ from ctl.plan.change import (
     TrialStart,
 )
 from ctl.plan.create import require_empty
+from ctl.plan.failover import find_one
 from ctl.plan.membership import plan_attach, plan_join, plan_leave
 from ctl.plan.passwords import AddPassword, AwaitLogins, DropPasswords
 from ctl.plan.repairs import AssignSlots, BumpEpoch, Meet
@@ -63,6 +66,8 @@ async def do(context: ChangeContext, step: Step) -> None:
             await _leave(context, step)
         case Attach():
             await _attach(context, step)
+        case Failover():
+            await _fail_over(context, step)
         case Configure():
             await _configure(context, step, dict.fromkeys(step.before, step.values))
         case TrialStart():
@@ -113,7 +118,7 @@ async def _start(context: ChangeContext, step: Start) -> None:
         context.note(note)
     async with reserved_ports(lambda _: [step.address.port]):
         require_free(cluster.host, {step.address.port} - {node.port for node in cluster.running})
-        context.local = local_growth.start_node(cluster, step.address.port, step.without)
+        context.local = local_growth.start_node(cluster, step.address.port, step.without, step.zone)
         node = next(node for node in context.local.nodes if node.port == step.address.port)
         await wait_ready(context.local, [node], context.fleet, timeout_s=context.timeout_s)
 
@@ -220,6 +225,15 @@ async def _attach(context: ChangeContext, step: Attach) -> None:
         primary = context.primary(snapshot, replica.line.primary_id or "")
     assert replica.view is not None
     await _run(context, plan_attach(addresses(snapshot), replica.view, primary.node_id))
+
+
+async def _fail_over(context: ChangeContext, step: Failover) -> None:
+    snapshot = await context.look()
+    if find_one(snapshot, step.node).is_primary:
+        return
+    report = await promote(context.fleet, snapshot, step.node, context.say, context.timeout_s)
+    context.interruption.add(report.writes_refused_ms or 0, report.write_errors)
+    await context.regain()  # the lock's shard may have paused its writes
 
 
 def _member_of(snapshot: ClusterSnapshot, step: Attach) -> Member:

@@ -44,12 +44,14 @@ class Move:
 class Start:
     """Starts the local cluster's node at `address`, creating the node if it does not exist.
 
-    The node gets the other nodes' settings and ACL users, except the users in `without`.
+    The node gets the other nodes' settings and ACL users, except the users in `without`. A new node is in
+    the availability zone `zone`, if that is given.
     """
 
     kind: ClassVar[str] = "start"
     address: Address
     without: tuple[str, ...] = ()
+    zone: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,6 +108,14 @@ class Attach:
     address: Address | None
     primary: str
     former: str | None
+
+
+@dataclass(frozen=True, slots=True)
+class Failover:
+    """Promotes the replica `node` by a planned failover, which loses no write. A rollback leaves it so."""
+
+    kind: ClassVar[str] = "failover"
+    node: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,6 +177,7 @@ Step: TypeAlias = (
     | Join
     | Leave
     | Attach
+    | Failover
     | Configure
     | Pause
     | TrialStart
@@ -308,7 +319,7 @@ def undo_of(step: Step) -> Step | None:
             return Attach(step.node, step.address, former, step.primary) if former else None
         case Configure() | CopyUsers() | AddPassword() | DropPasswords():
             return step
-        case TrialStart() | AwaitLogins() | Pause():
+        case Failover() | TrialStart() | AwaitLogins() | Pause():
             return None
         case Restart():
             return Restart(step.node, step.former, step.server, step.command, step.after, step.before)

@@ -6,6 +6,7 @@ from ctl.plan.change import (
     Attach,
     Configure,
     CopyUsers,
+    Failover,
     Join,
     Leave,
     Move,
@@ -33,7 +34,7 @@ def step_title(step: Step, roster: Roster) -> str:
             many = f"slot {step.slots}" if number == 1 else count(number, "slot")
             return f"move {many} from {roster.name(step.source)} to {roster.name(step.target)}"
         case Start():
-            return f"start a node at {step.address}"
+            return f"start a node at {step.address}" + (f" in zone {step.zone}" if step.zone else "")
         case Stop():
             return f"stop the node at {step.address}" + (" and remove its files" if step.remove else "")
         case CopyUsers():
@@ -45,6 +46,8 @@ def step_title(step: Step, roster: Roster) -> str:
         case Attach():
             who = roster.name(step.node) if step.node else str(step.address)
             return f"make {who} a replica of {roster.name(step.primary)}"
+        case Failover(node):
+            return f"promote {roster.name(node)} by a planned failover"
         case TrialStart(server, name, nodes):
             shards = {roster.primary_of(node) for node in nodes}
             return f"try {name or server[0]} with the settings and data of {count(len(shards), 'shard')}"

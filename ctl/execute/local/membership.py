@@ -14,6 +14,7 @@ from ctl.execute.local.node_files import read_directives, remove_tree, users_fil
 from ctl.execute.local.ports import CLUSTER, SENTINELS, SERVERS, taken
 from ctl.plan.passwords import NODES
 
+ZONE = "availability-zone"
 # Directives that `render` writes itself, or that are specific to one node.
 OF_ONE_NODE = frozenset(
     (
@@ -38,16 +39,19 @@ def next_port(cluster: LocalCluster, *, is_sentinel: bool = False) -> int:
     raise CtlError(f"no free port above those of the cluster in {cluster.directory}")
 
 
-def start_node(cluster: LocalCluster, port: int, without: Sequence[str] = ()) -> LocalCluster:
+def start_node(cluster: LocalCluster, port: int, without: Sequence[str] = (), zone: str = "") -> LocalCluster:
     """Ensures that a node runs at `port`, creating and starting it as needed; returns the updated cluster.
 
-    A new node copies another's directives and ACL users, except the users in `without`. Raises CtlError.
+    A new node copies another's directives and ACL users, except the users in `without`. It is in that node's
+    availability zone unless `zone` is given. Raises CtlError.
     """
     node = next((node for node in cluster.nodes if node.port == port), None)
     if node is None:
         node = LocalNode(port)
         home = cluster.node_directory(node)
         directives = shifted(common_directives(cluster, without), port - pattern(cluster).port)
+        if zone:
+            directives = [*(each for each in directives if each[0] != ZONE), (ZONE, quoted(zone))]
         local.write_conf(cluster, node, render(cluster.host, port, home, directives, cluster.credentials.tls))
         copy_users(cluster, home, without)
         cluster = local.update(cluster, lambda now: now.with_node(node))
