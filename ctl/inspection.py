@@ -25,6 +25,8 @@ Value: TypeAlias = "bytes | int | Exception | Sequence[Value] | None"
 
 ENDED_STATES = ("success", "failed", "cancelled", "canceled")
 DIGEST_LENGTH = 12
+PAUSE_USER = "shoal-ctl-autopilot"
+"""The disabled ACL user that stores the autopilot's pause. It is not compared, backed up or imported."""
 _USUAL = ("sanitize-payload", "alldbs")
 
 
@@ -191,7 +193,8 @@ def parse_users(reply: Value) -> dict[str, str] | None:
     for line in reply:
         _, _, rest = text_of(line).partition(" ")
         name, _, rules = rest.partition(" ")
-        users[name] = user_digest(rules)
+        if name != PAUSE_USER:
+            users[name] = user_digest(rules)
     return users
 
 

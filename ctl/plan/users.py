@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping
 
-from ctl.inspection import user_digest
+from ctl.inspection import PAUSE_USER, user_digest
 from ctl.plan.engines import LIMITS_DATABASES, is_since
 
 Users = Mapping[str, str]
@@ -57,7 +57,7 @@ def is_changed(before: str, after: str) -> bool:
 def shared(nodes: Iterable[Users]) -> tuple[dict[str, str], list[str]]:
     """The users that are the same on all nodes, and the names of those that are not."""
     nodes = list(nodes)
-    names = sorted({name for users in nodes for name in users})
+    names = sorted({name for users in nodes for name in users} - {PAUSE_USER})
     same = {}
     for name in names:
         digests = {user_digest(users[name]) if name in users else None for users in nodes}
