@@ -12,7 +12,7 @@ Source of the formats: the pages of CLUSTER NODES, CLUSTER INFO and INFO.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sized
 from dataclasses import dataclass, field
 from functools import cached_property, lru_cache
 from typing import NamedTuple
@@ -103,6 +103,23 @@ class LastBackup:
         return 0 < self.max_age_s < self.age_s
 
 
+@dataclass(frozen=True, slots=True)
+class VoterSet:
+    """The ids of the named voters; none under Redis's rule, where the primaries with slots vote.
+
+    `next` are the voters that an unfinished change leads to; None if there is no such change.
+    """
+
+    version: int = 0
+    ids: frozenset[str] = frozenset()
+    next: frozenset[str] | None = None
+
+    def electorates(self, slot_owners: Iterable[str]) -> list[frozenset[str]]:
+        """The groups that must each have a majority: one, or two during a change."""
+        primaries = frozenset(slot_owners)
+        return [ids or primaries for ids in (self.ids, self.next) if ids is not None]
+
+
 @dataclass(frozen=True)
 class NodeView:
     """One node's replies. `address` is where ctl reached it; `lines` is its CLUSTER NODES."""
@@ -149,6 +166,18 @@ class NodeView:
     def unsharded(self) -> range:
         """The numbers of the node's unsharded databases."""
         return range(1, 1 + int(self.info.get("cluster_unsharded_databases", "0")))
+
+    @cached_property
+    def voter_set(self) -> VoterSet | None:
+        """The voters that this node knows; None if it does not support named voters."""
+        if "cluster_voters_version" not in self.info:
+            return None
+        following = self.info.get("cluster_voters_next")
+        return VoterSet(
+            int(self.info["cluster_voters_version"]),
+            _parse_voters(self.info.get("cluster_voters", "")),
+            None if following is None else _parse_voters(following),
+        )
 
     @property
     def current_epoch(self) -> int:
@@ -300,6 +329,42 @@ class ClusterSnapshot:
         return tuple(member for member in self.members if not member.is_primary)
 
     @cached_property
+    def slot_owners(self) -> tuple[Member, ...]:
+        """The primaries that own slots."""
+        return tuple(member for member in self.primaries if member.line.slots)
+
+    @cached_property
+    def voter_set(self) -> VoterSet:
+        """The latest voters that any node knows."""
+        known = (view.voter_set for view in self.views if view.voter_set)
+        return max(known, key=lambda each: (each.version, each.next is not None), default=VoterSet())
+
+    @property
+    def named_voters(self) -> frozenset[str]:
+        """The ids of the named voters; empty under Redis's rule."""
+        return self.voter_set.ids
+
+    @cached_property
+    def electorates(self) -> list[frozenset[str]]:
+        """The ids of the voters under either rule; during a change, those before it and those after it."""
+        return self.voter_set.electorates(member.node_id for member in self.slot_owners)
+
+    @cached_property
+    def voters(self) -> tuple[Member, ...]:
+        """The members that vote, under either rule."""
+        return tuple(m for m in self.members if any(m.node_id in ids for ids in self.electorates))
+
+    @cached_property
+    def witnesses(self) -> tuple[Member, ...]:
+        """The voters that hold no data. Only those that answer: a dead one looks like a replaced primary."""
+        return tuple(m for m in self.voters if m.reachable and m.is_primary and not m.line.slots)
+
+    def is_majority(self, ids: Iterable[str]) -> bool:
+        """Whether these nodes include enough voters to elect a replica."""
+        present = frozenset(ids)
+        return all(len(voters & present) >= majority_of(voters) for voters in self.electorates)
+
+    @cached_property
     def failed(self) -> tuple[Member, ...]:
         """Members that some node flags as failed. Their recorded role no longer applies."""
         return tuple(member for member in self.members if member.failed_by)
@@ -377,6 +442,11 @@ class ClusterSnapshot:
         return SlotSet.all() - self.covered
 
 
+def majority_of(voters: Sized) -> int:
+    """How many of these voters are a majority."""
+    return len(voters) // 2 + 1
+
+
 def poll_period_s(views: Iterable[NodeView]) -> float:
     """The shortest period at which these views should be fetched again and again."""
     return sum(len(view.lines) for view in views) / LINES_PER_S
@@ -406,6 +476,10 @@ def server_name(info: Mapping[str, str]) -> str:
     """A server's name and version from its INFO, such as `redis 7.0.15`."""
     name = info.get("server_name", "redis")
     return f"{name} {info.get(f'{name}_version') or info.get('redis_version', '')}".strip()
+
+
+def _parse_voters(text: str) -> frozenset[str]:
+    return frozenset(text.split(",")) - {"primaries", ""}
 
 
 def _parse_line(fields: NodeFields) -> NodeLine:

@@ -33,12 +33,14 @@ STRANGER = "it has no CLUSTER command"
 
 
 async def ask(fleet: Fleet, address: Address, *info_sections: str) -> NodeView:
-    """One node's view. Raises LinkError, or ReplyError for what the node refused."""
-    replies = await fleet.pipeline(
-        address, [("CLUSTER", "NODES"), ("CLUSTER", "INFO"), ("INFO", *info_sections)]
-    )
-    nodes, cluster_info, info = map(_text, replies)
-    return NodeView(address, parse_cluster_nodes(nodes), parse_info(cluster_info), parse_info(info))
+    """One node's view. Raises LinkError, or ReplyError for what the node refused.
+
+    INFO's cluster section is always read, because it names the voters.
+    """
+    infos = [("INFO", *info_sections), *([("INFO", "cluster")] if info_sections else [])]
+    replies = await fleet.pipeline(address, [("CLUSTER", "NODES"), ("CLUSTER", "INFO"), *infos])
+    nodes, state, *info = map(_text, replies)
+    return NodeView(address, parse_cluster_nodes(nodes), parse_info(state), parse_info("\n".join(info)))
 
 
 async def gather(

@@ -32,6 +32,7 @@ from ctl.plan.change import (
     Move,
     Pause,
     Restart,
+    SetVoters,
     Start,
     Step,
     Stop,
@@ -43,6 +44,7 @@ from ctl.plan.membership import plan_attach, plan_join, plan_leave
 from ctl.plan.passwords import AddPassword, AwaitLogins, DropPasswords
 from ctl.plan.repairs import AssignSlots, BumpEpoch, Meet
 from ctl.plan.steps import Event, Plan, Waiting
+from ctl.plan.voters import plan_set_voters
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView, server_name
 from ctl.text import listed
 from node.resp.client import LinkError, ReplyError
@@ -68,6 +70,8 @@ async def do(context: ChangeContext, step: Step) -> None:
             await _attach(context, step)
         case Failover():
             await _fail_over(context, step)
+        case SetVoters():
+            await _set_voters(context, step)
         case Configure():
             await _configure(context, step, dict.fromkeys(step.before, step.values))
         case TrialStart():
@@ -243,6 +247,14 @@ def _member_of(snapshot: ClusterSnapshot, step: Attach) -> Member:
         ):
             return member
     raise UnreachableError(f"{step.address or step.node[:8]} does not answer")
+
+
+async def _set_voters(context: ChangeContext, step: SetVoters) -> None:
+    snapshot = await context.look()
+    joined = [m.node_id for m in snapshot.members if m.reachable and m.address == step.address]
+    if step.address is not None and not joined:
+        raise UnreachableError(f"{step.address} does not answer")
+    await _run(context, plan_set_voters(addresses(snapshot), {*step.voters, *joined}))
 
 
 async def _configure(

@@ -119,6 +119,19 @@ class Failover:
 
 
 @dataclass(frozen=True, slots=True)
+class SetVoters:
+    """Names the `voters` in place of the `former` ones. No ids stand for Redis's rule.
+
+    The node at `address` votes too; it was not running when the plan was made, so its id was not known.
+    """
+
+    kind: ClassVar[str] = "voters"
+    voters: tuple[str, ...]
+    former: tuple[str, ...]
+    address: Address | None = None
+
+
+@dataclass(frozen=True, slots=True)
 class Configure:
     """Sets directives to `values` on all nodes in `before`, which holds the previous values by node id.
 
@@ -178,6 +191,7 @@ Step: TypeAlias = (
     | Leave
     | Attach
     | Failover
+    | SetVoters
     | Configure
     | Pause
     | TrialStart
@@ -201,20 +215,24 @@ class PlannedNode:
 
 @dataclass(frozen=True)
 class Roster:
-    """The roles and slots of all members. Addresses may change, so they are only used in messages."""
+    """The roles and slots of all members, and the ids of the named voters.
+
+    Addresses may change, so they are only used in messages.
+    """
 
     seats: tuple[PlannedNode, ...]
+    voters: tuple[str, ...] = ()
 
     @classmethod
     def of(cls, snapshot: ClusterSnapshot) -> Roster:
         seats = (PlannedNode(m.node_id, m.name, m.line.primary_id, m.line.slots) for m in snapshot.members)
-        return cls(tuple(sorted(seats, key=lambda seat: seat.node)))
+        return cls(tuple(sorted(seats, key=lambda seat: seat.node)), tuple(sorted(snapshot.named_voters)))
 
     @property
     def fingerprint(self) -> str:
-        """A hash of the members' ids, roles and slots."""
+        """A hash of the members' ids, roles and slots, and of the named voters."""
         lines = [f"{seat.node} {seat.primary or '-'} {seat.slots}" for seat in self.seats]
-        return hashlib.sha256("\n".join(lines).encode()).hexdigest()
+        return hashlib.sha256("\n".join([*lines, *self.voters]).encode()).hexdigest()
 
     def name(self, node: str) -> str:
         """A node's address, for messages."""
@@ -253,7 +271,9 @@ class Roster:
                 gained, lost = found.slots - seat.slots, seat.slots - found.slots
                 phrases = [_slots(gained, "more")] * bool(gained) + [_slots(lost, "fewer")] * bool(lost)
                 return f"{seat.address} has {' and '.join(phrases)}"
-        return f"{next(iter(now.values())).address} is a new member" if now else None
+        if now:
+            return f"{next(iter(now.values())).address} is a new member"
+        return "it has other voters" if self.voters != other.voters else None
 
 
 @dataclass(frozen=True)
@@ -317,6 +337,8 @@ def undo_of(step: Step) -> Step | None:
             # A node that was not a replica before has just joined, and undoing the join removes it.
             former = step.former
             return Attach(step.node, step.address, former, step.primary) if former else None
+        case SetVoters():
+            return SetVoters(step.former, step.voters)
         case Configure() | CopyUsers() | AddPassword() | DropPasswords():
             return step
         case Failover() | TrialStart() | AwaitLogins() | Pause():

@@ -23,6 +23,7 @@ from ctl.plan.change import (
     PlannedNode,
     Restart,
     Roster,
+    SetVoters,
     Start,
     Step,
     Stop,
@@ -55,6 +56,8 @@ def to_json(change: Change) -> dict[str, Json]:
             for s in change.roster.seats
         ],
     }
+    if change.roster.voters:
+        document["voters"] = list(change.roster.voters)
     return {**document, "checksum": _checksum(document)}
 
 
@@ -108,9 +111,8 @@ def change_of(document: object) -> Change:
             for seat in document["roster"]
         ]
         steps = tuple(parse_step(step) for step in document["steps"])
-        return Change(
-            document["verb"], document["title"], Roster(tuple(seats)), steps, tuple(document["risks"])
-        )
+        roster = Roster(tuple(seats), tuple(document.get("voters", ())))
+        return Change(document["verb"], document["title"], roster, steps, tuple(document["risks"]))
     except (KeyError, TypeError, ValueError, AttributeError) as error:
         raise damaged(repr(error)) from error
 
@@ -143,6 +145,7 @@ def parse_step(document: Mapping[str, object]) -> Step:
             Leave,
             Attach,
             Failover,
+            SetVoters,
             Configure,
             Pause,
             TrialStart,

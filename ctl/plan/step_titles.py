@@ -13,6 +13,7 @@ from ctl.plan.change import (
     Pause,
     Restart,
     Roster,
+    SetVoters,
     Start,
     Step,
     Stop,
@@ -48,6 +49,9 @@ def step_title(step: Step, roster: Roster) -> str:
             return f"make {who} a replica of {roster.name(step.primary)}"
         case Failover(node):
             return f"promote {roster.name(node)} by a planned failover"
+        case SetVoters(voters, _, address):
+            named = sorted(map(roster.name, voters)) + ([str(address)] if address else [])
+            return f"make {', '.join(named) or 'the primaries with slots'} the voters"
         case TrialStart(server, name, nodes):
             shards = {roster.primary_of(node) for node in nodes}
             return f"try {name or server[0]} with the settings and data of {count(len(shards), 'shard')}"
