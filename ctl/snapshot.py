@@ -114,6 +114,11 @@ class VoterSet:
     ids: frozenset[str] = frozenset()
     next: frozenset[str] | None = None
 
+    @property
+    def is_named(self) -> bool:
+        """Whether named voters have a say, if only as the target of a change."""
+        return bool(self.ids or self.next)
+
     def electorates(self, slot_owners: Iterable[str]) -> list[frozenset[str]]:
         """The groups that must each have a majority: one, or two during a change."""
         primaries = frozenset(slot_owners)

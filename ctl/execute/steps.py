@@ -20,6 +20,7 @@ from ctl.execute.runner import run
 from ctl.execute.upgrade import restart
 from ctl.execute.upgrade_trial import run_trial
 from ctl.execute.users import give_users, save, shared_users, take_users
+from ctl.execute.voters import set_voters
 from ctl.inspection import parse_library_codes
 from ctl.plan.add_remove import is_needed_there
 from ctl.plan.change import (
@@ -44,7 +45,6 @@ from ctl.plan.membership import plan_attach, plan_join, plan_leave
 from ctl.plan.passwords import AddPassword, AwaitLogins, DropPasswords
 from ctl.plan.repairs import AssignSlots, BumpEpoch, Meet
 from ctl.plan.steps import Event, Plan, Waiting
-from ctl.plan.voters import plan_set_voters
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView, server_name
 from ctl.text import listed
 from node.resp.client import LinkError, ReplyError
@@ -254,7 +254,8 @@ async def _set_voters(context: ChangeContext, step: SetVoters) -> None:
     joined = [m.node_id for m in snapshot.members if m.reachable and m.address == step.address]
     if step.address is not None and not joined:
         raise UnreachableError(f"{step.address} does not answer")
-    await _run(context, plan_set_voters(addresses(snapshot), {*step.voters, *joined}))
+    voters = {*step.voters, *joined}
+    await set_voters(context.fleet, addresses(snapshot), voters, context.say, timeout_s=context.timeout_s)
 
 
 async def _configure(

@@ -1,0 +1,67 @@
+"""Changes the voters. The nodes carry out a change by themselves; ctl starts it and waits for its end."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Collection, Sequence
+
+import trio
+
+from ctl.errors import CtlError
+from ctl.execute.fleet import Fleet
+from ctl.execute.gather import gather_only, pause_after, refused
+from ctl.snapshot import Address, ClusterSnapshot
+from node.resp.client import LinkError, ReplyError
+
+ASK_AGAIN_S = 1.0
+
+
+async def set_voters(
+    fleet: Fleet,
+    nodes: Sequence[Address],
+    voters: Collection[str],
+    say: Callable[[str], None],
+    *,
+    timeout_s: float,
+) -> None:
+    """Names `voters` (ids), and returns once the live `nodes` all know them. Raises CtlError."""
+    wanted, missing, ask_at = frozenset(voters), "no node answers", -math.inf
+    with trio.move_on_after(timeout_s):
+        while True:
+            snapshot = await gather_only(fleet, nodes, "replication")
+            now = snapshot.voter_set
+            if not snapshot.views:
+                missing = "no node answers"
+            elif now.next is not None:
+                missing = "the nodes have not finished changing the voters"
+            elif now.ids == wanted:
+                if not (missing := _uninformed(snapshot)):
+                    return
+            elif trio.current_time() >= ask_at:
+                missing = await _propose(fleet, snapshot, wanted)
+                ask_at = trio.current_time() + ASK_AGAIN_S
+            say(missing)
+            await pause_after(snapshot.views)
+    raise CtlError(f"after {timeout_s:g} s {missing}", "`ctl cluster voters` shows the voters' state.")
+
+
+def _uninformed(snapshot: ClusterSnapshot) -> str:
+    for member in snapshot.members:
+        if member.view and member.healthy and member.view.voter_set not in (None, snapshot.voter_set):
+            return f"{member.name} does not know the new voters yet"
+    return ""
+
+
+async def _propose(fleet: Fleet, snapshot: ClusterSnapshot, voters: Collection[str]) -> str:
+    """Asks a node to start the change. Returns what ctl waits for next."""
+    now = snapshot.voter_set
+    node = max(snapshot.views, key=lambda view: (view.voter_set == now, view.state_ok)).address
+    try:
+        await fleet.call(node, "CLUSTER", "VOTERS", "SET", now.version, *sorted(voters))
+    except ReplyError as error:
+        if error.code not in ("TRYAGAIN", "LOADING"):
+            raise refused(node, "CLUSTER VOTERS SET", error) from error
+        return f"{node} says {error.text}"
+    except LinkError as error:
+        return str(error)
+    return "the voters have not agreed to the change"
