@@ -24,10 +24,11 @@ from ctl.execute.local.proxy_port import proxy_ports, proxy_ports_of, require_fo
 from ctl.execute.local.reservations import reserved_directory, reserved_ports
 from ctl.execute.local.versions import servers_of
 from ctl.execute.runner import run
+from ctl.execute.voters import set_voters
 from ctl.plan.convergence import plan_convergence
 from ctl.plan.create import Layout, in_cluster, plan_create, plan_layout, primary_count, require_empty
 from ctl.plan.footprint import require_room
-from ctl.plan.steps import Note, OnEvent, StageDone, StageStarted
+from ctl.plan.steps import Note, OnEvent, StageDone, StageStarted, Waiting
 from ctl.snapshot import FEW_NODES, Address, ClusterSnapshot, NodeView
 from ctl.text import count, listed
 
@@ -188,11 +189,22 @@ async def join(
     progress. Raises CtlError.
     """
     limit_s, stall_s = (math.inf, STALL_S) if timeout_s is None else (timeout_s, math.inf)
+    deadline = trio.current_time() + limit_s
     async with Fleet(credentials, timeout_s=STALL_S) as fleet:
         views = await run(plan_create(layout), fleet, on_event, timeout_s=limit_s, stall_s=stall_s)
-        if len(layout.nodes) > FEW_NODES:  # the plan's last step has just asked them all
+        if layout.voters:
+            await _name_voters(layout, fleet, on_event, min(deadline - trio.current_time(), stall_s))
+        elif len(layout.nodes) > FEW_NODES:  # the plan's last step has just asked them all
             return ClusterSnapshot(tuple(views[address] for address in sorted(views)))
         return await gather_only(fleet, [node.address for node in layout.nodes])
+
+
+async def _name_voters(layout: Layout, fleet: Fleet, on_event: OnEvent, timeout_s: float) -> None:
+    title, started = f"name {count(len(layout.voters), 'voter')}", trio.current_time()
+    on_event(StageStarted(title))
+    nodes, ids = [node.address for node in layout.nodes], [node.myself.node_id for node in layout.voters]
+    await set_voters(fleet, nodes, ids, lambda text: on_event(Waiting(text)), timeout_s=max(timeout_s, 0))
+    on_event(StageDone(title, round((trio.current_time() - started) * 1000)))
 
 
 async def _give_up(cluster: LocalCluster) -> None:

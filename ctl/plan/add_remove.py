@@ -15,10 +15,8 @@ from ctl.plan.failover import find_one
 from ctl.plan.findings.finding import count
 from ctl.plan.moves import moves_of, owners_of, require_stable_slots
 from ctl.plan.steps import NoAnswerError, PlanError
+from ctl.plan.voters import VOTERS_MIN, before_joining, before_leaving
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
-
-VOTERS_MIN = 3
-"""With two primaries, the survivor of a failure is not a majority."""
 
 
 def zone_of(view: NodeView | None) -> str:
@@ -79,6 +77,7 @@ def plan_add(
     steps: list[Step] = [] if view else [Start(address, equipment.unsure)]
     if view and equipment.users:
         steps.append(CopyUsers(address, equipment.users, equipment.added))
+    steps += before_joining(snapshot, view)
     steps.append(Join(node, address))
     if primary is not None:
         steps.append(Attach(node, address, primary.node_id, None))
@@ -86,7 +85,7 @@ def plan_add(
 
 
 def plan_remove(snapshot: ClusterSnapshot, member: Member, own: Sequence[Address]) -> tuple[Step, ...]:
-    """Moves the member's slots and replicas to other primaries, then has all nodes forget it.
+    """Passes the member's vote, slots and replicas to other nodes, then has all nodes forget it.
 
     `own` are the addresses of the nodes that ctl started; such a node is also stopped. Raises PlanError.
     """
@@ -108,7 +107,7 @@ def plan_remove(snapshot: ClusterSnapshot, member: Member, own: Sequence[Address
     # The member and its replicas follow whoever gets its last slot. Anywhere else they would be spare
     # replicas for a moment, and the cluster might move that primary's own replica away.
     moves = sorted(moves, key=lambda move: move.target in added)
-    steps[:0] = moves
+    steps[:0] = [*before_leaving(snapshot, [member.node_id]), *moves]
     steps.append(Leave(member.node_id, member.address, stop=member.address in own))
     if member.address is not None and member.address in own:
         steps.append(Stop(member.address, remove=True))
@@ -135,7 +134,7 @@ def after_removal(snapshot: ClusterSnapshot, member: Member) -> tuple[str, ...]:
     """Sentences about the failures that the cluster can no longer survive without `member`."""
     left = [m for m in snapshot.primaries if m.line.slots and m.node_id != member.node_id]
     risks = []
-    if member.is_primary and member.line.slots and len(left) < VOTERS_MIN:
+    if member.line.slots and len(left) < VOTERS_MIN and not snapshot.named_voters:
         risks.append(
             f"{count(len(left), 'primary')} will be left: if one fails, no majority is left to elect its "
             "replica."

@@ -34,7 +34,9 @@ from ctl.plan.allocate import even_ranges
 from ctl.plan.anti_affinity import assign_replicas, deal
 from ctl.plan.bus_contact import heard
 from ctl.plan.durable import awaits_first_ack
+from ctl.plan.placement import Location
 from ctl.plan.steps import Await, AwaitEach, Plan, PlanError, Send, Stage, Step, UnmetCondition, first_unmet
+from ctl.plan.voters import VOTERS_MIN, are_capable, require_capable, select, too_few_nodes
 from ctl.snapshot import FEW_NODES, ClusterSnapshot, NodeLine, NodeView
 from ctl.text import count
 from gossip.slots import SlotSet
@@ -60,14 +62,20 @@ class PlannedShard:
 
 @dataclass(frozen=True)
 class Layout:
-    """The planned role of each node. `notes` lists the compromises made."""
+    """The planned role of each node. `notes` lists the compromises made.
+
+    `voters` are the named voters, which include the `witnesses`; none under Redis's rule.
+    """
 
     shards: tuple[PlannedShard, ...]
     notes: tuple[str, ...]
+    voters: tuple[NodeView, ...] = ()
+    witnesses: tuple[NodeView, ...] = ()
 
     @property
     def nodes(self) -> list[NodeView]:
-        return [shard.primary for shard in self.shards] + [r for shard in self.shards for r in shard.replicas]
+        replicas = (replica for shard in self.shards for replica in shard.replicas)
+        return [*(shard.primary for shard in self.shards), *replicas, *self.witnesses]
 
     @cached_property
     def slots(self) -> list[SlotSet]:
@@ -107,7 +115,7 @@ def primary_count(node_count: int, replicas_per_primary: int) -> int:
         raise PlanError(
             f"{node_count} node{'s are' if node_count != 1 else ' is'} too few for a primary"
             f" with {replicas_per_primary} replica{'s' if replicas_per_primary != 1 else ''}",
-            f"At least {needed} are needed, {3 * needed} for failover.",
+            f"At least {needed} are needed, {max(needed, VOTERS_MIN)} for failover.",
         )
     return node_count // needed
 
@@ -131,9 +139,9 @@ def plan_layout(nodes: Sequence[NodeView], replicas_per_primary: int) -> Layout:
     return Layout(shards, _notes(shards))
 
 
-def _notes(shards: Sequence[PlannedShard]) -> tuple[str, ...]:
+def _notes(shards: Sequence[PlannedShard], voters: Sequence[NodeView] = ()) -> tuple[str, ...]:
     notes = []
-    if len(shards) < 3:
+    if len(voters or shards) < VOTERS_MIN:
         notes.append("Fewer than three primaries: if one fails, no majority is left to elect its replica.")
     hosts = {node.address.host for shard in shards for node in shard.nodes}
     if len(hosts) > 1:
@@ -146,8 +154,25 @@ def _notes(shards: Sequence[PlannedShard]) -> tuple[str, ...]:
     return tuple(notes)
 
 
+def with_voters(layout: Layout, witnesses: Sequence[NodeView] = (), named: bool | None = None) -> Layout:
+    """Adds the witnesses and the named voters to a layout. Raises PlanError if the nodes cannot have them.
+
+    Unless `named` decides, voters are named for a witness, and where replicas could not be elected otherwise.
+    """
+    nodes, shard_count = [*witnesses, *layout.nodes], len(layout.shards)
+    if named is None:
+        named = shard_count < VOTERS_MIN <= len(nodes) and are_capable(nodes)
+    if not (named or witnesses):
+        return layout
+    require_capable(nodes)
+    voters = tuple(nodes[at] for at in select([Location.of(node) for node in nodes], len(witnesses)))
+    if not voters:
+        raise too_few_nodes()
+    return Layout(layout.shards, _notes(layout.shards, voters), voters, tuple(witnesses))
+
+
 def plan_create(layout: Layout) -> Plan:
-    """The steps that turn empty nodes into the cluster of `layout`."""
+    """The steps that turn empty nodes into the cluster of `layout`, which is then ready for its voters."""
     return Plan(
         title=f"create a cluster of {count(len(layout.nodes), 'node')}",
         stages=(
@@ -192,6 +217,8 @@ def _join_many(layout: Layout) -> Iterator[Stage]:
         title = "join" if wave_count == 1 else f"join nodes {joined + 1} to {len(nodes)} of {node_count}"
         yield Stage(title, meets if end == len(shards) else (*meets, _acquainted(nodes)))
         joined = len(nodes)
+    if layout.witnesses:
+        yield Stage("join the witnesses", _meets((node, first) for node in layout.witnesses))
     yield Stage("agree", (replace(_informed(layout), info_sections=()),))
 
 

@@ -104,10 +104,13 @@ def lay_out(nodes: Sequence[Location], shard_count: int) -> list[list[int]]:
     return sorted([group[0], *sorted(group[1:])] for group in groups)
 
 
-def choose_voters(candidates: Sequence[Location], count: int, keep: Collection[int] = ()) -> list[int]:
+def choose_voters(
+    candidates: Sequence[Location], count: int, keep: Collection[int] = (), *, required: Collection[int] = ()
+) -> list[int]:
     """Chooses `count` candidates, or all if there are fewer, spread evenly over zones and hosts.
 
-    Those in `keep`, such as the present voters, are passed over only to protect the majority.
+    Those in `keep`, such as the present voters, are passed over only to protect the majority. Those in
+    `required`, such as witnesses, are chosen first.
     """
     count = min(count, len(candidates))
     tolerated = _tolerated(count)
@@ -117,7 +120,14 @@ def choose_voters(candidates: Sequence[Location], count: int, keep: Collection[i
     def rank(at: int) -> Score:
         host, zone = candidates[at]
         in_zone, on_host = zones[zone], hosts[host]
-        return (in_zone >= tolerated, on_host >= tolerated, at not in keep, in_zone, on_host)
+        return (
+            at not in required,
+            in_zone >= tolerated,
+            on_host >= tolerated,
+            at not in keep,
+            in_zone,
+            on_host,
+        )
 
     left, chosen = list(range(len(candidates))), []
     for _ in range(count):

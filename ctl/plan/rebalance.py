@@ -38,14 +38,20 @@ class WeightedPrimary:
 def shares_of(
     snapshot: ClusterSnapshot, weights: Mapping[str, float], *, use_empty: bool
 ) -> tuple[WeightedPrimary, ...]:
-    """The primaries that take part: those with slots or a given weight above 0, or all with `use_empty`.
+    """The primaries that take part: those with slots or a given weight above 0, and with `use_empty`
+    all others except witnesses.
 
     `weights` are by node id. Raises PlanError if every weight is 0.
     """
     shares = tuple(
         WeightedPrimary(member.node_id, member.line.slots, weights.get(member.node_id, 1.0))
         for member in snapshot.primaries
-        if member.healthy and (member.line.slots or use_empty or weights.get(member.node_id, 0.0) > 0)
+        if member.healthy
+        and (
+            member.line.slots
+            or (use_empty and member not in snapshot.witnesses)
+            or weights.get(member.node_id, 0.0) > 0
+        )
     )
     if not any(share.weight for share in shares):
         raise ArgumentError(

@@ -51,3 +51,5 @@ class Options:
     replicas: int = 0
     proxy: bool = False
     joined: bool = True
+    voters: bool = False
+    witness: bool = False

@@ -216,6 +216,9 @@ class Cluster(Setup):
     `node_config` has additional directives for each node, primaries first; `server` and `zones` may be such
     lists too. Fewer zones are spread over the nodes of each shard. With `joined=False` the nodes stay empty
     and know no others, and `shards` may be 0.
+
+    With `voters`, replicas vote too, so that one or two shards can fail over. `witness` implies that, and
+    adds a last node, which only votes. Its zone is `witness`, unless `zones` has one for every node.
     """
 
     def __init__(
@@ -231,10 +234,14 @@ class Cluster(Setup):
         node_config: Sequence[Config] = (),
         zones: Sequence[str] = (),
         joined: bool = True,
+        voters: bool = False,
+        witness: bool = False,
     ) -> None:
         if shards < int(joined) or replicas < 0:
             raise ValueError("a cluster needs at least 1 shard, and at least 0 replicas")
-        count = shards * (replicas + 1)
+        count = shards * (replicas + 1) + witness
+        if (voters or witness) and not (joined and count >= 3):
+            raise ValueError("`voters` and `witness` need a joined cluster of at least 3 nodes")
         if isinstance(server, Sequence) and not isinstance(server, str):
             common, servers = NodeOptions.of(config), list(server)
         else:
@@ -243,10 +250,13 @@ class Cluster(Setup):
         if len(servers) != count or len(configs) != count:
             raise ValueError(f"`server` and `node_config` need an item for each of the {count} nodes")
         for index, own in enumerate(configs if zones else ()):
-            turn = index if len(zones) == count else sum(divmod(index, shards))
+            turn = index if len(zones) in (count, count - witness) else sum(divmod(index, shards))
             own["availability-zone"] = zones[turn % len(zones)]
+        if witness and 0 < len(zones) != count:
+            configs[-1]["availability-zone"] = "witness"
         nodes = tuple(map(NodeOptions.of, configs, servers))
-        super().__init__("cluster", Options(common, nodes, port, tls, replicas, proxy, joined))
+        options = Options(common, nodes, port, tls, replicas, proxy, joined, voters, witness)
+        super().__init__("cluster", options)
 
     @property
     def url(self) -> str:
@@ -276,6 +286,11 @@ class Cluster(Setup):
     def primaries(self) -> tuple[Server, ...]:
         """The nodes that own slots, in the order of their first slots."""
         return tuple(map(self._server_at, self._ask("primaries")))
+
+    @property
+    def voters(self) -> tuple[Server, ...]:
+        """The nodes that vote: the named voters, or else the primaries."""
+        return tuple(map(self._server_at, self._ask("voters")))
 
     def slot_of(self, key: str | bytes) -> int:
         return int(self._ask("slot_of", key.encode() if isinstance(key, str) else key))

@@ -74,7 +74,7 @@ class ClusterRig(Rig):
         local.save(record)
         await self._start_again(ports)
         if options.joined:
-            await self.form(ports, options.replicas, ())
+            await self.form(ports, options.replicas, (), voters=options.voters, witness=options.witness)
             await wait_listening(record)
 
     def _lay_out(self, record: LocalCluster, port: int, own: NodeOptions) -> LocalNode:
@@ -107,10 +107,19 @@ class ClusterRig(Rig):
         unused = (port for port in spare if not (self._directory / str(port)).exists())
         return next(unused, None) or reserve(1, self._reserved)
 
-    async def form(self, ports: Sequence[int], replicas: int, slots: Sequence[tuple[int, int]]) -> None:
+    async def form(
+        self,
+        ports: Sequence[int],
+        replicas: int,
+        slots: Sequence[tuple[int, int]],
+        *,
+        voters: bool = False,
+        witness: bool = False,
+    ) -> None:
         self._pristine = None
         async with self._fleet() as fleet:
-            snapshot = await joining.form(fleet, [Address(HOST, port) for port in ports], replicas, slots)
+            nodes = [Address(HOST, port) for port in ports]
+            snapshot = await joining.form(fleet, nodes, replicas, slots, voters=voters, witness=witness)
         local.update(self._record(), lambda now: now.seen(servers_of(snapshot)))
 
     async def join(self, port: int, primary_port: int | None) -> None:
@@ -125,7 +134,7 @@ class ClusterRig(Rig):
         roles = [
             (line.node_id, line.primary_id, line.slots, line.migrating, line.importing) for line in lines
         ]
-        return roles, joining.unsettled(snapshot)
+        return roles, snapshot.voter_set, joining.unsettled(snapshot)
 
     async def settle(self, timeout_s: float) -> None:
         async with self._fleet() as fleet:
@@ -138,7 +147,10 @@ class ClusterRig(Rig):
         return key_slot(key)
 
     async def primaries(self) -> list[int]:
-        return [self._port(member.address) for member in _owners(await self._look())]
+        return [self._port(member.address) for member in (await self._look()).slot_owners]
+
+    async def voters(self) -> list[int]:
+        return [self._port(member.address) for member in (await self._look()).voters]
 
     async def owner(self, slot: int) -> int:
         return self._port(_owner(await self._look(), slot).address)
@@ -224,10 +236,6 @@ class ClusterRig(Rig):
         if not snapshot.views:
             raise some_are_silent(snapshot.unreachable)
         return snapshot
-
-
-def _owners(snapshot: ClusterSnapshot) -> list[Member]:
-    return [member for member in snapshot.primaries if member.line.slots]
 
 
 def _owner(snapshot: ClusterSnapshot, slot: int) -> Member:

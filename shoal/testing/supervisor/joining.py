@@ -13,7 +13,7 @@ from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather_only, some_are_silent
 from ctl.execute.runner import run
 from ctl.plan.convergence import unmet_condition
-from ctl.plan.create import in_cluster, meet_command, plan_layout
+from ctl.plan.create import in_cluster, meet_command, plan_layout, with_voters
 from ctl.plan.steps import Plan, Send, Stage
 from ctl.snapshot import Address, ClusterSnapshot, NodeView
 from shoal.testing.setups import TIMEOUT_S
@@ -25,10 +25,21 @@ MEET_AGAIN_S = 2.0
 
 
 async def form(
-    fleet: Fleet, nodes: Sequence[Address], replicas: int, slots: Sequence[tuple[int, int]] = ()
+    fleet: Fleet,
+    nodes: Sequence[Address],
+    replicas: int,
+    slots: Sequence[tuple[int, int]] = (),
+    *,
+    voters: bool = False,
+    witness: bool = False,
 ) -> ClusterSnapshot:
-    """Does what `ctl cluster create` does with running nodes. `slots` has a range for each primary."""
-    layout = plan_layout(await create.ask_empty(fleet, nodes), replicas)
+    """Does what `ctl cluster create` does with running nodes. `slots` has a range for each primary.
+
+    With `witness`, the last node is one.
+    """
+    views = await create.ask_empty(fleet, nodes)
+    witnesses = [views.pop()] if witness else []
+    layout = with_voters(plan_layout(views, replicas), witnesses, voters)
     if slots:
         if len(slots) != len(layout.shards):
             raise CtlError(f"{len(layout.shards)} primaries need as many slot ranges")
