@@ -40,6 +40,7 @@ CLUSTER_VERBS = {
     "rebalance": "Balance the primaries with as few slot moves as possible.",
     "add-node": "Add a node, or start a new one.",
     "remove-node": "Remove a node without losing data.",
+    "voters": "Show or change the nodes that vote in a failover.",
     "set-config": "Set directives on all nodes, or on none.",
     "rotate-password": "Change a password without disrupting clients.",
     "rotate-certificates": "Change certificates without disrupting clients.",

@@ -60,7 +60,8 @@ def command(
 
 def select(snapshot: ClusterSnapshot, name: str) -> list[Member]:
     """The members that --node selects. Raises PlanError for an unknown name."""
-    groups = {"all": snapshot.members, "primaries": snapshot.primaries, "replicas": snapshot.replicas}
+    primaries = tuple(member for member in snapshot.primaries if member not in snapshot.witnesses)
+    groups = {"all": snapshot.members, "primaries": primaries, "replicas": snapshot.replicas}
     return list(groups[name]) if name in groups else [find_one(snapshot, name)]
 
 

@@ -38,6 +38,7 @@ from ctl.plan.durable import require_writable_targets, write_risks
 from ctl.plan.moves import risks_of
 from ctl.plan.progress import ChangeEvent, MoveProgress, OnChangeEvent
 from ctl.plan.unsharded import require_able_holders
+from ctl.plan.voters import voter_risks
 from ctl.render import json_output
 from ctl.render.change import outcome_line, plan_document, print_plan
 from ctl.render.change_page import change_page
@@ -185,7 +186,7 @@ async def build(
     moves = [step for step in steps if isinstance(step, Move)]
     required = await required_replicas(fleet, snapshot)
     require_writable_targets(snapshot, moves, required)
-    risks = (*write_risks(snapshot, steps, required), *risks)
+    risks = (*write_risks(snapshot, steps, required), *risks, *voter_risks(snapshot, steps))
     costs = await costs_of(fleet, snapshot, moves)
     priced = iter(costs.moves)
     steps = tuple(next(priced) if isinstance(step, Move) else step for step in steps)

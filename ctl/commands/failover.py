@@ -18,15 +18,17 @@ from ctl.commands.common import (
     target_options,
     yes_option,
 )
-from ctl.errors import UsageError
+from ctl.errors import CtlError, UsageError
 from ctl.execute.failover import FailoverReport, run_failover
 from ctl.execute.fleet import Fleet
-from ctl.plan.failover import Failover, Mode, already_promoted, plan_failover
+from ctl.plan.failover import Failover, Mode, already_promoted, majority_remedy, plan_failover
 from ctl.plan.steps import OnEvent, StageStarted, Waiting
+from ctl.plan.voters import FORCE_WARNING, lost_majority, voter_risks, voter_steps
 from ctl.render import json_output
-from ctl.render.console import say
+from ctl.render.console import say, stderr
 from ctl.render.formatting import duration, write_outcome
 from ctl.render.progress import progress
+from ctl.render.terminal import warn
 from ctl.snapshot import ClusterSnapshot, Member
 
 
@@ -59,7 +61,7 @@ def command(
     NODE is the replica to promote: an address, a port, an ID or an ID prefix. If NODE is a primary, its most
     up-to-date replica is promoted. Without options the primary agrees first, and no write is lost. --force
     and --takeover may lose writes, and ask for a confirmation; they do nothing if NODE has already replaced
-    a primary that is still down.
+    a primary that is still down. If most named voters are lost, --takeover also replaces them.
     """
     if force and takeover:
         raise UsageError("--force and --takeover are mutually exclusive", "Give only one of them.")
@@ -68,18 +70,34 @@ def command(
 
     snapshot = run(lambda: look(where))
     if mode != "graceful" and (promoted := already_promoted(snapshot, node)):
+        if snapshot.voter_set.is_named:
+            _require_serving(snapshot, promoted)
         if as_json:
             say(json_output.text(_document(mode, promoted, None, FailoverReport(0, 0, None))))
         else:
             say(f"nothing to do: {promoted.name} is already a primary")
         return
     planned = plan_failover(snapshot, node, mode)
+    if planned.voters is not None and not as_json:
+        risks = voter_risks(snapshot, voter_steps(snapshot, planned.voters))
+        for text in (f"{lost_majority(snapshot)}, so the voters are replaced too.", FORCE_WARNING, *risks):
+            warn(stderr(), text)
     if mode != "graceful":
         question = f"Promote {planned.replica.name} in place of {planned.primary.name}? Writes may be lost."
         confirm(question, yes=yes, as_json=as_json)
     with progress(quiet=as_json) as on_event:
         report = run(lambda: _carry_out(where.fleet(), planned, snapshot, on_event, timeout))
+    if planned.stays_down:
+        _require_serving(run(lambda: look(where)), planned.replica)
     _show(planned, report, as_json=as_json)
+
+
+def _require_serving(snapshot: ClusterSnapshot, promoted: Member) -> None:
+    if lost := lost_majority(snapshot):
+        raise CtlError(
+            f"{promoted.name} is a primary now, but the cluster is still down: {lost}",
+            majority_remedy(snapshot),
+        )
 
 
 async def _carry_out(

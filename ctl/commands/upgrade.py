@@ -15,13 +15,24 @@ from ctl.execute.local.versions import version_of
 from ctl.execute.settings import current_settings
 from ctl.execute.upgrade import next_server
 from ctl.plan.change import Change
-from ctl.plan.rolling import ServerProgram, already_running, check_mixed_versions, plan_upgrade, upgrade_steps
+from ctl.plan.rolling import (
+    ServerProgram,
+    already_running,
+    before_upgrade,
+    check_mixed_versions,
+    plan_upgrade,
+    upgrade_steps,
+)
 from ctl.render.formatting import plural
 from ctl.snapshot import ClusterSnapshot
 
 FORGOTTEN = (
     "Settings made with CONFIG SET are lost unless they are in the nodes' files. "
     "`ctl cluster call CONFIG REWRITE` saves them first."
+)
+UNKNOWN_SUPPORT = (
+    "The cluster has named voters. If the command starts Redis, Valkey or a Shoal without them, run "
+    "`ctl cluster voters --primaries` first."
 )
 
 
@@ -65,7 +76,9 @@ def command(
         count = len(upgrade.members)
         title = f"upgrade {plural(count, 'node')} to {to}" + (", one after the other" if count > 1 else "")
         risks = (*upgrade.risks, *already_running(upgrade, program), *([] if chosen else [FORGOTTEN]))
-        return await build(fleet, snapshot, "upgrade", title, upgrade_steps(upgrade, program), *risks)
+        risks += (UNKNOWN_SUPPORT,) if snapshot.named_voters and not chosen else ()
+        steps = upgrade_steps(upgrade, program, before_upgrade(snapshot, program))
+        return await build(fleet, snapshot, "upgrade", title, steps, *risks)
 
     make_change(opts, plan)
 

@@ -7,6 +7,7 @@ one round trip plus the probe's pause.
 
 from __future__ import annotations
 
+import math
 import secrets
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
@@ -18,6 +19,7 @@ from ctl.execute.fleet import DEFAULT_TIMEOUT_S, Fleet, primary_exception
 from ctl.execute.gather import gather_only, pause_after, refused
 from ctl.execute.redirects import parse_redirect
 from ctl.execute.settings import node_timeout
+from ctl.execute.voters import force_voters
 from ctl.plan.failover import (
     Failover,
     probe_key,
@@ -49,7 +51,7 @@ WHY_UNDONE = "redis-server counted the votes of its last election"
 class FailoverReport:
     """The measurements of a failover.
 
-    Times in milliseconds from the command. `writes_refused_ms` is None for a shard without slots.
+    Times in milliseconds from the command. `writes_refused_ms` is None if the shard serves no slots.
     `write_errors` are the errors that a writer got; without any, its writes only waited.
     """
 
@@ -186,7 +188,9 @@ async def run_failover(
     except trio.TooSlowError:
         raise CtlError(
             f"not done after {timeout_s:g} s: {last_step}",
-            "The replica's log may say more: `ctl cluster logs`.",
+            "Writes need more replicas: start one, or add one with `ctl cluster add-node --replica`."
+            if "NOREPLICAS" in probe.errors
+            else "The replica's log may say more: `ctl cluster logs`.",
         ) from None
     except BaseExceptionGroup as group:
         raise primary_exception(group) from None
@@ -205,8 +209,8 @@ async def _promote(
     assert replica is not None, "a replica that answers has an address"
     if failover.mode != "takeover":
         await _introduce(failover, fleet, replica, observers, progress)
-    has_slots = bool(failover.primary.line.slots)
-    if has_slots and failover.primary.healthy:
+    will_serve = bool(failover.primary.line.slots) and not failover.stays_down
+    if will_serve and failover.primary.healthy:
         progress("the probe has written nothing yet")
         # The time to connect must not count as refused writes.
         with trio.move_on_after(PROBE_START_S):
@@ -218,14 +222,16 @@ async def _promote(
         progress(f"{UNDONE} {replica}" + (f": {WHY_UNDONE}, retrying in {kept_s:g} s" if kept_s else ""))
         limit.deadline += kept_s
         await trio.sleep(max(kept_s, LOOK_EVERY_S))
+    if failover.voters is not None:
+        await force_voters(fleet, observers, failover.voters, progress, timeout_s=math.inf)
     converged_at = trio.current_time()
-    if has_slots:
+    if will_serve:
         progress("no write has gone through yet")
         await probe.wrote_since(promoted)
     return FailoverReport(
         promoted_ms=round((promoted - started) * 1000),
         settled_ms=round((converged_at - started) * 1000),
-        writes_refused_ms=round(probe.longest_gap_s * 1000) if has_slots else None,
+        writes_refused_ms=round(probe.longest_gap_s * 1000) if will_serve else None,
         write_errors=tuple(sorted(probe.errors)),
     )
 

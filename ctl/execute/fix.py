@@ -20,10 +20,10 @@ from ctl.execute.gather import gather
 from ctl.execute.inspection import inspect
 from ctl.execute.lock import KEY as LOCK_KEY
 from ctl.execute.lock import locked
-from ctl.execute.repairs import run_repair
 from ctl.execute.runner import run
+from ctl.execute.steps import do
 from ctl.inspection import Inspection
-from ctl.plan.change import Change, Leave, Step
+from ctl.plan.change import Change, Leave, SetVoters, Step
 from ctl.plan.check import check
 from ctl.plan.findings.slots import open_anywhere, strays
 from ctl.plan.fix import DuplicateKey
@@ -93,8 +93,8 @@ async def carry_out(
 
 
 async def _do(context: ChangeContext, step: Step) -> None:
-    if isinstance(step, AssignSlots | BumpEpoch | Meet):
-        await run_repair(context, step)
+    if isinstance(step, AssignSlots | BumpEpoch | Meet | SetVoters):
+        await do(context, step)
         return
     assert isinstance(step, Leave), f"not a repair: {step}"
     plan = plan_leave(await context.look(), step.node)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Mapping
 
 from ctl.errors import CtlError, PausedError, RevertedError, UnreachableError
 from ctl.execute.context import ChangeContext, addresses
@@ -45,6 +45,7 @@ from ctl.plan.membership import plan_attach, plan_join, plan_leave
 from ctl.plan.passwords import AddPassword, AwaitLogins, DropPasswords
 from ctl.plan.repairs import AssignSlots, BumpEpoch, Meet
 from ctl.plan.steps import Event, Plan, Waiting
+from ctl.plan.voters import SWITCH_BACK, before_leaving, voter_steps
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView, server_name
 from ctl.text import listed
 from node.resp.client import LinkError, ReplyError
@@ -155,34 +156,46 @@ async def _join(context: ChangeContext, step: Join) -> None:
         raise CtlError(f"{step.address} is no longer the node that the plan was made for")
     snapshot = await context.look()
     members = [view for view in snapshot.views if view.myself.node_id != newcomer.myself.node_id]
+    if newcomer.voter_set is None and snapshot.named_voters:
+        raise CtlError(f"{step.address} does not support named voters", SWITCH_BACK)
     ids = {view.myself.node_id for view in members}
     if not {line.node_id for line in newcomer.others} & ids:
         require_empty([newcomer])
     await _run(context, plan_join(members, newcomer))
-    await _copy_functions(context, members, newcomer)
+    witnesses = {member.address for member in snapshot.witnesses}
+    await _copy_functions(context, [view for view in members if view.address not in witnesses], newcomer)
 
 
-async def restore_roles(context: ChangeContext, nodes: Iterable[str]) -> None:
+async def restore_roles(context: ChangeContext, nodes: Collection[str]) -> None:
     """Makes `nodes` (ids) primaries again if they were when the plan was made, with their former replicas.
 
     A primary that gives away its last slot becomes a replica of the new owner, and so do its replicas. It has
     no data of its own then; a soft reset and a new MEET make it an empty primary. The FLUSHALL is for those
     replicas: redis-server does not replicate the flush of a reset, so a replica that shared its primary would
-    continue from its offset and keep that primary's data.
+    continue from its offset and keep that primary's data. A named voter cannot be reset, so it gives up its
+    vote until it has rejoined.
     """
     for node in nodes:
-        seat, member = context.roster.seat(node), (await context.look()).member(node)
+        snapshot = await context.look()
+        seat, member = context.roster.seat(node), snapshot.member(node)
         if seat is None or seat.primary is not None or member is None or member.is_primary:
             continue
         if member.view is None:
             raise UnreachableError(f"{member.name} does not answer: {member.reason}")
         context.check_lock()
+        for step in before_leaving(snapshot, [node]):
+            await _set_voters(context, step)
         await _call(context, member, "CLUSTER RESET", "CLUSTER", "RESET", "SOFT")
         await write_alone(context.fleet, member.view.address, "FLUSHALL", "FLUSHALL")
         await _join(context, Join(node, member.view.address))
         for follower in context.roster.seats:
             if follower.primary == node:
                 await _attach(context, Attach(follower.node, None, node, None))
+    if not set(context.roster.voters).isdisjoint(nodes):
+        snapshot = await context.look()
+        if snapshot.identities.issuperset(context.roster.voters):
+            for step in voter_steps(snapshot, context.roster.voters):
+                await _set_voters(context, step)
 
 
 async def _copy_functions(context: ChangeContext, members: list[NodeView], newcomer: NodeView) -> None:
@@ -207,6 +220,10 @@ async def _leave(context: ChangeContext, step: Leave) -> None:
     if followers or (member is not None and member.line.slots):
         kept = f"replicas ({', '.join(followers)})" if followers else "slots"
         raise CtlError(f"{member.name if member else step.node[:8]} still has {kept}")
+    if step.node in snapshot.named_voters:
+        raise CtlError(
+            f"{context.roster.name(step.node)} is still a voter", "Name others with `ctl cluster voters`."
+        )
     if step.address is not None and step.stop:
         await local_growth.end_node(_local(context), step.address.port, remove=False)
         context.seeds = tuple(address for address in addresses(snapshot) if address != step.address)

@@ -33,6 +33,7 @@ from ctl.execute.users import give_users, save, users_of
 from ctl.plan.bus_contact import STEADY_S, BusContact
 from ctl.plan.change import Change, Restart
 from ctl.plan.users import Users, is_changed
+from ctl.plan.voters import SWITCH_BACK
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
 from ctl.text import listed
 
@@ -309,6 +310,12 @@ class _NodeUpgrade:
 
     async def _until_believed(self, hearing: BusContact) -> ClusterSnapshot:
         def missing(snapshot: ClusterSnapshot) -> str | None:
+            own = snapshot.member(self._step.node)
+            if own and own.view and own.view.voter_set is None and snapshot.named_voters:
+                raise CtlError(
+                    f"{self._name} runs {own.server}, which does not support named voters",
+                    f"Install {self._step.before} there again, and roll back. {SWITCH_BACK}",
+                )
             return hearing.unmet(snapshot) or lacking(snapshot, self._step.node) or self._unwell(snapshot)
 
         return await self._until(missing, STEADY_S)

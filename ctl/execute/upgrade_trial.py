@@ -19,6 +19,7 @@ import trio
 
 from ctl.errors import CtlError, RevertedError
 from ctl.execute.context import ChangeContext
+from ctl.execute.gather import view_of
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.membership import next_port
@@ -30,8 +31,9 @@ from ctl.execute.rdb import READ_BYTES, Cutter, Entry
 from ctl.execute.replication_link import link_errors, open_link
 from ctl.plan import proxy
 from ctl.plan.change import TrialStart
-from ctl.plan.engines import limits_databases, replica_version
+from ctl.plan.engines import lacks_voters, limits_databases, replica_version
 from ctl.plan.users import limited_by_database, parse_users
+from ctl.plan.voters import SWITCH_BACK
 from ctl.snapshot import Address, ClusterSnapshot, Member
 from ctl.text import name_of, one_line
 from node.base.free_memory import free_bytes
@@ -151,6 +153,10 @@ async def _start(
             f"A replica may receive the data in a format that it can read: {more}." if part.reads_own else ""
         )
         raise CtlError(f"with {what} it {why}{key}", way) from error
+    else:
+        keeps_voters = context.roster.voters and not lacks_voters(step.name)
+        if keeps_voters and (await view_of(context.fleet, trial.address(node))).voter_set is None:
+            raise CtlError("it does not support named voters", SWITCH_BACK)
     finally:
         with trio.CancelScope(shield=True):
             await local.sweep(cluster)

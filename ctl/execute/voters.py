@@ -7,9 +7,9 @@ from collections.abc import Callable, Collection, Sequence
 
 import trio
 
-from ctl.errors import CtlError
+from ctl.errors import CtlError, UnreachableError
 from ctl.execute.fleet import Fleet
-from ctl.execute.gather import gather_only, pause_after, refused
+from ctl.execute.gather import gather_only, pause_after, refused, some_are_silent
 from ctl.snapshot import Address, ClusterSnapshot
 from node.resp.client import LinkError, ReplyError
 
@@ -45,6 +45,32 @@ async def set_voters(
     raise CtlError(f"after {timeout_s:g} s {missing}", "`ctl cluster voters` shows the voters' state.")
 
 
+async def force_voters(
+    fleet: Fleet,
+    nodes: Sequence[Address],
+    voters: Collection[str],
+    say: Callable[[str], None],
+    *,
+    timeout_s: float,
+) -> None:
+    """Like `set_voters`, without the consent of the present voters."""
+    snapshot = await gather_only(fleet, nodes, "replication")
+    if not snapshot.views:
+        raise some_are_silent(snapshot.unreachable)
+    node = _best_informed(snapshot)
+    try:
+        await fleet.call(node, "CLUSTER", "VOTERS", "FORCE", *sorted(voters))
+    except ReplyError as error:
+        raise refused(node, "CLUSTER VOTERS FORCE", error) from error
+    except LinkError as error:
+        raise UnreachableError(str(error)) from error
+    await set_voters(fleet, nodes, voters, say, timeout_s=timeout_s)
+
+
+def _best_informed(snapshot: ClusterSnapshot) -> Address:
+    return max(snapshot.views, key=lambda view: (view.voter_set == snapshot.voter_set, view.state_ok)).address
+
+
 def _uninformed(snapshot: ClusterSnapshot) -> str:
     for member in snapshot.members:
         if member.view and member.healthy and member.view.voter_set not in (None, snapshot.voter_set):
@@ -55,7 +81,7 @@ def _uninformed(snapshot: ClusterSnapshot) -> str:
 async def _propose(fleet: Fleet, snapshot: ClusterSnapshot, voters: Collection[str]) -> str:
     """Asks a node to start the change. Returns what ctl waits for next."""
     now = snapshot.voter_set
-    node = max(snapshot.views, key=lambda view: (view.voter_set == now, view.state_ok)).address
+    node = _best_informed(snapshot)
     try:
         await fleet.call(node, "CLUSTER", "VOTERS", "SET", now.version, *sorted(voters))
     except ReplyError as error:

@@ -26,6 +26,7 @@ from ctl.plan.findings import (
     replication,
     slots,
     streams,
+    voters,
 )
 from ctl.plan.findings.finding import SEVERITIES, Check, Finding, Severity, role
 from ctl.snapshot import ClusterSnapshot
@@ -42,6 +43,7 @@ CHECKS: tuple[Check, ...] = (
     slots.uncovered_slots,
     slots.disputed_slots,
     nodes.failed_nodes,
+    voters.dead_voters,
     nodes.refused_addresses,
     nodes.states,
     nodes.clashing_servers,
@@ -60,7 +62,8 @@ CHECKS: tuple[Check, ...] = (
     replication.replica_count,
     placement.shared_hosts,
     placement.shared_zones,
-    placement.quorum,
+    voters.few_primaries,
+    voters.unfinished_change,
     backups.old_backup,
     imports.import_mode,
     drift.config_drift,

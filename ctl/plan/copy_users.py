@@ -46,7 +46,8 @@ def plan_user_copy(inspection: Inspection, newcomer: str | None) -> UsersToCopy:
     same, unsure = _compared(inspection, members, lambda facts: facts.users)
     facts = inspection.facts.get(newcomer or "")
     has = (facts.users if facts else None) or {}
-    _, libraries = _compared(inspection, [m for m in members if m.is_primary], lambda facts: facts.functions)
+    primaries = [m for m in members if m.is_primary and m not in inspection.snapshot.witnesses]
+    _, libraries = _compared(inspection, primaries, lambda facts: facts.functions)
     own = sorted(has.keys() - same.keys() - {*unsure})
     risks = [
         f"ACL users that differ between nodes are not copied: {_list(unsure)}; {WHERE}.",

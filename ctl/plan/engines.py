@@ -18,6 +18,7 @@ _NUMBER = re.compile(r"\d+")
 SECRETIVE = ("redis", (8,))
 DUPED = ("valkey", (8,))
 LIMITS_DATABASES = ("valkey", (9, 1))
+NAMES_VOTERS = ("shoal", (0, 9))
 MISREAD = "Valkey misreads the messages of Redis 8, and sends clients to addresses that do not exist"
 SHOAL_AS_REPLICA = "9.0.0"
 
@@ -31,6 +32,11 @@ def is_since(server: str, since: tuple[str, tuple[int, ...]]) -> bool:
 def limits_databases(server: str) -> bool:
     """Whether the server can restrict users to certain databases."""
     return server.startswith("shoal ") or is_since(server, LIMITS_DATABASES)
+
+
+def lacks_voters(server: str) -> bool:
+    """Whether the server's name and version show that it does not support named voters."""
+    return bool(server) and not is_since(server, NAMES_VOTERS)
 
 
 def replica_version(server: str) -> str:

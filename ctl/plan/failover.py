@@ -3,7 +3,8 @@
 There are three modes, as in CLUSTER FAILOVER. Graceful: the primary pauses writes until the replica has
 caught up, so nothing is lost; this needs the primary. Force: an election without the primary's consent;
 writes that the replica has not received are lost. Takeover: the replica promotes itself without a vote, for a
-cluster that has lost the majority of its primaries.
+cluster that has lost the majority of its voters. A new primary does not inherit a named voter's vote, so a
+takeover then replaces the voters too.
 """
 
 from __future__ import annotations
@@ -12,8 +13,9 @@ from dataclasses import dataclass
 from typing import Literal
 
 from ctl.plan.steps import ArgumentError, NoAnswerError, PlanError
-from ctl.snapshot import Address, ClusterSnapshot, Member
-from ctl.text import count, listed
+from ctl.plan.voters import FORCE, best_voters, is_gone, lost_majority
+from ctl.snapshot import Address, ClusterSnapshot, Member, majority_of
+from ctl.text import listed
 from gossip.slots import SlotSet, key_slot
 
 Mode = Literal["graceful", "force", "takeover"]
@@ -21,11 +23,17 @@ Mode = Literal["graceful", "force", "takeover"]
 
 @dataclass(frozen=True, slots=True)
 class Failover:
-    """A planned failover in which `replica` replaces `primary`."""
+    """A planned failover in which `replica` replaces `primary`.
+
+    `voters` are imposed after a takeover; None leaves the voters alone. With `stays_down`, even the takeover
+    does not restore a majority.
+    """
 
     replica: Member
     primary: Member
     mode: Mode
+    voters: tuple[str, ...] | None = None
+    stays_down: bool = False
 
     @property
     def command(self) -> tuple[str, ...]:
@@ -63,6 +71,10 @@ def plan_failover(snapshot: ClusterSnapshot, name: str, mode: Mode) -> Failover:
         raise PlanError(f"{replica.name} is a replica of an unknown node")
     if mode != "takeover":
         require_majority(snapshot)
+    elif lost_majority(snapshot):
+        voters = best_voters(snapshot) if snapshot.voter_set.is_named else None
+        stays_down = not voters and _primaries_missing(snapshot) > is_gone(snapshot, primary)
+        return Failover(replica, primary, mode, voters, stays_down)
     if mode == "graceful" and not primary.healthy:
         raise NoAnswerError(
             f"its primary {primary.name} does not answer, so a graceful failover is not possible",
@@ -78,31 +90,31 @@ def plan_failover(snapshot: ClusterSnapshot, name: str, mode: Mode) -> Failover:
 
 def require_majority(snapshot: ClusterSnapshot) -> None:
     """Raises NoAnswerError if no replica can be elected. The hint lists the takeovers that would help."""
-    voters = [member for member in snapshot.primaries if member.line.slots]
-    silent = [member for member in voters if _is_gone(snapshot, member)]
-    missing = len(voters) // 2 + 1 - (len(voters) - len(silent))
-    if missing <= 0:
-        return
-    successors = [
-        best_replica(snapshot, member).name
-        for member in silent
-        if any(replica.reachable for replica in snapshot.replicas_of(member.node_id))
+    if lost := lost_majority(snapshot):
+        raise NoAnswerError(f"{lost}, so no replica can be elected", majority_remedy(snapshot))
+
+
+def majority_remedy(snapshot: ClusterSnapshot) -> str:
+    """How a cluster without a majority can serve again."""
+    commands = [
+        f"`ctl cluster failover {best_replica(snapshot, member).name} --takeover`"
+        for member in snapshot.slot_owners
+        if is_gone(snapshot, member) and any(each.reachable for each in snapshot.replicas_of(member.node_id))
     ]
-    commands = " and ".join(f"`ctl cluster failover {name} --takeover`" for name in successors[:missing])
-    raise NoAnswerError(
-        f"{len(silent)} of {count(len(voters), 'primary')} {'does' if len(silent) == 1 else 'do'} not "
-        "answer, so no replica can be elected",
-        f"Start them again, or: {commands} (writes that the replica has not received are lost)."
-        if len(successors) >= missing
-        else "Start them again: they have too few replicas that answer.",
-    )
+    loss = "(writes that the replica has not received are lost)"
+    if snapshot.voter_set.is_named:
+        override = f"{commands[0]} {loss}" if commands else f"`{FORCE}`"
+        return f"Start them again. Only if they are lost for good: {override}."
+    missing = _primaries_missing(snapshot)
+    if len(commands) < missing:
+        return "Start them again: they have too few replicas that answer."
+    return f"Start them again, or: {' and '.join(commands[:missing])} {loss}."
 
 
-def _is_gone(snapshot: ClusterSnapshot, member: Member) -> bool:
-    """Whether the other nodes have lost `member` too; it may be only ctl that is cut off from it."""
-    lines = [line for view in snapshot.views for line in view.others if line.node_id == member.node_id]
-    missed = member.failed_by or member.suspected_by or not any(line.link_up for line in lines)
-    return not member.reachable and bool(missed)
+def _primaries_missing(snapshot: ClusterSnapshot) -> int:
+    """How many more live primaries a majority under Redis's rule needs."""
+    owners = snapshot.slot_owners
+    return majority_of(owners) - sum(not is_gone(snapshot, member) for member in owners)
 
 
 def find_one(snapshot: ClusterSnapshot, name: str) -> Member:
@@ -144,14 +156,14 @@ def unlinked(failover: Failover, snapshot: ClusterSnapshot) -> str | None:
 
     Redis asks for votes only once, and a MEET makes the other node close the link that it had before.
     """
-    voters = {view.myself.node_id for view in snapshot.views if view.myself.slots}
+    voters = {member.node_id for member in snapshot.voters if member.reachable}
     for view in snapshot.views:
         if failover.mode == "graceful" and view.myself.node_id == failover.replica.node_id:
             up = {line.node_id for line in view.lines if line.link_up}
             if failover.primary.node_id not in up:
                 return f"{view.address} has no bus link to its primary"
             if voters - up or any(line.in_handshake for line in view.lines):
-                return f"{view.address} is still connecting to the other primaries"
+                return f"{view.address} is still connecting to the voters"
     return None
 
 

@@ -12,7 +12,7 @@ decides with an option:
                      the primary with the fewest slots.
     disputed slots   The claim with the higher epoch wins, as it would anyway, provided that the loser holds
                      no keys of them: redis-server would delete those.
-    dead nodes       Forgotten only if named by --forget.
+    dead nodes       Forgotten only if named by --forget. A named voter is replaced first.
     epochs           Colliding epochs are made distinct. Nodes that do not know each other are introduced, and
                      a node whose address has changed is introduced again.
 
@@ -32,6 +32,7 @@ from ctl.plan.findings.nodes import moved, strangers
 from ctl.plan.findings.slots import colliding, differing, open_anywhere, strays
 from ctl.plan.repairs import AssignSlots, BumpEpoch, Keep, Meet
 from ctl.plan.steps import PlanError
+from ctl.plan.voters import before_leaving, voter_risks
 from ctl.snapshot import Member
 from ctl.text import slots_named
 from gossip.slots import SlotSet
@@ -127,7 +128,8 @@ class _Planner:
         self._forgotten = [self._dead(name) for name in wishes.forget]
 
     def plan(self) -> Diagnosis:
-        steps: list[Step] = [Leave(member.node_id, member.address) for member in self._forgotten]
+        steps: list[Step] = [*before_leaving(self._snapshot, [member.node_id for member in self._forgotten])]
+        steps += [Leave(member.node_id, member.address) for member in self._forgotten]
         steps += self._introductions()
         steps += self._bumps()
         settles = [*self._open(), *self._uncovered(), *self._foreign()]
@@ -136,7 +138,7 @@ class _Planner:
             _title([*steps, *settles]),
             Roster.of(self._snapshot),
             (*steps, *settles),
-            tuple(self._risks(settles)),
+            (*self._risks(settles), *voter_risks(self._snapshot, steps)),
         )
         return Diagnosis(change, tuple(self._left), tuple(self._collisions))
 
@@ -191,7 +193,9 @@ class _Planner:
     def _unheard_claims(self) -> dict[Member, SlotSet]:
         """Reachable owners whose claims some view does not accept, with the slots concerned."""
         inspection, found = self._inspection, dict[Member, SlotSet]()
-        truth = {member.node_id: member.line.slots - inspection.contested for member in inspection.voters}
+        truth = {
+            member.node_id: member.line.slots - inspection.contested for member in self._snapshot.slot_owners
+        }
         for slot in inspection.contested:
             owner = inspection.owner(slot)
             assert owner is not None
@@ -305,6 +309,7 @@ class _Planner:
             for m in self._snapshot.primaries
             if m.reachable and not m.failed_by and m not in self._forgotten
         ]
+        primaries = [m for m in primaries if m not in self._snapshot.witnesses] or primaries
         if not primaries:
             raise PlanError("no reachable primary can take the slots")
         load = {member: len(member.line.slots) for member in primaries}

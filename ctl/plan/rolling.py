@@ -6,11 +6,12 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from ctl.plan.change import Restart, Step, TrialStart
-from ctl.plan.engines import check_compatible
+from ctl.plan.engines import check_compatible, lacks_voters
 from ctl.plan.failover import find_one
 from ctl.plan.findings.finding import names
 from ctl.plan.steps import ArgumentError, PlanError
 from ctl.plan.unsharded import refusal
+from ctl.plan.voters import voter_steps
 from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import count
 
@@ -116,12 +117,18 @@ def check_mixed_versions(snapshot: ClusterSnapshot, program: ServerProgram) -> N
     )
 
 
-def upgrade_steps(upgrade: Upgrade, program: ServerProgram) -> tuple[Step, ...]:
-    """A trial if ctl can start the program itself, then the restarts."""
+def before_upgrade(snapshot: ClusterSnapshot, program: ServerProgram) -> tuple[Step, ...]:
+    """The step back to Redis's rule, if the program is known to support no other."""
+    return voter_steps(snapshot, ()) if lacks_voters(program.name) else ()
+
+
+def upgrade_steps(upgrade: Upgrade, program: ServerProgram, before: Sequence[Step] = ()) -> tuple[Step, ...]:
+    """A trial if ctl can start the program itself, the steps in `before`, then the restarts."""
     nodes = tuple(member.node_id for member in upgrade.members)
     trial = [TrialStart(program.server, program.name, nodes)] if program.server else []
     return (
         *trial,
+        *before,
         *(
             Restart(
                 member.node_id,

@@ -14,8 +14,8 @@ from collections.abc import Collection, Iterable, Sequence
 
 from ctl.plan.change import SetVoters, Step
 from ctl.plan.placement import LEVELS, Location, choose_voters, critical_domains
-from ctl.plan.steps import NoAnswerError, PlanError
-from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView, server_name
+from ctl.plan.steps import ArgumentError, NoAnswerError, PlanError
+from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView, majority_of, server_name
 from ctl.text import count, listed
 
 SIZES = (3, 5, 7)
@@ -24,6 +24,7 @@ VOTERS_MIN = SIZES[0]
 PREFERRED_SIZE = 5
 AUTO = "ctl cluster voters --auto"
 FORCE = "ctl cluster voters --force"
+SWITCH_BACK = "First return to Redis's rule: `ctl cluster voters --primaries`."
 FORCE_WARNING = (
     "The voters that do not answer must be stopped for good. If they still run, or start again with their "
     "files, two primaries may accept writes for the same slots."
@@ -88,19 +89,62 @@ def voter_steps(snapshot: ClusterSnapshot, voters: Iterable[str]) -> tuple[SetVo
     return (step,) if step.voters != step.former or snapshot.voter_set.next is not None else ()
 
 
+def plan_voters(snapshot: ClusterSnapshot, voters: Collection[str]) -> tuple[SetVoters, ...]:
+    """Like `voter_steps`, but raises PlanError if the nodes could not finish the change."""
+    if steps := voter_steps(snapshot, voters):
+        require_live_majority(snapshot)
+        if not _could_serve(snapshot, voters):
+            raise NoAnswerError(
+                f"too few {'of the new voters' if voters else 'primaries'} answer to take over the vote",
+                f"Start the nodes that are down. Only if they are lost for good: `{FORCE}`.",
+            )
+    return steps
+
+
+def _could_serve(snapshot: ClusterSnapshot, voters: Collection[str]) -> bool:
+    """Whether a majority of these future voters is up."""
+    members = [m for m in snapshot.members if m.node_id in voters] or snapshot.slot_owners
+    return sum(not is_gone(snapshot, member) for member in members) >= majority_of(members)
+
+
+def plan_override(snapshot: ClusterSnapshot, voters: Collection[str]) -> SetVoters:
+    """The change to impose without a vote. Raises PlanError if there is a safe way."""
+    if not snapshot.voter_set.is_named:
+        raise PlanError(
+            "the cluster has no named voters to override",
+            "If most primaries are lost, `ctl cluster failover REPLICA --takeover` replaces one.",
+        )
+    if snapshot.voter_set.next is None and not lost_majority(snapshot) and _could_serve(snapshot, voters):
+        raise PlanError("a majority of the voters is up, so no override is needed", "Leave out --force.")
+    return SetVoters(tuple(voters), tuple(sorted(snapshot.named_voters)))
+
+
+def checked_voters(members: Sequence[Member]) -> tuple[str, ...]:
+    """The ids of the voters that the user has chosen. Raises PlanError if they cannot be the voters."""
+    if twice := next((member for member in members if members.count(member) > 1), None):
+        raise ArgumentError(f"{twice.name} is named twice")
+    if len(members) not in SIZES:
+        raise ArgumentError(f"a cluster has 3, 5 or 7 named voters, not {len(members)}")
+    if silent := [member.name for member in members if not member.reachable]:
+        raise NoAnswerError(f"{listed(silent, 'does')} not answer", "Name nodes that are up.")
+    return tuple(sorted(member.node_id for member in members))
+
+
 def before_leaving(snapshot: ClusterSnapshot, leaving: Collection[str]) -> tuple[SetVoters, ...]:
     """The step that replaces the voters among `leaving`, since no node forgets a voter. Raises PlanError."""
     if (snapshot.named_voters | (snapshot.voter_set.next or frozenset())).isdisjoint(leaving):
         return ()
-    require_live_majority(snapshot)
     down = {member.node_id for member in snapshot.members if not member.healthy}
     voters = wanted_voters(snapshot, without={*leaving, *down}) or wanted_voters(snapshot, without=leaving)
-    return voter_steps(snapshot, voters)
+    return plan_voters(snapshot, voters)
 
 
 def before_joining(snapshot: ClusterSnapshot, newcomer: NodeView | None) -> tuple[SetVoters, ...]:
-    """The step back to Redis's rule, if `newcomer` knows no other. None is a node that ctl will start."""
-    return voter_steps(snapshot, ()) if newcomer is not None and newcomer.voter_set is None else ()
+    """The step back to Redis's rule, if `newcomer` knows no other. None is a node that ctl will start.
+
+    Raises PlanError.
+    """
+    return plan_voters(snapshot, ()) if newcomer is not None and newcomer.voter_set is None else ()
 
 
 def with_witness(snapshot: ClusterSnapshot, address: Address, view: NodeView | None) -> SetVoters:

@@ -13,7 +13,7 @@ from rich.text import Text
 from ctl.plan.check import Condition, condition, condition_by, lasting
 from ctl.plan.findings.finding import Finding
 from ctl.plan.proxy import proxy_urls
-from ctl.render.formatting import health, memory, plural, primary_of, state_of, urgency
+from ctl.render.formatting import health, memory, plural, primary_of, role_of, state_of, urgency
 from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import listed, one_line, shortened, span
 from gossip.slots import SLOT_COUNT, SlotSet
@@ -42,7 +42,10 @@ def summary(
     """
     alive = [member for member in snapshot.members if not member.failed_by]
     primaries = sum(1 for member in alive if member.is_primary)
-    roles = [plural(primaries, "primary"), plural(len(alive) - primaries, "replica")]
+    witnesses = sum(member.healthy for member in snapshot.witnesses)
+    roles = [plural(primaries - witnesses, "primary"), plural(len(alive) - primaries, "replica")]
+    if witnesses:
+        roles.append(f"{witnesses} witness{'es' if witnesses > 1 else ''}")
     if snapshot.failed:
         roles.append(f"{len(snapshot.failed)} failed")
     absent = sum(1 for member in alive if not member.reachable)
@@ -53,6 +56,8 @@ def summary(
         f"{SLOT_COUNT - len(snapshot.uncovered)} of {SLOT_COUNT} slots",
         f"epoch {max((view.current_epoch for view in snapshot.views), default=0)}",
     ]
+    if snapshot.named_voters:
+        parts.append(plural(len(snapshot.named_voters), "voter"))
     if (last := snapshot.last_backup) is not None:
         parts.append(f"last backup {span(last.age_s)} ago")
     if absent:
@@ -131,7 +136,7 @@ def _status_row(snapshot: ClusterSnapshot, member: Member) -> list[Text]:
     view = member.view
     return [
         Text(member.name),
-        _role(member),
+        _role(snapshot, member),
         _slots(member.line.slots),
         Text(primary_of(snapshot, member)),
         Text(state_of(member), style=_style(member)),
@@ -144,16 +149,16 @@ def print_nodes(console: Console, snapshot: ClusterSnapshot) -> None:
     """Prints each node's id (in full if the terminal is wide enough), epoch, process and server."""
     columns = ("Id", "Node", "Role", "Slots", "Epoch", "State", "Pid", "Server")
     id_length = 40 if console.width >= WIDE_COLUMNS else 8
-    rows = [_node_row(member, id_length) for member in snapshot.members]
+    rows = [_node_row(snapshot, member, id_length) for member in snapshot.members]
     print_fitting(console, columns, rows, droppable=("Server", "Pid"))
 
 
-def _node_row(member: Member, id_length: int) -> list[Text]:
+def _node_row(snapshot: ClusterSnapshot, member: Member, id_length: int) -> list[Text]:
     name = f"{member.name} ({member.line.hostname})" if member.line.hostname else member.name
     return [
         Text(member.node_id[:id_length]),
         Text(name),
-        _role(member),
+        _role(snapshot, member),
         _slots(member.line.slots),
         Text(str(member.line.config_epoch)),
         Text(state_of(member), style=_style(member)),
@@ -172,6 +177,9 @@ def print_layout(console: Console, layout: Layout) -> None:
         )
         rows += [[Text(str(each.address)), Text("replica"), Text(), Text(primary)] for each in shard.replicas]
     print_fitting(console, ("Node", "Role", "Slots", "Replica of"), rows)
+    if layout.voters:
+        voters = (f"{node.address}{' (witness)' * (node in layout.witnesses)}" for node in layout.voters)
+        console.print(Text(f"Voters: {', '.join(voters)}"))
     for note in layout.notes:
         console.print(Text(note, style="yellow"))
 
@@ -220,8 +228,9 @@ def print_fitting(
     console.print(table)
 
 
-def _role(member: Member) -> Text:
-    return Text("primary" if member.is_primary else "replica", style="bold" if member.is_primary else "")
+def _role(snapshot: ClusterSnapshot, member: Member) -> Text:
+    role = role_of(snapshot, member)
+    return Text(role, style="bold" if role == "primary" else "")
 
 
 def _slots(slots: SlotSet) -> Text:

@@ -60,7 +60,19 @@ def cluster(snapshot: ClusterSnapshot) -> dict[str, Json]:
         "current_epoch": max((view.current_epoch for view in snapshot.views), default=0),
         "proxy_urls": proxy_urls(snapshot),
         "unsharded_databases": [{"db": db, "slot": database_slot(db)} for db in snapshot.unsharded],
+        "voters": voters(snapshot),
         "nodes": [member(node) for node in snapshot.members],
+    }
+
+
+def voters(snapshot: ClusterSnapshot) -> dict[str, Json]:
+    now, *following = snapshot.electorates
+    return {
+        "named": bool(snapshot.named_voters),
+        "version": snapshot.voter_set.version,
+        "ids": sorted(now),
+        "next_ids": sorted(following[0]) if following else None,
+        "witness_ids": [each.node_id for each in snapshot.witnesses],
     }
 
 

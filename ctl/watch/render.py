@@ -20,7 +20,7 @@ from rich.text import Text
 from ctl.plan.check import condition
 from ctl.render import json_output
 from ctl.render.cluster import STYLES, summary
-from ctl.render.formatting import health, memory, plural, primary_of, state_of, urgency
+from ctl.render.formatting import health, memory, plural, primary_of, role_of, state_of, urgency
 from ctl.render.json_output import Json
 from ctl.snapshot import ClusterSnapshot, Member, lag_bytes
 from ctl.watch.plan.events import ClusterEvent, OpenMove, Sample, ops_per_s
@@ -209,9 +209,7 @@ def _cells(before: Sample | None, now: Sample, member: Member, letters: dict[str
     return {
         "": Text(letter, style=f"bold {_colour(letters, member)}" if letter else ""),
         "Node": Text(member.name),
-        "Role": Text(
-            "primary" if member.is_primary else "replica", style="bold" if member.is_primary else ""
-        ),
+        "Role": Text(role_of(now.snapshot, member), style="bold" if member.is_primary else ""),
         "Replica of": Text(primary_of(now.snapshot, member)),
         "Slots": Text(f"{len(member.line.slots):,}" if member.line.slots else ""),
         "Ops/s": Text(f"{rate:,.0f}" if rate is not None else ""),

@@ -55,17 +55,12 @@ class Drill:
     sync_delay_ms: int = 0
     by_sentinels: bool = False
     lost_max: int | None = None  # acknowledged writes; None: replication is asynchronous
+    majority: int | None = 0  # the index of the side with a majority of the voters; None if there is none
 
     @property
     def patience(self) -> str:
         """The name of the timeout after which a silent node is suspected."""
         return "down-after-milliseconds" if self.by_sentinels else "node timeout"
-
-    @property
-    def majority(self) -> int | None:
-        """The index of the side with a majority of the primaries that own slots; None if there is none."""
-        counts = [sum(bool(member.line.slots) for member in side) for side in self.sides]
-        return next((at for at, count in enumerate(counts) if 2 * count > sum(counts)), None)
 
     @property
     def out_of_reach(self) -> frozenset[str]:
@@ -161,14 +156,13 @@ _LOSS = "Writes that it acknowledged but had not sent to a replica are lost."
 
 
 def _fears(snapshot: ClusterSnapshot, victim: Member, *, by_sentinels: bool) -> tuple[str, ...]:
-    if not victim.is_primary:
+    if not victim.is_primary or victim in snapshot.witnesses:
         return ()
     fears = [] if is_durable(snapshot) and not by_sentinels else [_LOSS]
     if not snapshot.replicas_of(victim.node_id):
         what = "all keys" if by_sentinels else "its slots"
         fears.append(f"{victim.name} has no replica: {what} are unavailable during the fault.")
-    owners = sum(bool(member.line.slots) for member in snapshot.primaries)
-    if 2 * (owners - 1) <= owners and not by_sentinels:
+    if not by_sentinels and not snapshot.is_majority(snapshot.identities - {victim.node_id}):
         fears.append("Without it no majority of primaries is left to elect a replica.")
     return tuple(fears)
 
@@ -194,19 +188,22 @@ def _partition(snapshot: ClusterSnapshot, texts: Sequence[str], lasts_s: float) 
     if len(sides) < 2:
         raise UsageError("a partition needs at least two sides", "Name one side; the rest form the other.")
     risks = []
-    drill = Drill("partition", "", tuple(m for side in sides for m in side), tuple(sides), lasts_s, ())
+    electing = (at for at, side in enumerate(sides) if snapshot.is_majority(m.node_id for m in side))
+    majority = next(electing, None)
     for at, side in enumerate(sides):
         owners = [member for member in side if member.line.slots]
-        if owners and at != drill.majority and not is_durable(snapshot):
+        if owners and at != majority and not is_durable(snapshot):
             risks.append(
                 f"{names(owners, 'keeps')} acknowledging writes from clients on the same side until the node "
                 "timeout; these writes are lost if a replica on the other side is promoted."
             )
-    if drill.majority is None:
-        risks.append("No side has a majority of the primaries: all stop serving.")
+    if majority is None:
+        voters = "voters" if snapshot.named_voters else "primaries"
+        risks.append(f"No side has a majority of the {voters}: all stop serving.")
     text = " | ".join(", ".join(member.name for member in side) for side in sides)
     title = f"cut the network between {text}, for {lasts_s:g} s"
-    return Drill("partition", title, drill.victims, drill.sides, lasts_s, tuple(risks))
+    victims = tuple(member for side in sides for member in side)
+    return Drill("partition", title, victims, tuple(sides), lasts_s, tuple(risks), majority=majority)
 
 
 def _side(snapshot: ClusterSnapshot, text: str) -> tuple[Member, ...]:

@@ -1,8 +1,8 @@
 """Explains a node's state: who considers it failed and since when, and what blocks a replica's election.
 
 Failure is a matter of opinion. A node suspects (PFAIL) any node that does not answer its pings within the
-node timeout. Primaries report their suspicions to each other. Once a majority of the primaries with slots
-agrees, one of them declares FAIL, and all nodes follow. A replica of a failed primary then asks for votes,
+node timeout. The voters are the primaries with slots, unless the cluster names others. Once most of them
+agree, one of them declares FAIL, and all nodes follow. A replica of a failed primary then asks for votes,
 unless its own state forbids it. This module checks those conditions one by one, using the replica's figures.
 
 Source: the Redis cluster specification, "Failure detection" and "Replica election and promotion".
@@ -16,7 +16,7 @@ from ctl.explain.plan.slot import Explanation, Statement
 from ctl.inspection import Inspection
 from ctl.plan.findings.finding import count, names, role
 from ctl.plan.findings.streams import stream_error
-from ctl.snapshot import Member, NodeLine, NodeView, lag_bytes
+from ctl.snapshot import Member, NodeLine, NodeView, VoterSet, lag_bytes, majority_of
 from ctl.text import shortened
 
 DEFAULT_NODE_TIMEOUT_MS = 15_000
@@ -49,7 +49,12 @@ def explain_node(inspection: Inspection, member: Member, reports: Mapping[str, i
 
 def _identity(inspection: Inspection, member: Member) -> Iterator[Statement]:
     source = "its own report" if member.view else "the other nodes' reports"
-    evidence = (f"node id {member.node_id}", f"{source} (CLUSTER NODES)")
+    evidence: tuple[str, ...] = (f"node id {member.node_id}", f"{source} (CLUSTER NODES)")
+    if member in inspection.snapshot.witnesses:
+        yield Statement(f"{member.name} is a witness: it votes, and holds no data.", evidence)
+        return
+    if member.node_id in inspection.snapshot.named_voters:
+        evidence += ("it is a named voter",)
     if member.is_primary:
         what = f"a primary with {count(len(member.line.slots), 'slot')}"
         slots = f" ({shortened(member.line.slots, 3)})" if member.line.slots else ""
@@ -75,7 +80,7 @@ def _answering(member: Member) -> Iterator[Statement]:
 
 def _opinions(inspection: Inspection, member: Member, reports: Mapping[str, int]) -> Iterator[Statement]:
     snapshot, majority = inspection.snapshot, _majority(inspection)
-    voters = {voter.node_id for voter in inspection.voters}
+    voters = {voter.node_id for voter in snapshot.voters}
     views = [view for view in snapshot.views if view.myself.node_id != member.node_id]
     about = [(view, line) for view in views for line in view.others if line.node_id == member.node_id]
     evidence = [_opinion(inspection, view, line) for view, line in about if _flag(line) or not line.link_up]
@@ -84,7 +89,11 @@ def _opinions(inspection: Inspection, member: Member, reports: Mapping[str, int]
         for node_id, number in reports.items()
         if number
     ]
-    asked = f"{count(len(inspection.voters), 'primary', 'has')} slots, so a majority is {majority}"
+    number = len(snapshot.electorates[0])
+    who = (
+        f"{number} nodes are voters" if snapshot.named_voters else f"{count(number, 'primary', 'has')} slots"
+    )
+    asked = f"{who}, so a majority is {majority}"
     if member.failed_by:
         consider = "considers" if len(member.failed_by) == 1 else "consider"
         text = f"It is FAIL: {len(member.failed_by)} of {count(len(views), 'node')} {consider} it failed."
@@ -138,8 +147,9 @@ def _own_state(member: Member) -> Iterator[Statement]:
     if view is None or view.state_ok:
         return
     info = view.cluster_info
-    voters = [line for line in view.lines if line.is_primary and line.slots]
-    reached = [line for line in voters if "myself" in line.flags or not (line.failed or line.suspected)]
+    up = {line.node_id for line in view.lines if not (line.failed or line.suspected)}
+    voters, are_named = _electorate(view, up)
+    reached = voters & up
     evidence = [
         f"{name}:{info[name]}"
         for name in (
@@ -150,9 +160,9 @@ def _own_state(member: Member) -> Iterator[Statement]:
         )
         if name in info
     ]
-    needed = len(voters) // 2 + 1
+    needed, noun = majority_of(voters), "voter" if are_named else "primary"
     if len(reached) < needed:
-        why = f"it reaches {len(reached)} of {count(len(voters), 'primary')}, and a majority is {needed}"
+        why = f"it reaches {len(reached)} of {count(len(voters), noun)}, and a majority is {needed}"
     elif int(info.get("cluster_slots_assigned", "16384")) < 16384:
         why = "it knows no owner for some slots, and cluster-require-full-coverage is on"
     elif int(info.get("cluster_slots_fail", "0")):
@@ -256,16 +266,18 @@ def _obstacles(
             flags = ",".join(sorted(line.flags))
             yield Statement(f"it does not see {primary.name} as FAIL", (f"flags that it sees: {flags}",))
     yield from _stale(inspection, replica)
-    voters = [line for line in replica.view.lines if line.is_primary and line.slots]
-    able = [line for line in voters if not (line.failed or line.suspected) and line.link_up]
+    lines = replica.view.lines
+    up = {line.node_id for line in lines if not (line.failed or line.suspected) and line.link_up}
     if not failed:
-        able = [line for line in able if line.node_id != primary.node_id]
-    needed = len(voters) // 2 + 1
-    if len(able) < needed:
-        lost = [str(line.address or line.node_id[:8]) for line in voters if line not in able]
+        up.discard(primary.node_id)
+    voters, are_named = _electorate(replica.view, up)
+    if len(voters & up) < majority_of(voters):
+        down = voters - up
+        lost = [str(line.address or line.node_id[:8]) for line in lines if line.node_id in down]
+        who = "named voters" if are_named else "primaries with slots"
         yield Statement(
-            f"it could get {count(len(able), 'vote')} of the {needed} that are needed",
-            (f"primaries with slots: {len(voters)}", f"cannot vote for it: {', '.join(lost)}"),
+            f"it could get {count(len(voters & up), 'vote')} of the {majority_of(voters)} that are needed",
+            (f"{who}: {len(voters)}", f"cannot vote for it: {', '.join(lost)}"),
         )
 
 
@@ -321,7 +333,14 @@ def _timeout_ms(inspection: Inspection, member: Member) -> int:
 
 
 def _majority(inspection: Inspection) -> int:
-    return len(inspection.voters) // 2 + 1
+    return majority_of(inspection.snapshot.electorates[0])
+
+
+def _electorate(view: NodeView, up: set[str]) -> tuple[frozenset[str], bool]:
+    """The voters in a node's view, and whether they are named. During a change, the weaker group."""
+    voter_set = view.voter_set or VoterSet()
+    voters = min(voter_set.electorates(view.owners()), key=lambda ids: len(ids & up) - majority_of(ids))
+    return voters, voter_set.is_named
 
 
 def _name(inspection: Inspection, node_id: str) -> str:

@@ -96,7 +96,9 @@ def _shown(value: str | None) -> str:
 
 
 def function_drift(inspection: Inspection) -> Iterator[Finding]:
-    for name, missing, odd in _drift(inspection, lambda facts: facts.functions):
+    for name, missing, odd in _drift(
+        inspection, lambda facts: facts.functions, inspection.snapshot.witnesses
+    ):
         yield Finding(
             "warning",
             "function-drift",
@@ -129,13 +131,15 @@ def _difference(missing: list[Member], odd: list[Member]) -> str:
 
 
 def _drift(
-    inspection: Inspection, pick: Callable[[NodeFacts], Mapping[str, str] | None]
+    inspection: Inspection,
+    pick: Callable[[NodeFacts], Mapping[str, str] | None],
+    exempt: tuple[Member, ...] = (),
 ) -> Iterator[tuple[str, list[Member], list[Member]]]:
     """(name, members that lack it, members with another definition) for each name that differs."""
     reported = {
         member: named
         for member in inspection.snapshot.members
-        if (named := pick(inspection.facts_of(member))) is not None
+        if member not in exempt and (named := pick(inspection.facts_of(member))) is not None
     }
     for name in sorted({name for named in reported.values() for name in named}):
         present = {member.node_id: named.get(name) for member, named in reported.items() if name in named}

@@ -9,6 +9,7 @@ from ctl.plan import unsharded
 from ctl.plan.engines import MISREAD, clash
 from ctl.plan.findings.finding import FIX, Finding, Severity, count, names, role
 from ctl.plan.findings.streams import stream_error
+from ctl.plan.voters import is_gone, lost_majority
 from ctl.snapshot import ClusterSnapshot, Member, NodeView
 from ctl.text import listed
 
@@ -16,10 +17,11 @@ from ctl.text import listed
 def failed_nodes(inspection: Inspection) -> Iterator[Finding]:
     """A node that is down is an error, except a primary without slots: its failover has finished."""
     snapshot = inspection.snapshot
+    is_stuck = bool(lost_majority(snapshot))
     for member in snapshot.members:
         severity: Severity = "warning" if member.is_primary and not member.line.slots else "error"
         if member.failed_by:
-            explanation, action = _if_failed(snapshot, member)
+            explanation, action = _if_failed(snapshot, member, is_stuck=is_stuck)
             accusers = count(len(member.failed_by), "node")
             yield Finding(
                 severity,
@@ -45,7 +47,7 @@ def failed_nodes(inspection: Inspection) -> Iterator[Finding]:
                 severity,
                 "unreachable",
                 f"{member.name} ({role(member)}) does not answer: {member.reason}",
-                "The other nodes do not consider it failed. ctl may have no route to it.",
+                _why_not_failed(snapshot, member, is_stuck=is_stuck),
                 (member.node_id,),
                 f"ctl cluster explain --node {member.name}",
             )
@@ -55,18 +57,28 @@ def failed_nodes(inspection: Inspection) -> Iterator[Finding]:
                 "suspected",
                 f"{member.name} ({role(member)}) is suspected by {count(len(member.suspected_by), 'node')}",
                 "It does not answer pings on its bus port. It is marked as failed when a majority of "
-                "primaries agrees.",
+                "the voters agrees.",
                 (member.node_id,),
                 f"ctl cluster explain --node {member.name}",
             )
 
 
-def _if_failed(snapshot: ClusterSnapshot, member: Member) -> tuple[str, str]:
-    """The explanation and the action for a failed member."""
+def _why_not_failed(snapshot: ClusterSnapshot, member: Member, *, is_stuck: bool) -> str:
+    if not is_gone(snapshot, member):
+        return "The other nodes do not consider it failed. ctl may have no route to it."
+    if is_stuck:
+        return "The other nodes have lost it too, but no majority is left to mark it as failed."
+    return "Other nodes have lost it too. It is marked as failed when a majority of the voters agrees."
+
+
+def _if_failed(snapshot: ClusterSnapshot, member: Member, *, is_stuck: bool) -> tuple[str, str]:
+    """The explanation and the action for a failed member. `is_stuck`: no majority is left."""
     forget = f"{FIX} --forget {member.name}"
     if not member.line.slots:
         return "It serves no slots.", f"Restart it. Only if it will never return: {forget}"
     able = [replica for replica in snapshot.replicas_of(member.node_id) if replica.healthy]
+    if able and is_stuck:
+        return "No majority is left to elect its replica.", f"ctl cluster explain --node {member.name}"
     if able and all(stream_error(replica) for replica in able):
         return (
             "Its replica lacks writes that it could not apply, so it does not take over by itself.",
@@ -105,7 +117,7 @@ def states(inspection: Inspection) -> Iterator[Finding]:
             "error",
             "state-fail",
             f"{names(failing)} say{'s' if len(failing) == 1 else ''} cluster_state:fail",
-            "Commands are refused: slots have no owner, or no majority of the primaries can be reached.",
+            "Commands are refused: slots have no owner, or no majority of the voters can be reached.",
             tuple(member.node_id for member in failing),
             f"ctl cluster explain --node {failing[0].name}",
         )

@@ -103,15 +103,3 @@ def _majority(inspection: Inspection, kind: Kind, location_of: Callable[[Member]
                 if elsewhere
                 else f"Spread the primaries over three {kind}s or more.",
             )
-
-
-def quorum(inspection: Inspection) -> Iterator[Finding]:
-    number = len(inspection.voters)
-    if 0 < number < 3:
-        yield Finding(
-            "warning",
-            "few-primaries",
-            f"{number} primar{'y owns' if number == 1 else 'ies own'} all slots",
-            "Failover needs the votes of a majority of primaries, so at least three.",
-            action="ctl cluster add-node HOST:PORT, then ctl cluster rebalance --use-empty",
-        )

@@ -107,7 +107,7 @@ def replica_count(inspection: Inspection) -> Iterator[Finding]:
     snapshot = inspection.snapshot
     for primary in snapshot.primaries:
         if not primary.line.slots:
-            if not primary.failed_by:
+            if not primary.failed_by and primary.node_id not in snapshot.named_voters:
                 yield Finding(
                     "info",
                     "empty-primary",

@@ -95,7 +95,7 @@ def epochs(inspection: Inspection) -> Iterator[Finding]:
 def colliding(inspection: Inspection) -> list[list[Member]]:
     """Groups of primaries with slots that share a config epoch."""
     by_epoch: dict[int, list[Member]] = {}
-    for member in inspection.voters:
+    for member in inspection.snapshot.slot_owners:
         by_epoch.setdefault(member.line.config_epoch, []).append(member)
     return [members for members in by_epoch.values() if len(members) > 1]
 

@@ -30,5 +30,7 @@ def _helps(snapshot: ClusterSnapshot, member: Member, finding: Finding) -> bool:
     if finding.code in ("failed", "unreachable") and member.node_id in finding.nodes:
         # A primary that returns before its replica has taken over would make the replica copy older data.
         return not (member.line.slots and any(each.healthy for each in snapshot.replicas_of(member.node_id)))
+    if finding.code == "voter-down":
+        return member.node_id in finding.nodes and not member.line.slots
     was_replaced = member.is_primary and not member.line.slots
     return finding.code == "no-replica" and (was_replaced or member.line.primary_id in finding.nodes)

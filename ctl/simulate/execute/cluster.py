@@ -37,7 +37,9 @@ class SimulatedCluster(Cluster):
         self._scenario = scenario
         self._number_of = {member: number for number, member in enumerate(scenario.members, 1)}
         self._names = {member.node_id: member.name for member in scenario.members}
-        self._shard_of = {member.line.slots: at for at, member in enumerate(scenario.inspection.voters)}
+        self._shard_of = {
+            member.line.slots: at for at, member in enumerate(scenario.inspection.snapshot.slot_owners)
+        }
         self._fault_ms: int | None = None
         self._marks: list[TimelineEvent] = []
         self._first_said: dict[tuple[str, bool], int] = {}  # indexes into `_marks`

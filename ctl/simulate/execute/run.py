@@ -62,7 +62,7 @@ class _ScenarioRunner:
         self._scenario = scenario
         self._on_event = on_event
         self._cluster = SimulatedCluster(scenario)
-        self._shards = scenario.inspection.voters
+        self._shards = scenario.inspection.snapshot.slot_owners
         self._limit_ms = max(LIMIT_TIMEOUTS * scenario.node_timeout_ms, LIMIT_MIN_MS)
         self._started_s = self._shown_s = monotonic()
         self._standings: list[ShardState] = []

@@ -143,8 +143,12 @@ def _require_served(inspection: Inspection, absent: frozenset[Member]) -> None:
 
 
 def _usual_fault(inspection: Inspection) -> tuple[Kind, str]:
-    zones = {inspection.zone_of(member) for member in inspection.voters} - {""}
-    return ("power-off", f"zone:{min(zones)}") if len(zones) > 1 else ("kill", inspection.voters[0].node_id)
+    zones = {inspection.zone_of(member) for member in inspection.snapshot.slot_owners} - {""}
+    return (
+        ("power-off", f"zone:{min(zones)}")
+        if len(zones) > 1
+        else ("kill", inspection.snapshot.slot_owners[0].node_id)
+    )
 
 
 def _target(
@@ -154,7 +158,9 @@ def _target(
     members = inspection.snapshot.members
     kind, _, name = text.partition(":")
     if kind == "primaries":
-        drawn = _drawn([member for member in inspection.voters if member not in taken], name, rng)
+        drawn = _drawn(
+            [member for member in inspection.snapshot.slot_owners if member not in taken], name, rng
+        )
         return count(len(drawn), "primary"), drawn
     places = {
         "host": {member: member.host for member in members},
