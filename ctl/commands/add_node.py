@@ -7,7 +7,7 @@ from typing import Any
 
 import click
 
-from ctl.commands.addresses import address, node_name
+from ctl.commands.addresses import address, node_name, zone_name
 from ctl.commands.change import ChangeOptions, build, change_options, make_change
 from ctl.commands.common import Verb, maxmemory_option
 from ctl.errors import UsageError
@@ -16,33 +16,42 @@ from ctl.execute.fleet import Fleet
 from ctl.execute.gather import view_of
 from ctl.execute.inspection import inspection_of
 from ctl.execute.local.membership import next_port
-from ctl.plan.add_remove import check_role, neediest, plan_add, zone_of
+from ctl.plan.add_remove import check_role, place_node, plan_add, zones_of
 from ctl.plan.change import Change
 from ctl.plan.copy_users import plan_user_copy
 from ctl.plan.create import require_empty
 from ctl.plan.engines import check_compatible
 from ctl.plan.failover import find_one
+from ctl.plan.placement import Location
 from ctl.plan.steps import NoAnswerError, PlanError
 from ctl.plan.unsharded import require_agreement
-from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
+from ctl.snapshot import Address, ClusterSnapshot, Member
 
 
 @click.command("add-node", cls=Verb, example="ctl cluster add-node 10.0.0.7:6379 --replica")
 @click.argument("where", type=address, required=False, metavar="[HOST:PORT]")
 @click.option("--replica", is_flag=True, help="As a replica of the primary that most needs one.")
 @click.option("--replica-of", type=node_name, metavar="NODE", help="As a replica of this primary.")
+@click.option("--zone", type=zone_name, metavar="ZONE", help="Availability zone of a node that ctl starts.")
 @maxmemory_option
 @change_options
-def command(where: Address | None, replica: bool, replica_of: str | None, **options: Any) -> None:
+def command(
+    where: Address | None, replica: bool, replica_of: str | None, zone: str | None, **options: Any
+) -> None:
     """Add a node, or start a new one.
 
     HOST:PORT is a running, empty node. Without it, ctl starts another node of the local cluster. The node
     becomes a primary without slots (`ctl cluster rebalance --use-empty` gives it some) or a replica. A
     replica goes to the primary with the fewest replicas, on another host and in another availability zone if
-    possible. The node gets the functions and ACL users of the others.
+    possible. Without --zone, a local node starts in whichever of the cluster's zones suits it best. The node
+    gets the functions and ACL users of the others.
     """
     if replica and replica_of:
         raise UsageError("--replica and --replica-of are mutually exclusive", "Give only one of them.")
+    if zone and where is not None:
+        raise UsageError(
+            "--zone is for a node that add-node starts", "A running node reports its own availability-zone."
+        )
     opts = ChangeOptions.of(options)
     if where is None and opts.where.local is None:
         raise UsageError("no node address given", "ctl can only start nodes of a local cluster.")
@@ -60,7 +69,12 @@ def command(where: Address | None, replica: bool, replica_of: str | None, **opti
                 return await build(
                     fleet, snapshot, "add-node", f"{at} is already a member of the cluster", ()
                 )
-        primary = _primary_for(snapshot, at, view, replica=replica, replica_of=replica_of)
+        if view is not None:
+            locations = [Location.of(view)]
+        else:
+            locations = [Location(at.host, each) for each in ([zone] if zone else zones_of(snapshot))]
+        followed = None if replica_of is None else _primary_named(snapshot, replica_of)
+        location, primary = place_node(snapshot, locations, replica=replica, primary=followed)
         combined = snapshot if view is None else replace(snapshot, views=(*snapshot.views, view))
         check_compatible(
             {member.server for member in combined.members if member.server},
@@ -70,22 +84,19 @@ def command(where: Address | None, replica: bool, replica_of: str | None, **opti
             require_agreement(combined)
         looked = await inspection_of(fleet, combined, count_keys=False)
         equipment = plan_user_copy(looked, view.myself.node_id if view else None)
-        steps = plan_add(snapshot, at, view, primary, equipment)
+        steps = plan_add(snapshot, at, view, primary, equipment, location.zone)
         if view is not None:
             require_empty([view])
         role = f"as a replica of {primary.name}" if primary else "as a primary without slots"
+        role += f", in zone {location.zone}" if location.zone else ""
         return await build(fleet, snapshot, "add-node", f"add {at} {role}", steps, *equipment.risks)
 
     make_change(opts, plan)
 
 
-def _primary_for(
-    snapshot: ClusterSnapshot, at: Address, view: NodeView | None, *, replica: bool, replica_of: str | None
-) -> Member | None:
-    """The primary that the new node will replicate; None if it joins as a primary. Raises PlanError."""
-    if replica_of is None:
-        return neediest(snapshot, at.host, zone_of(view)) if replica else None
-    primary = find_one(snapshot, replica_of)
+def _primary_named(snapshot: ClusterSnapshot, name: str) -> Member:
+    """The primary that --replica-of names. Raises PlanError."""
+    primary = find_one(snapshot, name)
     if not primary.is_primary:
         raise PlanError(f"{primary.name} is a replica itself", "--replica-of needs a primary.")
     if not primary.healthy:

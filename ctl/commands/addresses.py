@@ -1,4 +1,4 @@
-"""The click types of addresses and node names. Each also accepts a URL.
+"""The click types of addresses, node names and zones. The first two also accept a URL.
 
 A URL is reduced to its address here, so no plan, journal or message can hold its password. The login stays in
 click's context, where `login_in_urls` finds it.
@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
+from string import ascii_lowercase
 from typing import NamedTuple, TypeAlias
 
 import click
@@ -48,6 +49,22 @@ def node_name(text: str) -> str:
     if not resembles_url(text):
         return text
     return ",".join(str(address(each)) if resembles_url(each) else each for each in _split(text))
+
+
+def zone_name(text: str) -> str:
+    """The name of an availability zone."""
+    if not re.fullmatch(r"[\w.-]+", text, re.ASCII):
+        raise click.BadParameter(f"{text!r} is not the name of a zone, such as a or eu-west-1a")
+    return text
+
+
+def zone_names(text: str) -> tuple[str, ...]:
+    """Comma-separated names of availability zones. A number stands for that many, named a, b, c and so on."""
+    if not text.isdecimal():
+        return tuple(zone_name(each.strip()) for each in text.split(","))
+    if not 0 < int(text) <= len(ascii_lowercase):
+        raise click.BadParameter(f"give a number from 1 to {len(ascii_lowercase)}, or names such as a,b,c")
+    return tuple(ascii_lowercase[: int(text)])
 
 
 def login_in_urls(seeds: Iterable[Address], *, of_nodes: bool = True) -> UrlLogin:

@@ -11,7 +11,7 @@ import click
 import trio
 from click.core import ParameterSource
 
-from ctl.commands.addresses import address
+from ctl.commands.addresses import address, zone_names
 from ctl.commands.common import (
     Decorated,
     Verb,
@@ -39,7 +39,7 @@ from ctl.execute.create import (
 from ctl.execute.fleet import Credentials, Fleet, for_redis_cli
 from ctl.execute.inspection import inspection_of
 from ctl.execute.local.cluster import server_command
-from ctl.execute.local.node_conf import Directive, parse_options
+from ctl.execute.local.node_conf import ZONE, Directive, parse_options
 from ctl.execute.local.start import start_nodes
 from ctl.plan.copy_users import differences
 from ctl.plan.create import Layout, plan_layout
@@ -53,7 +53,17 @@ from ctl.render.progress import progress, progress_with_notes
 from ctl.snapshot import Address, ClusterSnapshot
 
 DIRECTIVES = "ctl.directives"
-LOCAL_ONLY = ("nodes", "base_port", "directory", "server", "host", "durable", "proxy_port", "node_option")
+LOCAL_ONLY = (
+    "nodes",
+    "base_port",
+    "directory",
+    "server",
+    "host",
+    "zones",
+    "durable",
+    "proxy_port",
+    "node_option",
+)
 WILDCARDS = ("0.0.0.0", "::", "*")
 
 
@@ -81,6 +91,9 @@ def durable_option(function: Decorated) -> Decorated:
 @directory_option
 @click.option("--server", help="Run another server: redis-server, valkey-server.")
 @click.option("--host", default="127.0.0.1", show_default=True, help="Address that local nodes listen on.")
+@click.option(
+    "--zones", type=zone_names, metavar="A,B,...|N", help="Availability zones, given to local nodes in turn."
+)
 @durable_option
 @click.option(
     "--proxy-port",
@@ -192,6 +205,7 @@ def _local_spec(
     directory: Path,
     server: str | None,
     host: str,
+    zones: tuple[str, ...] | None,
     durable: bool,
     proxy_port: int | None,
     node_option: tuple[str, ...],
@@ -200,6 +214,8 @@ def _local_spec(
 ) -> LocalSpec:
     parsed = parse_options(node_option, directives)
     check_host(host, parsed)
+    if zones and ZONE in dict(parsed):
+        raise UsageError(f"--zones and the directive {ZONE} are mutually exclusive", "Give only one of them.")
     if durable:
         parsed = with_durable(parsed, replicas, server)
     if proxy_port is not None:
@@ -215,6 +231,7 @@ def _local_spec(
         server=server_command(server),
         directives=tuple(parsed),
         credentials=credentials,
+        zones=zones or (),
     )
 
 

@@ -54,6 +54,7 @@ class LocalSpec:
     server: tuple[str, ...]
     directives: tuple[Directive, ...]
     credentials: Credentials
+    zones: tuple[str, ...] = ()
 
 
 async def create_local(
@@ -78,7 +79,9 @@ async def create_local(
         require_room(spec.node_count, read_limits(), is_shoal=local.is_own(spec.server))
         async with reserved_ports(choose, on_event) as chosen:
             own, credentials = chosen[: spec.node_count], credentials_of(spec.credentials, spec.directives)
-            cluster = local.prepare(spec.directory, spec.host, own, spec.server, spec.directives, credentials)
+            cluster = local.prepare(
+                spec.directory, spec.host, own, spec.server, spec.directives, credentials, spec.zones
+            )
             return await or_give_up(cluster, _start_and_join(cluster, spec.replicas, on_event, timeout_s))
 
 

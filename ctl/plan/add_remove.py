@@ -1,8 +1,7 @@
 """Adding or removing a node: which primary gets a new replica, and what must happen before a node leaves.
 
-A replica goes to the primary with the fewest live replicas. Ties go first to a shard with no node on the
-replica's host, then to one with no node in its availability zone, then to the primary with the most slots.
-The zone comes from INFO (availability_zone); if a node reports none, only hosts count.
+A replica goes to a primary with the fewest live replicas. `ctl.plan.placement` chooses among those, and ties
+go to the primary with the most slots.
 """
 
 from __future__ import annotations
@@ -14,38 +13,54 @@ from ctl.plan.copy_users import UsersToCopy
 from ctl.plan.failover import find_one
 from ctl.plan.findings.finding import count
 from ctl.plan.moves import moves_of, owners_of, require_stable_slots
+from ctl.plan.placement import Location, best_replica, cost
 from ctl.plan.steps import NoAnswerError, PlanError
 from ctl.plan.voters import VOTERS_MIN, before_joining, before_leaving
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
 
 
-def zone_of(view: NodeView | None) -> str:
-    """The availability zone that a node reports; empty if it reports none."""
-    return view.info.get("availability_zone", "") if view else ""
+def zones_of(snapshot: ClusterSnapshot) -> list[str]:
+    """The zones that the nodes report; only the empty name if they report none."""
+    return sorted({Location.of(view).zone for view in snapshot.views} - {""}) or [""]
 
 
-def neediest(
-    snapshot: ClusterSnapshot, host: str, zone: str, *, but: str = "", added: Mapping[str, int] | None = None
-) -> Member:
-    """The best primary, other than `but`, for a replica on `host` in `zone`. Raises PlanError if none exists.
+def place_node(
+    snapshot: ClusterSnapshot, locations: Sequence[Location], *, replica: bool, primary: Member | None = None
+) -> tuple[Location, Member | None]:
+    """The best of `locations` for a new node, and the primary it will replicate, if any. Raises PlanError.
 
-    `added` counts the replicas that the same plan has already given to each primary.
+    It replicates `primary` if that is given, or with `replica` the one that needs it most.
     """
+    if primary is None and not replica:
+        shards = [_live_shard(snapshot, m) for m in snapshot.primaries if m.healthy]
+        return min(locations, key=lambda location: cost([*shards, [location]])), None
+    able = [primary] if primary else _able_primaries(snapshot)
+    location, shard = best_replica([_live_shard(snapshot, each) for each in able], locations)
+    return locations[location], able[shard]
+
+
+def _able_primaries(snapshot: ClusterSnapshot, but: str = "") -> list[Member]:
     able = [m for m in snapshot.primaries if m.healthy and m.line.slots and m.node_id != but]
     if not able:
         raise PlanError("no primary with slots answers, so there is none to replicate")
+    return sorted(able, key=lambda primary: -len(primary.line.slots))
 
-    def need(primary: Member) -> tuple[int, int, int, int]:
-        replicas = [r for r in snapshot.replicas_of(primary.node_id) if r.healthy and r.node_id != but]
-        shard = [primary, *replicas]
-        return (
-            len(replicas) + (added or {}).get(primary.node_id, 0),
-            sum(member.host == host for member in shard),
-            sum(zone != "" and zone_of(member.view) == zone for member in shard),
-            -len(primary.line.slots),
-        )
 
-    return min(able, key=need)
+def _live_shard(snapshot: ClusterSnapshot, primary: Member) -> list[Location]:
+    return [Location.of(m) for m in (primary, *snapshot.replicas_of(primary.node_id)) if m.healthy]
+
+
+def _new_primaries(snapshot: ClusterSnapshot, leaving: Member) -> list[Member]:
+    """The primary that each replica of `leaving` will follow."""
+    replicas = [Location.of(replica) for replica in snapshot.replicas_of(leaving.node_id)]
+    able = _able_primaries(snapshot, but=leaving.node_id) if replicas else []
+    shards = [_live_shard(snapshot, primary) for primary in able]
+    chosen: dict[int, Member] = {}
+    while left := [at for at in range(len(replicas)) if at not in chosen]:
+        candidate, shard = best_replica(shards, [replicas[at] for at in left])
+        shards[shard].append(replicas[left[candidate]])
+        chosen[left[candidate]] = able[shard]
+    return [chosen[at] for at in range(len(replicas))]
 
 
 def check_role(snapshot: ClusterSnapshot, member: Member, replica_of: str | None) -> None:
@@ -66,15 +81,16 @@ def plan_add(
     view: NodeView | None,
     primary: Member | None,
     equipment: UsersToCopy,
+    zone: str = "",
 ) -> tuple[Step, ...]:
     """Plans adding a node.
 
-    `view` is the new node's; None if it is yet to be started. `primary` is the node it will replicate.
+    `view` is the new node's; None if it is yet to be started, in `zone`. It will replicate `primary`.
     """
     node = view.myself.node_id if view else ""
     if any(member.node_id == node or member.address == address for member in snapshot.members):
         raise PlanError(f"{address} is already a member of the cluster")
-    steps: list[Step] = [] if view else [Start(address, equipment.unsure)]
+    steps: list[Step] = [] if view else [Start(address, equipment.unsure, zone)]
     if view and equipment.users:
         steps.append(CopyUsers(address, equipment.users, equipment.added))
     steps += before_joining(snapshot, view)
@@ -94,15 +110,14 @@ def plan_remove(snapshot: ClusterSnapshot, member: Member, own: Sequence[Address
     if member.line.slots:
         require_stable_slots(snapshot)
         moves = _emptied(snapshot, member)
-    added: dict[str, int] = {}
-    for replica in snapshot.replicas_of(member.node_id):
+    primaries = _new_primaries(snapshot, member)
+    added = {primary.node_id for primary in primaries}
+    for replica, to in zip(snapshot.replicas_of(member.node_id), primaries, strict=True):
         if not replica.reachable:
             raise NoAnswerError(
                 f"its replica {replica.name} does not answer: {replica.reason}",
                 "Bring it back, or remove it first.",
             )
-        to = neediest(snapshot, replica.host, zone_of(replica.view), but=member.node_id, added=added)
-        added[to.node_id] = added.get(to.node_id, 0) + 1
         steps.append(Attach(replica.node_id, replica.address, to.node_id, member.node_id))
     # The member and its replicas follow whoever gets its last slot. Anywhere else they would be spare
     # replicas for a moment, and the cluster might move that primary's own replica away.

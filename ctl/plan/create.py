@@ -31,10 +31,9 @@ from functools import cached_property, partial
 from itertools import combinations, pairwise, permutations
 
 from ctl.plan.allocate import even_ranges
-from ctl.plan.anti_affinity import assign_replicas, deal
 from ctl.plan.bus_contact import heard
 from ctl.plan.durable import awaits_first_ack
-from ctl.plan.placement import Location
+from ctl.plan.placement import LEVELS, Location, confining_domain, critical_domains, lay_out
 from ctl.plan.steps import Await, AwaitEach, Plan, PlanError, Send, Stage, Step, UnmetCondition, first_unmet
 from ctl.plan.voters import VOTERS_MIN, are_capable, require_capable, select, too_few_nodes
 from ctl.snapshot import FEW_NODES, ClusterSnapshot, NodeLine, NodeView
@@ -120,21 +119,17 @@ def primary_count(node_count: int, replicas_per_primary: int) -> int:
     return node_count // needed
 
 
-def plan_layout(nodes: Sequence[NodeView], replicas_per_primary: int) -> Layout:
+def plan_layout(nodes: Sequence[NodeView], replicas_per_primary: int, *, by_zone: bool = True) -> Layout:
     """Assigns roles, slots and primaries. Raises PlanError when there are too few nodes.
 
-    Leftover nodes (7 nodes with one replica per primary) become extra replicas.
+    Leftover nodes (7 nodes with one replica per primary) become extra replicas. Without `by_zone`, only
+    hosts count.
     """
     count = primary_count(len(nodes), replicas_per_primary)
-    dealt = deal(nodes, [node.address.host for node in nodes])
-    primaries, rest = dealt[:count], dealt[count:]
-    # Slots follow the order of the addresses, not the round-robin by host, so that the table reads in order.
-    position = {node.address: index for index, node in enumerate(nodes)}
-    primaries.sort(key=lambda node: position[node.address])
-    assigned = assign_replicas([p.address.host for p in primaries], [r.address.host for r in rest])
+    groups = lay_out([Location.of(node) if by_zone else Location(node.address.host) for node in nodes], count)
     shards = tuple(
-        PlannedShard(primary, slots, tuple(r for r, to in zip(rest, assigned, strict=True) if to == index))
-        for index, (primary, slots) in enumerate(zip(primaries, even_ranges(count), strict=True))
+        PlannedShard(nodes[primary], slots, tuple(nodes[replica] for replica in replicas))
+        for (primary, *replicas), slots in zip(groups, even_ranges(count), strict=True)
     )
     return Layout(shards, _notes(shards))
 
@@ -143,14 +138,28 @@ def _notes(shards: Sequence[PlannedShard], voters: Sequence[NodeView] = ()) -> t
     notes = []
     if len(voters or shards) < VOTERS_MIN:
         notes.append("Fewer than three primaries: if one fails, no majority is left to elect its replica.")
-    hosts = {node.address.host for shard in shards for node in shard.nodes}
-    if len(hosts) > 1:
+    everywhere = [Location.of(node) for shard in shards for node in shard.nodes]
+    if not confining_domain(everywhere, "host"):
         notes += [
             f"{replica.address} is on the same host as its primary {shard.primary.address}."
             for shard in shards
             for replica in shard.replicas
-            if replica.address.host == shard.primary.address.host
+            if confining_domain([Location.of(shard.primary), Location.of(replica)], "host")
         ]
+    if not confining_domain(everywhere, "zone"):
+        notes += [
+            f"The whole shard of {shard.primary.address} is in zone {zone}: other zones have too few nodes."
+            for shard in shards
+            if shard.replicas and (zone := confining_domain([*map(Location.of, shard.nodes)], "zone"))
+        ]
+    voting = [Location.of(node) for node in voters or [shard.primary for shard in shards]]
+    for level in LEVELS:
+        critical = critical_domains(voting, level)
+        if critical and len(voting) >= VOTERS_MIN and not confining_domain(everywhere, level):
+            notes.append(
+                f"If {level} {' or '.join(critical)} fails, no majority is left to elect replicas. "
+                "`ctl cluster check` says what would help."
+            )
     return tuple(notes)
 
 

@@ -38,7 +38,7 @@ import trio
 
 from ctl.errors import CtlError, UsageError
 from ctl.execute.fleet import Credentials, Fleet, concurrently
-from ctl.execute.local.node_conf import Directive, directory_of, render, shifted
+from ctl.execute.local.node_conf import ZONE, Directive, directory_of, render, shifted
 from ctl.execute.local.node_files import remove_tree
 from ctl.execute.local.prefork import OWN_SERVER, begun
 from ctl.execute.local.processes import Process, is_running, spawn, spawn_forks, terminate
@@ -368,8 +368,12 @@ def prepare(
     server: Sequence[str],
     directives: Sequence[Directive],
     credentials: Credentials,
+    zones: Sequence[str] = (),
 ) -> LocalCluster:
-    """Makes the directories, each node's node.conf, and the record; starts nothing. Raises CtlError."""
+    """Makes the directories, each node's node.conf, and the record; starts nothing. Raises CtlError.
+
+    The nodes get the availability zones in `zones` in turn.
+    """
     directory = directory.absolute()
     nodes = tuple(LocalNode(port) for port in ports)
     made_directory = not directory.exists()
@@ -377,6 +381,8 @@ def prepare(
 
     def text_of(node: LocalNode) -> str:
         own = shifted(directives, node.port - nodes[0].port)
+        if zones:
+            own = [*own, (ZONE, zones[nodes.index(node) % len(zones)])]
         return render(host, node.port, cluster.node_directory(node), own, credentials.tls)
 
     lay_out(cluster, text_of)

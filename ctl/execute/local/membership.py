@@ -9,12 +9,11 @@ from pathlib import Path
 from ctl.errors import CtlError
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
-from ctl.execute.local.node_conf import Directive, quoted, render, shifted
+from ctl.execute.local.node_conf import ZONE, Directive, quoted, render, shifted
 from ctl.execute.local.node_files import read_directives, remove_tree, users_file
 from ctl.execute.local.ports import CLUSTER, SENTINELS, SERVERS, taken
 from ctl.plan.passwords import NODES
 
-ZONE = "availability-zone"
 # Directives that `render` writes itself, or that are specific to one node.
 OF_ONE_NODE = frozenset(
     (

@@ -17,6 +17,7 @@ from ctl.execute.tls import TlsOptions
 from ctl.plan import proxy
 from ctl.snapshot import Address
 
+ZONE = "availability-zone"
 OWN_DIRECTIVES = {
     "port": "--base-port",
     "tls-port": "--base-port with --tls",

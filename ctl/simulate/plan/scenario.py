@@ -169,7 +169,7 @@ def _target(
     if kind in places:
         if name and (there := [member for member, place in places[kind].items() if place == name]):
             return f"{kind} {name}", there
-        known = listed(dict.fromkeys(filter(None, places[kind].values())))
+        known = listed(sorted(set(places[kind].values()) - {""}))
         none = "No node reports an availability-zone. With --nodes, give --zones."
         raise ArgumentError(f"no {kind} {name!r} in the cluster", f"Its {kind}s: {known}." if known else none)
     if not text:

@@ -1,8 +1,7 @@
 """A cluster that does not exist, described by its numbers of nodes, hosts and zones.
 
 The result is an `Inspection`, as of a running cluster, so a simulation treats both alike. Nodes are dealt to
-the hosts in turn, and hosts to the zones. Replicas are placed as `ctl cluster create` places them, but away
-from their primaries' zones if there are several.
+the hosts in turn, and hosts to the zones. They get the roles that `ctl cluster create` would give them.
 """
 
 from __future__ import annotations
@@ -13,9 +12,9 @@ from string import ascii_lowercase
 
 from ctl.inspection import Inspection, NodeFacts
 from ctl.plan.allocate import even_ranges
-from ctl.plan.anti_affinity import assign_replicas
 from ctl.plan.create import primary_count
 from ctl.plan.durable import durable_directives
+from ctl.plan.placement import Location, lay_out
 from ctl.plan.steps import ArgumentError
 from ctl.snapshot import Address, ClusterSnapshot, NodeLine, NodeView
 from ctl.text import count
@@ -51,33 +50,34 @@ def imagine(shape: ClusterShape) -> Inspection:
     on = [index % shape.hosts for index in range(shape.nodes)]
     hosts = [f"10.0.{host // HOSTS_PER_SUBNET}.{host % HOSTS_PER_SUBNET + 1}" for host in on]
     zones = [ZONES[host % shape.zones] if shape.zones > 1 else "" for host in on]
-    places = zones if shape.zones > 1 else hosts
-    followed = [*[None] * primaries, *assign_replicas(places[:primaries], places[primaries:])]
+    shards = lay_out([*map(Location, hosts, zones)], primaries)
+    shard_of = {index: number for number, shard in enumerate(shards) for index in shard}
     ranges = even_ranges(primaries)
     config = durable_directives(shape.replicas) if shape.durable else {}
     views = tuple(
-        _view(index, hosts[index], zones[index], primary, ranges[index : index + 1], primaries)
-        for index, primary in enumerate(followed)
+        _view(index, hosts[index], zones[index], shards[number][0], ranges[number], (number + 1, primaries))
+        for index, number in sorted(shard_of.items())
     )
     return Inspection(ClusterSnapshot(views), {view.myself.node_id: NodeFacts(config) for view in views})
 
 
 def _view(
-    index: int, host: str, zone: str, primary: int | None, ranges: list[tuple[int, int]], epoch: int
+    index: int, host: str, zone: str, primary: int, slots: tuple[int, int], epochs: tuple[int, int]
 ) -> NodeView:
+    config_epoch, epoch = epochs
     address = Address(host, BASE_PORT + index)
     line = NodeLine(
         node_id=_node_id(index),
         address=address,
         bus_port=0,
         hostname="",
-        flags=frozenset(("myself", "master" if primary is None else "slave")),
-        primary_id=None if primary is None else _node_id(primary),
+        flags=frozenset(("myself", "master" if primary == index else "slave")),
+        primary_id=None if primary == index else _node_id(primary),
         ping_sent_ms=0,
         pong_received_ms=0,
-        config_epoch=1 + (index if primary is None else primary),
+        config_epoch=config_epoch,
         link_up=True,
-        slots=SlotSet.from_ranges(ranges),
+        slots=SlotSet.from_ranges([slots] if primary == index else []),
         migrating={},
         importing={},
     )

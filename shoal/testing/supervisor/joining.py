@@ -35,11 +35,11 @@ async def form(
 ) -> ClusterSnapshot:
     """Does what `ctl cluster create` does with running nodes. `slots` has a range for each primary.
 
-    With `witness`, the last node is one.
+    With `witness`, the last node is one. Zones do not affect roles, since tests configure nodes by position.
     """
     views = await create.ask_empty(fleet, nodes)
     witnesses = [views.pop()] if witness else []
-    layout = with_voters(plan_layout(views, replicas), witnesses, voters)
+    layout = with_voters(plan_layout(views, replicas, by_zone=False), witnesses, voters)
     if slots:
         if len(slots) != len(layout.shards):
             raise CtlError(f"{len(layout.shards)} primaries need as many slot ranges")

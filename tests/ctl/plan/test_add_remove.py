@@ -8,11 +8,16 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ctl.plan.add_remove import filled, is_needed_there, neediest, plan_add, plan_remove
+from ctl.plan.add_remove import filled, is_needed_there, place_node, plan_add, plan_remove
 from ctl.plan.change import Attach, CopyUsers, Join, Leave, Move, Start, Stop
 from ctl.plan.copy_users import UsersToCopy
+from ctl.plan.placement import Location
 from ctl.plan.steps import PlanError
-from ctl.snapshot import Address
+from ctl.snapshot import Address, ClusterSnapshot
+
+
+def neediest(snapshot: ClusterSnapshot, host: str, zone: str) -> Any:
+    return place_node(snapshot, [Location(host, zone)], replica=True)[1]
 
 
 def test_a_replica_goes_where_there_are_fewest(clusters: Any) -> None:
