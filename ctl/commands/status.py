@@ -9,22 +9,27 @@ import click
 from ctl.commands.common import (
     GLANCE_S,
     Addresses,
+    ClusterTarget,
     Verb,
     addresses_argument,
     all_option,
     json_option,
-    look,
     run,
     target,
     target_options,
 )
 from ctl.commands.unfinished import unfinished_findings
+from ctl.execute.autopilot_status import read_status
+from ctl.execute.gather import gather
 from ctl.inspection import Inspection
+from ctl.plan.autopilot_status import AutopilotStatus
 from ctl.plan.check import condition
 from ctl.plan.findings.copies import copies, refused_copies
 from ctl.render import json_output
+from ctl.render.autopilot_status import autopilot_fields, print_autopilot
 from ctl.render.cluster import print_findings, print_status
 from ctl.render.console import say, stdout
+from ctl.snapshot import ClusterSnapshot
 
 
 @click.command("status", cls=Verb, example="ctl cluster status 10.0.0.1:6379")
@@ -45,7 +50,7 @@ def command(
     A large cluster is summarised, and only its unhealthy nodes are listed.
     """
     where = target(addr, directory, user, password)
-    snapshot = run(lambda: look(where, patience_s=GLANCE_S))
+    snapshot, autopilot = run(lambda: _look(where))
     found = [*copies(Inspection(snapshot)), *refused_copies(Inspection(snapshot))]
     begun = unfinished_findings(where.local, snapshot)
     if as_json:
@@ -56,9 +61,17 @@ def command(
                     **json_output.cluster(snapshot),
                     "copies": [json_output.finding(each) for each in found],
                     "unfinished": [json_output.finding(each) for each in begun],
+                    **autopilot_fields(autopilot),
                 }
             )
         )
         return
     print_status(stdout(), snapshot, begun, show_all=show_all)
     print_findings(stdout(), [*found, *begun])
+    print_autopilot(stdout(), autopilot)
+
+
+async def _look(where: ClusterTarget) -> tuple[ClusterSnapshot, AutopilotStatus]:
+    async with where.fleet() as fleet:
+        snapshot = await gather(fleet, where.seeds, patience_s=GLANCE_S)
+        return snapshot, await read_status(fleet, snapshot)

@@ -33,6 +33,7 @@ from ctl.dashboard.execute.changes import ChangeLauncher, environment_of
 from ctl.dashboard.execute.details import DetailsCollector
 from ctl.dashboard.execute.observer import ClusterObserver
 from ctl.errors import CtlError, UsageError
+from ctl.execute.autopilot_status import read_status
 from ctl.execute.tls import tls_server
 from ctl.render.console import say
 from ctl.snapshot import Address
@@ -140,9 +141,18 @@ class Dashboard:
         where = self.where
         sampler = Sampler(where.credentials, where.seeds, interval_s=self.interval_s, times=True)
         with TemporaryDirectory(prefix="shoal-dashboard-") as directory:
-            async with where.fleet() as fleet, aclosing(sampler), trio.open_nursery() as nursery:
+            async with (
+                where.fleet() as fleet,
+                where.fleet() as status_fleet,
+                aclosing(sampler),
+                trio.open_nursery() as nursery,
+            ):
                 observer = ClusterObserver(
-                    sampler.sample, DetailsCollector(fleet).look, where.local, self.interval_s
+                    sampler.sample,
+                    DetailsCollector(fleet).look,
+                    partial(read_status, status_fleet),
+                    where.local,
+                    self.interval_s,
                 )
                 await observer.first()
                 access = AccessControl(self.password, self.tls is not None)

@@ -12,6 +12,7 @@ from ctl.dashboard.execute.changes import ChangeLauncher
 from ctl.dashboard.execute.observer import ClusterObserver
 from ctl.dashboard.render import event
 from ctl.errors import CtlError, UsageError
+from ctl.render.autopilot_status import autopilot_fields
 from ctl.render.json_output import Json
 from ctl.text import json_text
 from node.base.http_server import Reply, Request
@@ -74,7 +75,7 @@ class DashboardRoutes:
                 look.trouble,
                 observer.startable,
             )
-            yield event("look", {**seen, "doing": self._doing()})
+            yield event("look", {**seen, **autopilot_fields(observer.autopilot), "doing": self._doing()})
             if observer.closer is not None and observer.closer is not closer:
                 closer = observer.closer
                 document = dashboard.closer(

@@ -21,6 +21,7 @@ from ctl.drill.plan.timeline import mark_of
 from ctl.errors import CtlError
 from ctl.execute.journal import at_work, journals_of, unfinished
 from ctl.execute.local.cluster import LocalCluster
+from ctl.plan.autopilot_status import AutopilotStatus
 from ctl.plan.findings.unfinished import begun
 from ctl.snapshot import ClusterSnapshot
 from ctl.watch.execute import every
@@ -37,6 +38,7 @@ FAILOVER_EVENTS = ("role", "state", "failed", "recovered")
 
 TakeSample: TypeAlias = Callable[[], Awaitable[Sample]]
 LookCloser: TypeAlias = Callable[[ClusterSnapshot], Awaitable[ClusterDetails | None]]
+ReadAutopilot: TypeAlias = Callable[[ClusterSnapshot], Awaitable[AutopilotStatus]]
 
 
 @dataclass(frozen=True)
@@ -60,11 +62,17 @@ class ClusterObserver:
     """
 
     def __init__(
-        self, sample: TakeSample, look_closer: LookCloser, local: LocalCluster | None, interval_s: float
+        self,
+        sample: TakeSample,
+        look_closer: LookCloser,
+        read_autopilot: ReadAutopilot,
+        local: LocalCluster | None,
+        interval_s: float,
     ) -> None:
         """`local` is set if ctl started the cluster on this machine, so that its logs can be read."""
         self._sample = sample
         self._look_closer = look_closer
+        self._read_autopilot = read_autopilot
         self._local = local
         self.startable = local.addresses if local else []
         self._logs = LogEventReader(local) if local else None
@@ -76,6 +84,7 @@ class ClusterObserver:
         self.figures: deque[tuple[float, Mapping[str, NodeMetrics]]] = deque(maxlen=FIGURES_KEPT)
         self.closer: ClusterDetails | None = None
         self.takeovers: list[FailoverTimeline] = []
+        self.autopilot = AutopilotStatus()
 
     async def first(self) -> None:
         """Takes the first sample. Raises UnreachableError when no node answers."""
@@ -86,6 +95,7 @@ class ClusterObserver:
         """Polls until cancelled."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._run_closer)
+            nursery.start_soon(self._follow_autopilot)
             started = trio.current_time()
             while True:
                 number = self.look.number + 1
@@ -116,6 +126,23 @@ class ClusterObserver:
             await trio.sleep(CLOSER_AFTER_S)
             with trio.move_on_after(CLOSER_EVERY_S - CLOSER_AFTER_S):
                 await self._stirred.wait()
+
+    async def _follow_autopilot(self) -> None:
+        """Reads its status after each poll. While there is none, reads it only now and then, or when the
+        number of channels changes: a starting autopilot subscribes to some.
+        """
+        while True:
+            channels = self._channel_counts()
+            self.autopilot = await self._read_autopilot(self.look.now.snapshot)
+            with trio.move_on_after(CLOSER_EVERY_S):
+                await self.after(self.look.number)
+                while not self.autopilot and self._channel_counts() == channels:
+                    await self.after(self.look.number)
+
+    def _channel_counts(self) -> dict[str, str | None]:
+        return {
+            view.myself.node_id: view.info.get("pubsub_channels") for view in self.look.now.snapshot.views
+        }
 
     def _see(self, number: int, before: Sample | None, now: Sample) -> PollResult:
         happened = events(before, now) if before else []

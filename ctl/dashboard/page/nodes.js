@@ -15,7 +15,7 @@ const CUT = [0, 3]; // columns that are truncated when too long
 const FOUND_BY = 4; // the number of leading columns that are searchable
 const COLUMNS = [
   ["Node", ({ node }) => node.address ?? node.id.slice(0, 8)],
-  ["Role", ({ node }) => node.role],
+  ["Role", ({ node, vote }) => (vote === "voter" ? `${node.role}, voter` : (vote ?? node.role))],
   ["State", ({ node }) => (isCutOff(node) ? `link ${node.link}` : node.health)],
   ["Zone", ({ zone }) => zone ?? ""],
   ["Slots", ({ node }) => (node.slot_count ? count(node.slot_count) : "")],
@@ -49,13 +49,14 @@ export class NodeTable {
   show(look) {
     const rows = inOrder(look.nodes).map((node) => {
       const row = this.rows.get(node.id) ?? blank(node.id);
-      return Object.assign(row, { node, figures: look.figures[node.id] ?? {}, zone: this.zones[node.id] });
+      return Object.assign(row, { node, figures: look.figures[node.id] ?? {}, zone: this.zones[node.id], vote: look.votes[node.id] });
     });
     this.rows = new Map(rows.map((row) => [row.node.id, row]));
     rows.forEach(fill);
     arrange(this.element, [this.head, ...rows.map(({ element }) => element)]);
     // Empty columns are hidden.
     COLUMNS.forEach(([, text], at) => this.element.classList.toggle(`without-${at}`, !rows.some((row) => text(row))));
+    this.element.classList.toggle("with-voters", rows.some((row) => row.vote));
     set(this.filter, { hidden: rows.length <= FEW });
     this.sift();
   }

@@ -1,5 +1,6 @@
 // Entry point: receives each poll of the cluster as a server-sent event and shows it.
 
+import { showAutopilot } from "./autopilot.js";
 import { ChangeForm } from "./change_form.js";
 import { showChanges } from "./changes.js";
 import { Charts } from "./charts.js";
@@ -91,6 +92,7 @@ on("look", (look) => {
   band.show(look);
   showMoving(look);
   showChanges(byId("changes"), look, form.allowed ? (what) => form.order(what) : null);
+  showAutopilot(byId("autopilot"), look.autopilot);
   form.show(look);
   table.show(look);
   charts.add(look);

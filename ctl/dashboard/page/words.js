@@ -35,6 +35,8 @@ export function bytes(value) {
 
 export const clock = (atS) => new Date(atS * 1000).toLocaleTimeString("en-GB");
 
+export const dateAndTime = (atS) => `${new Date(atS * 1000).toLocaleDateString("en-GB", { day: "numeric", month: "short" })} ${clock(atS)}`;
+
 export function micros(value) {
   if (value === null || value === undefined) return "";
   const [unit, size] = value < 1000 ? ["µs", value] : value < 1e6 ? ["ms", value / 1000] : ["s", value / 1e6];

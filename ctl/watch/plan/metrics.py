@@ -17,6 +17,7 @@ from ctl.watch.plan.events import Sample, ops_per_s
 OWN_QUESTIONS = (
     "acl|", "cluster|", "command", "config|", "dbsize", "function|", "hello", "hotkeys|", "info", "latency|",
     "memory|", "object|", "ping", "psync", "replconf", "scan", "slowlog|", "time",
+    "client|id", "client|list", "client|setname", "pubsub|",
 )  # fmt: skip
 """Commands sent by tools (including ctl) and by replication. They say nothing about the clients' load."""
 

@@ -19,6 +19,7 @@ from ctl.doctor.plan.facts import Examination, NodeVitals, SlowCommand
 from ctl.hot_keys.plan import CostlyKey
 from ctl.inspection import Inspection, NodeFacts
 from ctl.memory.plan import MemoryScan, ScannedKey
+from ctl.plan.autopilot_status import AutopilotStatus, PauseRecord, Report
 from ctl.snapshot import ClusterSnapshot
 from ctl.watch.plan.events import Sample
 from ctl.watch.plan.metrics import NodeMetrics
@@ -74,6 +75,7 @@ class MadeUp:
         fields = {
             "run_id": 1, "total_commands_processed": calls, "used_memory": 10_000_000 + calls * 10,
             "keyspace_hits": calls, "keyspace_misses": calls // 9, "evicted_keys": calls // 20,
+            "cluster_voters_version": 1, "cluster_voters": self._views[1].myself.node_id,
         }  # fmt: skip
         return {name: str(value) for name, value in fields.items()}
 
@@ -86,6 +88,12 @@ class MadeUp:
                 for node_id, value in usual.items()
             }
             yield until_s - age_s, figures
+
+    async def autopilot(self, _snapshot: ClusterSnapshot) -> AutopilotStatus:
+        report = Report(MARKUP, "settled", "").started(MARKUP, MARKUP, 1.8e9).finished(MARKUP)
+        return AutopilotStatus(
+            (report.in_state("blocked", MARKUP, MARKUP),), PauseRecord(1, True, MARKUP, 1.8e9)
+        )
 
     async def closer(self, snapshot: ClusterSnapshot) -> ClusterDetails:
         keys = (ScannedKey(f"{MARKUP}:1".encode(), 5000, 200), ScannedKey(b"plain", 300, 3))
@@ -110,7 +118,7 @@ def made_up(clusters: Any) -> Iterator[Callable[..., str]]:
         async def run() -> None:
             cluster = MadeUp(clusters, shards, cut_off)
             observer, access = (
-                ClusterObserver(cluster.sample, cluster.closer, None, 1.0),
+                ClusterObserver(cluster.sample, cluster.closer, cluster.autopilot, None, 1.0),
                 AccessControl(None, False),
             )
             await observer.first()
@@ -147,6 +155,8 @@ def test_names_are_escaped(browser: Any, made_up: Callable[[int], str]) -> None:
     assert f"{MARKUP} took 20 ms" in browser.run("return document.querySelector('#slow').textContent")
     assert "sent a lot" not in browser.text("#hot")  # nobody knows what share of a core that took
     browser.until("document.querySelector('#nodes').textContent.includes(arguments[0])", MARKUP)
+    browser.until("document.querySelector('#autopilot').innerText.split(arguments[0]).length === 8", MARKUP)
+    assert browser.run("return document.querySelector('#nodes').textContent").count("replica, voter") == 1
     assert browser.run("return document.querySelectorAll('img').length") == 0
     assert browser.run("return document.body.dataset.fooled ?? null") is None
 

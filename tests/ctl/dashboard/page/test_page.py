@@ -41,6 +41,7 @@ def test_it_shows_nodes_and_slots_and_a_fail_over(
     browser.until("document.querySelectorAll('#nodes .replica').length === 3")
     browser.until(f"new Set({COLOURS}).size === 3")
     browser.until(f"{STATE} === 'ok good'")
+    assert browser.run("return document.querySelector('#autopilot').hidden")
     colours = browser.run(f"return {COLOURS}")
     victim, successor = ctl.cluster.nodes[0], ctl.cluster.nodes[3]
     script = "import(new URL('words.js', location)).then(({ micros }) => [7, 1e4, 1e5, 2.5e6].map(micros))"
