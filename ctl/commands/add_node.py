@@ -25,6 +25,7 @@ from ctl.plan.failover import find_one
 from ctl.plan.placement import Location
 from ctl.plan.steps import NoAnswerError, PlanError
 from ctl.plan.unsharded import require_agreement
+from ctl.plan.voters import WITNESS_ZONE, with_witness
 from ctl.snapshot import Address, ClusterSnapshot, Member
 
 
@@ -32,11 +33,17 @@ from ctl.snapshot import Address, ClusterSnapshot, Member
 @click.argument("where", type=address, required=False, metavar="[HOST:PORT]")
 @click.option("--replica", is_flag=True, help="As a replica of the primary that most needs one.")
 @click.option("--replica-of", type=node_name, metavar="NODE", help="As a replica of this primary.")
+@click.option("--witness", is_flag=True, help="As a voter without data; see `ctl cluster voters`.")
 @click.option("--zone", type=zone_name, metavar="ZONE", help="Availability zone of a node that ctl starts.")
 @maxmemory_option
 @change_options
 def command(
-    where: Address | None, replica: bool, replica_of: str | None, zone: str | None, **options: Any
+    where: Address | None,
+    replica: bool,
+    replica_of: str | None,
+    witness: bool,
+    zone: str | None,
+    **options: Any,
 ) -> None:
     """Add a node, or start a new one.
 
@@ -48,6 +55,8 @@ def command(
     """
     if replica and replica_of:
         raise UsageError("--replica and --replica-of are mutually exclusive", "Give only one of them.")
+    if witness and (replica or replica_of):
+        raise UsageError("a witness holds no data, so it cannot be a replica", "Give only one role.")
     if zone and where is not None:
         raise UsageError(
             "--zone is for a node that add-node starts", "A running node reports its own availability-zone."
@@ -66,13 +75,18 @@ def command(
             view = await view_of(fleet, at)
             if (member := snapshot.member(view.myself.node_id)) is not None:
                 check_role(snapshot, member, replica_of)
+                if witness and member not in snapshot.witnesses:
+                    raise PlanError(
+                        f"{at} is already a member of the cluster, but not a witness",
+                        "`ctl cluster voters NODE...` gives it a vote.",
+                    )
                 return await build(
                     fleet, snapshot, "add-node", f"{at} is already a member of the cluster", ()
                 )
         if view is not None:
             locations = [Location.of(view)]
         else:
-            locations = [Location(at.host, each) for each in ([zone] if zone else zones_of(snapshot))]
+            locations = [Location(at.host, each) for each in _zones(snapshot, zone, witness=witness)]
         followed = None if replica_of is None else _primary_named(snapshot, replica_of)
         location, primary = place_node(snapshot, locations, replica=replica, primary=followed)
         combined = snapshot if view is None else replace(snapshot, views=(*snapshot.views, view))
@@ -88,10 +102,18 @@ def command(
         if view is not None:
             require_empty([view])
         role = f"as a replica of {primary.name}" if primary else "as a primary without slots"
+        if witness:
+            steps, role = (*steps, with_witness(snapshot, at, view, location.zone)), "as a witness"
         role += f", in zone {location.zone}" if location.zone else ""
         return await build(fleet, snapshot, "add-node", f"add {at} {role}", steps, *equipment.risks)
 
     make_change(opts, plan)
+
+
+def _zones(snapshot: ClusterSnapshot, given: str | None, *, witness: bool) -> list[str]:
+    """The zones in which a local node may start."""
+    zones = zones_of(snapshot)
+    return [given] if given else [WITNESS_ZONE] if witness and any(zones) else zones
 
 
 def _primary_named(snapshot: ClusterSnapshot, name: str) -> Member:
@@ -99,6 +121,8 @@ def _primary_named(snapshot: ClusterSnapshot, name: str) -> Member:
     primary = find_one(snapshot, name)
     if not primary.is_primary:
         raise PlanError(f"{primary.name} is a replica itself", "--replica-of needs a primary.")
+    if primary in snapshot.witnesses:
+        raise PlanError(f"{primary.name} is a witness, and has no data", "--replica-of needs a primary.")
     if not primary.healthy:
         raise NoAnswerError(f"{primary.name} does not answer: {primary.reason or 'it is marked as failed'}")
     return primary

@@ -42,7 +42,7 @@ from ctl.execute.local.cluster import server_command
 from ctl.execute.local.node_conf import ZONE, Directive, parse_options
 from ctl.execute.local.start import start_nodes
 from ctl.plan.copy_users import differences
-from ctl.plan.create import Layout, plan_layout
+from ctl.plan.create import Layout, plan_layout, with_voters
 from ctl.plan.durable import durable_directives
 from ctl.plan.engines import check_compatible
 from ctl.plan.proxy import proxy_directives
@@ -64,6 +64,8 @@ LOCAL_ONLY = (
     "proxy_port",
     "node_option",
 )
+LOCAL = "local"
+"""The value of --witness without an address."""
 WILDCARDS = ("0.0.0.0", "::", "*")
 
 
@@ -83,6 +85,10 @@ def durable_option(function: Decorated) -> Decorated:
     return click.option("--durable", is_flag=True, help=help_text)(function)
 
 
+def _witness(text: str | Address) -> str | Address:
+    return text if text == LOCAL else address(text)
+
+
 @click.command("create", cls=CreateVerb, example="ctl cluster create --nodes 6 --replicas 1")
 @click.argument("addresses", nargs=-1, type=address, metavar="[HOST:PORT]...")
 @click.option("--nodes", default=6, type=click.IntRange(1, 1000), show_default=True, help="Nodes to start.")
@@ -93,6 +99,19 @@ def durable_option(function: Decorated) -> Decorated:
 @click.option("--host", default="127.0.0.1", show_default=True, help="Address that local nodes listen on.")
 @click.option(
     "--zones", type=zone_names, metavar="A,B,...|N", help="Availability zones, given to local nodes in turn."
+)
+@click.option(
+    "--voters/--no-voters",
+    default=None,
+    help="Let replicas vote in a failover.  [default: with one or two shards]",
+)
+@click.option(
+    "--witness",
+    type=_witness,
+    is_flag=False,
+    flag_value=LOCAL,
+    metavar="[HOST:PORT]",
+    help="One more node, which votes and holds no data.",
 )
 @durable_option
 @click.option(
@@ -118,6 +137,8 @@ def command(
     /,
     addresses: tuple[Address, ...],
     replicas: int,
+    voters: bool | None,
+    witness: str | Address | None,
     user: str | None,
     password: str | None,
     timeout: float | None,
@@ -138,24 +159,40 @@ def command(
     """
     given = credentials(user, password)
     directives = ctx.meta.get(DIRECTIVES, [])
-    opts = CreateOptions(timeout, if_missing, yes, as_json)
+    opts = CreateOptions(timeout, if_missing, yes, as_json, voters, witness is not None)
+    _check_witness(witness, addresses, voters=voters)
     if addresses:
         _reject_local_options(ctx, directives)
+        addresses += (witness,) if isinstance(witness, Address) else ()
         _make_of_running(addresses, replicas, given, opts)
         return
     spec = _local_spec(replicas=replicas, credentials=given, directives=directives, **local_options)
+    spec = replace(spec, node_count=spec.node_count + opts.witness, voters=voters, witness=opts.witness)
     named = ctx.get_parameter_source("directory") == ParameterSource.COMMANDLINE
     _make_local(spec, opts, named=named)
 
 
 @dataclass(frozen=True, slots=True)
 class CreateOptions:
-    """Settings shared by both ways of creating a cluster."""
+    """Settings shared by both ways of creating a cluster. With `witness`, the last node is one."""
 
     timeout_s: float | None
     if_missing: bool
     yes: bool
     as_json: bool
+    voters: bool | None
+    witness: bool
+
+
+def _check_witness(
+    witness: str | Address | None, addresses: Sequence[Address], *, voters: bool | None
+) -> None:
+    if witness is not None and voters is False:
+        raise UsageError("--witness and --no-voters are mutually exclusive", "A witness is a named voter.")
+    if witness == LOCAL and addresses:
+        raise UsageError("--witness needs an address, like the other nodes", "Give --witness HOST:PORT.")
+    if isinstance(witness, Address) and not addresses:
+        raise UsageError("--witness takes no address for a local cluster", "ctl starts the witness too.")
 
 
 def _make_of_running(
@@ -167,7 +204,7 @@ def _make_of_running(
         if there is not None:
             created.show(there, notes, as_json=opts.as_json)
             return
-    layout = run(lambda: _plan(addresses, replicas, credentials))
+    layout = run(lambda: _plan(addresses, replicas, credentials, opts))
     if not opts.as_json:
         created.show_layout(layout)
     confirm("Create this cluster?", yes=opts.yes, as_json=opts.as_json)
@@ -288,10 +325,13 @@ async def _find(
         return await find_existing(fleet, await resolve(addresses), on_event, timeout_s=timeout_s)
 
 
-async def _plan(addresses: tuple[Address, ...], replicas: int, credentials: Credentials) -> Layout:
+async def _plan(
+    addresses: tuple[Address, ...], replicas: int, credentials: Credentials, opts: CreateOptions
+) -> Layout:
     async with Fleet(credentials) as fleet:
         nodes = await ask_empty(fleet, await resolve(addresses))
-        layout = plan_layout(nodes, replicas)
+        with_data = len(nodes) - opts.witness
+        layout = with_voters(plan_layout(nodes[:with_data], replicas), nodes[with_data:], opts.voters)
         combined = ClusterSnapshot(tuple(nodes))
         check_compatible(
             {member.server for member in combined.members}, "Name nodes that run the same server, or Shoal."

@@ -7,6 +7,7 @@ import shlex
 import socket
 from collections.abc import Awaitable, Iterable, Sequence
 from dataclasses import dataclass, replace
+from itertools import cycle, islice
 from pathlib import Path
 from typing import TypeVar
 
@@ -26,9 +27,18 @@ from ctl.execute.local.versions import servers_of
 from ctl.execute.runner import run
 from ctl.execute.voters import set_voters
 from ctl.plan.convergence import plan_convergence
-from ctl.plan.create import Layout, in_cluster, plan_create, plan_layout, primary_count, require_empty
+from ctl.plan.create import (
+    Layout,
+    in_cluster,
+    plan_create,
+    plan_layout,
+    primary_count,
+    require_empty,
+    with_voters,
+)
 from ctl.plan.footprint import require_room
 from ctl.plan.steps import Note, OnEvent, StageDone, StageStarted, Waiting
+from ctl.plan.voters import VOTERS_MIN, WITNESS_ZONE, too_few_nodes
 from ctl.snapshot import FEW_NODES, Address, ClusterSnapshot, NodeView
 from ctl.text import count, listed
 
@@ -44,7 +54,10 @@ EXISTS = "The cluster already exists and is healthy."
 
 @dataclass(frozen=True, slots=True)
 class LocalSpec:
-    """The options of `ctl cluster create` when no addresses are given."""
+    """The options of `ctl cluster create` when no addresses are given.
+
+    With `witness`, the last of the `node_count` nodes is one. For `voters` see `with_voters`.
+    """
 
     directory: Path
     host: str
@@ -55,6 +68,8 @@ class LocalSpec:
     directives: tuple[Directive, ...]
     credentials: Credentials
     zones: tuple[str, ...] = ()
+    voters: bool | None = None
+    witness: bool = False
 
 
 async def create_local(
@@ -66,7 +81,11 @@ async def create_local(
     error they are kept for their logs, until `destroy` or the next `create`.
     """
     spec = replace(spec, host=await ip_of(spec.host))
-    primary_count(spec.node_count, spec.replicas)
+    primary_count(spec.node_count - spec.witness, spec.replicas)
+    if (spec.voters or spec.witness) and spec.node_count < VOTERS_MIN:
+        raise too_few_nodes()
+    if spec.witness and spec.zones:
+        spec = replace(spec, zones=(*islice(cycle(spec.zones), spec.node_count - 1), WITNESS_ZONE))
     shared = proxy_ports(spec.directives)
 
     def choose(report: OnEvent) -> list[int]:
@@ -82,7 +101,7 @@ async def create_local(
             cluster = local.prepare(
                 spec.directory, spec.host, own, spec.server, spec.directives, credentials, spec.zones
             )
-            return await or_give_up(cluster, _start_and_join(cluster, spec.replicas, on_event, timeout_s))
+            return await or_give_up(cluster, _start_and_join(cluster, spec, on_event, timeout_s))
 
 
 def choose_ports(
@@ -157,7 +176,7 @@ def credentials_of(given: Credentials, directives: Iterable[Directive]) -> Crede
 
 
 async def _start_and_join(
-    cluster: LocalCluster, replicas: int, on_event: OnEvent, timeout_s: float | None
+    cluster: LocalCluster, spec: LocalSpec, on_event: OnEvent, timeout_s: float | None
 ) -> tuple[LocalCluster, ClusterSnapshot]:
     title = f"start {count(len(cluster.nodes), 'node')}"
     on_event(StageStarted(title))
@@ -174,7 +193,9 @@ async def _start_and_join(
                 "Allow more time with --timeout.",
             ) from None
         on_event(StageDone(title, round((trio.current_time() - started) * 1000)))
-        layout = plan_layout(await ask_empty(fleet, cluster.addresses), replicas)
+        nodes = await ask_empty(fleet, cluster.addresses)
+    witnesses = [nodes.pop()] if spec.witness else []
+    layout = with_voters(plan_layout(nodes, spec.replicas), witnesses, spec.voters)
     for note in layout.notes:
         on_event(Note(note))
     left_s = None if timeout_s is None else started + timeout_s - trio.current_time()

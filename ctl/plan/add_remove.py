@@ -20,8 +20,9 @@ from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
 
 
 def zones_of(snapshot: ClusterSnapshot) -> list[str]:
-    """The zones that the nodes report; only the empty name if they report none."""
-    return sorted({Location.of(view).zone for view in snapshot.views} - {""}) or [""]
+    """The zones that the nodes with data report; only the empty name if they report none."""
+    members = (member for member in snapshot.members if member not in snapshot.witnesses)
+    return sorted({Location.of(member).zone for member in members} - {""}) or [""]
 
 
 def place_node(
@@ -32,7 +33,9 @@ def place_node(
     It replicates `primary` if that is given, or with `replica` the one that needs it most.
     """
     if primary is None and not replica:
-        shards = [_live_shard(snapshot, m) for m in snapshot.primaries if m.healthy]
+        shards = [
+            _live_shard(snapshot, m) for m in snapshot.primaries if m.healthy and m not in snapshot.witnesses
+        ]
         return min(locations, key=lambda location: cost([*shards, [location]])), None
     able = [primary] if primary else _able_primaries(snapshot)
     location, shard = best_replica([_live_shard(snapshot, each) for each in able], locations)

@@ -35,7 +35,7 @@ from ctl.plan.bus_contact import heard
 from ctl.plan.durable import awaits_first_ack
 from ctl.plan.placement import LEVELS, Location, confining_domain, critical_domains, lay_out
 from ctl.plan.steps import Await, AwaitEach, Plan, PlanError, Send, Stage, Step, UnmetCondition, first_unmet
-from ctl.plan.voters import VOTERS_MIN, are_capable, require_capable, select, too_few_nodes
+from ctl.plan.voters import VOTERS_MIN, are_capable, needs_voters, require_capable, select, too_few_nodes
 from ctl.snapshot import FEW_NODES, ClusterSnapshot, NodeLine, NodeView
 from ctl.text import count
 from gossip.slots import SlotSet
@@ -170,7 +170,7 @@ def with_voters(layout: Layout, witnesses: Sequence[NodeView] = (), named: bool 
     """
     nodes, shard_count = [*witnesses, *layout.nodes], len(layout.shards)
     if named is None:
-        named = shard_count < VOTERS_MIN <= len(nodes) and are_capable(nodes)
+        named = needs_voters(shard_count, len(nodes)) and are_capable(nodes)
     if not (named or witnesses):
         return layout
     require_capable(nodes)

@@ -22,6 +22,8 @@ SIZES = (3, 5, 7)
 VOTERS_MIN = SIZES[0]
 """Of two voters, the survivor of a failure is not a majority."""
 PREFERRED_SIZE = 5
+WITNESS_ZONE = "witness"
+"""The zone of a witness that ctl starts, if the other nodes have zones."""
 AUTO = "ctl cluster voters --auto"
 FORCE = "ctl cluster voters --force"
 SWITCH_BACK = "First return to Redis's rule: `ctl cluster voters --primaries`."
@@ -29,6 +31,11 @@ FORCE_WARNING = (
     "The voters that do not answer must be stopped for good. If they still run, or start again with their "
     "files, two primaries may accept writes for the same slots."
 )
+
+
+def needs_voters(shard_count: int, node_count: int) -> bool:
+    """Whether a new cluster gets named voters by default: if they alone let it fail over."""
+    return shard_count < VOTERS_MIN <= node_count
 
 
 def select(
@@ -147,14 +154,16 @@ def before_joining(snapshot: ClusterSnapshot, newcomer: NodeView | None) -> tupl
     return plan_voters(snapshot, ()) if newcomer is not None and newcomer.voter_set is None else ()
 
 
-def with_witness(snapshot: ClusterSnapshot, address: Address, view: NodeView | None) -> SetVoters:
-    """The step that gives the joining node at `address` a vote; `view` is None if it is yet to be started.
+def with_witness(
+    snapshot: ClusterSnapshot, address: Address, view: NodeView | None, zone: str = ""
+) -> SetVoters:
+    """The step that gives the joining node at `address` a vote. Raises PlanError.
 
-    Raises PlanError.
+    `view` is None if the node is yet to be started, in `zone`.
     """
     require_support(snapshot)
     require_capable([view] if view else [])
-    node, location = (view.myself.node_id, Location.of(view)) if view else ("", Location(address.host))
+    node, location = (view.myself.node_id, Location.of(view)) if view else ("", Location(address.host, zone))
     down = {member.node_id for member in snapshot.members if not member.healthy}
     voters = _wanted(snapshot, down, (), {node: location})
     if not voters:

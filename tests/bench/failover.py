@@ -1,10 +1,12 @@
 """How long a new cluster takes to be up, and how long a killed primary's shard refuses writes.
 
     python tests/bench/failover.py [--tries 10] [--server redis-server] [--node-timeout 2000]
+        [--shards 1 2 3]
 
 Each try kills a primary with SIGKILL while a writer tries a key of its slots every few milliseconds; the
 time from the signal to the first accepted write is what is reported, beside how long writers of the other
-shards were refused meanwhile. The killed node is started again and awaited before the next try.
+shards were refused meanwhile. The killed node is started again and awaited before the next try. Clusters of
+several sizes take turns. A single shard has two replicas, the others one each.
 """
 
 from __future__ import annotations
@@ -19,6 +21,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from contextlib import ExitStack
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -154,39 +157,48 @@ def one_try(ports: list[int], directory: str) -> tuple[float, float]:
     return took_s, worst
 
 
+def create(directory: str, shards: int, options: argparse.Namespace) -> list[int]:
+    """Creates a cluster, and returns its ports."""
+    engine = ["--server", options.server] if options.server else []
+    start_s = time.monotonic()
+    made = ctl(
+        directory, "create", "--yes", "--json", "--base-port", str(options.base_port + shards * shards * 2),
+        "--nodes", str(max(3, 2 * shards)), *engine,
+        "--node-option", f"cluster-node-timeout={options.node_timeout}",
+    )  # fmt: skip
+    created_s = time.monotonic() - start_s
+    ports = [int(node["address"].rsplit(":", 1)[1]) for node in json.loads(made)["nodes"]]
+    wait_for(lambda: healthy(ports), "all replicas are online")
+    print(f"create: ok after {created_s:.2f} s, replicas online after {time.monotonic() - start_s:.2f} s")
+    return ports
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
     parser.add_argument("--tries", type=int, default=10)
     parser.add_argument("--server", default="")
     parser.add_argument("--node-timeout", type=int, default=2000)
     parser.add_argument("--base-port", type=int, default=16000)
+    parser.add_argument("--shards", type=int, nargs="+", default=[3])
     options = parser.parse_args()
-    with tempfile.TemporaryDirectory(prefix="shoal-failover-") as directory:
-        engine = ["--server", options.server] if options.server else []
-        start_s = time.monotonic()
-        made = ctl(
-            directory, "create", "--yes", "--json", "--base-port", str(options.base_port), *engine,
-            "--node-option", f"cluster-node-timeout={options.node_timeout}",
-        )  # fmt: skip
-        try:
-            created_s = time.monotonic() - start_s
-            ports = [int(node["address"].rsplit(":", 1)[1]) for node in json.loads(made)["nodes"]]
-            wait_for(lambda: healthy(ports), "all replicas are online")
-            online_s = time.monotonic() - start_s
-            results = []
-            for number in range(options.tries):
-                results.append(one_try(ports, directory))
-                print(
-                    f"try {number + 1}: {results[-1][0]:.2f} s, others at most {results[-1][1]:.2f} s",
-                    flush=True,
-                )
-        finally:
-            ctl(directory, "destroy", "--yes")
-    times = [took_s for took_s, _ in results]
-    print(f"create: ok after {created_s:.2f} s, replicas online after {online_s:.2f} s")
-    median_s, worst_s = statistics.median(times), max(worst for _, worst in results)
-    print(f"first write: {min(times):.2f} / {median_s:.2f} / {max(times):.2f} s (min/median/max)")
-    print(f"other shards refused for at most {worst_s:.2f} s meanwhile")
+    results: dict[int, list[tuple[float, float]]] = {shards: [] for shards in options.shards}
+    with ExitStack() as stack:
+        clusters = {}
+        for shards in results:
+            directory = stack.enter_context(tempfile.TemporaryDirectory(prefix="shoal-failover-"))
+            stack.callback(ctl, directory, "destroy", "--yes")
+            clusters[shards] = create(directory, shards, options), directory
+        for number in range(1, options.tries + 1):
+            for shards, cluster in clusters.items():
+                took_s, worst_s = one_try(*cluster)
+                results[shards].append((took_s, worst_s))
+                print(f"try {number}, shards {shards}: {took_s:.2f} s, others {worst_s:.2f} s", flush=True)
+    for shards, tries in results.items():
+        times = [took_s for took_s, _ in tries]
+        median_s, worst_s = statistics.median(times), max(worst for _, worst in tries)
+        print(f"shards: {shards}")
+        print(f"first write: {min(times):.2f} / {median_s:.2f} / {max(times):.2f} s (min/median/max)")
+        print(f"other shards refused for at most {worst_s:.2f} s meanwhile")
 
 
 if __name__ == "__main__":
