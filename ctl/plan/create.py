@@ -84,7 +84,7 @@ class Layout:
 
 def require_empty(nodes: Iterable[NodeView]) -> None:
     """Raises a PlanError that names every node that holds keys, owns slots, or knows other nodes."""
-    refused = [f"{node.address} {why}" for node in nodes if (why := _occupied(node))]
+    refused = [f"{node.address} {why}" for node in nodes if (why := why_not_empty(node))]
     if refused:
         raise PlanError(
             f"not empty: {'; '.join(refused)}",
@@ -92,7 +92,8 @@ def require_empty(nodes: Iterable[NodeView]) -> None:
         )
 
 
-def _occupied(node: NodeView) -> str | None:
+def why_not_empty(node: NodeView) -> str | None:
+    """A phrase such as `holds 3 keys`; None if the node is empty."""
     if node.others:
         return f"is already in a cluster (it knows {count(len(node.others), 'other node')})"
     if node.myself.slots:

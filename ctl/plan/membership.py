@@ -65,12 +65,15 @@ def _strangers(snapshot: ClusterSnapshot, newcomer: str, count: int) -> str | No
 
 
 def _uninformed(snapshot: ClusterSnapshot, newcomer: str) -> str | None:
-    wanted = next((v.owners() for v in snapshot.views if v.myself.node_id != newcomer), {})
+    """Only its owner announces a slot, so the newcomer cannot learn those of a primary that is down."""
+    known = next((v.owners() for v in snapshot.views if v.myself.node_id != newcomer), {})
+    down = {member.node_id for member in snapshot.failed if not member.reachable}
+    wanted = {node: slots for node, slots in known.items() if node not in down}
     unmet = [f"{where} does not answer: {why}" for where, why in snapshot.unreachable.items()]
     for view in snapshot.views:
-        if view.myself.node_id == newcomer and view.owners() != wanted:
+        if view.myself.node_id == newcomer and view.owners() not in (known, wanted):
             unmet.append(f"{view.address} does not know all slots yet")
-        if view.myself.node_id == newcomer and not view.state_ok:
+        if view.myself.node_id == newcomer and wanted == known and not view.state_ok:
             unmet.append(f"{view.address} says cluster_state:fail")
     return first_unmet(unmet)
 

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import math
 from bisect import bisect_right
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass
 
 from ctl.plan.change import Move
@@ -112,8 +112,12 @@ def rebalance_load(
     load: Mapping[int, float],
     *,
     threshold_percent: float = THRESHOLD_PERCENT,
+    pinned: Container[int] = (),
 ) -> dict[int, str]:
-    """Like `rebalance_slots`, but by each slot's `load`. Nodes of weight 0 give away even empty slots."""
+    """Like `rebalance_slots`, but by each slot's `load`. Nodes of weight 0 give away even empty slots.
+
+    The `pinned` slots count towards the load, but do not move.
+    """
     weight = sum(share.weight for share in shares)
     total = sum(load.get(slot, 0.0) for share in shares for slot in share.slots)
     # How far each node is below its share; negative if it has too much.
@@ -130,7 +134,10 @@ def rebalance_load(
         lacks[taker] -= size
         to[slot] = taker
 
-    ranked = {share.node: sorted((load.get(slot, 0.0), slot) for slot in share.slots) for share in shares}
+    ranked = {
+        share.node: sorted((load.get(slot, 0.0), slot) for slot in share.slots if slot not in pinned)
+        for share in shares
+    }
     for share in shares:
         if share.weight == 0:
             for size, slot in reversed(ranked[share.node]):

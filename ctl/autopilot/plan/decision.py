@@ -55,9 +55,13 @@ class Act:
 
 @dataclass(frozen=True, slots=True)
 class Wait:
-    """Something is amiss, and time may settle it or allow a change."""
+    """Something is amiss, and time may settle it or allow a change.
+
+    With `is_timed`, it only takes the grace period to pass, or replicas to receive the latest writes.
+    """
 
     reason: str
+    is_timed: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,4 +79,6 @@ class Settled:
     summary: str
 
 
-Decision: TypeAlias = Form | Act | Wait | Blocked | Settled
+Proposal: TypeAlias = Act | Wait | Blocked
+"""What one of the planner's rules makes of one problem."""
+Decision: TypeAlias = Form | Proposal | Settled

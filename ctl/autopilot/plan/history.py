@@ -1,0 +1,131 @@
+"""What the autopilot remembers between observations. Without it, every waiting period starts again."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from typing import Literal, NamedTuple
+
+from ctl.autopilot.plan.decision import Observation
+from ctl.autopilot.plan.health import disagreement, is_down, is_working
+from ctl.autopilot.plan.shape import Shape
+from ctl.plan.change import Attach, Change, Join, Start
+from ctl.plan.placement import Location
+from ctl.snapshot import ClusterSnapshot
+from gossip.slots import SlotSet
+
+RETENTION_S = 3600.0
+"""How long failures and slot moves are remembered."""
+BACKOFF_MAX_S = 60.0
+IMBALANCE = 1.25
+"""The load of the busiest shard, relative to the mean, above which a cluster is imbalanced."""
+
+Condition = Literal[
+    "unhealthy", "down", "unlinked", "linked", "stray-keys", "disputed", "imbalanced", "unformed"
+]
+"""The first five apply to a member, the others to the cluster."""
+
+
+class Failures(NamedTuple):
+    """How often an action has failed in a row, and when it last did."""
+
+    times: int
+    last_s: float
+
+    @property
+    def retry_s(self) -> float:
+        return self.last_s + min(2.0 ** min(self.times - 1, 10), BACKOFF_MAX_S)
+
+
+@dataclass(frozen=True, slots=True)
+class History:
+    """`since_s` has the start of each present condition, by condition and node id.
+
+    `caught_up` are the replicas that have all that their primary had at the previous observation.
+    `failures` are by `subject_of` a change. `moves` are the slots that were moved for their load, with the
+    time. `zones` are all zones that have had data nodes.
+    """
+
+    shape: Shape = field(default_factory=Shape)
+    since_s: Mapping[tuple[Condition, str], float] = field(default_factory=dict)
+    offsets: Mapping[str, int] = field(default_factory=dict)
+    caught_up: frozenset[str] = frozenset()
+    failures: Mapping[str, Failures] = field(default_factory=dict)
+    moves: tuple[tuple[float, SlotSet], ...] = ()
+    zones: frozenset[str] = frozenset()
+    was_formed: bool = False
+
+    def observed(self, observation: Observation) -> History:
+        """The history with this observation added. `reconcile` expects that."""
+        now_s = observation.now_s
+        since_s = {key: self.since_s.get(key, now_s) for key in _conditions(observation)}
+        if observation.inspection is None:
+            return replace(self, since_s=since_s)
+        snapshot = observation.inspection.snapshot
+        offsets = {member.node_id: member.replication_offset or 0 for member in snapshot.primaries}
+        due = {node: min(offset, self.offsets.get(node) or offset) for node, offset in offsets.items()}
+        caught_up = frozenset(
+            replica.node_id
+            for primary, offset in due.items()
+            for replica in snapshot.replicas_of(primary)
+            if is_working(replica) and (replica.replication_offset or 0) >= offset
+        )
+        return History(
+            shape=self.shape.updated(snapshot),
+            since_s=since_s,
+            offsets=offsets,
+            caught_up=caught_up,
+            failures={key: each for key, each in self.failures.items() if now_s - each.last_s < RETENTION_S},
+            moves=tuple(each for each in self.moves if now_s - each[0] < RETENTION_S),
+            zones=self.zones
+            | {Location.of(m).zone for m in snapshot.members if m not in snapshot.witnesses} - {""},
+            was_formed=self.was_formed or not snapshot.uncovered,
+        )
+
+    def acted(self, change: Change, now_s: float, *, failed: bool = False) -> History:
+        """The history after a change that ended at `now_s`."""
+        subject, failures, since_s = subject_of(change), dict(self.failures), dict(self.since_s)
+        before = failures.pop(subject, Failures(0, now_s))
+        if failed:
+            failures[subject] = Failures(before.times + 1, now_s)
+        moves = self.moves
+        if change.moves and since_s.pop(("imbalanced", ""), None) is not None and not failed:
+            moves += tuple((now_s, move.slots) for move in change.moves)
+        return replace(self, since_s=since_s, failures=failures, moves=moves)
+
+
+def subject_of(change: Change) -> str:
+    """What a failure of the change is attributed to: the address of the node that it adds, or its title."""
+    added = (str(step.address) for step in change.steps if isinstance(step, Start | Join | Attach))
+    return next(added, change.title)
+
+
+def shard_loads(snapshot: ClusterSnapshot, loads: Mapping[int, float]) -> dict[str, float]:
+    """The load of each shard, by the id of its primary."""
+    return {m.node_id: sum(loads.get(slot, 0.0) for slot in m.line.slots) for m in snapshot.slot_owners}
+
+
+def _conditions(observation: Observation) -> Iterator[tuple[Condition, str]]:
+    if observation.inspection is None:
+        yield "unformed", ""
+        return
+    snapshot = observation.inspection.snapshot
+    # A minority's suspicions prove nothing, so no grace period runs without a majority.
+    has_majority = snapshot.is_majority(member.node_id for member in snapshot.members if member.healthy)
+    for member in snapshot.members:
+        primary = snapshot.member(member.line.primary_id or "")
+        if not member.healthy:
+            yield "unhealthy", member.node_id
+            if has_majority and is_down(snapshot, member):
+                yield "down", member.node_id
+        elif member.link_state == "down" and not (primary and primary.line.slots and not primary.healthy):
+            yield "unlinked", member.node_id
+        elif member.link_state == "up":
+            yield "linked", member.node_id
+        elif member.is_primary and not member.line.slots and member.view and member.view.key_count:
+            yield "stray-keys", member.node_id
+    if not has_majority or disagreement(snapshot) or observation.inspection.contested or snapshot.uncovered:
+        yield "disputed", ""
+    loads = shard_loads(snapshot, observation.loads).values() if observation.loads else ()
+    if loads and max(loads) * len(loads) > IMBALANCE * sum(loads):
+        yield "imbalanced", ""
