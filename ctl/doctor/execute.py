@@ -1,7 +1,7 @@
 """Collects the vitals of every node; only this module builds an `Examination`.
 
-The rate of the replication stream comes from two readings of its offset. `ctl.memory.execute` samples the
-keys meanwhile.
+Rates come from two readings of a counter. `ctl.memory.execute` samples the keys afterwards, so that its
+commands do not count as load.
 
 Facts that a node lacks, or denies to this user, are left out, as in `ctl.execute.inspection`.
 Sources: the pages of SLOWLOG GET, COMMANDLOG GET and ACL GETUSER.
@@ -10,18 +10,21 @@ Sources: the pages of SLOWLOG GET, COMMANDLOG GET and ACL GETUSER.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from functools import partial
 
 import trio
 
+from ctl.doctor.plan.balance import busiest, fullest
 from ctl.doctor.plan.facts import NO_VITALS, Examination, LargeCommand, NodeVitals, SlowCommand
+from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.inspection import inspect
+from ctl.execute.slots.loads import Measure, loads_of
 from ctl.inspection import Inspection, NodeFacts, parse_time_ms
 from ctl.memory.execute import sample_keys
-from ctl.memory.plan import MemoryScan
-from ctl.snapshot import Address, NodeView, parse_info
-from node.resp.client import LinkError, Reply
+from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView, parse_info
+from node.resp.client import LinkError, Reply, ReplyError
 
 LOGGED_ENTRIES = 128
 RATE_WINDOW_S = 1.0
@@ -43,15 +46,33 @@ async def examination_of(fleet: Fleet, inspected: Inspection, *, sample: int | N
         except LinkError:
             vitals[node_id] = NO_VITALS
 
-    scan = MemoryScan()
-    sampling = partial(sample_keys, fleet, inspected.snapshot, scan, sample)
-    await concurrently([*(partial(one, view) for view in inspected.snapshot.views), sampling])
-    return Examination(inspected, vitals, scan)
+    snapshot = inspected.snapshot
+    await concurrently([partial(one, view) for view in snapshot.views])
+    found = Examination(inspected, vitals)
+    if (busy := busiest(found)) and (before := await _slot_loads(fleet, snapshot, busy.primary, "ops")):
+        await trio.sleep(RATE_WINDOW_S)
+        after = await _slot_loads(fleet, snapshot, busy.primary, "ops")
+        grown = {slot: max(0, load - before.get(slot, load)) for slot, load in after.items()}
+        found = replace(found, busy_slots=grown)
+    if full := fullest(found):
+        found = replace(found, full_slots=await _slot_loads(fleet, snapshot, full.primary, "memory"))
+    await sample_keys(fleet, snapshot, found.scan, sample)
+    return found
+
+
+async def _slot_loads(
+    fleet: Fleet, snapshot: ClusterSnapshot, primary: Member, measure: Measure
+) -> dict[int, float]:
+    """The primary's load by slot; empty if it does not report it."""
+    try:
+        return await loads_of(fleet, snapshot, measure, only=primary)
+    except (CtlError, ReplyError):
+        return {}
 
 
 async def _vitals(fleet: Fleet, view: NodeView, facts: NodeFacts) -> NodeVitals:
     begun_s = trio.current_time()
-    now, slow, requests, replies, user, threads, replication = await fleet.pipeline(
+    now, slow, requests, replies, user, threads, replication, stats = await fleet.pipeline(
         view.address,
         [
             ("TIME",),
@@ -61,29 +82,43 @@ async def _vitals(fleet: Fleet, view: NodeView, facts: NodeFacts) -> NodeVitals:
             ("ACL", "GETUSER", "default"),
             ("INFO", "threads"),
             ("INFO", "replication"),
+            ("INFO", "stats"),
         ],
     )
     now_ms = parse_time_ms(now)
     large = (*large_commands(requests, now_ms), *large_commands(replies, now_ms, are_replies=True))
-    rate: float | None = None
+    rate = commands = None
     if view.myself.is_primary:
         await trio.sleep_until(begun_s + RATE_WINDOW_S)
-        later = await fleet.call(view.address, "INFO", "replication")
-        rate = written_bytes_per_s(replication, later, trio.current_time() - begun_s)
+        later = await fleet.pipeline(view.address, [("INFO", "replication"), ("INFO", "stats")])
+        elapsed_s = trio.current_time() - begun_s
+        rate = written_bytes_per_s(replication, later[0], elapsed_s)
+        commands = commands_per_s(stats, later[1], elapsed_s)
     of_threads = parse_info(threads.decode(errors="replace")) if isinstance(threads, bytes) else {}
-    return NodeVitals(is_open(user, facts), slow_commands(slow, now_ms), large, rate, of_threads)
+    return NodeVitals(is_open(user, facts), slow_commands(slow, now_ms), large, rate, of_threads, commands)
 
 
 def written_bytes_per_s(before: Reply, after: Reply, elapsed_s: float) -> float | None:
     """Computes the rate of the replication stream from two replies of INFO replication."""
-    offsets = [
-        parse_info(reply.decode(errors="replace")).get("master_repl_offset", "")
+    return _rate("master_repl_offset", before, after, elapsed_s)
+
+
+def commands_per_s(before: Reply, after: Reply, elapsed_s: float) -> float | None:
+    """Computes the rate of commands from two replies of INFO stats, without those passed to other nodes."""
+    total = _rate("total_commands_processed", before, after, elapsed_s)
+    forwarded = _rate("proxy_forwarded_requests", before, after, elapsed_s) or 0
+    return None if total is None else max(0, total - forwarded)
+
+
+def _rate(counter: str, before: Reply, after: Reply, elapsed_s: float) -> float | None:
+    values = [
+        parse_info(reply.decode(errors="replace")).get(counter, "")
         for reply in (before, after)
         if isinstance(reply, bytes)
     ]
-    if len(offsets) < 2 or not all(offset.isdecimal() for offset in offsets):
+    if len(values) < 2 or not all(value.isdecimal() for value in values):
         return None
-    return max(0, int(offsets[1]) - int(offsets[0])) / elapsed_s
+    return max(0, int(values[1]) - int(values[0])) / elapsed_s
 
 
 def is_open(user: Reply, facts: NodeFacts) -> bool | None:

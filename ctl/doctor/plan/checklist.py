@@ -15,7 +15,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import TypeAlias
 
-from ctl.doctor.plan import load
+from ctl.doctor.plan import balance, load
 from ctl.doctor.plan.facts import Examination, everywhere, ids, info, number
 from ctl.plan.durable import CONFIRMED
 from ctl.plan.findings import backups, logins, nodes, replication, streams
@@ -313,6 +313,8 @@ CHECKLIST: tuple[ChecklistItem, ...] = (
     durability,
     memory_limit,
     *load.CHECKLIST,
+    balance.uneven_load,
+    balance.uneven_memory,
     output_limits,
     without_effect,
     versions,

@@ -42,6 +42,7 @@ class NodeVitals:
     `open_default_user`: whether a client that gives no password may run commands.
     `written_bytes_per_s`: how fast the replication stream grew while the node was examined.
     `threads`: the fields of INFO threads.
+    `commands_per_s`: how many commands a primary ran while it was examined.
     """
 
     open_default_user: bool | None = None
@@ -49,6 +50,7 @@ class NodeVitals:
     large: tuple[LargeCommand, ...] = ()
     written_bytes_per_s: float | None = None
     threads: Mapping[str, str] = field(default_factory=dict)
+    commands_per_s: float | None = None
 
 
 NO_VITALS = NodeVitals()
@@ -61,6 +63,10 @@ class Examination:
     inspection: Inspection
     vitals: Mapping[str, NodeVitals] = field(default_factory=dict)
     scan: MemoryScan = field(default_factory=MemoryScan)
+    busy_slots: Mapping[int, float] = field(default_factory=dict)
+    """The current load by slot of a primary that is much busier than the others, if it counts that."""
+    full_slots: Mapping[int, float] = field(default_factory=dict)
+    """The bytes by slot of a primary that is much fuller than the others."""
 
     @property
     def snapshot(self) -> ClusterSnapshot:

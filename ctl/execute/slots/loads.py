@@ -7,7 +7,7 @@ from typing import Literal
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.fleet import Fleet
 from ctl.execute.slots.estimate import Loads, count_keys, mean_key_bytes, slot_stats
-from ctl.snapshot import Address, ClusterSnapshot
+from ctl.snapshot import Address, ClusterSnapshot, Member
 from gossip.slots import SlotSet
 from node.resp.client import LinkError
 
@@ -20,14 +20,17 @@ METRICS: dict[Measure, tuple[str, ...]] = {
 }
 
 
-async def loads_of(fleet: Fleet, snapshot: ClusterSnapshot, measure: Measure) -> dict[int, float]:
+async def loads_of(
+    fleet: Fleet, snapshot: ClusterSnapshot, measure: Measure, *, only: Member | None = None
+) -> dict[int, float]:
     """The load by slot. Raises UnreachableError, or CtlError if a load is neither reported nor countable.
 
     If a node does not report memory, a slot's memory is its key count times the mean size of sampled keys.
+    With `only`, just that primary is asked.
     """
     loads: dict[int, float] = {}
     reporters: dict[str, str] = {}
-    for member in snapshot.primaries:
+    for member in [only] if only else snapshot.primaries:
         if member.view is None or not member.line.slots:
             continue
         try:

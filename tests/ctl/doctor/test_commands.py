@@ -59,3 +59,14 @@ def test_doctor_output_has_the_format_of_check(made: Any) -> None:
 
 def test_a_sample_is_not_negative(made: Any) -> None:
     assert "--sample" in made("doctor", "--sample", "-1", status=2)
+
+
+@pytest.mark.extended
+def test_a_slot_with_all_the_data_is_named(made: Any, owner: Redis) -> None:
+    keys = [f"{{bar}}large{number}" for number in range(70)]
+    owner.flushall()
+    for key in keys:
+        owner.setrange(key, MIB, "x")
+    findings = made.json("doctor", "--sample", "0", status=1)["findings"]
+    owner.delete(*keys)
+    assert "slot 5061 has 100%" in {each["code"]: each["text"] for each in findings}["big-slot"]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from ctl.doctor.execute import is_open, large_commands, slow_commands, written_bytes_per_s
+from ctl.doctor.execute import commands_per_s, is_open, large_commands, slow_commands, written_bytes_per_s
 from ctl.doctor.plan.facts import LargeCommand, SlowCommand
 from ctl.inspection import NodeFacts
 from node.resp.client import Reply, ReplyError
@@ -45,3 +45,9 @@ def test_the_write_rate_is_the_growth_of_the_offset() -> None:
     assert written_bytes_per_s(after, before, 2.0) == 0
     assert written_bytes_per_s(before, UNKNOWN, 2.0) is None
     assert written_bytes_per_s(before, b"role:master\r\n", 2.0) is None
+
+
+def test_forwarded_requests_are_not_the_load_of_the_node_that_forwards_them() -> None:
+    stats = b"total_commands_processed:%d\r\nproxy_forwarded_requests:%d\r\n"
+    assert commands_per_s(stats % (10, 5), stats % (110, 85), 2.0) == 10
+    assert commands_per_s(None, None, 2.0) is None
