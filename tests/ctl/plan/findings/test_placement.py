@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from itertools import permutations
 from typing import Any
 
 from ctl.inspection import Inspection, NodeFacts
+from ctl.plan.create import plan_layout
 from ctl.plan.findings import placement
 
 
@@ -46,3 +48,25 @@ def test_a_zone_with_the_majority_is_reported_with_a_remedy(clusters: Any) -> No
 def test_all_in_one_zone_is_an_info(clusters: Any) -> None:
     [found] = placement.shared_zones(in_zones(clusters, **dict.fromkeys("abcxyz", "z1")))
     assert (found.severity, found.code) == ("info", "one-zone")
+
+
+def test_a_failover_that_only_shifts_the_majority_is_not_advised(clusters: Any) -> None:
+    [found] = placement.shared_zones(in_zones(clusters, a="z1", b="z1", c="z2", x="z2", y="z2", z="z1"))
+    assert found.action.startswith("Spread the primaries")
+
+
+def test_two_failovers_are_advised_where_one_would_not_help(clusters: Any) -> None:
+    [found] = placement.shared_zones(in_zones(clusters, a="z1", b="z1", c="z2", x="z2", y="z2", z="z3"))
+    assert found.action == "ctl cluster failover 10.0.0.6:7005, then ctl cluster failover 10.0.0.4:7003"
+
+
+def test_what_create_makes_of_three_equal_zones_has_no_finding(clusters: Any) -> None:
+    specs = clusters.three_shards()
+    for zones in sorted(set(permutations("aabbcc"))):
+        for spec, zone in zip(specs, zones, strict=True):
+            spec.info["availability_zone"] = zone
+        layout = plan_layout(clusters.build(*specs).views, 1)
+        made = {
+            name: node.info["availability_zone"] for name, node in zip("abcxyz", layout.nodes, strict=True)
+        }
+        assert (layout.notes, list(placement.shared_zones(in_zones(clusters, **made)))) == ((), []), zones
