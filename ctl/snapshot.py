@@ -17,6 +17,7 @@ from dataclasses import dataclass, field
 from functools import cached_property, lru_cache
 from typing import NamedTuple
 
+from ctl.node_names import Identity, matching
 from gossip.node_lines import NodeFields, parse_slots, split_reply
 from gossip.slots import SLOT_COUNT, SlotSet, slot_in
 
@@ -45,14 +46,6 @@ class Address(NamedTuple):
 
     def __str__(self) -> str:
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
-
-    def is_called(self, text: str) -> bool:
-        """Whether `text` is this address or just its port. `localhost` matches a loopback address."""
-        name, _, port = text.rpartition(":")
-        here = self.host == "::1" or self.host.startswith("127.")
-        return text in (str(self), str(self.port)) or (
-            here and name.lower() == "localhost" and port == str(self.port)
-        )
 
 
 @dataclass(slots=True)  # frozen instances are slow to create, and N nodes report N * N lines
@@ -238,15 +231,14 @@ class Member:
         return self.address.host if self.address else ""
 
     @property
-    def hostnames(self) -> tuple[str, ...]:
-        """The announced host name, without and with the port; empty if it announces none."""
-        name = self.line.hostname
-        return (name, f"{name}:{self.address.port}") if name and self.address else ()
+    def identity(self) -> Identity:
+        addresses = sorted(self.addresses, key=lambda each: each != self.address)
+        return Identity(addresses, self.node_id, self.line.hostname, self.reachable)
 
     @property
     def addresses(self) -> frozenset[Address]:
         """The member's addresses: the one other nodes know, and the one it answered on."""
-        return frozenset(filter(None, (self.address, self.view.address if self.view else None)))
+        return frozenset(filter(None, (self.address, self.line.address)))
 
     @property
     def is_primary(self) -> bool:
@@ -424,15 +416,7 @@ class ClusterSnapshot:
 
     def find(self, text: str) -> list[Member]:
         """Members that match `text`: an address, a port, a host name, a node id or an id prefix."""
-        exact = [m for m in self.members if text in (str(m.address), m.node_id, *m.hostnames)]
-        if exact:
-            return exact
-        return [
-            m
-            for m in self.members
-            if any(address.is_called(text) for address in m.addresses)
-            or (len(text) >= 4 and m.node_id.startswith(text))
-        ]
+        return matching(text, self.members, lambda member: member.identity)
 
     @cached_property
     def covered(self) -> SlotSet:

@@ -7,6 +7,7 @@ click's context, where `login_in_urls` finds it.
 from __future__ import annotations
 
 import re
+import socket
 from collections.abc import Iterable
 from string import ascii_lowercase
 from typing import NamedTuple, TypeAlias
@@ -14,6 +15,7 @@ from typing import NamedTuple, TypeAlias
 import click
 
 from ctl.errors import UsageError
+from ctl.node_names import ResolvedNames, host_to_resolve
 from ctl.snapshot import Address
 from ctl.urls import Url, resembles_url
 
@@ -22,6 +24,9 @@ SEED_URLS = "ctl.seed-urls"
 """URLs that select a cluster. They count only if they are used: an argument may override SHOAL_ADDR."""
 NODE_URLS = "ctl.node-urls"
 """URLs of the nodes that a verb acts on."""
+
+_BAR = re.compile(r"\|(?!(?:(?!://).)*@)")
+"""A `|` that is not part of a URL's login."""
 
 Addresses: TypeAlias = tuple[Address, ...]
 
@@ -44,11 +49,26 @@ def addresses(text: str | Addresses) -> Addresses:
     return tuple(_parse(each, SEED_URLS) for each in _split(text)) if isinstance(text, str) else text
 
 
-def node_name(text: str) -> str:
-    """A NODE, or several with commas between them. Anything but a URL is left for the plan to look up."""
-    if not resembles_url(text):
-        return text
-    return ",".join(str(address(each)) if resembles_url(each) else each for each in _split(text))
+def node_name(text: str, *, keywords: tuple[str, ...] = ()) -> str:
+    """A NODE, or several with `,` or `|` between them, resolved for `ctl.node_names` to look up.
+
+    `keywords` may stand before a colon without being host names.
+    """
+    if resembles_url(text):
+        text = "|".join(
+            ",".join(str(address(each)) if resembles_url(each) else each for each in _split(side))
+            for side in _BAR.split(text)
+        )
+    names = [name.strip() for name in re.split("[,|]", text)]
+    hosts = {host_to_resolve(name) for name in names if name.partition(":")[0] not in keywords} - {""}
+    return ResolvedNames.of(text, {host: _ips_of(host) for host in hosts})
+
+
+def _ips_of(host: str) -> set[str]:
+    try:
+        return {str(entry[4][0]) for entry in socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)}
+    except (OSError, UnicodeError):  # a dead node's record may be gone
+        return set()
 
 
 def zone_name(text: str) -> str:

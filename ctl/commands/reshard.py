@@ -11,6 +11,7 @@ from ctl.commands.change import ChangeOptions, build, change_options, make_chang
 from ctl.commands.common import Verb, maxmemory_option
 from ctl.errors import UsageError
 from ctl.execute.fleet import Fleet
+from ctl.node_names import split_names
 from ctl.plan.change import Change
 from ctl.plan.moves import parse_slots
 from ctl.plan.reshard import plan_reshard
@@ -37,7 +38,7 @@ def command(sources: str | None, target: str, count: int | None, named: str | No
         raise UsageError("give either --slots or --slot", "A number of slots, or the slots themselves.")
     if count is not None and sources is None:
         raise UsageError("--slots needs --from", "Name the source nodes, or: --from all")
-    names = [name.strip() for name in (sources or "").split(",") if name.strip()]
+    names = [name for name in split_names(sources or "") if name]
     slots = parse_slots(named) if named is not None else None
 
     async def plan(fleet: Fleet, snapshot: ClusterSnapshot) -> Change:

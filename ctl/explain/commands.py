@@ -20,7 +20,8 @@ from ctl.explain.render import document, print_explanation
 from ctl.inspection import Inspection
 from ctl.render import json_output
 from ctl.render.console import say, stdout
-from ctl.urls import SCHEMES
+from ctl.snapshot import ClusterSnapshot
+from ctl.urls import SCHEMES, resembles_url
 from gossip.slots import SLOT_COUNT
 
 
@@ -60,7 +61,9 @@ def command(
     async def ask(where: ClusterTarget) -> Explanation:
         async with where.fleet() as fleet:
             snapshot = await gather(fleet, where.seeds)
-            subject = choose(snapshot, what, key=key, slot=slot, node=node, db=db)
+            subject = choose(
+                snapshot, what and _resolved(snapshot, what), key=key, slot=slot, node=node, db=db
+            )
             inspection = await inspection_of(fleet, snapshot, count_keys=False, links=True)
             return await _explain(fleet, inspection, subject, db)
 
@@ -69,6 +72,12 @@ def command(
         say(json_output.text(document(explanation)))
     else:
         print_explanation(stdout(), explanation)
+
+
+def _resolved(snapshot: ClusterSnapshot, text: str) -> str:
+    """Resolves `text` only if it ends in a node's port, because keys such as user:42 look like addresses."""
+    ports = {str(member.address.port) for member in snapshot.members if member.address}
+    return node_name(text) if text.partition(":")[2] in ports and not resembles_url(text) else text
 
 
 async def _explain(fleet: Fleet, inspection: Inspection, subject: Subject, db: int) -> Explanation:

@@ -8,6 +8,7 @@ from typing import Any
 
 import click
 
+from ctl.commands.addresses import node_name
 from ctl.commands.common import (
     ClusterTarget,
     Decorated,
@@ -41,6 +42,10 @@ OF_A_CLUSTER = {
 }
 
 
+def targets(text: str) -> str:
+    return node_name(text, keywords=("host", "zone", "primaries"))
+
+
 def fault_options(function: Decorated) -> Decorated:
     for name, text in reversed(
         (
@@ -50,7 +55,7 @@ def fault_options(function: Decorated) -> Decorated:
             ("--cut-off", "Cut these nodes off from the others."),
         )
     ):
-        function = click.option(name, multiple=True, metavar="TARGET,…", help=text)(function)
+        function = click.option(name, type=targets, multiple=True, metavar="TARGET,…", help=text)(function)
     return function
 
 

@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from typing import Literal
 
 from ctl.errors import UsageError
+from ctl.node_names import split_names
 from ctl.plan.durable import is_durable
 from ctl.plan.failover import find_one
 from ctl.plan.findings.finding import names
@@ -172,7 +173,7 @@ def _partition(snapshot: ClusterSnapshot, texts: Sequence[str], lasts_s: float) 
 
     A side is written `A,B`; `|` separates sides within one text. Unnamed nodes form one more side.
     """
-    specs = [part for text in texts for part in text.split("|")]
+    specs = [part for text in texts for part in split_names(text, "|")]
     sides = [_side(snapshot, spec) for spec in specs]
     if not sides:
         sides = [(_one_primary(snapshot, []),)]
@@ -207,7 +208,7 @@ def _partition(snapshot: ClusterSnapshot, texts: Sequence[str], lasts_s: float) 
 
 
 def _side(snapshot: ClusterSnapshot, text: str) -> tuple[Member, ...]:
-    found = tuple(find_one(snapshot, name.strip()) for name in text.split(",") if name.strip())
+    found = tuple(find_one(snapshot, name) for name in split_names(text) if name)
     if not found:
         raise UsageError(f"{text!r} names no node", "A side is NODE,NODE,…")
     return found

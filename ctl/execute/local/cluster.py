@@ -43,6 +43,7 @@ from ctl.execute.local.node_files import remove_tree
 from ctl.execute.local.prefork import OWN_SERVER, begun
 from ctl.execute.local.processes import Process, is_running, spawn, spawn_forks, terminate
 from ctl.execute.tls import TlsOptions
+from ctl.node_names import Identity, matching
 from ctl.plan.log_lines import parse_line
 from ctl.snapshot import FEW_NODES, Address
 from ctl.text import listed
@@ -56,7 +57,6 @@ FORMAT = 1
 READY_EVERY_S = 0.02
 READY_POLLS_PER_S = 300
 STOP_TIMEOUT_S = 15.0
-ID_LENGTH_MIN = 4
 _SEE_LOG = "Fatal error loading the DB"
 
 fork_own: Callable[[Sequence[str], Path], Process] | None = None
@@ -182,25 +182,32 @@ class LocalCluster:
         """The nodes with these ports, addresses, ids or id prefixes; all if `names` is empty. Raises
         UsageError for an unknown name.
         """
-        return [self._one(name) for name in names] if names else list(self.nodes)
+        if not names:
+            return list(self.nodes)
+        identities = {node: self._identity(node) for node in self.nodes}
+        return [self._one(name, matching(name, self.nodes, identities.__getitem__)) for name in names]
 
-    def _one(self, name: str) -> LocalNode:
-        for node in self.nodes:
-            if self.address(node).is_called(name):
-                return node
-        by_id = [node for node in self.nodes if self.node_id(node).startswith(name)]
-        if len(name) < ID_LENGTH_MIN or len(by_id) != 1:
+    def _one(self, name: str, found: Sequence[LocalNode]) -> LocalNode:
+        if len(found) > 1:
+            ports = listed(str(node.port) for node in found)
+            raise UsageError(f"{name} is ambiguous: it matches {ports}", "Give the node's port.")
+        if not found:
             ports = listed((str(node.port) for node in self.nodes), limit=FEW_NODES)
             raise UsageError(f"no node {name} in {self.directory}", f"Its nodes are {ports}.")
-        return by_id[0]
+        return found[0]
 
     def node_id(self, node: LocalNode) -> str:
         """The node's id, read from its nodes.conf since it may be stopped; empty if there is none."""
+        return self._identity(node).node_id
+
+    def _identity(self, node: LocalNode) -> Identity:
         try:
             lines = (self.node_directory(node) / "nodes.conf").read_text(errors="replace").splitlines()
         except OSError:
-            return ""
-        return next((line.partition(" ")[0] for line in lines if "myself" in line), "")
+            lines = []
+        node_id, _, rest = next((line for line in lines if "myself" in line), "").partition(" ")
+        hostname = rest.partition(" ")[0].partition(",")[2].partition(",")[0]  # ip:port@bus,hostname,…
+        return Identity([self.address(node)], node_id, hostname)
 
 
 def is_own(server: Sequence[str]) -> bool:

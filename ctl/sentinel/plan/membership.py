@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from ctl.node_names import Identity, matching
 from ctl.plan.steps import ArgumentError, PlanError
 from ctl.sentinel.snapshot import SentinelSnapshot
 from ctl.snapshot import Address, parse_info
@@ -56,7 +57,7 @@ def _find(snapshot: SentinelSnapshot, name: str) -> Removal:
         *(Removal(view.address, True, answers=True) for view in snapshot.sentinels),
         *(Removal(address, True, answers=False) for address in snapshot.silent),
     ]
-    found = [each for each in known if each.address.is_called(name)]
+    found = matching(name, known, lambda each: Identity([each.address]))
     if not found:
         listed = ", ".join(str(each.address) for each in known)
         raise ArgumentError(f"no server or sentinel {name}", f"There are {listed}.")

@@ -13,6 +13,7 @@ from random import Random
 from typing import Literal
 
 from ctl.inspection import Inspection
+from ctl.node_names import split_names
 from ctl.plan.failover import find_one
 from ctl.plan.findings.finding import names
 from ctl.plan.steps import ArgumentError, PlanError
@@ -110,13 +111,13 @@ def plan_scenario(inspection: Inspection, question: SimulationOptions) -> Scenar
     faults: list[SimulatedFault] = []
     hit: set[Member] = set()
     asked = question.faults or (_usual_fault(inspection),)
-    parts = [part.strip() for _, text in asked for part in text.split(",")]
+    parts = [part for _, text in asked for part in split_names(text)]
     named = [_target(inspection, part, set(), rng) for part in parts if not part.startswith("primaries:")]
     taken = {member for _, some in named for member in some}
     for kind, text in asked:
         targets = []
-        for part in text.split(","):
-            targets.append(_target(inspection, part.strip(), taken, rng))
+        for part in split_names(text):
+            targets.append(_target(inspection, part, taken, rng))
             taken.update(targets[-1][1])
         members = tuple(dict.fromkeys(m for _, some in targets for m in some if m not in absent))
         if not members:
