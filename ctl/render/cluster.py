@@ -12,9 +12,10 @@ from rich.text import Text
 
 from ctl.plan.check import Condition, condition, condition_by, lasting
 from ctl.plan.findings.finding import Finding
+from ctl.plan.placement import Location
 from ctl.plan.proxy import proxy_urls
 from ctl.render.formatting import health, memory, plural, primary_of, role_of, state_of, urgency
-from ctl.snapshot import ClusterSnapshot, Member
+from ctl.snapshot import ClusterSnapshot, Member, NodeView
 from ctl.text import listed, one_line, shortened, span
 from gossip.slots import SLOT_COUNT, SlotSet
 
@@ -126,10 +127,23 @@ def _totals(snapshot: ClusterSnapshot) -> str:
 
 
 def _print_members(console: Console, snapshot: ClusterSnapshot, members: Sequence[Member]) -> None:
-    columns = ("Node", "Role", "Slots", "Replica of", "State", "Keys", "Memory")
+    columns: tuple[str, ...] = ("Node", "Role", "Slots", "Replica of", "State", "Keys", "Memory")
     rows = [_status_row(snapshot, member) for member in members]
+    columns = _with_zones(columns, rows, members)
     # "Replica of" can be dropped, since replicas are listed below their primary.
     print_fitting(console, columns, rows, droppable=("Memory", "Keys", "Replica of"))
+
+
+def _with_zones(
+    columns: tuple[str, ...], rows: Sequence[list[Text]], nodes: Sequence[Member | NodeView]
+) -> tuple[str, ...]:
+    """Appends each node's zone to its row if any has one, and returns the columns."""
+    zones = [Location.of(node).zone for node in nodes]
+    if not any(zones):
+        return columns
+    for row, zone in zip(rows, zones, strict=True):
+        row.append(Text(one_line(zone)))
+    return (*columns, "Zone")
 
 
 def _status_row(snapshot: ClusterSnapshot, member: Member) -> list[Text]:
@@ -176,7 +190,8 @@ def print_layout(console: Console, layout: Layout) -> None:
             [Text(primary), Text("primary", style="bold"), _slots(SlotSet.from_ranges([shard.slots])), Text()]
         )
         rows += [[Text(str(each.address)), Text("replica"), Text(), Text(primary)] for each in shard.replicas]
-    print_fitting(console, ("Node", "Role", "Slots", "Replica of"), rows)
+    nodes = [node for shard in layout.shards for node in shard.nodes]
+    print_fitting(console, _with_zones(("Node", "Role", "Slots", "Replica of"), rows, nodes), rows)
     if layout.voters:
         voters = (f"{node.address}{' (witness)' * (node in layout.witnesses)}" for node in layout.voters)
         console.print(Text(f"Voters: {', '.join(voters)}"))

@@ -102,6 +102,7 @@ def test_verbs_take_a_dns_name_in_a_cluster_with_zones(ctl: Any, free_run: Any) 
     ctl("create", "--nodes", "3", "--replicas", "0", "--zones", "3", "--base-port", str(free_run(3)))
     port = ctl.cluster.nodes[1].port
     name, other = f"db.test:{port}", f"db.test:{ctl.cluster.nodes[0].port}"
+    assert "Zone" in ctl("status", status=None)
     assert "availability_zone:b" in ctl("call", "--node", name, "INFO", "server")
     assert ctl.json("explain", name).keys() == ctl.json("explain", str(port)).keys()
     assert "in zone a" in ctl("add-node", "--replica-of", name, "--dry-run")
