@@ -166,10 +166,14 @@ def best_replica(shards: Sequence[Shard], candidates: Sequence[Location]) -> tup
 
 
 def best_exchange(shards: Sequence[Shard]) -> tuple[Position, Position] | None:
-    """Two replicas that lower the cost by trading shards: the best pair for the worst shard that has one."""
+    """Two replicas that lower the cost by trading shards: the best pair for the worst shard that has one.
+
+    An exchange takes two full syncs, which `replicas_beside_primary` alone does not justify.
+    """
     levels = _varied([node for shard in shards for node in shard])
     for shard in sorted(range(len(shards)), key=lambda at: _shards_score(shards[at]), reverse=True):
-        if best := min(_exchanges(shards, shard, levels, may_move=False), default=None):
+        best = min(_exchanges(shards, shard, levels, may_move=False), default=None)
+        if best and any(best[0][:4]):
             return best[1:]
     return None
 

@@ -103,7 +103,12 @@ def test_each_exchange_lowers_the_cost_until_none_would() -> None:
             before, shards = cost(shards), exchanged(shards, *pair)
             assert cost(shards) < before, seed
         replicas = [Position(at, node) for at in range(3) for node in range(1, len(shards[at]))]
-        assert all(cost(exchanged(shards, *pair)) >= cost(shards) for pair in combinations(replicas, 2)), seed
+        for other in (exchanged(shards, *pair) for pair in combinations(replicas, 2)):
+            assert astuple(cost(other))[:2] >= astuple(cost(shards))[:2], seed
+
+
+def test_no_replicas_are_exchanged_only_to_leave_their_primary_alone() -> None:
+    assert best_exchange(layout("aab bba")) is None
 
 
 def test_failovers_reach_the_most_even_spread() -> None:
