@@ -30,6 +30,7 @@ CLUSTER_VERBS = {
     "check": "List every problem; exit 1 when there is one.",
     "doctor": "Compare a running cluster with the production checklist.",
     "fix": "Repair what check finds; exit 1 if something is left.",
+    "autopilot": "Keep a cluster in its declared shape, unattended.",
     "watch": "Watch nodes, slots, load and events, live.",
     "hot-keys": "Track which keys cost most.",
     "memory": "Show where the memory goes.",
@@ -94,6 +95,7 @@ _PREFIXES = {
 }
 """A verb's module is its group's prefix and its name, unless `_MODULES` lists it."""
 _MODULES = {
+    "cluster autopilot": "ctl.autopilot.commands",
     "cluster backup": "ctl.backup.commands.backup",
     "cluster dashboard": "ctl.dashboard.commands.dashboard",
     "cluster doctor": "ctl.doctor.commands",

@@ -51,6 +51,7 @@ def destroy(cluster: LocalCluster, timeout: float, *, yes: bool, as_json: bool) 
         yes=yes,
         as_json=as_json,
     )
+    cluster = local.mark_stopped(cluster)
     if left := run(lambda: local.stop(cluster.nodes, timeout_s=timeout, kill=True)):
         raise CtlError(f"cannot stop process {', '.join(map(str, left))}", "Nothing was removed.")
     run(lambda: local.sweep(cluster))

@@ -40,6 +40,7 @@ def command(nodes: tuple[str, ...], directory: Path, timeout: float, as_json: bo
 
 def stop_nodes(cluster: LocalCluster, names: tuple[str, ...], timeout: float, *, as_json: bool) -> None:
     """Stops the named nodes, or all. Raises CtlError if a node does not exit."""
+    cluster = local.mark_stopped(cluster, names)
     running = [node for node in cluster.select(names) if node.running]
     notes, left = run(lambda: _keep_and_stop(cluster, running, timeout))
     for note in notes if not as_json else ():

@@ -157,7 +157,7 @@ async def _set_paused(
         notes.append(f"The pause is lost if the autopilot and all nodes restart: {problem}.")
     if paused:
         acting = [each for each in await _reports(fleet, stored.results) if each.state == "acting"]
-        notes += [f"The autopilot first finishes its current change: {each.reason}." for each in acting]
+        notes += [f"The autopilot is stopping its current change: {each.reason}." for each in acting]
     return notes
 
 

@@ -25,7 +25,7 @@ from ctl.execute import steps
 from ctl.execute.context import ChangeContext, addresses
 from ctl.execute.deployment import Deployment
 from ctl.execute.fleet import Credentials, Fleet, as_ctl_errors
-from ctl.execute.journal import Journal, UnfinishedChange, journals_of, unfinished
+from ctl.execute.journal import AUTOPILOT, Journal, UnfinishedChange, journals_of, unfinished
 from ctl.execute.local.cluster import LocalCluster
 from ctl.execute.lock import locked
 from ctl.execute.slots.capacity import find_shortages
@@ -33,7 +33,20 @@ from ctl.execute.slots.move_step import MoveMeter, MoverSelector, NumberedMove
 from ctl.execute.slots.slot_move import agreed
 from ctl.execute.upgrade import revive
 from ctl.plan.capacity import require_no_shortages
-from ctl.plan.change import Attach, Change, Move, Pause, Restart, Step, check_current, is_lasting, undo_of
+from ctl.plan.change import (
+    Attach,
+    Change,
+    CopyUsers,
+    Join,
+    Move,
+    Pause,
+    Restart,
+    Start,
+    Step,
+    check_current,
+    is_lasting,
+    undo_of,
+)
 from ctl.plan.findings.finding import a
 from ctl.plan.open_moves import plan_leftover
 from ctl.plan.progress import OnChangeEvent
@@ -102,24 +115,40 @@ class ChangeResult:
 
 def check_may_begin(change: Change, snapshot: ClusterSnapshot, others: list[UnfinishedChange]) -> None:
     """Raises PlanError if the cluster has changed since `change` was planned, CtlError if one of `others`
-    must be finished first. An unfinished move of slots allows a new replica, which it may be waiting for.
+    must be finished first.
     """
     check_current(change, snapshot)
+    require_finished(change, others, snapshot.program)
+
+
+def require_finished(change: Change, others: list[UnfinishedChange], program: str) -> None:
+    """Raises CtlError if one of `others` must be finished before `change`. An unfinished move of slots allows
+    a new or restarted replica, which it may be waiting for.
+    """
     every_step = range(len(change.steps))
-    adds_replica = change.verb == "add-node" and any(isinstance(step, Attach) for step in change.steps)
     for other in others:
-        if adds_replica and all(isinstance(step, Move) for step in other.change.steps):
+        left = [step for number, step in enumerate(other.change.steps) if number not in other.done]
+        is_moving = all(isinstance(step, Move) for step in other.change.steps) or any(
+            isinstance(step, Move) for step in left
+        )
+        if is_moving and _adds_replica(change):
             continue
         if not other.rests or change.waits_at(every_step):
             raise CtlError(
-                f"{a(other.change.verb)} was not finished: {other.change.title}",
-                _go_on_hint(snapshot.program),
+                f"{a(other.change.verb)} was not finished: {other.change.title}", _go_on_hint(program)
             )
+
+
+def _adds_replica(change: Change) -> bool:
+    kinds = {type(step) for step in change.steps}
+    if change.verb != AUTOPILOT:
+        return change.verb == "add-node" and Attach in kinds
+    return kinds == {Start} or (Attach in kinds and kinds <= {Start, CopyUsers, Join, Attach})
 
 
 async def run_change(where: ChangeTarget, change: Change, on_event: OnChangeEvent) -> ChangeResult:
     """Runs `change`. Raises as `check_may_begin`, and CtlError if the lock is taken or a step fails."""
-    async with _context(where, change, on_event) as context:
+    async with locked_context(where, change, on_event) as context:
         snapshot = await context.look()
         check_may_begin(change, snapshot, unfinished(where.journals, snapshot))
         journal = Journal.create(where.journals[0], change)
@@ -159,7 +188,7 @@ async def _go_on(
     try:
         if where.local is not None:
             await revive(where.local, found.change, found.begun - found.done, where.credentials)
-        async with _context(where, found.change, on_event) as context:
+        async with locked_context(where, found.change, on_event) as context:
             run = ChangeRunner(context, journal, found.change, on_event, found)
             journal.direction(direction)
             return await run.execute(run.forward if direction == "resume" else run.backward)
@@ -168,7 +197,7 @@ async def _go_on(
 
 
 @asynccontextmanager
-async def _context(
+async def locked_context(
     where: ChangeTarget, change: Change, on_event: OnChangeEvent
 ) -> AsyncIterator[ChangeContext]:
     """Takes the cluster's lock and yields a `ChangeContext` for it."""
@@ -229,9 +258,7 @@ class ChangeRunner:
     async def execute(self, direction: Callable[[], Awaitable[None]]) -> ChangeResult:
         """Runs `direction` and returns the result. If it stops, raises a CtlError that says what to do."""
         try:
-            with as_ctl_errors():
-                await direction()
-                await self._verify(backward=direction == self.backward)
+            await self.complete(direction)
         except trio.Cancelled:
             raise StoppedByUserError(f"stopped{self._progress()}", self._hint) from None
         except CtlError as error:
@@ -245,6 +272,17 @@ class ChangeRunner:
             self._journal.close()
         self._journal.finish()
         return await self._result(direction)
+
+    async def complete(self, direction: Callable[[], Awaitable[None]]) -> None:
+        """Runs `direction` and verifies the slot map, but leaves the journal open. Raises CtlError."""
+        with as_ctl_errors():
+            await direction()
+            await self._verify(backward=direction == self.backward)
+
+    @property
+    def step(self) -> Step | None:
+        """The step that was started last."""
+        return self._change.steps[self._last] if self._last >= 0 else None
 
     def _progress(self) -> str:
         """The progress so far, worded as the end of a sentence."""

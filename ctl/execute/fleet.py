@@ -127,6 +127,14 @@ class Fleet:
         for client in [client for where, client in self._clients.items() if node in (where[0], None)]:
             await client.aclose()
 
+    async def retain(self, nodes: set[Address]) -> None:
+        """Closes and forgets the connections to all other nodes."""
+        self._addresses &= nodes
+        for where in [where for where in self._locks if where[0] not in nodes]:
+            del self._locks[where]
+            if client := self._clients.pop(where, None):
+                await client.aclose()
+
     async def call(
         self, address: Address, *args: str | int | bytes, timeout_s: float | None = None, db: int = 0
     ) -> Reply:

@@ -16,6 +16,9 @@ Journals of a local cluster are in its directory, all others under $XDG_STATE_HO
 ~/.local/state/shoal; without a writable home, $TMPDIR/shoal-UID). The node ids in a journal's plan identify
 its cluster. The file is locked (flock) while a ctl works on it, and private, since a plan may hold a
 password.
+
+An autopilot plans again from the cluster's state instead of resuming. So its journal counts only while it is
+locked, and a stale one blocks nobody.
 """
 
 from __future__ import annotations
@@ -40,6 +43,7 @@ if TYPE_CHECKING:
     from ctl.plan.change_file import Json
 
 FORMAT = 1
+AUTOPILOT = "autopilot"
 SUFFIX = ".journal"
 IN_HOME = Path(".local/state/shoal")
 
@@ -126,7 +130,7 @@ class Journal:
                 "Nothing was done. Outside a local cluster, XDG_STATE_HOME names another place.",
             ) from error
         journal = cls(path, descriptor)
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        fcntl.flock(descriptor, fcntl.LOCK_EX)  # another ctl may be testing the lock
         try:
             journal._write({"kind": "plan", "format": FORMAT, "plan": to_json(change)})
             _sync_directory(directory)
@@ -194,14 +198,28 @@ class Journal:
 
 def unfinished(directories: Iterable[Path], snapshot: ClusterSnapshot) -> list[UnfinishedChange]:
     """Journals about this cluster, the oldest first. Raises CtlError for one that cannot be read."""
-    found = [read(path) for directory in directories for path in _paths(directory)]
+    found = [read(path) for directory in directories for path in _paths(directory) if not _is_stale(path)]
     return [each for each in found if each is not None and each.change.roster.knows(snapshot)]
+
+
+def remove_stale(directory: Path) -> None:
+    """Removes the journals that killed autopilots have left."""
+    for path in filter(_is_stale, _paths(directory)):
+        path.unlink(missing_ok=True)
+
+
+def _is_stale(path: Path) -> bool:
+    return f"-{AUTOPILOT}-" in path.name and not _is_locked(path)
 
 
 def at_work(found: UnfinishedChange) -> bool:
     """Whether a ctl on this machine is running this change now."""
+    return found.path is not None and _is_locked(found.path)
+
+
+def _is_locked(path: Path) -> bool:
     try:
-        with open(found.path or os.devnull, "rb") as file:
+        with open(path, "rb") as file:
             fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
     except BlockingIOError:
         return True

@@ -35,7 +35,7 @@ import re
 import secrets
 import socket
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
@@ -54,6 +54,7 @@ from node.resp.stream import TimedOut
 
 KEY = b"{shoal-ctl}:lock"
 LEASE_S = 6.0
+CREATION_LEASE_S = 30.0
 LEASE_NODES = 50
 """With more nodes the lease grows in proportion, because ctl renews nothing while it reads their replies."""
 LOOK_EVERY_S = 0.1
@@ -419,6 +420,38 @@ async def locked(
                 await lock.release()
 
 
+@asynccontextmanager
+async def claimed(credentials: Credentials, nodes: Iterable[Address], verb: str) -> AsyncIterator[None]:
+    """Holds a claim on each of `nodes`, which are not a cluster yet and so cannot store the key.
+
+    Raises LockedError if another ctl has a claim on one of them; LinkError, ReplyError.
+    """
+    owner = LockOwner.me(verb)
+    async with Fleet(credentials) as fleet, trio.open_nursery() as nursery:
+
+        async def keep(key: LockKey) -> None:
+            while True:
+                await trio.sleep(LEASE_S / 3)
+                await key.claim(owner)
+
+        for node in sorted(nodes):
+            key = LockKey(fleet, (node,), CREATION_LEASE_S)
+            await key.claim(owner)
+            for holder, _ in await key.claims():
+                if holder != owner:
+                    raise _held_by(holder)
+            nursery.start_soon(keep, key)
+        yield
+        nursery.cancel_scope.cancel()
+
+
+def _held_by(holder: LockOwner) -> LockedError:
+    return LockedError(
+        f"another ctl is running here: {holder.verb}, by {holder.who}",
+        "Wait for it or stop it. Its lock then expires.",
+    )
+
+
 async def _acquire(key: LockKey, owner: LockOwner, on_wait: Callable[[str], None], lease_s: float) -> Lock:
     deadline = trio.current_time() + lease_s + 2 * LOOK_EVERY_S
     left_ms = -1
@@ -443,10 +476,7 @@ async def _acquire(key: LockKey, owner: LockOwner, on_wait: Callable[[str], None
         holder, ms = rival
         prolonged = 0 <= left_ms < ms
         if prolonged or is_last:
-            raise LockedError(
-                f"another ctl is running here: {holder.verb}, by {holder.who}",
-                "Wait for it or stop it. Its lock then expires.",
-            )
+            raise _held_by(holder)
         on_wait(f"the lock of {holder.who} is not being renewed and expires in {ms / 1000:.0f} s")
         left_ms = ms
         await trio.sleep(LOOK_EVERY_S * random.uniform(0.5, 1))  # two claims at once have both been withdrawn

@@ -215,7 +215,7 @@ async def _copy_functions(context: ChangeContext, members: list[NodeView], newco
 
 async def _leave(context: ChangeContext, step: Leave) -> None:
     snapshot = await context.look()
-    followers = [member.name for member in snapshot.replicas_of(step.node)]
+    followers = [member.name for member in snapshot.replicas_of(step.node) if member.reachable]
     member = snapshot.member(step.node)
     if followers or (member is not None and member.line.slots):
         kept = f"replicas ({', '.join(followers)})" if followers else "slots"
@@ -224,14 +224,16 @@ async def _leave(context: ChangeContext, step: Leave) -> None:
         raise CtlError(
             f"{context.roster.name(step.node)} is still a voter", "Name others with `ctl cluster voters`."
         )
-    if step.address is not None and step.stop:
+    is_reused = any(v.address == step.address and v.myself.node_id != step.node for v in snapshot.views)
+    if step.address is not None and step.stop and not is_reused:
         await local_growth.end_node(_local(context), step.address.port, remove=False)
         context.seeds = tuple(address for address in addresses(snapshot) if address != step.address)
         snapshot = await context.look()
     elif step.address is not None and step.address not in addresses(snapshot):
         # The other nodes may have forgotten the leaving node already, but it needs its commands too.
         alone = await gather_only(context.fleet, [step.address])
-        snapshot = ClusterSnapshot((*snapshot.views, *alone.views), snapshot.unreachable)
+        own = [view for view in alone.views if view.myself.node_id == step.node]
+        snapshot = ClusterSnapshot((*snapshot.views, *own), snapshot.unreachable)
     await _run(context, plan_leave(snapshot, step.node))
     left = [view.address for view in snapshot.views if view.myself.node_id == step.node]
     # The removed node may keep answering, but knows no other node, so it is no use as a seed.

@@ -194,12 +194,16 @@ def plan_create(layout: Layout) -> Plan:
 
 
 def _identities(layout: Layout) -> list[Step]:
+    """Assigns epochs and slots, except those that an interrupted creation has assigned."""
     steps: list[Step] = [
         Send(node.address, ("CLUSTER", "SET-CONFIG-EPOCH", number))
         for number, node in enumerate(layout.nodes, start=1)
+        if not (node.myself.config_epoch or node.others)
     ]
     steps += [
-        Send(shard.primary.address, ("CLUSTER", "ADDSLOTSRANGE", *shard.slots)) for shard in layout.shards
+        Send(shard.primary.address, ("CLUSTER", "ADDSLOTSRANGE", *shard.slots))
+        for shard in layout.shards
+        if not shard.primary.myself.slots
     ]
     return steps
 

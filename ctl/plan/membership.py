@@ -92,7 +92,8 @@ def plan_attach(nodes: Sequence[Address], replica: NodeView, primary_id: str) ->
 
 
 def _unattached(snapshot: ClusterSnapshot, replica: str, primary: str) -> str | None:
-    unmet = []
+    answers = any(view.myself.node_id == replica for view in snapshot.views)
+    unmet = [] if answers else ["the replica does not answer"]
     for view in snapshot.views:
         line = next((line for line in view.lines if line.node_id == replica), None)
         if line is None or line.primary_id != primary:

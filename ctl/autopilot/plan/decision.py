@@ -10,6 +10,7 @@ from ctl.inspection import Inspection
 from ctl.plan.change import Change
 from ctl.plan.create import Layout
 from ctl.snapshot import Address, NodeView
+from ctl.text import count
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +44,10 @@ class Form:
 
     layout: Layout
     reason: str
+
+    @property
+    def title(self) -> str:
+        return f"form a cluster of {count(len(self.layout.nodes), 'node')}"
 
 
 @dataclass(frozen=True, slots=True)

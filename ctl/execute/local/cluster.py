@@ -66,7 +66,8 @@ fork_own: Callable[[Sequence[str], Path], Process] | None = None
 @dataclass(frozen=True, slots=True)
 class LocalNode:
     """One node. `process` is its latest process, running or not. `ran` is the name and version that its
-    server reported. `server` is its start command, if that differs from the cluster's.
+    server reported. `server` is its start command, if that differs from the cluster's. `is_stopped` lasts
+    from an operator's `stop` or `destroy` to its next start, and tells an autopilot that it has not crashed.
     """
 
     port: int
@@ -74,6 +75,7 @@ class LocalNode:
     is_sentinel: bool = False
     server: tuple[str, ...] = ()
     ran: str = ""
+    is_stopped: bool = False
 
     @property
     def running(self) -> bool:
@@ -131,6 +133,10 @@ class LocalCluster:
     def conf_path(self, node: LocalNode) -> Path:
         return self.node_directory(node) / ("sentinel.conf" if node.is_sentinel else "node.conf")
 
+    def has_files(self, node: LocalNode) -> bool:
+        """Whether the node can be started: its directory may have been removed."""
+        return self.conf_path(node).exists()
+
     def log_path(self, node: LocalNode) -> Path:
         return self.node_directory(node) / "node.log"
 
@@ -160,7 +166,10 @@ class LocalCluster:
         return replace(self, nodes=tuple(node for node in self.nodes if node.port != port))
 
     def with_process(self, port: int, process: Process) -> LocalCluster:
-        nodes = tuple(replace(node, process=process) if node.port == port else node for node in self.nodes)
+        nodes = tuple(
+            replace(node, process=process, is_stopped=False) if node.port == port else node
+            for node in self.nodes
+        )
         return replace(self, nodes=nodes)
 
     def with_server(self, port: int, server: tuple[str, ...]) -> LocalCluster:
@@ -254,6 +263,7 @@ def load(directory: Path) -> LocalCluster | None:
                     node.get("sentinel", False),
                     tuple(node.get("server", ())),
                     node.get("ran", ""),
+                    node.get("stopped", False),
                 )
                 for node in record["nodes"]
             ),
@@ -309,6 +319,23 @@ def update(cluster: LocalCluster, change: Callable[[LocalCluster], LocalCluster]
     return replace(cluster, server=changed.server, nodes=changed.nodes)
 
 
+def mark_stopped(cluster: LocalCluster, names: Sequence[str] = (), *, stopped: bool = True) -> LocalCluster:
+    """Sets `is_stopped` for the named nodes, or all. Returns the nodes as they are recorded now."""
+
+    def mark(now: LocalCluster) -> LocalCluster:
+        named = now.select(names)
+        return replace(
+            now, nodes=tuple(replace(n, is_stopped=stopped) if n in named else n for n in now.nodes)
+        )
+
+    if cluster.copied_from or cluster.watched:
+        return cluster
+    try:
+        return update(cluster, mark)
+    except CtlError:  # a full disk must not keep the nodes from being stopped
+        return cluster
+
+
 def save_credentials(cluster: LocalCluster) -> None:
     """Records only the credentials: another ctl may be starting nodes."""
     with _recorded(cluster) as now:
@@ -352,6 +379,7 @@ def save(cluster: LocalCluster) -> None:
                 **({"sentinel": True} if node.is_sentinel else {}),
                 **({"server": node.server} if node.server else {}),
                 **({"ran": node.ran} if node.ran else {}),
+                **({"stopped": True} if node.is_stopped else {}),
             }
             for node in cluster.nodes
         ],
@@ -464,6 +492,8 @@ def _launch_one(
     recorded = next((each for each in cluster.nodes if each.port == node.port), None)
     if recorded is None:
         raise CtlError(f"node {node.port} has been removed from {cluster.directory}")
+    if recorded.is_stopped and not node.is_stopped:
+        raise CtlError(f"node {node.port} has been stopped meanwhile")
     if recorded.process != node.process and recorded.running:
         if cluster.server_of(recorded) != server:
             raise CtlError(f"node {node.port} has been started with another program meanwhile")

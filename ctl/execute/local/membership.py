@@ -26,7 +26,14 @@ OF_ONE_NODE = frozenset(
 
 
 def next_port(cluster: LocalCluster, *, is_sentinel: bool = False) -> int:
-    """The first free port above those of the servers, or of the sentinels. Raises CtlError if none is."""
+    """The first of `free_ports`. Raises CtlError if there is none."""
+    for port in free_ports(cluster, is_sentinel=is_sentinel):
+        return port
+    raise CtlError(f"no free port above those of the cluster in {cluster.directory}")
+
+
+def free_ports(cluster: LocalCluster, *, is_sentinel: bool = False) -> Iterator[int]:
+    """The free ports above those of the servers, or of the sentinels."""
     use = CLUSTER if not cluster.watched else SENTINELS if is_sentinel else SERVERS
     kin = cluster.sentinels if is_sentinel else cluster.servers
     for port in range(max((node.port for node in kin), default=use.default - 1) + 1, use.port_max + 1):
@@ -34,8 +41,7 @@ def next_port(cluster: LocalCluster, *, is_sentinel: bool = False) -> int:
             not taken(cluster.host, port, 1, has_bus=use.has_bus)
             and not (cluster.directory / str(port)).exists()
         ):
-            return port
-    raise CtlError(f"no free port above those of the cluster in {cluster.directory}")
+            yield port
 
 
 def start_node(cluster: LocalCluster, port: int, without: Sequence[str] = (), zone: str = "") -> LocalCluster:
@@ -44,23 +50,28 @@ def start_node(cluster: LocalCluster, port: int, without: Sequence[str] = (), zo
     A new node copies another's directives and ACL users, except the users in `without`. It is in that node's
     availability zone unless `zone` is given. Raises CtlError.
     """
-    node = next((node for node in cluster.nodes if node.port == port), None)
-    if node is None:
-        node = LocalNode(port)
-        home = cluster.node_directory(node)
-        directives = shifted(common_directives(cluster, without), port - pattern(cluster).port)
+    node = next((node for node in cluster.nodes if node.port == port), LocalNode(port))
+
+    def create(now: LocalCluster) -> LocalCluster:
+        if all(each.is_stopped for each in now.nodes) and not all(each.is_stopped for each in cluster.nodes):
+            raise CtlError(f"the cluster in {cluster.directory} has been stopped meanwhile")
+        home = now.node_directory(node)
+        directives = shifted(common_directives(now, without), port - pattern(now).port)
         if zone:
             directives = [*(each for each in directives if each[0] != ZONE), (ZONE, quoted(zone))]
-        local.write_conf(cluster, node, render(cluster.host, port, home, directives, cluster.credentials.tls))
-        copy_users(cluster, home, without)
-        cluster = local.update(cluster, lambda now: now.with_node(node))
+        local.write_conf(now, node, render(now.host, port, home, directives, cluster.credentials.tls))
+        copy_users(now, home, without)
+        return now.with_node(node)
+
+    if node not in cluster.nodes:
+        cluster = local.update(cluster, create)
     return cluster if node.running else local.launch(cluster, [node])
 
 
 def pattern(cluster: LocalCluster) -> LocalNode:
     """The template for a new node: preferably one that is running and uses the cluster's default server."""
     servers = [node for node in cluster.nodes if not node.is_sentinel]
-    return max(servers, key=lambda node: (node.running, not node.server))
+    return max(servers, key=lambda node: (cluster.has_files(node), node.running, not node.server))
 
 
 def common_directives(cluster: LocalCluster, without: Sequence[str] = ()) -> Iterator[Directive]:
@@ -112,6 +123,8 @@ async def end_node(cluster: LocalCluster, port: int, *, remove: bool) -> LocalCl
         remove_tree(cluster.node_directory(node))
     except OSError as error:
         raise CtlError(f"cannot remove {error.filename}: {error.strerror}") from error
+    if local.load(cluster.directory) is None:  # destroyed meanwhile; an update would write the record again
+        return cluster.without_node(port)
     return local.update(cluster, lambda now: now.without_node(port))
 
 

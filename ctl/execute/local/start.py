@@ -12,19 +12,22 @@ from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather, gather_only, pause_after
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
+from ctl.execute.local.membership import end_node
 from ctl.execute.local.ports import require_free
 from ctl.execute.local.proxy_port import proxy_ports_of, require_for_start, wait_listening
 from ctl.execute.local.reservations import reserved_ports
 from ctl.execute.local.versions import record_versions
 from ctl.plan.bus_contact import heard
+from ctl.plan.clusters import clusters_in
 from ctl.plan.create import meet_command
 from ctl.plan.durable import unacknowledged
 from ctl.plan.findings.nodes import moved
-from ctl.plan.steps import OnEvent, StageDone, StageStarted, Waiting, first_unmet
+from ctl.plan.steps import Note, OnEvent, StageDone, StageStarted, Waiting, first_unmet
 from ctl.snapshot import Address, ClusterSnapshot, NodeView
 from ctl.text import count
 
 LINKED_WITHIN_S = 5.0
+REPLACE_HINT = "`ctl cluster autopilot --once` replaces a lost node."
 
 
 async def start_nodes(
@@ -32,9 +35,16 @@ async def start_nodes(
 ) -> ClusterSnapshot:
     """Starts `nodes`; returns once every running node reports cluster_state:ok and replicas are in sync.
 
+    Nodes that have lost their files or are no longer members are reported in notes, and not waited for.
     Raises CtlError if a node exits or on a timeout; the nodes that were started keep running.
     """
     missing = "they do not answer"
+    for node in nodes:
+        if not cluster.has_files(node):
+            on_event(Note(f"Node {node.port} is skipped: {cluster.conf_path(node)} is gone. {REPLACE_HINT}"))
+    nodes = [node for node in nodes if cluster.has_files(node)]
+    if not (nodes or cluster.running):
+        raise CtlError("no node has its files", "`ctl cluster destroy` removes what is left.")
     try:
         with trio.fail_after(timeout_s):
             started_at = trio.current_time()
@@ -47,13 +57,15 @@ async def start_nodes(
                 running = [cluster.address(node) for node in cluster.running]
                 looked = await gather_only(fleet, running, "replication")
                 await _introduce_moved(fleet, looked)
-                while unmet := _unmet(looked):
+                while unmet := _unmet(_members(looked)):
                     missing = unmet
                     on_event(Waiting(missing))
                     await pause_after(looked.views)
                     looked = await gather_only(fleet, running, "replication")
+                running = await _dismiss_outsiders(cluster, nodes, looked, on_event)
                 snapshot = await _once_linked(fleet, running)
                 record_versions(cluster, snapshot, on_event)
+                await drop_lost(cluster, snapshot)
                 return snapshot
     except trio.TooSlowError:
         raise CtlError(
@@ -74,6 +86,8 @@ async def _launch(
     needed = [*own, *proxy_ports_of(cluster)]
     async with reserved_ports(lambda _: needed, on_event):
         cluster = replace(cluster, nodes=(local.load(cluster.directory) or cluster).nodes)
+        if survivors := [str(node.port) for node in cluster.running if node.is_stopped]:
+            cluster = local.mark_stopped(cluster, survivors, stopped=False)  # `stop` has failed
         stopped = [node for node in cluster.nodes if node.port in own and not node.running]
         require_for_start(cluster)
         require_free(cluster.host, [node.port for node in stopped])
@@ -81,6 +95,40 @@ async def _launch(
         await local.wait_ready(cluster, [node for node in cluster.nodes if node.port in own], fleet)
         await wait_listening(cluster)
     return cluster
+
+
+def _members(found: ClusterSnapshot) -> ClusterSnapshot:
+    """Leaves out the nodes that the cluster does not know."""
+    views = tuple(view for each in clusters_in(found) for view in each.views)
+    return replace(found, views=views or found.views)
+
+
+async def _dismiss_outsiders(
+    cluster: LocalCluster, started: Sequence[LocalNode], found: ClusterSnapshot, on_event: OnEvent
+) -> list[Address]:
+    """Reports the nodes that are not members, and returns the others' addresses. A forgotten node that was
+    just started is stopped again, because it would serve clients from an outdated slot map.
+    """
+    members = [view.address for view in _members(found).views]
+    for view in found.views:
+        if view.address in members:
+            continue
+        port = view.address.port
+        if not view.others:
+            on_event(Note(f"Node {port} is not a member. `ctl cluster add-node {port}` adds it."))
+        elif any(node.port == port for node in started):
+            await end_node(cluster, port, remove=False)
+            home = cluster.directory / str(port)
+            on_event(Note(f"Node {port} was stopped again: the cluster has forgotten it. Remove {home}."))
+    return members
+
+
+async def drop_lost(cluster: LocalCluster, snapshot: ClusterSnapshot) -> None:
+    """Removes the nodes from the record that have no process, no directory and no place in the cluster."""
+    members = {member.address for member in snapshot.members}
+    for node in cluster.nodes:
+        if not (cluster.address(node) in members or node.running or cluster.node_directory(node).exists()):
+            await end_node(cluster, node.port, remove=True)
 
 
 async def _introduce_moved(fleet: Fleet, snapshot: ClusterSnapshot) -> None:

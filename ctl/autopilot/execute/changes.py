@@ -1,0 +1,154 @@
+"""Runs the autopilot's changes with the core's lock, journal and runner.
+
+Nobody is there to choose a timeout or press Ctrl-C. So steps have no timeout, and a watchdog stops the change
+when it stalls or its reasons no longer hold. The next round plans from whatever state that leaves.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Awaitable, Callable, Collection, Iterable
+from contextlib import AbstractAsyncContextManager
+from dataclasses import replace
+
+import trio
+
+from ctl.autopilot.plan.discovery import known_cluster
+from ctl.errors import CtlError, UnreachableError
+from ctl.execute.change import ChangeRunner, ChangeTarget, locked_context, require_finished
+from ctl.execute.context import ChangeContext, addresses
+from ctl.execute.deployment import Deployment
+from ctl.execute.fleet import Credentials, Fleet, as_ctl_errors
+from ctl.execute.journal import Journal, UnfinishedChange, at_work, remove_stale, unfinished
+from ctl.execute.lock import LockedError
+from ctl.plan.change import Change, Leave, Move, Start
+from ctl.plan.clusters import REPLACED, clusters_in
+from ctl.plan.progress import ChangeEvent
+from ctl.plan.steps import Note, StageStarted, Waiting
+from ctl.snapshot import Address, ClusterSnapshot, poll_period_s
+from ctl.text import listed
+from node.resp.client import Client, LinkError
+
+WATCH_EVERY_S = 1.0
+
+
+class OvertakenError(CtlError):
+    """A change was stopped because the situation has changed, and not because it failed."""
+
+
+class _LiveFleet(Fleet):
+    """Fails at once for the `absent` addresses, each of which might cost a timeout in every step."""
+
+    def __init__(self, credentials: Credentials, absent: Collection[Address | None]) -> None:
+        super().__init__(credentials)
+        self._absent = absent
+
+    async def connect(self, address: Address) -> Client:
+        if address in self._absent:
+            raise LinkError(str(address), "it has failed")
+        return await super().connect(address)
+
+
+class _Members(Deployment):
+    """A cluster whose snapshots leave out other nodes that answer at its members' addresses."""
+
+    def __init__(self, fleet: Fleet, known: frozenset[str]) -> None:
+        super().__init__(fleet)
+        self._known = known
+
+    async def look(self, seeds: Iterable[Address], *, patience_s: float | None = None) -> ClusterSnapshot:
+        cluster = known_cluster(clusters_in(await super().look(seeds, patience_s=patience_s)), self._known)
+        if cluster is None:
+            raise UnreachableError("no member answers")
+        return cluster
+
+
+class WatchedChange:
+    """One run of `change`, which was planned for `snapshot`. It may stall for `where.timeout_s`."""
+
+    def __init__(
+        self, where: ChangeTarget, snapshot: ClusterSnapshot, change: Change, on_note: Callable[[str], None]
+    ) -> None:
+        self._change = change
+        self._snapshot = snapshot
+        self._on_note = on_note
+        self._stall_s = where.timeout_s
+        seeds = tuple(addresses(snapshot))
+        self._where = replace(where, seeds=seeds, timeout_s=math.inf, connect=self._connect)
+        self._stage = self._missing = ""
+        self._progressed_at_s = math.inf
+
+    def _connect(self) -> Deployment:
+        failed = {m.address for m in self._snapshot.failed if not m.reachable and m.reason != REPLACED}
+        started = {step.address for step in self._change.steps if isinstance(step, Start)}
+        fleet = _LiveFleet(self._where.credentials, failed - started - {*self._where.seeds})
+        return _Members(fleet, self._snapshot.identities)
+
+    def locked(self) -> AbstractAsyncContextManager[ChangeContext]:
+        """Takes the cluster's lock. Raises LockedError, CtlError."""
+        return locked_context(self._where, self._change, self._on_event)
+
+    async def run(
+        self, context: ChangeContext, objection: Callable[[ClusterSnapshot], Awaitable[str]]
+    ) -> None:
+        """Runs the steps. Raises OvertakenError if `objection` gives a reason to stop, CtlError."""
+        directory = self._where.journals[0]
+        remove_stale(directory)
+        journal = Journal.create(directory, self._change)
+        # A killed autopilot may have left a migration running, so moves always start as a resume does.
+        found = UnfinishedChange(None, self._change, frozenset(), frozenset(), rolling_back=False)
+        runner = ChangeRunner(context, journal, self._change, self._on_event, found)
+        try:
+            with as_ctl_errors():
+                async with trio.open_nursery() as nursery:
+                    nursery.start_soon(self._watch, runner, objection)
+                    await runner.complete(runner.forward)
+                    nursery.cancel_scope.cancel()
+        finally:
+            journal.finish()
+
+    def _on_event(self, event: ChangeEvent) -> None:
+        if isinstance(event, Note):
+            self._on_note(event.text)
+        elif isinstance(event, Waiting):
+            self._missing = f" ({event.missing})"
+        elif isinstance(event, StageStarted):
+            self._stage, self._missing, self._progressed_at_s = event.title, "", trio.current_time()
+
+    async def _watch(
+        self, runner: ChangeRunner, objection: Callable[[ClusterSnapshot], Awaitable[str]]
+    ) -> None:
+        expected = {member.node_id for member in self._snapshot.failed}
+        expected |= {step.node for step in self._change.steps if isinstance(step, Leave)}
+        async with self._connect() as deployment:
+            while True:
+                await trio.sleep(WATCH_EVERY_S + poll_period_s(self._snapshot.views))
+                now = await deployment.look(self._where.seeds, patience_s=WATCH_EVERY_S)
+                if failed := [member.name for member in now.failed if member.node_id not in expected]:
+                    raise OvertakenError(f"{listed(failed, 'has')} failed")
+                if reason := await objection(now):
+                    raise OvertakenError(reason)
+                if isinstance(runner.step, Move) or is_syncing(now):
+                    self._progressed_at_s = trio.current_time()
+                elif trio.current_time() - self._progressed_at_s > self._stall_s:
+                    raise CtlError(f"no progress for {self._stall_s:g} s at: {self._stage}{self._missing}")
+
+
+def yield_to_others(where: ChangeTarget, snapshot: ClusterSnapshot, change: Change) -> None:
+    """Raises LockedError if a ctl on this machine is making a change, CtlError if one has left a change that
+    must be finished before this one.
+    """
+    others = unfinished(where.journals, snapshot)
+    for other in others:
+        if at_work(other) and not other.rests:
+            raise LockedError(f"another ctl is running here: {other.change.verb} ({other.change.title})")
+    require_finished(change, others, snapshot.program)
+
+
+def is_syncing(snapshot: ClusterSnapshot) -> bool:
+    """Whether a node is sending, receiving or loading a full copy of the data."""
+    return any(reason.startswith("LOADING") for reason in snapshot.unreachable.values()) or any(
+        "1" in (view.info.get("master_sync_in_progress"), view.info.get("loading"))
+        or any("state=wait_bgsave" in value or "state=send_bulk" in value for value in view.info.values())
+        for view in snapshot.views
+    )

@@ -1,0 +1,155 @@
+"""Looks at the cluster and its pool, round after round, for the planner."""
+
+from __future__ import annotations
+
+import math
+import socket
+from collections.abc import Iterable
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from itertools import islice
+
+import trio
+
+from ctl.autopilot.plan.decision import Observation
+from ctl.autopilot.plan.discovery import choose_cluster, is_half_formed, ordered_pool
+from ctl.autopilot.plan.spec import Spec
+from ctl.errors import UnreachableError
+from ctl.execute.fleet import Fleet, concurrently
+from ctl.execute.gather import gather
+from ctl.execute.inspection import inspection_of
+from ctl.execute.local.cluster import LocalCluster
+from ctl.execute.local.membership import free_ports
+from ctl.execute.slots.move_step import open_slots
+from ctl.inspection import Inspection
+from ctl.plan.clusters import clusters_in
+from ctl.snapshot import Address, ClusterSnapshot
+
+DNS_WITHIN_S = 2.0
+FREE_PORTS = 2
+LOST_MAX = 32
+
+
+class Observer:
+    """Follows one cluster while its members come and go.
+
+    `seeds` are asked only while no member answers. A silent node is waited for `patience_s`, as in `gather`.
+    """
+
+    def __init__(self, seeds: tuple[Address, ...], patience_s: float) -> None:
+        self._known: frozenset[str] = frozenset()
+        self._seeds = seeds
+        self.patience_s = patience_s
+        self._members: set[Address] = set()
+        self._is_in_contact = False
+        self._lost: list[Address] = []
+        self._resolved: dict[Address, set[Address]] = {}
+        self._inspected = Inspection(ClusterSnapshot(()))
+        self._inspected_at_s = -math.inf
+
+    async def observe(
+        self, fleet: Fleet, spec: Spec, local: LocalCluster | None, *, facts_age_s: float
+    ) -> Observation:
+        """Asks every node for its view, and for its facts if they are older than `facts_age_s`.
+
+        Raises UnreachableError if no node answers and none can be started, PlanError for two clusters.
+        """
+        seeds = () if self._is_in_contact or local else self._seeds
+        lost = [] if spec.nodes or local else self._lost
+        self._is_in_contact = False
+        await self._resolve({*spec.nodes, *spec.witnesses, *seeds, *lost})
+        own = local.addresses if local else []
+        given = seeds if fleet.secure else self._addresses(seeds)  # a certificate may be for the name
+        declared = {*own, *given, *self._addresses([*spec.nodes, *spec.witnesses])}
+        asked = declared | self._members | self._addresses(lost)
+        try:
+            found = await gather(fleet, asked, patience_s=self.patience_s)
+        except UnreachableError:
+            if local is None or any(not node.is_stopped for node in local.running):
+                raise
+            found = ClusterSnapshot((), dict.fromkeys(asked, "it is not running"))
+        is_forming = not self._known and spec.shards is not None and is_half_formed(found)
+        cluster = None if is_forming else choose_cluster(clusters_in(found), self._known, declared)
+        if cluster is not None:
+            self._follow(cluster)
+        asked |= self._members
+        await fleet.retain(asked)
+        members = cluster.identities if cluster else frozenset()
+        outsiders = tuple(v for v in found.views if v.myself.node_id not in members and v.address in asked)
+        witnesses = ordered_pool((self._resolved[each] for each in spec.witnesses), found)
+        pool = ordered_pool((self._resolved[each] for each in spec.nodes), found)
+        inspection = None
+        if cluster is not None:
+            await self._inspect(fleet, replace(cluster, views=(*cluster.views, *outsiders)), facts_age_s)
+            inspection = replace(self._inspected, snapshot=cluster)
+        observation = Observation(
+            now_s=trio.current_time(),
+            inspection=inspection,
+            outsiders=outsiders,
+            silent=tuple(address for address in (*pool, *witnesses) if address in found.unreachable),
+            pool=tuple(address for address in pool if address not in witnesses),
+            witnesses=witnesses,
+        )
+        return self._with_local(observation, local) if local else observation
+
+    def _follow(self, cluster: ClusterSnapshot) -> None:
+        """Remembers the members. Nodes that do not serve may be out of date, so they only add to them."""
+        if any(view.state_ok for view in cluster.views):
+            self._known, self._members = frozenset(), set()
+        self._known |= cluster.identities
+        self._is_in_contact = True
+        lost = dict.fromkeys(self._lost)
+        for member in cluster.members:
+            if member.address is None:
+                continue
+            self._members.add(member.address)
+            for address in {
+                member.address,
+                Address(member.line.hostname or member.host, member.address.port),
+            }:
+                if member.reachable:
+                    lost.pop(address, None)
+                else:
+                    lost[address] = None
+        self._lost = list(lost)[-LOST_MAX:]
+
+    async def _inspect(self, fleet: Fleet, nodes: ClusterSnapshot, age_s: float) -> None:
+        is_same = self._inspected.facts.keys() == {view.myself.node_id for view in nodes.views}
+        if not is_same or trio.current_time() - self._inspected_at_s >= age_s:
+            self._inspected = await inspection_of(fleet, nodes, count_keys=bool(open_slots(nodes)))
+            self._inspected_at_s = trio.current_time()
+
+    def _with_local(self, observation: Observation, local: LocalCluster) -> Observation:
+        stopped = [n for n in local.nodes if not (n.running or n.is_stopped) and local.has_files(n)]
+        addresses = (Address(local.host, port) for port in free_ports(local))
+        unused = (address for address in addresses if address not in self._members)
+        return replace(
+            observation,
+            own=tuple(local.addresses),
+            stopped=tuple(map(local.address, stopped)),
+            free=tuple(islice(unused, FREE_PORTS)),
+        )
+
+    def _addresses(self, names: Iterable[Address]) -> set[Address]:
+        return {address for name in names for address in self._resolved[name]}
+
+    async def _resolve(self, names: set[Address]) -> None:
+        """Looks up all addresses of each name. After a failure a name keeps its previous addresses, so that
+        the pool does not seem to shrink; without any, it stands for one node that does not answer.
+        """
+        self._resolved = {name: self._resolved.get(name, {name}) for name in names}
+
+        async def look_up(name: Address) -> None:
+            with suppress(OSError, UnicodeError), trio.move_on_after(DNS_WITHIN_S):
+                found = await trio.socket.getaddrinfo(name.host, name.port, type=socket.SOCK_STREAM)
+                ipv4 = [entry for entry in found if entry[0] == socket.AF_INET]  # a node may have both kinds
+                self._resolved[name] = {Address(str(entry[4][0]), name.port) for entry in ipv4 or found}
+
+        await concurrently(partial(look_up, name) for name in names)
+
+
+def snapshot_of(observation: Observation) -> ClusterSnapshot:
+    """The cluster, or the pool's nodes while there is none."""
+    inspection = observation.inspection
+    return inspection.snapshot if inspection else ClusterSnapshot(observation.outsiders)

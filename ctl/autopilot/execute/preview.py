@@ -1,0 +1,51 @@
+"""What an autopilot would do now. Nothing here changes the cluster."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import trio
+
+from ctl.autopilot.execute.changes import yield_to_others
+from ctl.autopilot.execute.load_sampler import FIRST_RATE_S, LoadSampler
+from ctl.autopilot.execute.local_nodes import stopped_by_operator
+from ctl.autopilot.execute.observer import Observer, snapshot_of
+from ctl.autopilot.plan.decision import Act, Blocked, Decision, Settled, Wait
+from ctl.autopilot.plan.forecast import forecast
+from ctl.autopilot.plan.history import History
+from ctl.autopilot.plan.spec import Spec
+from ctl.autopilot.plan.startup import start_up
+from ctl.errors import CtlError
+from ctl.execute.autopilot_status import read_status
+from ctl.execute.change import ChangeTarget
+from ctl.execute.fleet import DEFAULT_TIMEOUT_S, Fleet
+
+
+async def preview(where: ChangeTarget, spec: Spec) -> list[Decision]:
+    """The decisions that would follow if every action succeeded. Raises CtlError."""
+    sampler = LoadSampler()
+    async with Fleet(where.credentials) as fleet:
+        observer = Observer(where.seeds, DEFAULT_TIMEOUT_S)
+        observation = await observer.observe(fleet, spec, where.local, facts_age_s=0)
+        snapshot = snapshot_of(observation)
+        if stopped := stopped_by_operator(where.local, snapshot):
+            return [Blocked(stopped, "")]
+        pause = (await read_status(fleet, snapshot)).pause
+        first: list[Decision] = [Wait(f"{pause}; nothing is done before --resume")] if pause else []
+        if observation.inspection is None:
+            return [*first, start_up(spec, observation, History().observed(observation))]
+        await sampler.sample(fleet, snapshot, spec)
+        if spec.rebalance == "load":
+            await trio.sleep(FIRST_RATE_S)
+            await sampler.sample(fleet, snapshot, spec)
+    decisions = first
+    try:
+        for decision in forecast(spec, replace(observation, loads=sampler.loads)):
+            if isinstance(decision, Act):
+                yield_to_others(where, snapshot, decision.change)
+            elif isinstance(decision, Settled) and sampler.error:
+                raise sampler.error
+            decisions.append(decision)
+    except CtlError as error:
+        decisions.append(Blocked(error.text, error.hint))
+    return decisions
