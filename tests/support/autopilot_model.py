@@ -119,6 +119,8 @@ class ModelCluster(Projection):
         else:
             self._claim(target, slots)
             self.update(source, slots=self.lines[source].slots - slots)
+            for node in (source, *self.replicas_of(source)):
+                self._flush(node)
 
     def _start(self, step):
         if step.address in self.base.stopped:
@@ -137,7 +139,7 @@ class ModelCluster(Projection):
     def tick(self, killer=None):
         """Carries out one decision. With `killer`, a Random, the autopilot dies somewhere within it."""
         decision = self.decide()
-        self.now_s += 0.1 if isinstance(decision, Act | Form) else POLL_S
+        self.now_s += 0.125 if isinstance(decision, Act | Form) else POLL_S
         if isinstance(decision, Form):
             assert not self.members
             self.form(decision.layout)
@@ -201,20 +203,25 @@ class ModelCluster(Projection):
                 assert self.node_at(step.address) not in self.members
             case Failover(node):
                 primary = self.lines[node].primary_id
-                assert primary in self.infos and primary in self.owners and node in self._in_sync(primary)
+                assert primary in self.infos
+                assert primary in self.owners
+                assert node in self._in_sync(primary)
             case Move(source, target, slots):
                 assert not slots - self.lines[source].slots
                 for end in (source, target):
-                    assert end in self.infos and self.lines[end].is_primary
+                    assert end in self.infos
+                    assert self.lines[end].is_primary
                     assert len(self._in_sync(end)) >= self.durable
             case SetVoters(voters, former, where):
                 voters = {*voters, self.node_at(where)} if where else set(voters)
-                assert set(former) == set(self.voters) and len(voters) in (0, 3, 5, 7)
+                assert set(former) == set(self.voters)
+                assert len(voters) in (0, 3, 5, 7)
                 assert not voters or 2 * len(voters & set(self.live)) > len(voters)
 
     def _check_departure(self, node, replicas_left):
         line = self.lines[node]
-        assert not line.slots and not self.replicas_of(node)
+        assert not line.slots
+        assert not self.replicas_of(node)
         assert not (line.is_primary and "db0" in self.infos.get(node, {}))
         if line.primary_id in self.owners:
             assert line.primary_id in self.infos
@@ -225,5 +232,6 @@ def formed(zones, shards, replicas, **options):
     """A settled cluster."""
     cluster = ModelCluster(zones, shards, replicas, **options)
     cluster.settle()
-    assert cluster.sizes == [replicas + 1] * shards and not cluster.acts
+    assert cluster.sizes == [replicas + 1] * shards
+    assert not cluster.acts
     return cluster

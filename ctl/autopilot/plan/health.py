@@ -19,6 +19,14 @@ def is_working(member: Member) -> bool:
     return member.healthy and member.link_state in ("", "up")
 
 
+def is_unlinked(snapshot: ClusterSnapshot, member: Member) -> bool:
+    """Whether this replica lacks a link to a working primary, although it has no election to wait for."""
+    primary = snapshot.member(member.line.primary_id or "")
+    if primary and not primary.healthy:  # the link to a machine that has vanished still seems to be up
+        return not primary.line.slots
+    return member.link_state == "down"
+
+
 def took_place_of(view: NodeView, member: Member) -> bool:
     """Whether this node runs under a new id at the address or host name of a member that does not answer.
 

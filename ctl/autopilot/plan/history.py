@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from typing import Literal, NamedTuple
 
 from ctl.autopilot.plan.decision import Observation
-from ctl.autopilot.plan.health import disagreement, is_down, is_working
+from ctl.autopilot.plan.health import disagreement, is_down, is_unlinked, is_working
 from ctl.autopilot.plan.shape import Shape
 from ctl.plan.change import Attach, Change, Join, Start
 from ctl.plan.placement import Location
@@ -113,12 +113,11 @@ def _conditions(observation: Observation) -> Iterator[tuple[Condition, str]]:
     # A minority's suspicions prove nothing, so no grace period runs without a majority.
     has_majority = snapshot.is_majority(member.node_id for member in snapshot.members if member.healthy)
     for member in snapshot.members:
-        primary = snapshot.member(member.line.primary_id or "")
         if not member.healthy:
             yield "unhealthy", member.node_id
             if has_majority and is_down(snapshot, member):
                 yield "down", member.node_id
-        elif member.link_state == "down" and not (primary and primary.line.slots and not primary.healthy):
+        elif is_unlinked(snapshot, member):
             yield "unlinked", member.node_id
         elif member.link_state == "up":
             yield "linked", member.node_id

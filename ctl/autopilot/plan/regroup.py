@@ -3,7 +3,7 @@
 Growing, shrinking and spreading over zones are one procedure. It selects the nodes that the declared shape
 needs: members before spares, and each in the order of the pool. Then it takes the first step that applies:
 
-1. A new shard gets its primary.
+1. A new shard gets its primary, once the others have no extra replicas.
 2. A shard with too few selected nodes gets one.
 3. A primary that is not selected hands over to a replica.
 4. Two shards exchange replicas, if that spreads them better.
@@ -24,6 +24,7 @@ from ctl.autopilot.plan.spares import (
     add,
     attach,
     attach_step,
+    farthest,
     no_spare,
     reliable,
     removal,
@@ -54,8 +55,11 @@ def regroup(survey: Survey) -> Iterator[Proposal]:
     size = 1 + max(shard.wanted for shard in shards)
     if any(len(shard.nodes) < size or not all(map(is_working, shard.nodes)) for shard in shards):
         return
+    if any(node.line.primary_id != shard.primary.node_id for shard in shards for node in shard.replicas):
+        yield Wait("some replicas do not follow their shard's present primary yet")
+        return
     members = [Candidate.of(node) for shard in shards for node in shard.nodes]
-    idle = [Candidate.of(member) for member in survey.unassigned]
+    idle = [Candidate.of(member) for member in (survey.unassigned if spec.shards else survey.idle)]
     needed = declared * size - len(members)
     others = reliable(survey, [*idle, *spares(survey, max(needed, 1))], needed)
     possible = min(declared, (len(members) + len(others)) // size)
@@ -64,9 +68,7 @@ def regroup(survey: Survey) -> Iterator[Proposal]:
     founders = {shard.primary for shard in new}
     joined = [each for each in others if each.member and spec.shards]
     members = sorted((*members, *joined), key=lambda c: (c.member not in founders, survey.rank(c.address)))
-    nodes = members + [
-        each for each in others if not each.member or (not spec.shards and _is_alone(survey, each))
-    ]
+    nodes = members + [each for each in others if each not in joined]
     witnesses = tuple(map(Location.of, survey.witnesses)) if survey.snapshot.named_voters else None
 
     def select(shard_count: int) -> list[Candidate]:
@@ -74,9 +76,9 @@ def regroup(survey: Survey) -> Iterator[Proposal]:
         return [nodes[at] for at in select_nodes(locations, shard_count, size, witnesses, len(new))]
 
     growth = f"the cluster has {len(shards)} of {count(declared, 'shard')}"
-    if len(shards) + len(new) < possible and (outside := [c for c in select(possible) if not c.member]):
-        primaries = [shard.locations[0] for shard in (*shards, *new)]
-        founder = outside[best_replica([primaries], [each.location for each in outside])[0]]
+    may_grow = len(shards) + len(new) < possible and all(len(shard.nodes) == size for shard in shards)
+    if may_grow and (outside := [each for each in select(possible) if not each.member]):
+        founder = farthest(outside, (shard.primary for shard in (*shards, *new)))
         yield add(survey, founder, f"add {founder.address} as the primary of a new shard", growth)
         return
     selected = select(len(shards) + len(new))
@@ -84,11 +86,6 @@ def regroup(survey: Survey) -> Iterator[Proposal]:
     if possible < declared:
         missing = count(declared * size - len(nodes), "more node")
         yield no_spare(survey, f"{growth}, it needs {missing}")
-
-
-def _is_alone(survey: Survey, candidate: Candidate) -> bool:
-    member = candidate.member
-    return bool(member and member.is_primary and not survey.snapshot.replicas_of(member.node_id))
 
 
 class _Regrouping:
@@ -160,8 +157,7 @@ class _Regrouping:
     def _hand_over(self) -> Proposal | None:
         for shard, group in zip(self._shards, self._groups, strict=True):
             if shard.primary in self._leaving:
-                others = [each.locations[0] for each in self._shards if each is not shard]
-                successor = group[best_replica([others], [each.location for each in group])[0]]
+                successor = farthest(group, (each.primary for each in self._shards if each is not shard))
                 reason = f"its primary {shard.primary.name} is to leave the cluster"
                 return self._survey.act(f"promote {successor.address}", reason, [Failover(successor.node_id)])
         return None

@@ -71,7 +71,8 @@ def add_replicas(survey: Survey) -> Iterator[Proposal]:
         if preferred:
             yield attach(survey, preferred[choice], shard, _need(survey, shard))
         elif any(
-            len(each.replicas) > each.wanted > survey.in_sync(each.replicas) - 1 for each in survey.shards
+            s.primary.healthy and len(s.replicas) > s.wanted >= survey.in_sync(s.replicas)
+            for s in survey.shards
         ):
             yield Wait(
                 f"{_need(survey, shard)}, and another shard's extra replica cannot leave yet", is_timed=True
@@ -82,12 +83,7 @@ def add_replicas(survey: Survey) -> Iterator[Proposal]:
 
 
 def _replica_candidates(survey: Survey) -> list[Candidate]:
-    # Unless the shards are declared, an empty primary with replicas is an operator's new shard.
-    members = [
-        member
-        for member in survey.unassigned
-        if not survey.snapshot.replicas_of(member.node_id) and (member.is_primary or survey.spec.shards)
-    ]
+    members = survey.idle + [m for m in survey.unassigned if survey.spec.shards and not m.is_primary]
     for shard in survey.shards:
         if shard.primary.healthy and survey.in_sync(shard.replicas) > shard.wanted:
             members += filter(is_working, shard.replicas)
@@ -135,12 +131,11 @@ def forget_lost(survey: Survey) -> Iterator[Proposal]:
 
 def finish_removals(survey: Survey) -> Iterator[Proposal]:
     """Cleans up after nodes that have been reset but not forgotten, or forgotten but not reset or deleted."""
-    observation, snapshot = survey.observation, survey.snapshot
-    for member in survey.unassigned:
-        if member.view and not member.view.others and not snapshot.replicas_of(member.node_id):
+    for member in survey.idle:
+        if member.view and not member.view.others:
             reason = f"{member.name} has been reset, but other nodes still list it"
             yield survey.act(f"forget {member.name}", reason, removal(survey, [member]))
-    for view in observation.outsiders:
+    for view in survey.observation.outsiders:
         if _is_redundant(survey, view):
             reason = f"{view.address} was removed from the cluster, but still acts as a member"
             yield survey.act(f"reset {view.address}", reason, [Leave(view.myself.node_id, view.address)])
@@ -184,7 +179,9 @@ def report_outages(survey: Survey) -> Iterator[Proposal]:
 def report_members(survey: Survey) -> Iterator[Proposal]:
     """Reports the members that do not work, and are not lost either."""
     for member in survey.snapshot.members:
-        if not is_working(member) and member not in survey.lost:
+        if member in survey.lost:
+            continue
+        if not is_working(member) or survey.has_lasted(0, "unlinked", member):
             yield from _report_member(survey, member)
         elif survey.has_lasted(0, "stray-keys", member):
             yield survey.escalated(f"{member.name} has keys, but no slots", SEE_CHECK, "stray-keys", member)

@@ -52,16 +52,19 @@ def _assign_shards(snapshot: ClusterSnapshot, before: Mapping[str, str]) -> dict
     primaries = owners(snapshot)
     heads = {member.node_id: _head(snapshot, member) for member in snapshot.members}
     shard_of = {node: head.node_id for node, head in heads.items() if head.node_id in primaries}
-    successors = {before.get(node): shard for node, shard in shard_of.items()}
+    successors = {before[node]: shard for node, shard in shard_of.items() if node in before}
+    successors |= {NO_SHARD: NO_SHARD, WITNESS: WITNESS}
     successors |= {shard: shard_of[shard] for shard in before.values() if shard in shard_of}
     latest_epoch = max((member.line.config_epoch for member in snapshot.slot_owners), default=0)
     for head in dict.fromkeys(head for node, head in heads.items() if node not in shard_of):
         former = before.get(head.node_id)
         is_empty = head.healthy and head.is_primary and not head.line.slots
-        if not is_empty and former is not None:
-            shard = successors.get(former, NO_SHARD) if _is_shard(former) else former
-        elif not is_empty and 0 < head.line.config_epoch < latest_epoch:  # a successor has a later epoch
-            shard = min(primaries, key=Counter(shard_of.values()).__getitem__)
+        if not is_empty and former in successors:
+            shard = successors[former]
+        elif not is_empty and (former or 0 < head.line.config_epoch < latest_epoch):
+            # It was probably replaced, since a successor has a later epoch.
+            unexplained = [each for each in primaries if each not in successors.values()] or list(primaries)
+            shard = min(unexplained, key=Counter(shard_of.values()).__getitem__, default=NO_SHARD)
         else:
             shard = WITNESS if head.node_id in snapshot.named_voters else NO_SHARD
         for node in (node for node, each in heads.items() if each is head):

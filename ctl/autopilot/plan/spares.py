@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 from ctl.autopilot.plan.decision import Act, Blocked
@@ -13,7 +13,7 @@ from ctl.plan.change import Attach, CopyUsers, Join, Leave, Start, Step, Stop
 from ctl.plan.copy_users import plan_user_copy
 from ctl.plan.create import why_not_empty
 from ctl.plan.engines import clash
-from ctl.plan.placement import Location
+from ctl.plan.placement import Location, best_replica
 from ctl.plan.voters import voter_steps, wanted_voters
 from ctl.snapshot import Address, Member, NodeView, server_name
 from ctl.text import listed
@@ -80,6 +80,12 @@ def reliable(survey: Survey, candidates: Sequence[Candidate], needed: int = 1) -
     return others + failing[: max(0, needed - len(others))]
 
 
+def farthest(candidates: Sequence[Candidate], members: Iterable[Member]) -> Candidate:
+    """The candidate whose zone and host have the fewest of these members."""
+    taken = [Location.of(member) for member in members] or [Location("")]
+    return candidates[best_replica([taken], [each.location for each in candidates])[0]]
+
+
 def shortage(survey: Survey, candidate: Candidate, shard: Shard) -> str:
     """A phrase if the candidate has too little memory for the shard's data; otherwise empty."""
     replicas = [(candidate.view, shard.primary.node_id)] if candidate.view else []
@@ -91,7 +97,9 @@ def no_spare(survey: Survey, need: str, objections: Sequence[str] = ()) -> Block
     members = {member.address for member in survey.snapshot.members}
     silent = [str(address) for address in survey.observation.silent if address not in members]
     found = [*objections, *(objection(survey, view) for view in survey.observation.outsiders)]
-    details = listed(filter(None, [*found, (silent and f"{listed(silent, 'does')} not answer") or ""]))
+    if silent:
+        found.append(f"{listed(silent, 'does')} not answer")
+    details = listed(filter(None, found))
     return Blocked(f"{need}, and there is no spare node" + (f": {details}" if details else ""), ADD_NODES)
 
 

@@ -172,3 +172,8 @@ class Survey:
         empty = (m for m in members if m.healthy and m.view and not (m.view.key_count or m.line.importing))
         free = (m for m in empty if m not in self.witnesses and m.address not in self.observation.witnesses)
         return sorted(free, key=lambda member: self.rank(member.address))
+
+    @cached_property
+    def idle(self) -> list[Member]:
+        """The unassigned primaries without replicas. One with replicas may be an operator's new shard."""
+        return [m for m in self.unassigned if m.is_primary and not self.snapshot.replicas_of(m.node_id)]

@@ -9,11 +9,11 @@ from collections.abc import Iterator
 
 from ctl.autopilot.plan.decision import Blocked, Proposal, Wait
 from ctl.autopilot.plan.health import took_place_of
-from ctl.autopilot.plan.spares import Candidate, add, no_spare, objection, reliable, spares
+from ctl.autopilot.plan.spares import Candidate, add, farthest, no_spare, objection, reliable, spares
 from ctl.autopilot.plan.survey import Survey
-from ctl.plan.placement import Location, best_replica
+from ctl.plan.placement import Location
 from ctl.plan.steps import PlanError
-from ctl.plan.voters import VOTERS_MIN, are_capable, voter_steps, wanted_voters, with_witness
+from ctl.plan.voters import VOTERS_MIN, WITNESS_ZONE, are_capable, voter_steps, wanted_voters, with_witness
 from ctl.snapshot import Address
 from ctl.text import count, listed
 
@@ -29,12 +29,10 @@ def add_witnesses(survey: Survey) -> Iterator[Proposal]:
         if witness not in survey.lost or survey.observation.witnesses:
             continue
         need = f"the witness {survey.lost[witness]}"
-        idle = (m for m in survey.unassigned if m.is_primary and not survey.snapshot.replicas_of(m.node_id))
-        found = reliable(survey, [*map(Candidate.of, idle), *spares(survey)])
+        found = reliable(survey, [*map(Candidate.of, survey.idle), *spares(survey)])
         found = [c for c in found if c.member or (c.view and took_place_of(c.view, witness))] or found
         if found and not survey.spec.witnesses:
-            voters = [Location.of(voter) for voter in survey.snapshot.voters if voter.healthy]
-            yield _add(survey, found[best_replica([voters], [each.location for each in found])[0]], need)
+            yield _add(survey, farthest(found, (m for m in survey.snapshot.voters if m.healthy)), need)
         else:
             yield Blocked(need, EMPTY_WITNESS) if found else no_spare(survey, need)
 
@@ -58,8 +56,11 @@ def _add_declared(survey: Survey, address: Address) -> Iterator[Proposal]:
 
 
 def _add(survey: Survey, candidate: Candidate, reason: str) -> Proposal:
+    zone = WITNESS_ZONE if candidate.location.zone else ""
+    if candidate.view is None:
+        candidate = Candidate(candidate.address, Location(candidate.address.host, zone))
     try:
-        step = with_witness(survey.snapshot, candidate.address, candidate.view)
+        step = with_witness(survey.snapshot, candidate.address, candidate.view, zone)
     except PlanError as error:
         return Blocked(f"{candidate.address} cannot become a witness: {error.text}", error.hint)
     return add(survey, candidate, f"make {candidate.address} a witness", reason, step)

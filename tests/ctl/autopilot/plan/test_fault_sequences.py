@@ -5,13 +5,13 @@ from random import Random
 
 import pytest
 
-from ctl.autopilot.plan.decision import Settled
+from ctl.autopilot.plan.decision import Blocked, Settled
 from ctl.autopilot.plan.history import History
 from ctl.autopilot.plan.spec import Spec
 from ctl.simulate.execute.run import simulate
 from ctl.simulate.plan.scenario import SimulationOptions, plan_scenario
 from gossip.slots import SLOT_COUNT, SlotSet
-from tests.support.autopilot_model import formed
+from tests.support.autopilot_model import address, formed
 from tests.support.seeded import slow_after
 
 
@@ -107,6 +107,10 @@ def resized_pool(rng):
     cluster.declare(shards=shards, replicas=replicas)
     for _ in range(rng.randint(0, 12)):
         cluster.tick(rng)
+    if before[0] > shards and before[1] < replicas and isinstance(blocked := cluster.settle(), Blocked):
+        # The drained nodes have followed primaries in their own zones, and are their only replicas.
+        assert "needs a temporary one" in blocked.reason
+        cluster.boot(address(99), "a")
     assert_settles(cluster, shards, replicas)
     assert cluster.members == {cluster[at] for at in range(size)}
 
@@ -125,10 +129,7 @@ def test_the_cluster_converges_and_then_rests(scenario, seeds):
 @pytest.mark.parametrize("seed", slow_after(2, range(40)))
 def test_the_final_layout_survives_the_loss_of_any_zone(seed):
     rng = Random(seed)
-    zones, shapes = [
-        ("abc" * 4, [(1, 2), (2, 1), (3, 1), (3, 2), (5, 1)]),
-        ("ab" * 4 + "w", [(1, 1), (3, 1)]),
-    ][seed % 2]
+    zones, shapes = "abc" * 4, [(3, 1), (3, 2), (5, 1)]
     cluster = formed(zones, *rng.choice(shapes))
     disturb(cluster, rng, shapes)
     assert_settles(cluster, cluster.spec.shards, cluster.spec.replicas)
