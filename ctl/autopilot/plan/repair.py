@@ -49,8 +49,11 @@ def introduce(survey: Survey) -> Iterator[Proposal]:
 
 def add_replicas(survey: Survey) -> Iterator[Proposal]:
     """Gives a replica to each shard that lacks one, beginning with the smallest."""
+    is_shrinking = survey.spec.shards is not None and survey.spec.shards < len(survey.shards)
 
     def is_short(shard: Shard) -> bool:
+        if is_shrinking and not shard.absent and len(shard.replicas) >= max(shard.required, 1):
+            return False  # the drained nodes will be its further replicas
         expected = sum(member not in survey.lost for member in shard.absent)
         return shard.primary.healthy and len(shard.replicas) + expected < shard.wanted
 

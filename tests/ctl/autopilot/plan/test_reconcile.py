@@ -244,3 +244,10 @@ def test_the_forecast_lists_the_changes_that_follow(make, shape):
     *expected, last = forecast(cluster.spec, cluster.observation(0))
     assert cluster.settle() == last
     assert [a.change.title for a in cluster.acts] == [d.change.title for d in expected if isinstance(d, Act)]
+
+
+def test_drained_nodes_become_the_further_replicas():
+    cluster = formed("-" * 9, 3, 1)
+    cluster.declare(shards=2, replicas=2)
+    assert isinstance(cluster.settle(), Settled)
+    assert not steps(cluster, Join | Leave)
