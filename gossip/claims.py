@@ -405,7 +405,7 @@ class SlotClaims:
     def _new_primary(self, claimer: Member) -> Member:
         """The node to follow after losing our last slot: our shard's primary with slots, else the claimer."""
         me = self._ctx.me
-        successors = [m for m in self._ctx.state.voters() if not m.myself and same_shard(m, me)]
+        successors = [m for m in self._ctx.state.slot_owners() if not m.myself and same_shard(m, me)]
         return max(successors, key=lambda member: member.config_epoch, default=claimer)
 
     def leave_sub_replica(self) -> None:

@@ -55,9 +55,9 @@ class RejoinConfirmation:
         self._stale_pongs: dict[LinkId, int] = {}
 
     def begin(self, *, paused: bool) -> None:
-        """Start waiting for confirmation, if we are one of several voting primaries."""
+        """Start waiting for confirmation, if we own slots and are no majority by ourselves."""
         ctx = self._ctx
-        if not ctx.me.votes or ctx.state.size < 2:
+        if not ctx.me.owns_slots or ctx.state.is_majority_with_us(()):
             return
         self.active, self.paused = True, paused
         self._epoch_before = ctx.state.current_epoch
@@ -99,11 +99,8 @@ class RejoinConfirmation:
             return
         if self._doubted:
             self._ask_again()
-        if ctx.me.votes:
-            if len(self._confirmed) + 1 < ctx.state.quorum:
-                return
-            count = sum(voter.myself or voter.node_id in self._confirmed for voter in ctx.state.voters())
-            if count < ctx.state.quorum:
+        if ctx.me.owns_slots:
+            if not ctx.state.is_majority_with_us(self._confirmed):
                 return
             if ctx.now_ms < self._hold_until_ms:
                 ctx.timers.by(TimedTask.CONFIRM, self._hold_until_ms)

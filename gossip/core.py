@@ -646,7 +646,7 @@ class Core:
         """
         state = self.state
         owners = state.owners_of(slots - state.unclaimed)
-        heard = all(voter.reached or voter.failed or voter.myself for voter in state.voters())
+        heard = all(voter.reached or voter.failed or voter.myself for voter in state.slot_owners())
         return heard and slots == SlotSet.joined(part for each, part in owners if each.reached or each.myself)
 
     @property

@@ -97,7 +97,7 @@ class FailureDetector:
         ctx.log(LogLevel.DEBUG, f"*** NODE {member.node_id} possibly failing")
         self.judge(member)
         # A report about one member would hide that we reach no majority, and our reports then do not count.
-        if ctx.me.votes and member.votes and not ctx.state.is_alone_without(ctx.suspected.values()):
+        if ctx.me.votes and member.owns_slots and not ctx.state.is_alone_without(ctx.suspected.values()):
             self._outgoing.tell(
                 open_links(each for each in member.replicas if not each.unreachable), [member]
             )
@@ -154,19 +154,24 @@ class FailureDetector:
 
     def count_reports(self, member: Member) -> int:
         """The number of unexpired reports about the member, not counting ours."""
+        self._expire_reports(member)
+        return len(member.failure_reports)
+
+    def _expire_reports(self, member: Member) -> None:
         reports = member.failure_reports
         if reports:
             oldest_ms = self._ctx.now_ms - REPORT_VALIDITY_TIMEOUTS * self._ctx.settings.node_timeout_ms
             for reporter in [name for name, reported_ms in reports.items() if reported_ms < oldest_ms]:
                 del reports[reporter]
-        return len(reports)
 
     def judge(self, member: Member) -> None:
         """Declare a suspected member failed if a majority of the voting primaries reports it."""
         ctx = self._ctx
         if not member.pfail or len(member.failure_reports) + 1 < ctx.state.quorum:
             return
-        if self.count_reports(member) + ctx.me.votes < ctx.state.quorum:
+        self._expire_reports(member)
+        ours = [ctx.me.node_id] if ctx.me.votes else []
+        if not ctx.state.is_majority([*member.failure_reports, *ours]):
             return
         ctx.log(LogLevel.NOTICE, f"Marking node {member.label} as failing (quorum reached).")
         self.mark_failed(member)

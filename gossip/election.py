@@ -207,10 +207,6 @@ class ElectionAttempt:
     request: AuthRequest | None = None
     votes: dict[int, set[NodeId]] = field(default_factory=dict)
 
-    def most_votes(self) -> tuple[int, int]:
-        """The highest vote count in any epoch, and that epoch."""
-        return max(((len(voters), epoch) for epoch, voters in self.votes.items()), default=(0, 0))
-
 
 class Candidate:
     def __init__(
@@ -443,7 +439,7 @@ class Candidate:
         _, first = self._recent_request()
         broken = [
             other
-            for other in ctx.state.voters()
+            for other in ctx.state.slot_owners()
             if (other.pfail or other.failed or (other.reached and not (other.link and other.link.is_open)))
             and any(not replica.unreachable for replica in other.replicas)
         ]
@@ -493,8 +489,8 @@ class Candidate:
         if ctx.now_ms >= end_ms:
             self._hindered("Failover attempt expired.")
             ctx.timers.by(TimedTask.ELECTION, end_ms + self._timeout_ms)
-        elif attempt.most_votes()[0] >= ctx.state.quorum:
-            self._win(attempt.most_votes()[1])
+        elif won := [epoch for epoch, voters in attempt.votes.items() if ctx.state.is_majority(voters)]:
+            self._win(max(won))
         elif ctx.now_ms >= again_ms:
             self._ask(attempt, manual=manual)
         else:
@@ -586,6 +582,6 @@ class Candidate:
         ctx.log(LogLevel.NOTICE, f"Currently unable to failover: {why}")
         attempt = self._attempt
         if attempt is not None and attempt.epoch:
-            quorum, (count, _) = ctx.state.quorum, attempt.most_votes()
+            quorum, count = ctx.state.quorum, max(map(len, attempt.votes.values()))
             text = f"Needed quorum: {quorum}. Number of votes received so far: {count}"
             ctx.log(LogLevel.NOTICE, text)

@@ -47,6 +47,4 @@ class Enrolment:
             return
         if member.votes:
             self._known_to.add(member.node_id)
-        state = self._ctx.state
-        if len(self._known_to) >= state.quorum:
-            self.done = sum(voter.node_id in self._known_to for voter in state.voters()) >= state.quorum
+        self.done = self._ctx.state.is_majority_with_us(self._known_to)

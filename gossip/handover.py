@@ -150,11 +150,8 @@ class SlotHandover:
                 self._look(question)
 
     def _look(self, question: QuorumQuery) -> None:
-        state = self._ctx.state
-        count = sum(
-            voter.myself or question.answers.get(voter.node_id, 0) >= ROUNDS for voter in state.voters()
-        )
-        if count >= state.quorum:
+        answered = {node for node, count in question.answers.items() if count >= ROUNDS}
+        if self._ctx.state.is_majority_with_us(answered):
             question.settled = True
             self.forget(question)
             question.on_settled()

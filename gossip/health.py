@@ -101,7 +101,7 @@ class Health:
         """Re-evaluate the state; called when anything it depends on has changed or a delay has ended."""
         ctx = self._ctx
         down = self._judge()
-        if ctx.me.votes:
+        if ctx.me.owns_slots:
             self._await_silence()
         if ctx.me.is_replica:
             # A promoted replica has been elected by a majority, so it need not wait.
@@ -171,13 +171,13 @@ class Health:
     def look_ahead(self) -> None:
         """Put off a check that is due before the next heartbeat, if we have heard enough since it was set."""
         is_near = self._ctx.now_ms < self._quorum_due_ms < self._ctx.now_ms + PERIOD_MS
-        if is_near and self._ctx.me.votes and not (self._in_minority or self._is_minority()):
+        if is_near and self._ctx.me.owns_slots and not (self._in_minority or self._is_minority()):
             self._await_silence()
 
     def watch_quorum(self) -> None:
         """Check that we still hear from a majority; called when it may have been silent for too long."""
         ctx = self._ctx
-        if not ctx.me.votes:
+        if not ctx.me.owns_slots:
             return
         in_minority = self._is_minority()
         if in_minority or ctx.now_ms >= self._majority_ms + self._patience_ms:
@@ -194,7 +194,7 @@ class Health:
     def _await_silence(self) -> None:
         """Schedule the next check: to ping the silent, or for when we would lose the majority."""
         ctx = self._ctx
-        if ctx.state.size < 2:
+        if ctx.state.is_majority_with_us(()):
             return
         again_ms = ctx.now_ms + REACH_OUT_AGAIN_MS
         if ctx.now_ms < self._quorum_due_ms < again_ms:
@@ -223,9 +223,9 @@ class Health:
     def _is_minority(self) -> bool:
         ctx = self._ctx
         state, voters = ctx.state, ctx.state.voters()
-        if len([voter for voter in voters if not (voter.pfail or voter.failed)]) < state.quorum:
-            return state.size > 0
-        if not ctx.me.votes:
+        if state.is_alone_without([voter for voter in voters if voter.pfail or voter.failed]):
+            return True
+        if not ctx.me.owns_slots:
             return False
         # A primary that has just died still counts here: we may not have heard from all the others lately.
         heard_ms = [
@@ -236,7 +236,7 @@ class Health:
 
     def _is_covered(self) -> bool:
         state = self._ctx.state
-        return state.assigned == ALL_SLOTS and not any(map(_has_failed, state.voters()))
+        return state.assigned == ALL_SLOTS and not any(map(_has_failed, state.slot_owners()))
 
     def _ready_ms(self) -> int:
         """The earliest time at which a primary may become ok again."""

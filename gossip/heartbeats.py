@@ -74,8 +74,8 @@ class Heartbeats:
         replicas come to it.
         """
         ctx, heard = self._ctx, attrgetter("data_received_ms")
-        if ctx.is_large and ctx.me.votes:
-            yield from _idle(sorted(ctx.state.voters(), key=heard))
+        if ctx.is_large and ctx.me.owns_slots:
+            yield from _idle(sorted(ctx.state.slot_owners(), key=heard))
         yield from _idle(sorted(members, key=heard))
 
     def keep_in_touch(self, since_ms: int) -> None:

@@ -72,7 +72,7 @@ class LostClaims:
         The claim is remembered, because the first outdated heartbeat makes its other slots look unclaimed.
         """
         header, epoch = ping.header, sender.config_epoch
-        if not (header.run and sender.votes and header.config_epoch < epoch):
+        if not (header.run and sender.owns_slots and header.config_epoch < epoch):
             self._last_claims.pop(sender.node_id, None)
             return
         last = self._last_claims.get(sender.node_id)
@@ -87,10 +87,12 @@ class LostClaims:
         """Handle our own earlier claim, as reported in an UPDATE or repeated by one of our replicas."""
         ctx, state, me = self._ctx, self._ctx.state, self._ctx.me
         knows = (
-            ctx.host.stream() is StreamState.UP if me.is_replica else me.votes and (ctx.ok or ctx.served_ms)
+            ctx.host.stream() is StreamState.UP
+            if me.is_replica
+            else me.owns_slots and (ctx.ok or ctx.served_ms)
         )
         if knows or epoch <= me.config_epoch:
-            if me.votes and me.config_epoch < epoch and claimed == me.slots:
+            if me.owns_slots and me.config_epoch < epoch and claimed == me.slots:
                 me.config_epoch = epoch  # nothing else was forgotten
                 ctx.save(fsync=True)
             return

@@ -154,9 +154,13 @@ class Member:
         return self.doubts and self.primary is not None and self.primary.run is not None
 
     @property
-    def votes(self) -> bool:
-        """Whether it counts in a majority, as only a primary with slots does."""
+    def owns_slots(self) -> bool:
         return self.is_primary and bool(self.slots)
+
+    @property
+    def votes(self) -> bool:
+        """Whether it counts in a majority."""
+        return self.owns_slots
 
     @property
     def flags(self) -> int:

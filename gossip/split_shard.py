@@ -54,7 +54,7 @@ class SplitShard:
             self.lost = NO_SLOTS
         elif self._health.in_touch and ctx.now_ms >= due_ms:
             lost, self.lost = self.lost, NO_SLOTS
-            if any(same_shard(each, me) for each in state.voters() if not each.myself):
+            if any(same_shard(each, me) for each in state.slot_owners() if not each.myself):
                 moved_on = state.give_up(self._lost_claims.stranded)
                 self._leave(moved_on | (lost - me.slots - slots_of(state.importing)))
 

@@ -21,7 +21,7 @@ Source: the Redis cluster specification, "Hash slots configuration propagation".
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from random import Random
 from typing import NamedTuple
 
@@ -75,7 +75,7 @@ class ClusterState:
         self.tls_first = False  # whether members' first port is the TLS port
         self._order: list[Member] = [me]
         self._owners: list[Member | None] | None = None
-        self._voters: list[Member] = []
+        self._slot_owners: list[Member] = []
         self._replica_count = 0  # of the members whose primary we know
         self._checked: list[object] = []  # the ownership that `check` last verified
 
@@ -138,9 +138,9 @@ class ClusterState:
     def primaries(self) -> list[Member]:
         return [member for member in self._order if member.is_primary]
 
-    def voters(self) -> Sequence[Member]:
-        """The primaries that serve slots; a majority of them decides."""
-        return self._voters
+    def slot_owners(self) -> Sequence[Member]:
+        """The primaries that serve slots."""
+        return self._slot_owners
 
     # roles
 
@@ -223,14 +223,14 @@ class ClusterState:
         for holder, held in self.owners_of(slots):
             holder.slots = holder.slots - held
             if not holder.slots:
-                self._voters.remove(holder)
+                self._slot_owners.remove(holder)
         if self.unclaimed:
             self.unclaimed = self.unclaimed - slots
         self.assigned = self.assigned - slots
         if owner is not None:
             if not owner.slots:
                 owner.migrate_to |= self._replica_count > 0
-                self._voters.append(owner)
+                self._slot_owners.append(owner)
             owner.slots = owner.slots | slots
             self.assigned = self.assigned | slots
         if self._owners is not None:
@@ -255,7 +255,7 @@ class ClusterState:
         """The owner by slot number; built on first use. The caller must not modify it."""
         if self._owners is None:
             owners: list[Member | None] = [None] * SLOT_COUNT
-            for member in self._voters:
+            for member in self._slot_owners:
                 for first, last in member.slots.ranges():
                     owners[first : last + 1] = [member] * (last + 1 - first)
             self._owners = owners
@@ -299,22 +299,38 @@ class ClusterState:
         self.migrating.clear()
         self.importing.clear()
 
-    # epochs
-
     @property
     def size(self) -> int:
         """How many primaries serve slots."""
-        return len(self._voters)
+        return len(self._slot_owners)
+
+    # majorities
+
+    def voters(self) -> Sequence[Member]:
+        """The members that count in a majority."""
+        return self._slot_owners
 
     @property
     def quorum(self) -> int:
         """The size of a majority of the primaries that serve slots."""
-        return len(self._voters) // 2 + 1
+        return len(self._slot_owners) // 2 + 1
+
+    def is_majority(self, voters: Collection[NodeId]) -> bool:
+        """Whether these nodes, which were voters when they spoke, may decide for the cluster."""
+        return len(voters) >= self.quorum
+
+    def is_majority_with_us(self, nodes: Collection[NodeId]) -> bool:
+        """Whether the present voters among these nodes and ourselves are a majority."""
+        return len(nodes) + 1 >= self.quorum and self.is_majority(
+            [each.node_id for each in self.voters() if each.myself or each.node_id in nodes]
+        )
 
     def is_alone_without(self, missed: Iterable[Member]) -> bool:
         """Whether a node that cannot reach these members has lost the majority."""
-        count = len([member for member in missed if member.is_primary and member.slots])
+        count = len([member for member in missed if member.votes])
         return count > 0 and self.size - count < self.quorum
+
+    # epochs
 
     def greatest_epoch(self) -> int:
         return max([self.current_epoch, *[member.config_epoch for member in self._order]])
@@ -338,7 +354,7 @@ class ClusterState:
         """Assert that all views agree; for tests and the simulator."""
         assert self.members[self.me.node_id] is self.me
         assert set(self._order) == set(self.members.values())
-        ownership: list[object] = [*self._voters, self.assigned]
+        ownership: list[object] = [*self._slot_owners, self.assigned]
         for member in self._order:
             ownership += (member.slots, member.is_primary, member.is_replica)
         if ownership != self._checked:
@@ -362,8 +378,8 @@ class ClusterState:
         assert SlotSet.joined(member.slots for member in owners) == self.assigned
         for member in owners:
             assert not member.is_replica, f"{member.node_id} is a replica with slots"
-        assert len(self._voters) == sum(member.is_primary for member in owners)
-        assert set(self._voters) == set(owners)
+        assert len(self._slot_owners) == sum(member.is_primary for member in owners)
+        assert set(self._slot_owners) == set(owners)
 
 
 def _take_away(

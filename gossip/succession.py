@@ -53,7 +53,7 @@ class Succession:
         self._candidate = candidate
         self._source: FollowedProcess | None = None
         self._until_ms = 0  # how long we wait for replicas to answer
-        ctx.me.unproven = ctx.me.votes or ctx.me.is_replica
+        ctx.me.unproven = ctx.me.owns_slots or ctx.me.is_replica
 
     def as_primary(self) -> None:
         """Called after every input while we are a primary."""
@@ -74,7 +74,7 @@ class Succession:
             now := (primary, (primary.ip, primary.bus_port), primary.run, primary.position.history)
         ):
             found = FollowedProcess(*now)
-            may_be_stale = primary.votes and (found.run is None or primary.unproven)
+            may_be_stale = primary.owns_slots and (found.run is None or primary.unproven)
             doubts = may_be_stale and self._may_differ(found) and self._candidate.is_fit()
             if not doubts and (found.run is not None or not self._source or self._source[:2] != found[:2]):
                 self._source = found

@@ -39,7 +39,7 @@ class Confirmations:
         running = [life for life in lives if not (life.paused or life.dead)]
         for life in running:
             me = life.core.state.me
-            if not (me.votes and life.core.ok):
+            if not (me.owns_slots and life.core.ok):
                 continue
             if confirming(life, running) >= self._wanted:
                 self.last[me.shard_id] = (life.host.history(), life.host.offset())

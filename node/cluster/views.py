@@ -130,8 +130,8 @@ def health(member: Member, loading: bool) -> str:
 def info_lines(cluster: Cluster) -> list[str]:
     """Lines of CLUSTER INFO."""
     core, state = cluster.core, cluster.core.state
-    pfail = sum(len(m.slots) for m in state.voters() if m.pfail)
-    failed = sum(len(m.slots) for m in state.voters() if m.failed)
+    pfail = sum(len(m.slots) for m in state.slot_owners() if m.pfail)
+    failed = sum(len(m.slots) for m in state.slot_owners() if m.failed)
     assigned = len(state.assigned)
     mine = state.my_primary or state.me
     lines = [

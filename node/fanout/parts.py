@@ -110,7 +110,7 @@ class LocalShard(NamedTuple):
     def gathering(
         self, proxy: Proxy, job: QueryJob, client: Client, query: Query, argv: list[bytes], version: bytes
     ) -> ClusterShards:
-        if not self.core.state.voters():
+        if not self.core.state.slot_owners():
             raise CommandError(INCOMPLETE)
         return ClusterShards(
             proxy, shard=self, job=job, client=client, query=query, argv=argv, version=version
@@ -257,7 +257,7 @@ class ClusterShards:
         return [part.content for part in parts]
 
     def _lacks_shard(self) -> bool:
-        return len(self._proxy.topology.primaries()) < len(self._shard.core.state.voters())
+        return len(self._proxy.topology.primaries()) < len(self._shard.core.state.slot_owners())
 
     def _attempt(self, argument: Any, kept: dict[Address, ShardResult]) -> Steps[bool]:
         """Returns whether the parts are complete."""
@@ -265,7 +265,7 @@ class ClusterShards:
             return False
         topology = self._proxy.topology
         primaries = topology.primaries()
-        if len(primaries) < len(self._shard.core.state.voters()) and not self._query.allows_partial:
+        if len(primaries) < len(self._shard.core.state.slot_owners()) and not self._query.allows_partial:
             return False
         self._parts, self._imported, self._refusal, self._received = kept, {}, INCOMPLETE, None
         if (

@@ -108,7 +108,7 @@ class SharedState:
 
     def greet(self, changed: str = "") -> None:
         """Greets the peers that have not answered on their current link. Called every second."""
-        if not self._cluster.core.state.voters():
+        if not self._cluster.core.state.slot_owners():
             return
         before, self._greetings, whole = self._greetings, {}, self._whole()
         for member in self._peers():

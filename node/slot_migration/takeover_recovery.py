@@ -75,7 +75,7 @@ class TakeoverRecovery:
             return job.slots
         state = self._cluster.core.state
         members = list(state.members.values())
-        successors = [each for each in state.voters() if each is not source and same_shard(each, source)]
+        successors = [each for each in state.slot_owners() if each is not source and same_shard(each, source)]
         for witness in successors if waits is None else [source]:
             if (owners := await self._peers.slot_map(witness.node_id)) is not None:
                 shard = [each.node_id for each in members if same_shard(each, state.me)]

@@ -197,7 +197,7 @@ class SimulatedCluster(Cluster):
             # Without a majority, a suspicion never becomes a verdict.
             if not all(seen[each].failed if life.core.ok else seen[each].unreachable for each in down):
                 return False
-            if any(seen[me.node_id].unreachable or seen[me.node_id].votes != me.votes for me in up):
+            if any(seen[me.node_id].unreachable or seen[me.node_id].owns_slots != me.owns_slots for me in up):
                 return False
         return True
 

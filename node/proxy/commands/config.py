@@ -31,7 +31,10 @@ async def _get(survey: Survey, argv: list[bytes]) -> bytes:
         b"replicaof": b"",
         b"slaveof": b"",
     }
-    for name, members in ((b"maxmemory", list(survey.deps.state.voters())), (b"maxclients", survey.members)):
+    for name, members in (
+        (b"maxmemory", list(survey.deps.state.slot_owners())),
+        (b"maxclients", survey.members),
+    ):
         if name in values:  # a node that does not answer is taken to have this node's limit
             answers = await survey.ask(members, sending([*argv[:2], name]), is_brief=True)
             limits = [int(text(elements(each.reply)[1])) for each in answers if each.reply[:1] != b"-"]

@@ -89,7 +89,7 @@ class InfoCollector:
         self._survey = survey
         self._command_name = argv[0]
         self._shared = survey.deps.shared
-        self._primaries = set(survey.deps.state.voters())
+        self._primaries = set(survey.deps.state.slot_owners())
         self._of_all = [name for name in names if name in _OF_ALL_NODES]
         self._of_primaries = [name for name in names if name in _OF_PRIMARIES]
         self._reports: list[tuple[NodeReply, Report]] = []

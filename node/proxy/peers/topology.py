@@ -43,7 +43,7 @@ class Topology(Owners):
     def _number_owners(self) -> None:
         self._numbered_version, self._addresses = self.version, [None]
         self.assign(0, SLOT_COUNT - 1, 0)
-        for member in self._core.state.voters():
+        for member in self._core.state.slot_owners():
             for first, last in member.slots.ranges():
                 self.assign(first, last, len(self._addresses))
             self._addresses.append(self._address_of(member))
@@ -58,23 +58,23 @@ class Topology(Owners):
 
     @property
     def has_owners(self) -> bool:
-        return bool(self._core.state.voters())
+        return bool(self._core.state.slot_owners())
 
     def assigned_slots(self) -> SlotSet:
-        return SlotSet.joined(member.slots for member in self._core.state.voters())
+        return SlotSet.joined(member.slots for member in self._core.state.slot_owners())
 
     def shard_slots(self) -> list[int]:
         """One slot of each shard. Requests for it find the shard's primary, also after a failover."""
-        return [member.slots.last() for member in self._core.state.voters()]
+        return [member.slots.last() for member in self._core.state.slot_owners()]
 
     def shard_slots_among(self, slots: SlotSet) -> list[int]:
         """One of these slots for each shard that has any, and one of those that have no owner."""
-        parts = [slots & member.slots for member in self._core.state.voters()]
+        parts = [slots & member.slots for member in self._core.state.slot_owners()]
         return [part.last() for part in (*parts, slots - SlotSet.joined(parts)) if part]
 
     def primaries(self) -> list[Address]:
         """Returns the reachable primaries that have slots."""
-        return self._addresses_of(list(self._core.state.voters()))
+        return self._addresses_of(list(self._core.state.slot_owners()))
 
     def others(self, *, with_replicas: bool) -> list[Address]:
         """The nodes without slots that can be reached."""

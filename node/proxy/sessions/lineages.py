@@ -70,7 +70,7 @@ class Lineages:
             self._compare()
 
     def _compare(self) -> None:
-        for primary in self._state.voters():
+        for primary in self._state.slot_owners():
             if (lineage := lineage_of(primary)) is not None:
                 self._assign(primary.slots, primary, lineage)
             else:
@@ -99,7 +99,7 @@ class Lineages:
 
     def are_current(self, slots: SlotSet) -> bool:
         """Whether the lineages of these slots are those of the processes that own them now."""
-        return not slots - SlotSet.joined(m.slots for m in self._state.voters() if _is_current(m))
+        return not slots - SlotSet.joined(m.slots for m in self._state.slot_owners() if _is_current(m))
 
     def primary_with(self, lineage: int) -> Member | None:
         """Returns the primary with this lineage; None if it has been replaced or does not answer."""

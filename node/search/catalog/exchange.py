@@ -113,7 +113,7 @@ class CatalogExchange:
 
     def _count_flush(self, node_id: str, catalog_ms: int) -> None:
         catalog, now_ms = self._search.open_catalog(), self._search.now_ms()
-        owners = {each.node_id for each in self._cluster.core.state.voters()}
+        owners = {each.node_id for each in self._cluster.core.state.slot_owners()}
         self._flushes = {
             node: flush
             for node, flush in (self._flushes | {node_id: _Flush(now_ms, catalog_ms)}).items()

@@ -48,7 +48,10 @@ class Node:
         self.indexes, self.dictionaries = {}, {}
         self.catalog = Catalog(self, remembers_removals=True)
         state = SimpleNamespace(
-            members=bus.nodes, voters=list, others=lambda: [n for n in bus.nodes.values() if n is not self]
+            members=bus.nodes,
+            voters=list,
+            slot_owners=list,
+            others=lambda: [n for n in bus.nodes.values() if n is not self],
         )
         core = SimpleNamespace(state=state, send_note=lambda to, payload, _: bus.send(node_id, to, payload))
         cluster = SimpleNamespace(core=core, order=lambda order: order(core, 0))
