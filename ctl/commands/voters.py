@@ -25,6 +25,7 @@ from ctl.plan.voters import (
     plan_voters,
     require_live_majority,
     require_support,
+    surviving_voters,
     too_few_nodes,
     voter_risks,
 )
@@ -62,7 +63,7 @@ def command(nodes: tuple[str, ...], auto: bool, primaries: bool, force: bool, **
     def chosen(snapshot: ClusterSnapshot) -> tuple[str, ...]:
         if nodes:
             return checked_voters([find_one(snapshot, name) for text in nodes for name in text.split(",")])
-        return () if primaries else best_voters(snapshot)
+        return () if primaries else surviving_voters(snapshot) if force else best_voters(snapshot)
 
     async def plan(fleet: Fleet, snapshot: ClusterSnapshot) -> Change:
         if not primaries:

@@ -10,10 +10,12 @@ import trio
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather_only, pause_after, refused, some_are_silent
-from ctl.snapshot import Address, ClusterSnapshot
+from ctl.snapshot import Address, ClusterSnapshot, NodeView
 from node.resp.client import LinkError, ReplyError
 
 ASK_AGAIN_S = 1.0
+TRANSIENT = ("LOADING", "The version of the voters", "Another change", "reachable", "Unknown node")
+"""Parts of the refusals that may end by themselves."""
 
 
 async def set_voters(
@@ -42,7 +44,7 @@ async def set_voters(
                 ask_at = trio.current_time() + ASK_AGAIN_S
             say(missing)
             await pause_after(snapshot.views)
-    raise CtlError(f"after {timeout_s:g} s {missing}", "`ctl cluster voters` shows the voters' state.")
+    raise CtlError(f"not done after {round(timeout_s, 1):g} s: {missing}", "See `ctl cluster check`.")
 
 
 async def force_voters(
@@ -57,7 +59,7 @@ async def force_voters(
     snapshot = await gather_only(fleet, nodes, "replication")
     if not snapshot.views:
         raise some_are_silent(snapshot.unreachable)
-    node = _best_informed(snapshot)
+    node = _best_informed(snapshot).address
     try:
         await fleet.call(node, "CLUSTER", "VOTERS", "FORCE", *sorted(voters))
     except ReplyError as error:
@@ -67,12 +69,13 @@ async def force_voters(
     await set_voters(fleet, nodes, voters, say, timeout_s=timeout_s)
 
 
-def _best_informed(snapshot: ClusterSnapshot) -> Address:
-    return max(snapshot.views, key=lambda view: (view.voter_set == snapshot.voter_set, view.state_ok)).address
+def _best_informed(snapshot: ClusterSnapshot) -> NodeView:
+    return max(snapshot.views, key=lambda view: (view.voter_set == snapshot.voter_set, view.state_ok))
 
 
 def _uninformed(snapshot: ClusterSnapshot) -> str:
-    for member in snapshot.members:
+    """A message about the first live member that knows other voters; empty if there is none."""
+    for member in filter(None, map(snapshot.member, _best_informed(snapshot).by_id)):
         if member.view and member.healthy and member.view.voter_set not in (None, snapshot.voter_set):
             return f"{member.name} does not know the new voters yet"
     return ""
@@ -81,11 +84,11 @@ def _uninformed(snapshot: ClusterSnapshot) -> str:
 async def _propose(fleet: Fleet, snapshot: ClusterSnapshot, voters: Collection[str]) -> str:
     """Asks a node to start the change. Returns what ctl waits for next."""
     now = snapshot.voter_set
-    node = _best_informed(snapshot)
+    node = _best_informed(snapshot).address
     try:
         await fleet.call(node, "CLUSTER", "VOTERS", "SET", now.version, *sorted(voters))
     except ReplyError as error:
-        if error.code not in ("TRYAGAIN", "LOADING"):
+        if not any(part in error.text for part in TRANSIENT):
             raise refused(node, "CLUSTER VOTERS SET", error) from error
         return f"{node} says {error.text}"
     except LinkError as error:

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import Literal
 
 from ctl.plan.steps import ArgumentError, NoAnswerError, PlanError
-from ctl.plan.voters import FORCE, best_voters, is_gone, lost_majority
+from ctl.plan.voters import FORCE, is_gone, lost_majority, surviving_voters
 from ctl.snapshot import Address, ClusterSnapshot, Member, majority_of
 from ctl.text import listed
 from gossip.slots import SlotSet, key_slot
@@ -72,7 +72,7 @@ def plan_failover(snapshot: ClusterSnapshot, name: str, mode: Mode) -> Failover:
     if mode != "takeover":
         require_majority(snapshot)
     elif lost_majority(snapshot):
-        voters = best_voters(snapshot) if snapshot.voter_set.is_named else None
+        voters = surviving_voters(snapshot) if snapshot.voter_set.is_named else None
         stays_down = not voters and _primaries_missing(snapshot) > is_gone(snapshot, primary)
         return Failover(replica, primary, mode, voters, stays_down)
     if mode == "graceful" and not primary.healthy:

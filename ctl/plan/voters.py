@@ -70,6 +70,11 @@ def best_voters(snapshot: ClusterSnapshot) -> tuple[str, ...]:
     return wanted_voters(snapshot, without={m.node_id for m in snapshot.members if not m.healthy})
 
 
+def surviving_voters(snapshot: ClusterSnapshot) -> tuple[str, ...]:
+    """The voters for an override. It cannot name the first ones, since that needs every member."""
+    return best_voters(snapshot) if snapshot.named_voters else ()
+
+
 def _wanted(
     snapshot: ClusterSnapshot,
     without: Collection[str],
