@@ -36,6 +36,7 @@ class ChangeContext:
     failovers and restarts. `former` maps node ids to the server that they ran before their restart.
     `secrets` are passwords that ctl was given. `marks` has a client id for each node, taken just after it got
     a new password. With `ignore_maxmemory`, nodes are given data even if they have no capacity for it.
+    `joins_replica` says that a node which joins becomes a replica next.
     """
 
     deployment: Deployment
@@ -54,6 +55,7 @@ class ChangeContext:
     lock: Lock | None = None
     secrets: tuple[str, ...] = ()
     ignore_maxmemory: bool = False
+    joins_replica: bool = False
     shown_notes: set[str] = field(default_factory=set)
     marks: dict[Address, int] = field(default_factory=dict)
 

@@ -422,7 +422,7 @@ async def locked(
 
 @asynccontextmanager
 async def claimed(credentials: Credentials, nodes: Iterable[Address], verb: str) -> AsyncIterator[None]:
-    """Holds a claim on each of `nodes`, which are not a cluster yet and so cannot store the key.
+    """Holds a claim on each of `nodes`, for a cluster that is down or not formed yet.
 
     Raises LockedError if another ctl has a claim on one of them; LinkError, ReplyError.
     """

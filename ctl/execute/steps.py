@@ -161,7 +161,7 @@ async def _join(context: ChangeContext, step: Join) -> None:
     ids = {view.myself.node_id for view in members}
     if not {line.node_id for line in newcomer.others} & ids:
         require_empty([newcomer])
-    await _run(context, plan_join(members, newcomer))
+    await _run(context, plan_join(members, newcomer, must_serve=not context.joins_replica))
     witnesses = {member.address for member in snapshot.witnesses}
     await _copy_functions(context, [view for view in members if view.address not in witnesses], newcomer)
 

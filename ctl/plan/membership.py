@@ -22,10 +22,11 @@ from ctl.plan.steps import Await, Plan, Send, Stage, first_unmet
 from ctl.snapshot import Address, ClusterSnapshot, NodeView
 
 
-def plan_join(members: Sequence[NodeView], newcomer: NodeView) -> Plan:
+def plan_join(members: Sequence[NodeView], newcomer: NodeView, *, must_serve: bool = True) -> Plan:
     """Plans joining a node to the cluster.
 
-    `members` are the views of the reachable nodes; `newcomer` may know some of them already.
+    `members` are the views of the reachable nodes; `newcomer` may know some of them already. With
+    `must_serve` the plan waits for its cluster_state:ok, which a Redis primary delays by up to five seconds.
     """
     known_to_all = Await(
         "every node knows every other",
@@ -37,7 +38,7 @@ def plan_join(members: Sequence[NodeView], newcomer: NodeView) -> Plan:
         "every node hears from the new one",
         known_to_all.nodes,
         lambda snapshot: first_unmet(
-            [hearing.unmet(snapshot), _uninformed(snapshot, newcomer.myself.node_id)]
+            [hearing.unmet(snapshot), _uninformed(snapshot, newcomer.myself.node_id, must_serve=must_serve)]
         ),
         STEADY_S,
     )
@@ -64,7 +65,7 @@ def _strangers(snapshot: ClusterSnapshot, newcomer: str, count: int) -> str | No
     return first_unmet(unmet)
 
 
-def _uninformed(snapshot: ClusterSnapshot, newcomer: str) -> str | None:
+def _uninformed(snapshot: ClusterSnapshot, newcomer: str, *, must_serve: bool) -> str | None:
     """Only its owner announces a slot, so the newcomer cannot learn those of a primary that is down."""
     known = next((v.owners() for v in snapshot.views if v.myself.node_id != newcomer), {})
     down = {member.node_id for member in snapshot.failed if not member.reachable}
@@ -73,7 +74,7 @@ def _uninformed(snapshot: ClusterSnapshot, newcomer: str) -> str | None:
     for view in snapshot.views:
         if view.myself.node_id == newcomer and view.owners() not in (known, wanted):
             unmet.append(f"{view.address} does not know all slots yet")
-        if view.myself.node_id == newcomer and wanted == known and not view.state_ok:
+        if view.myself.node_id == newcomer and must_serve and wanted == known and not view.state_ok:
             unmet.append(f"{view.address} says cluster_state:fail")
     return first_unmet(unmet)
 

@@ -7,8 +7,8 @@ when it stalls or its reasons no longer hold. The next round plans from whatever
 from __future__ import annotations
 
 import math
-from collections.abc import Awaitable, Callable, Collection, Iterable
-from contextlib import AbstractAsyncContextManager
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable
+from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
 
 import trio
@@ -20,8 +20,8 @@ from ctl.execute.context import ChangeContext, addresses
 from ctl.execute.deployment import Deployment
 from ctl.execute.fleet import Credentials, Fleet, as_ctl_errors
 from ctl.execute.journal import Journal, UnfinishedChange, at_work, remove_stale, unfinished
-from ctl.execute.lock import LockedError
-from ctl.plan.change import Change, Leave, Move, Start
+from ctl.execute.lock import LockedError, claimed
+from ctl.plan.change import Attach, Change, Leave, Move, Start
 from ctl.plan.clusters import REPLACED, clusters_in
 from ctl.plan.progress import ChangeEvent
 from ctl.plan.steps import Note, StageStarted, Waiting
@@ -84,9 +84,32 @@ class WatchedChange:
         fleet = _LiveFleet(self._where.credentials, failed - started - {*self._where.seeds})
         return _Members(fleet, self._snapshot.identities)
 
-    def locked(self) -> AbstractAsyncContextManager[ChangeContext]:
-        """Takes the cluster's lock. Raises LockedError, CtlError."""
-        return locked_context(self._where, self._change, self._on_event)
+    @asynccontextmanager
+    async def locked(self) -> AsyncIterator[ChangeContext]:
+        """Takes the cluster's lock. While a shard is down, nobody may be able to read the lock's key; the
+        other shards are then repaired under claims. Raises LockedError, CtlError.
+        """
+        where, snapshot = self._where, self._snapshot
+        async with AsyncExitStack() as held:
+            try:
+                context = await held.enter_async_context(locked_context(where, self._change, self._on_event))
+            except CtlError as error:
+                is_served = not snapshot.uncovered and all(each.healthy for each in snapshot.slot_owners)
+                if is_served or self._change.moves or isinstance(error, LockedError):
+                    raise
+                await held.enter_async_context(claimed(where.credentials, where.seeds, self._change.verb))
+                context = ChangeContext(
+                    deployment=await held.enter_async_context(where.deployment()),
+                    seeds=where.seeds,
+                    roster=self._change.roster,
+                    local=where.local,
+                    timeout_s=where.timeout_s,
+                    check_lock=lambda: None,  # a claim that cannot be renewed cancels the block
+                    say=lambda missing: self._on_event(Waiting(missing)),
+                    note=self._on_note,
+                )
+            context.joins_replica = any(isinstance(step, Attach) for step in self._change.steps)
+            yield context
 
     async def run(
         self, context: ChangeContext, objection: Callable[[ClusterSnapshot], Awaitable[str]]
@@ -118,7 +141,7 @@ class WatchedChange:
     async def _watch(
         self, runner: ChangeRunner, objection: Callable[[ClusterSnapshot], Awaitable[str]]
     ) -> None:
-        expected = {member.node_id for member in self._snapshot.failed}
+        expected = {member.node_id for member in self._snapshot.members if not member.healthy}
         expected |= {step.node for step in self._change.steps if isinstance(step, Leave)}
         async with self._connect() as deployment:
             while True:

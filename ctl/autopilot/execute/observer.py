@@ -43,6 +43,7 @@ class Observer:
         self.patience_s = patience_s
         self._members: set[Address] = set()
         self._is_in_contact = False
+        self._silent: dict[Address, str] = {}
         self._lost: list[Address] = []
         self._resolved: dict[Address, set[Address]] = {}
         self._inspected = Inspection(ClusterSnapshot(()))
@@ -51,7 +52,8 @@ class Observer:
     async def observe(
         self, fleet: Fleet, spec: Spec, local: LocalCluster | None, *, facts_age_s: float
     ) -> Observation:
-        """Asks every node for its view, and for its facts if they are older than `facts_age_s`.
+        """Asks every node for its view, and for its facts if they are older than `facts_age_s`. An age of 0
+        confirms the previous observation, and does not wait again for the spares that were silent then.
 
         Raises UnreachableError if no node answers and none can be started, PlanError for two clusters.
         """
@@ -63,9 +65,13 @@ class Observer:
         given = seeds if fleet.secure else self._addresses(seeds)  # a certificate may be for the name
         declared = {*own, *given, *self._addresses([*spec.nodes, *spec.witnesses])}
         asked = declared | self._members | self._addresses(lost)
+        skipped = self._silent if not facts_age_s else {}
         try:
-            found = await gather(fleet, asked, patience_s=self.patience_s)
-        except UnreachableError:
+            found = await gather(fleet, asked - skipped.keys() or asked, patience_s=self.patience_s)
+            found = replace(found, unreachable={**skipped, **found.unreachable})
+        except UnreachableError as error:
+            if local is None and "local cluster" in error.hint:
+                raise UnreachableError(error.text, "Are the nodes running?") from error
             if local is None or any(not node.is_stopped for node in local.running):
                 raise
             found = ClusterSnapshot((), dict.fromkeys(asked, "it is not running"))
@@ -73,6 +79,7 @@ class Observer:
         cluster = None if is_forming else choose_cluster(clusters_in(found), self._known, declared)
         if cluster is not None:
             self._follow(cluster)
+        self._silent = {at: why for at, why in found.unreachable.items() if at not in self._members}
         asked |= self._members
         await fleet.retain(asked)
         members = cluster.identities if cluster else frozenset()

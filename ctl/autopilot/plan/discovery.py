@@ -48,13 +48,17 @@ def is_half_formed(found: ClusterSnapshot) -> bool:
     """Whether the nodes may be those of an interrupted creation: none has keys or misses a node that it
     knows, and they are not yet one cluster with all slots.
     """
-    joined = {view.myself.node_id for view in found.views if in_cluster(view)}
-    if not joined or any(m.view is None or m.view.key_count for m in found.members):
+    joined = [view for view in found.views if in_cluster(view)]
+    if not joined or any(view.key_count for view in joined) or not all(m.reachable for m in found.members):
         return False
     clusters = clusters_in(found)
-    if sum(not each.uncovered for each in clusters) > 1:
-        return False
-    return len(clusters) != 1 or bool(clusters[0].uncovered or joined - clusters[0].identities)
+    match [each for each in clusters if not each.uncovered]:
+        case []:
+            return True
+        case [whole]:  # its future replicas may have met only each other
+            return any(not (view.owners() or whole.member(view.myself.node_id)) for view in joined)
+        case _:
+            return False
 
 
 def ordered_pool(entries: Iterable[Iterable[Address]], found: ClusterSnapshot) -> tuple[Address, ...]:

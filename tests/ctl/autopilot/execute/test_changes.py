@@ -1,0 +1,88 @@
+"""The watchdog of a change, on a clock that jumps; yielding to other changes."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+import trio
+
+from ctl.autopilot.execute.changes import OvertakenError, WatchedChange, yield_to_others
+from ctl.errors import CtlError
+from ctl.execute.change import ChangeTarget
+from ctl.execute.context import ChangeContext
+from ctl.execute.fleet import Credentials
+from ctl.execute.journal import Journal, unfinished
+from ctl.execute.lock import LockedError
+from ctl.plan.change import Attach, Change, Failover, Move, Roster
+from ctl.snapshot import ClusterSnapshot
+from gossip.slots import SlotSet
+
+WHERE = ChangeTarget((), Credentials(), None, timeout_s=10, ignore_maxmemory=True)
+
+
+@pytest.fixture
+def before(clusters: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    return clusters.build(*clusters.three_shards())
+
+
+@pytest.fixture
+def change(before: ClusterSnapshot) -> Change:
+    return Change("autopilot", "attach", Roster.of(before), (Attach("x", None, "a", None),))
+
+
+@pytest.fixture
+def run(before: ClusterSnapshot, change: Change, monkeypatch: pytest.MonkeyPatch) -> Any:
+    """Runs a step that takes 100 s, while the cluster looks like `now`."""
+
+    async def run(now: ClusterSnapshot, reason: str = "") -> None:
+        async def gather(*_: object, **__: object) -> ClusterSnapshot:
+            return now
+
+        async def objection(_: ClusterSnapshot) -> str:
+            return reason
+
+        monkeypatch.setattr("ctl.execute.deployment.gather", gather)
+        monkeypatch.setattr("ctl.execute.steps.do", lambda *_: trio.sleep(100))
+        context = ChangeContext(WHERE.deployment(), (), change.roster, None, 10, lambda: None, print)
+        await WatchedChange(WHERE, before, change, print).run(context, objection)
+
+    return run
+
+
+async def test_only_a_sync_outlasts_the_timeout(
+    run: Any, before: ClusterSnapshot, clusters: Any, autojump_clock: object
+) -> None:
+    with pytest.raises(CtlError, match="no progress for 10 s"):
+        await run(before)
+    assert not list(WHERE.journals[0].iterdir())
+    *others, last = clusters.three_shards()
+    await run(clusters.build(*others, replace(last, info={"master_sync_in_progress": "1"})))
+
+
+async def test_a_failure_or_a_pause_stops_a_change(
+    run: Any, before: ClusterSnapshot, clusters: Any, autojump_clock: object
+) -> None:
+    with pytest.raises(OvertakenError, match="7000 has failed"):
+        await run(clusters.build(*clusters.three_shards(), edit={("b", "a"): {"flags": {"fail"}}}))
+    with pytest.raises(OvertakenError, match="paused"):
+        await run(before, "paused")
+
+
+def test_an_autopilots_journal_counts_only_while_it_runs(before: ClusterSnapshot, change: Change) -> None:
+    journal = Journal.create(WHERE.journals[0], change)
+    with pytest.raises(LockedError):
+        yield_to_others(WHERE, before, change)
+    journal.close()
+    assert unfinished(WHERE.journals, before) == []
+
+
+def test_an_unfinished_move_allows_only_a_new_replica(before: ClusterSnapshot, change: Change) -> None:
+    reshard = replace(change, verb="reshard", steps=(Move("a", "b", SlotSet([1])),))
+    Journal.create(WHERE.journals[0], reshard).close()
+    yield_to_others(WHERE, before, change)
+    with pytest.raises(CtlError, match="a reshard was not finished"):
+        yield_to_others(WHERE, before, replace(change, steps=(Failover("x"),)))
