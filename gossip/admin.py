@@ -23,6 +23,7 @@ from gossip.messages import NodeId
 from gossip.sender import Sender
 from gossip.slots import SlotSet
 from gossip.state import random_node_id
+from gossip.voters import NEVER_NAMED
 
 CONCLUDE_AFTER_MS = 5
 CONCLUDE_LATEST_MS = 100
@@ -419,7 +420,7 @@ class Admin:
             if not member.myself:
                 self._handshake.forget(member)
         state.forgotten.clear()
-        state.last_backup = None
+        state.last_backup, state.voter_set = None, NEVER_NAMED
         if hard:
             state.current_epoch = state.last_vote_epoch = me.config_epoch = 0
             state.rename(me, random_node_id(ctx.rng))

@@ -198,6 +198,20 @@ class SlotClaims:
         ctx.save_news(about, fsync=True)
         self.rebind(about, message.config_epoch, message.slots)
 
+    def merge(self, claimer: Member, epoch: int, claimed: SlotSet) -> None:
+        """Apply a claim from another node's view, which may be older than ours or lack some slots."""
+        state = self._ctx.state
+        kept = [part for owner, part in state.owners_of(claimed) if owner.config_epoch >= epoch]
+        if claimer.config_epoch > epoch or not claimed - SlotSet.joined(kept):
+            return
+        if claimer.config_epoch == epoch:
+            claimed |= claimer.slots - state.unclaimed
+        if not claimer.is_primary:
+            self._step_up(claimer, claimed)
+        claimer.config_epoch = epoch
+        self._ctx.save(fsync=True)
+        self.rebind(claimer, epoch, claimed)
+
     def rebind(self, claimer: Member, epoch: int, claimed: SlotSet) -> None:
         """Give the claimer the slots that its epoch entitles it to, and apply the consequences for us."""
         ctx = self._ctx

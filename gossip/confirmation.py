@@ -7,7 +7,7 @@ would be lost. Redis and Valkey acknowledge those writes. Here, when the core se
 longer than the node timeout, a primary stops being ok (`DownReason.PAUSED`) before any socket is served. The
 same holds at start for a primary that loads slots from its file (`DownReason.REJOINING`).
 
-The primary then sends a PING to every voting primary, and serves again when a majority, itself included, has
+The primary then sends a PING to every voter, and serves again when a majority (itself too, if it votes) has
 answered. The rules for an answer:
 - It is a PONG to a PING sent after the gap. A link keeps order, so PONGs to earlier PINGs are skipped.
 - Its gossip does not flag us as failing. (Shoal nodes report this to a failed receiver, redis-server to a
@@ -62,6 +62,11 @@ class RejoinConfirmation:
         self.active, self.paused = True, paused
         self._epoch_before = ctx.state.current_epoch
         self._hold_until_ms = 0
+        self.ask()
+
+    def ask(self) -> None:
+        """Ping all voters, and count only their answers from now on."""
+        ctx = self._ctx
         self._confirmed.clear()
         self._doubted.clear()
         self._stale_pongs.clear()

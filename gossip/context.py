@@ -62,6 +62,7 @@ class TimedTask(Enum):
     SLOTS = "slots"  # finish a batch of single-slot commands
     ELECTION = "election"
     VOTE = "vote"
+    VOTERS = "voters"
     MANUAL_FAILOVER = "manual failover"
     REPLICA_MIGRATION = "replica migration"
     DISPUTE = "dispute"

@@ -21,7 +21,8 @@ The parts are modules that each open with their theory: heartbeats, detector and
 handshake and introductions (membership and addresses), copies (duplicate ids), reception and gossip_section
 (incoming messages), outgoing (outgoing messages), claims (slot ownership), epochs, election, failover,
 replica_migration, succession (a primary that comes back as another process), confirmation, data_loss and
-health (whether we may serve), admin (commands). They share a `Context` and do not know the core.
+health (whether we may serve), voter_sync and voter_change (named voters), admin (commands).
+They share a `Context` and do not know the core.
 
 Source: the Redis cluster specification.
 """
@@ -29,7 +30,7 @@ Source: the Redis cluster specification.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from random import Random
 
 from gossip.admin import Admin, FailoverMode, SlotAction
@@ -64,6 +65,8 @@ from gossip.slots import SlotSet
 from gossip.split_shard import SplitShard
 from gossip.state import Backup, ClusterState
 from gossip.succession import Succession
+from gossip.voter_change import VoterChange
+from gossip.voter_sync import VoterSync
 
 ALIVE_FRACTION = 3
 REST_FRACTION = 20
@@ -114,8 +117,15 @@ class Core:
         self._enrolment = Enrolment(ctx, self._outgoing)
         self._roles = RoleChanges(ctx, self._outgoing, self._manual, self._enrolment)
         presence = LivenessCheck(ctx)
-        self._voter = Voter(ctx, self._outgoing, presence)
-        self._candidate = Candidate(ctx, self._outgoing, self._epochs, self._roles, presence)
+        self._voter = Voter(ctx, self._outgoing, presence, self._copies)
+        self._candidate = Candidate(
+            ctx,
+            outgoing=self._outgoing,
+            epochs=self._epochs,
+            roles=self._roles,
+            presence=presence,
+            voter=self._voter,
+        )
         self._succession = Succession(ctx, self._outgoing, self._candidate)
         self._migration = ReplicaMigration(ctx, self._roles)
         self._confirmation = RejoinConfirmation(ctx, self._outgoing)
@@ -147,6 +157,23 @@ class Core:
             split_shard=self._split_shard,
         )
         self._handover = SlotHandover(ctx, self._outgoing, self._epochs)
+        voter_sync = VoterSync(
+            ctx,
+            outgoing=self._outgoing,
+            links=self._links,
+            handshake=self._handshake,
+            claims=self._claims,
+            health=self._health,
+            on_adopted=self._voters_changed,
+        )
+        self._voter_change = VoterChange(
+            ctx,
+            outgoing=self._outgoing,
+            sync=voter_sync,
+            health=self._health,
+            voter=self._voter,
+            copies=self._copies,
+        )
         self._admin = Admin(
             ctx,
             outgoing=self._outgoing,
@@ -175,6 +202,8 @@ class Core:
             lost_claims=self._lost_claims,
             claims=self._claims,
             handover=self._handover,
+            voter_sync=voter_sync,
+            voter_change=self._voter_change,
         )
         self._duties: dict[TimedTask, Callable[[], None]] = {
             TimedTask.ALIVE: self._stay_awake,
@@ -190,6 +219,7 @@ class Core:
             TimedTask.SLOTS: self._admin.conclude,
             TimedTask.ELECTION: self._candidate.proceed,
             TimedTask.VOTE: self._voter.proceed,
+            TimedTask.VOTERS: self._voter_change.proceed,
             TimedTask.MANUAL_FAILOVER: self._manual.proceed,
             TimedTask.REPLICA_MIGRATION: self._migration.check,
             TimedTask.DISPUTE: self._copies.proceed,
@@ -210,6 +240,7 @@ class Core:
             member.failed_ms = ctx.now_ms if member.failed else 0
             ctx.timers.by(member, ctx.now_ms)
         self._stay_awake()
+        self._voter_change.restart()
         self._confirmation.begin(paused=False)
         if ctx.me.is_replica:
             self._enrolment.begin()
@@ -259,6 +290,17 @@ class Core:
             self._health.update()
         if ctx.me.is_primary:
             self._succession.as_primary()
+
+    def _voters_changed(self) -> None:
+        """Turn everything that waits for a majority to the new voters."""
+        self._voter_change.restart()
+        self._candidate.reset()
+        self._detector.voters_changed()
+        self._handover.voters_changed()
+        if self._confirmation.active:
+            self._confirmation.ask()
+        if self._ctx.me.is_replica and not self._enrolment.done:
+            self._enrolment.begin()
 
     def _recheck(self) -> None:
         self._ctx.recheck_wanted = True
@@ -406,7 +448,23 @@ class Core:
     def forget(self, node_id: NodeId, now_ms: int) -> None:
         """CLUSTER FORGET."""
         with self._input(now_ms):
+            self._voter_change.check_may_leave(node_id, "forget")
             self._admin.forget(node_id)
+
+    def set_voters(self, version: int, nodes: Sequence[NodeId], now_ms: int) -> None:
+        """CLUSTER VOTERS SET: start a change from this version. Without nodes, the primaries vote."""
+        with self._input(now_ms):
+            self._voter_change.propose(version, nodes)
+
+    def force_voters(self, nodes: Sequence[NodeId], now_ms: int) -> None:
+        """CLUSTER VOTERS FORCE."""
+        with self._input(now_ms):
+            self._voter_change.force(nodes)
+
+    @property
+    def next_voters(self) -> frozenset[NodeId] | None:
+        """The voters that a change in progress leads to; None if we know of no change."""
+        return self._voter_change.next_voters
 
     def add_slots(self, slots: Iterable[int], now_ms: int) -> None:
         """CLUSTER ADDSLOTS and ADDSLOTSRANGE; the slots are in range."""
@@ -495,7 +553,7 @@ class Core:
             self._handover.keep()
 
     def ask_majority(self, on_settled: Callable[[], None], now_ms: int) -> QuorumQuery:
-        """Calls `on_settled` once a majority of primaries has seen our claims and answered, which may never
+        """Calls `on_settled` once a majority of voters has seen our claims and answered, which may never
         happen (`gossip.handover`). The callback must not issue commands to the core.
         """
         with self._input(now_ms):
@@ -525,7 +583,10 @@ class Core:
     def reset(self, now_ms: int, *, hard: bool) -> None:
         """CLUSTER RESET."""
         with self._input(now_ms):
+            if self.state.others() and not self._copies.is_copy:
+                self._voter_change.check_may_leave(self.state.me.node_id, "reset")
             self._admin.reset(hard=hard)
+            self._voter_change.restart()
             self._copies.reset()
 
     def set_config_epoch(self, epoch: int, now_ms: int) -> None:
@@ -646,7 +707,7 @@ class Core:
         """
         state = self.state
         owners = state.owners_of(slots - state.unclaimed)
-        heard = all(voter.reached or voter.failed or voter.myself for voter in state.slot_owners())
+        heard = all(each.reached or each.failed or each.myself for each in state.slot_owners())
         return heard and slots == SlotSet.joined(part for each, part in owners if each.reached or each.myself)
 
     @property

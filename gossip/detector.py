@@ -1,6 +1,6 @@
 """Who is alive: suspicion, and the verdict of the majority.
 
-    healthy ──no answer for the node timeout──────▶ pfail ──a majority of primaries reports it──▶ failed
+    healthy ──no answer for the node timeout──────▶ pfail ──a majority of the voters reports it─▶ failed
     healthy ──connections refused (see below)─────▶ pfail
     pfail ──it answers──▶ healthy         failed ──it answers, and `_clear_if_due` agrees──▶ healthy
 
@@ -8,9 +8,9 @@ A member has a deadline of its own only while we wait for its PONG or have no li
 says when it is pinged. Anything received from a member proves it alive, but only a PONG on our own link ends
 a wait.
 
-Suspicion (`pfail`) is local, and every heartbeat reports it. A primary's report about a member is kept for
+Suspicion (`pfail`) is local, and every heartbeat reports it. A voter's report about a member is kept for
 twice the node timeout. A member has failed when we suspect it ourselves and the reports, including ours if
-we vote, make a majority of the slot-serving primaries. A FAIL message then makes everyone agree. The majority
+we vote, make a majority of voters (`gossip.voters`). A FAIL message then makes everyone agree. The majority
 is weak, because reports are gathered over time, not at one instant. That is enough, since a failover is
 decided by votes in an epoch.
 
@@ -20,8 +20,8 @@ timeout, if it has sent us a PONG before and now refuses us twice or more over `
 changes when suspicion starts: the majority must still agree, and a process that restarts within the window is
 never suspected. The rule does not apply to a node in handshake.
 
-A primary that starts to suspect another primary sends that one report to the other's replicas at once,
-because they must learn of the majority before they can act. That is a handful of short messages per primary,
+A voter that starts to suspect a primary sends that one report to the primary's replicas at once,
+because they must learn of the majority before they can act. That is a handful of short messages per voter,
 whatever the cluster's size, and saves the wait for the next regular heartbeats.
 
 Many nodes may reach a verdict at the same time, and one FAIL to all is enough. So the failed member's own
@@ -139,7 +139,7 @@ class FailureDetector:
     # reports and verdict
 
     def report(self, about: Member, reporter: Member) -> None:
-        """Record a voting primary's report that it cannot reach `about`."""
+        """Record a voter's report that it cannot reach `about`."""
         if reporter.node_id not in about.failure_reports:
             text = f"Node {reporter.label} reported node {about.label} as not reachable."
             self._ctx.log(LogLevel.VERBOSE, text)
@@ -165,7 +165,7 @@ class FailureDetector:
                 del reports[reporter]
 
     def judge(self, member: Member) -> None:
-        """Declare a suspected member failed if a majority of the voting primaries reports it."""
+        """Declare a suspected member failed if a majority of the voters reports it."""
         ctx = self._ctx
         if not member.pfail or len(member.failure_reports) + 1 < ctx.state.quorum:
             return
@@ -184,6 +184,15 @@ class FailureDetector:
         wait_ms = min(len(ctx.state.members) * VERDICT_MS_PER_MEMBER, ctx.settings.heartbeat_ms)
         self._verdicts[member] = ctx.now_ms + ctx.rng.randint(0, wait_ms)
         ctx.timers.by(TimedTask.VERDICT, self._verdicts[member])
+
+    def voters_changed(self) -> None:
+        """Drop the reports of former voters, and judge the suspects again."""
+        ctx = self._ctx
+        voters = {each.node_id for each in ctx.state.voters()}
+        for member in ctx.state.others():
+            for reporter in member.failure_reports.keys() - voters:
+                del member.failure_reports[reporter]
+            self.judge(member)
 
     def announce(self) -> None:
         """Broadcast the verdicts that have waited long enough."""

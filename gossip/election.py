@@ -1,6 +1,6 @@
-"""How a failed primary is replaced: by the replica that a majority of the primaries votes for.
+"""How a failed primary is replaced: by the replica that a majority of the voters elects.
 
-The voter's rules (`Voter`). Only a primary with slots votes. It votes once per epoch, and never in an epoch
+The voter's rules (`Voter`; `gossip.voters` says who is one). It votes once per epoch, and never in an epoch
 older than its current one. It votes only for a replica whose primary has failed, or on FORCE_ACK (a manual
 failover). It does not vote for a second replica of the same primary within two node timeouts, so that the
 winner has time to announce itself (unless the primary has been re-elected since). It refuses a replica whose
@@ -9,9 +9,14 @@ fewer siblings than the voter does (`gossip.enrolment`). The vote is on disk bef
 primary still answers the voter, the vote is postponed; it is given once the primary stops answering, if still
 needed (the request may arrive before the voter notices that its link to the dead primary is closed).
 
+A request counts only in its own stage of the voter set; in a new stage the candidate starts over. A candidate
+that is a named voter asks itself too, by the same rules. Its own vote does not keep it from voting for a
+sibling in a later epoch, or two such candidates would block each other. It then withdraws its own votes, and
+does not ask while that sibling may still win.
+
 The candidate's steps (`Candidate`):
 
-    primary fails ──▶ GATHER offsets of the other replicas ──▶ WAIT by rank ──▶ ASK every primary
+    primary fails ──▶ GATHER offsets of the other replicas ──▶ WAIT by rank ──▶ ASK every voter
                                                                                   │ majority  │ timeout
                                                                                promoted     again later
 
@@ -31,7 +36,7 @@ round trip. When more than FEW_SHARDS wait, it is enough that the one before has
 voters first, so they get the requests in the order of their epochs, and give several votes with one write to
 disk. A shard that does not ask loses its turn after SHARD_DELAY_MS, or later in a large cluster.
 
-In a large cluster, requests go only to the primaries and to the replicas that may be candidates too. A
+In a large cluster, requests go only to primaries, voters and the replicas that may be candidates too. A
 manual failover, during which clients wait, first asks just over a majority, and the others after SPARE_MS.
 
 Redis waits half a second plus a random delay before any replica asks. We wait only where we must, and meet
@@ -71,6 +76,7 @@ from operator import attrgetter
 
 from gossip.completeness import is_complete
 from gossip.context import Context, TimedTask
+from gossip.duplicate_ids import DuplicateIds
 from gossip.effects import LogLevel
 from gossip.epochs import Epochs
 from gossip.failover import RoleChanges
@@ -102,8 +108,10 @@ def _is_manual(request: Header) -> bool:
 
 
 class Voter:
-    def __init__(self, ctx: Context, outgoing: Sender, presence: LivenessCheck) -> None:
+    def __init__(self, ctx: Context, outgoing: Sender, presence: LivenessCheck, copies: DuplicateIds) -> None:
         self._ctx = ctx
+        self._copies = copies
+        self.own_votes: set[int] = set()  # the epochs in which we voted for ourselves
         self._outgoing = outgoing
         self._presence = presence
         self._postponed: tuple[Member, Header] | None = None
@@ -147,19 +155,42 @@ class Voter:
         assert candidate.primary is not None
         self._postponed = None
         ctx.state.last_vote_epoch = ctx.state.current_epoch
-        candidate.primary.voted_ms = ctx.now_ms
-        candidate.primary.voted_for = candidate.node_id
-        candidate.primary.voted_epoch = ctx.state.current_epoch
         ctx.save_epochs()
-        self._outgoing.send(candidate.link, AuthAck(self._outgoing.header()))
+        if candidate.myself:
+            self.own_votes.add(ctx.state.current_epoch)
+            ctx.timers.by(TimedTask.ELECTION, ctx.now_ms + 1)
+        else:
+            if candidate.primary is ctx.me.primary:
+                self.own_votes.clear()
+            candidate.primary.voted_ms = ctx.now_ms
+            candidate.primary.voted_for = candidate.node_id
+            candidate.primary.voted_epoch = ctx.state.current_epoch
+            self._outgoing.send(candidate.link, AuthAck(self._outgoing.header()))
         text = f"Failover auth granted to {candidate.label} for epoch {ctx.state.current_epoch}"
         ctx.log(LogLevel.NOTICE, text)
+
+    def pause_ends_ms(self, primary: Member) -> int:
+        """Until when our last vote bars other replicas of this primary; 0 if there is none."""
+        if not primary.voted_ms or primary.voted_epoch < primary.config_epoch:
+            return 0
+        return primary.voted_ms + VOTE_PAUSE_TIMEOUTS * self._ctx.settings.node_timeout_ms
+
+    def awaits_winner(self, voted_by_ms: int) -> bool:
+        """Whether a vote that we gave by that time may still elect a primary that we do not know of."""
+        return any(
+            each.voted_ms <= voted_by_ms and self._ctx.now_ms < self.pause_ends_ms(each)
+            for each in self._ctx.state.slot_owners()
+        )
 
     def _refusal(self, candidate: Member, header: Header) -> str:
         """Why we do not vote for the candidate, "" if we do."""
         ctx = self._ctx
         current = ctx.state.current_epoch
         primary = candidate.primary
+        if ctx.state.is_other_stage(header.voters_tag):
+            return "it has another version of the voters"
+        if ctx.state.has_named_voters and self._copies.disputed:
+            return "another node has my ID"
         if header.current_epoch < current:
             return f"reqEpoch ({header.current_epoch}) < curEpoch({current})"
         if ctx.state.last_vote_epoch == current:
@@ -170,12 +201,10 @@ class Voter:
             return "I don't know its master"
         if not (primary.failed or header.message_flags & MessageFlag.FORCE_ACK):
             return "its master is up"
-        if not _is_manual(header) and 0 < header.replicas < min(len(primary.replicas), REPLICAS_MAX):
-            return f"it knows only {header.replicas} of the {len(primary.replicas)} replicas of its master"
-        pause_ms = VOTE_PAUSE_TIMEOUTS * ctx.settings.node_timeout_ms
-        left_ms = (
-            primary.voted_ms + pause_ms - ctx.now_ms if primary.voted_epoch >= primary.config_epoch else 0
-        )
+        replicas = ctx.state.count_replicas(primary)
+        if not _is_manual(header) and 0 < header.replicas < min(replicas, REPLICAS_MAX):
+            return f"it knows only {header.replicas} of the {replicas} replicas of its master"
+        left_ms = self.pause_ends_ms(primary) - ctx.now_ms
         if left_ms > 0 and candidate.node_id != primary.voted_for:
             return f"can't vote about this master before {left_ms} milliseconds"
         for owner, part in ctx.state.owners_of(header.slots - ctx.state.unclaimed):
@@ -210,8 +239,16 @@ class ElectionAttempt:
 
 class Candidate:
     def __init__(
-        self, ctx: Context, outgoing: Sender, epochs: Epochs, roles: RoleChanges, presence: LivenessCheck
+        self,
+        ctx: Context,
+        *,
+        outgoing: Sender,
+        epochs: Epochs,
+        roles: RoleChanges,
+        presence: LivenessCheck,
+        voter: Voter,
     ) -> None:
+        self._voter = voter
         self._ctx = ctx
         self._presence = presence
         self._outgoing = outgoing
@@ -254,6 +291,8 @@ class Candidate:
     def _collided(self, attempt: ElectionAttempt) -> None:
         if not attempt.ready_ms:
             attempt.ready_ms = self._ctx.now_ms + (self._shard_ms << len(attempt.votes))
+            if self._ctx.me.votes:  # candidates that vote for themselves would tie again
+                attempt.ready_ms += self._ctx.rng.randrange(self._shard_ms)
 
     def proceed(self) -> None:
         """Take whatever step is due; called after every input while we are a replica."""
@@ -366,6 +405,7 @@ class Candidate:
     def _begin(self, primary: Member, *, manual: bool) -> ElectionAttempt:
         ctx = self._ctx
         attempt = ElectionAttempt(primary, ctx.now_ms)
+        self._voter.own_votes.clear()
         if ctx.me.contests:
             ctx.log(LogLevel.WARNING, "The master was restarted or copied, and may lack data that is here.")
         if not manual:
@@ -384,8 +424,8 @@ class Candidate:
     def _may_lack_writes(self, attempt: ElectionAttempt) -> bool:
         """Whether we may be missing a confirmed write: see `gossip.completeness`.
 
-        If so, asks again the siblings that have no PING pending. An answer that is not ahead of us stands for
-        a while, because answers arrive one at a time and we may need several.
+        If so, asks again the siblings that have no PING pending, after a pause. An answer that is not ahead
+        of us stands for longer, because answers arrive one at a time and we may need several.
         """
         ctx = self._ctx
         wanted, siblings = ctx.settings.confirming_replicas, ctx.state.siblings()
@@ -396,11 +436,11 @@ class Candidate:
         positions = [sibling.position for sibling, link in at_rest if link.id in attempt.informed]
         if is_complete(ctx.position(), positions, len(siblings) + 1, wanted):
             return False
-        recent = {
-            link for link, at_ms in attempt.informed.items() if ctx.now_ms - at_ms < ctx.settings.heartbeat_ms
-        }
         for sibling, link in at_rest:
-            if link.id in recent and ctx.position().covers(sibling.position):
+            stands_ms = (
+                ctx.settings.heartbeat_ms if ctx.position().covers(sibling.position) else LOOK_PERIOD_MS
+            )
+            if link.id in attempt.informed and ctx.now_ms - attempt.informed[link.id] < stands_ms:
                 continue
             self._outgoing.send(link, Fail(self._outgoing.header(), attempt.primary.node_id))
             self._outgoing.ping(link)
@@ -431,7 +471,8 @@ class Candidate:
         if manual or attempt.awaited:
             return attempt.ready_ms
         delay_ms = self._failed_before(attempt.primary) * self._shard_ms + attempt.rank * RANK_DELAY_MS
-        return max(attempt.ready_ms, self._last_request_ms + JITTER_MS) + delay_ms
+        barred_ms = self._voter.pause_ends_ms(attempt.primary) if self._ctx.me.votes else 0
+        return max(attempt.ready_ms, self._last_request_ms + JITTER_MS, barred_ms) + delay_ms
 
     def _failed_before(self, primary: Member) -> int:
         """How many other primaries are to be replaced before ours, suspected ones included."""
@@ -489,7 +530,7 @@ class Candidate:
         if ctx.now_ms >= end_ms:
             self._hindered("Failover attempt expired.")
             ctx.timers.by(TimedTask.ELECTION, end_ms + self._timeout_ms)
-        elif won := [epoch for epoch, voters in attempt.votes.items() if ctx.state.is_majority(voters)]:
+        elif won := [epoch for epoch in attempt.votes if ctx.state.is_majority(self._votes(attempt, epoch))]:
             self._win(max(won))
         elif ctx.now_ms >= again_ms:
             self._ask(attempt, manual=manual)
@@ -497,6 +538,10 @@ class Candidate:
             self._hindered("Waiting for votes, but majority still not reached.")
             ctx.timers.by(TimedTask.ELECTION, min(again_ms, end_ms))
             self._ask_spare(attempt)
+
+    def _votes(self, attempt: ElectionAttempt, epoch: int) -> set[NodeId]:
+        others = attempt.votes[epoch]
+        return others | {self._ctx.me.node_id} if epoch in self._voter.own_votes else others
 
     def _demote(self, attempt: ElectionAttempt) -> None:
         """Lengthen our wait if a sibling has turned out to be ahead of us."""
@@ -519,11 +564,15 @@ class Candidate:
             attempt.spare = self._spare_voters()
         spare = set(attempt.spare)
         links = open_links(each for each in audience if each not in spare)
+        self._outgoing.send_voters(
+            open_links(each for each in audience if ctx.state.is_other_stage(each.voters_tag))
+        )
         if attempt.primary.failed:
             self._outgoing.send_all(links, Fail(self._outgoing.header(), attempt.primary.node_id))
         header = self._outgoing.header(MessageFlag.FORCE_ACK if manual or ctx.me.contests else 0)
         attempt.request = AuthRequest(header._replace(doubts=ctx.me.contests and not manual))
         self._outgoing.send_all(links, attempt.request)
+        self._voter.asked(ctx.me, attempt.request.header)
         ctx.timers.by(TimedTask.ELECTION, attempt.asked_ms + self._timeout_ms + 1)
         self._ask_spare(attempt)
 
@@ -544,9 +593,9 @@ class Candidate:
             attempt.spare = []
 
     def _audience(self) -> list[Member]:
-        """Who gets a request, the primaries first."""
+        """Who gets a request, the primaries and voters first."""
         me, others = self._ctx.me, self._ctx.state.others()
-        replicas = [each for each in others if not each.is_primary]
+        replicas = [each for each in others if not (each.is_primary or each.named_vote)]
         if self._ctx.is_large:
             replicas = [
                 each
@@ -557,7 +606,7 @@ class Candidate:
                 or primary.link is None
                 or primary.ping_sent_ms
             ]
-        return [each for each in others if each.is_primary] + replicas
+        return [each for each in others if each.is_primary or each.named_vote] + replicas
 
     def _win(self, epoch: int) -> None:
         ctx = self._ctx
@@ -582,6 +631,6 @@ class Candidate:
         ctx.log(LogLevel.NOTICE, f"Currently unable to failover: {why}")
         attempt = self._attempt
         if attempt is not None and attempt.epoch:
-            quorum, count = ctx.state.quorum, max(map(len, attempt.votes.values()))
+            quorum, count = ctx.state.quorum, max(len(self._votes(attempt, epoch)) for epoch in attempt.votes)
             text = f"Needed quorum: {quorum}. Number of votes received so far: {count}"
             ctx.log(LogLevel.NOTICE, text)

@@ -1,4 +1,4 @@
-"""A replica confirms nothing before a majority of the primaries knows whose replica it is.
+"""A replica confirms nothing before a majority of the voters knows whose replica it is.
 
 A candidate may replace its primary when enough of its siblings have no more data than it has
 (`gossip.completeness`), so it must know them all. A candidate that was cut off may not know a replica that
@@ -6,7 +6,7 @@ has just joined or rejoined the shard, and writes confirmed only by that newcome
 one of the candidate's voters knows the newcomer, and a voter refuses a candidate that counts fewer replicas
 than the voter does (`gossip.election`).
 
-A primary knows us once it has answered a PING sent after we started to follow our primary. A link keeps
+A voter knows us once it has answered a PING sent after we started to follow our primary. A link keeps
 order, so PONGs to earlier PINGs are skipped.
 """
 
@@ -19,7 +19,7 @@ from gossip.sender import Sender
 
 
 class Enrolment:
-    """Makes a replica known to the primaries. `done` once a majority knows us as our primary's replica."""
+    """Makes a replica known to the voters. `done` once a majority knows us as our primary's replica."""
 
     def __init__(self, ctx: Context, outgoing: Sender) -> None:
         self._ctx = ctx

@@ -1,7 +1,7 @@
 """Reads a heartbeat's gossip section, about other nodes, and its extensions, about the sender.
 
-We accept gossip only from a known member, and never about ourselves. A voting primary's flags about a member
-add or withdraw a failure report. Reports from a primary that reaches no majority are ignored, since they say
+We accept gossip only from a known member, and never about ourselves. A voter's flags about a member
+add or withdraw a failure report. Reports from a voter that reaches no majority are ignored, since they say
 more about it than about others, and so are reports about a member that has already failed. If the sender only
 suspects a member that failed a while ago, it has missed the verdict, and gets it from us. If the sender can
 reach a member that we cannot, we try the address it gives. An unknown node is added, unless an operator
@@ -80,7 +80,7 @@ class GossipSection:
                 self._detector.report(about, sender)
 
     def read_extensions(self, sender: Member, said: Extensions) -> None:
-        if sender.extensions and said == NO_EXTENSIONS:
+        if sender.extensions and (said == NO_EXTENSIONS or (said.voters and said.shard_id is None)):
             return
         if said is not sender.said:  # usually the same object: `gossip.wire` caches what it has decoded
             sender.said = said
@@ -121,6 +121,8 @@ class GossipSection:
         ctx = self._ctx
         member = ctx.state.members.get(node_id)
         if member is None or member.myself or member.handshake or member is ctx.me.primary:
+            return
+        if member.named_vote:
             return
         ctx.state.forgotten[node_id] = ctx.now_ms + ttl_s * 1000
         self._handshake.forget(member)

@@ -6,7 +6,7 @@ all of a node's slots, so the source must not take a new one between granting th
 outcome (`Context.epoch_held`). Otherwise, by taking over a third node's slots meanwhile, it would claim back
 the slots it has just given away.
 
-Each side has a question for the voting primaries (`ask`). The target asks: does a majority know that the
+Each side has a question for the voters (`ask`). The target asks: does a majority know that the
 slots are mine? Until then a partition may have isolated its claim, and the writes it acknowledged would be
 lost. The source asks, if the target fell silent at the worst moment: does anybody know of the target's claim?
 An answer is a PONG to a PING sent after the question, since a link keeps order. The PING carried our claim,
@@ -121,6 +121,13 @@ class SlotHandover:
         self._outgoing.ping_all(voters)
         self._look(question)
         return question
+
+    def voters_changed(self) -> None:
+        """Put the open questions to the new voters, whose first PONG makes us ask them."""
+        if self._questions:
+            self._outgoing.ping_all(self._ctx.state.voters(), brief=True)
+        for question in list(self._questions):
+            self._look(question)
 
     def forget(self, question: QuorumQuery) -> None:
         if question in self._questions:

@@ -4,7 +4,7 @@ The state is down, and clients are refused, when (in order of precedence):
 - another node has our id (`gossip.duplicate_ids`);
 - this node came back from a pause or a restart, and a majority has not confirmed it (`gossip.confirmation`);
 - slots are not covered, or their owner has failed, and full coverage is required;
-- most of the primaries that serve slots cannot be reached: we may be the ones cut off, and the majority may
+- most of the voters (`gossip.voters`) cannot be reached: we may be the ones cut off, and the majority may
   elect replacements for us.
 
 A primary that serves slots also counts silence as unreachability: it stops as soon as it has not heard from a
@@ -14,8 +14,11 @@ counts the same way on its own links. So one side of a partition may be early an
 primary and its successor would both accept writes (as in Redis). Silence is counted from the start of the
 partition at the latest, and the other side cannot suspect us until a timeout after that. So a primary that
 is cut off has stopped before its successor is elected. The writes it acknowledged until then are still lost,
-as replication is asynchronous. Only a primary's own messages end its silence, not gossip about it, so we ping
+as replication is asynchronous. Only a voter's own messages end its silence, not gossip about it, so we ping
 the silent in good time (`gossip.heartbeats`).
+
+The time left until then is the primary's *lease*, whether it votes or not. When the voters change, it keeps
+that lease, and so serves on while it pings the new ones. `gossip.voter_change` waits for that.
 
 A primary waits before it reports ok again. After being in a minority it waits for the node timeout, clamped
 to 0.5 to 5 s, so that it can learn whether it was replaced. It skips that wait if it had been in the minority
@@ -39,6 +42,7 @@ from gossip.duplicate_ids import DuplicateIds
 from gossip.effects import LogLevel
 from gossip.heartbeats import PERIOD_MS, Heartbeats
 from gossip.member import Member
+from gossip.messages import NodeId
 from gossip.slots import SlotSet
 from gossip.succession import Succession
 
@@ -95,6 +99,7 @@ class Health:
         self._minority_ms: int | None = None
         self._quorum_due_ms = 0
         self._majority_ms = 0  # when we had last heard from a majority, as of `_is_minority`
+        self._kept_ms = 0  # the same for the voters of earlier stages
         self.down = DownReason.REJOINING if ctx.me.slots else DownReason.UNCOVERED
 
     def update(self) -> None:
@@ -203,14 +208,14 @@ class Health:
             self._look_again(again_ms)
         else:
             reach_out_ms = max(self._majority_ms + self._patience_ms, again_ms)
-            self._look_again(min(reach_out_ms, self._majority_ms + self._silence_ms))
+            self._look_again(min(reach_out_ms, self._majority_ms + self.lease_ms))
 
     def _look_again(self, due_ms: int) -> None:
         self._quorum_due_ms = max(due_ms, self._ctx.now_ms + 1)
         self._ctx.timers.at(TimedTask.QUORUM, self._quorum_due_ms)
 
     @property
-    def _silence_ms(self) -> int:
+    def lease_ms(self) -> int:
         """The silence allowed: healthy members answer within half the node timeout, or the PING interval."""
         settings = self._ctx.settings
         return max(settings.node_timeout_ms, settings.heartbeat_ms + settings.node_timeout_ms // 2)
@@ -218,7 +223,7 @@ class Health:
     @property
     def _patience_ms(self) -> int:
         """The silence after which we ping."""
-        return self._silence_ms - self._ctx.settings.node_timeout_ms // REACH_OUT_FRACTION
+        return self.lease_ms - self._ctx.settings.node_timeout_ms // REACH_OUT_FRACTION
 
     def _is_minority(self) -> bool:
         ctx = self._ctx
@@ -227,12 +232,31 @@ class Health:
             return True
         if not ctx.me.owns_slots:
             return False
-        # A primary that has just died still counts here: we may not have heard from all the others lately.
+        self._majority_ms = max(self._heard_majority_ms(), self._kept_ms)
+        return self._majority_ms <= ctx.now_ms - self.lease_ms
+
+    def _heard_majority_ms(self) -> int:
+        """The latest time since which we have heard from a majority of the present stage."""
+        return min(map(self._heard_ms, self._ctx.state.voter_set.sets))
+
+    def _heard_ms(self, voters: frozenset[NodeId]) -> int:
+        now_ms, state = self._ctx.now_ms, self._ctx.state
+        # A voter that has just died still counts here: we may not have heard from all the others lately.
         heard_ms = [
-            ctx.now_ms if each.myself else each.data_received_ms or each.created_ms for each in voters
+            now_ms if each.myself else each.data_received_ms or (0 if voters else each.created_ms)
+            for each in state.members_of(voters)
         ]
-        self._majority_ms = sorted(heard_ms)[-state.quorum]
-        return self._majority_ms <= ctx.now_ms - self._silence_ms
+        quorum = state.quorum_of(voters)
+        return sorted(heard_ms)[-quorum] if len(heard_ms) >= quorum else 0
+
+    def keep_lease(self) -> None:
+        """Keep the lease that we have until it ends; call this before the voter set changes."""
+        if self._ctx.me.owns_slots:
+            self._kept_ms = max(self._heard_majority_ms(), self._kept_ms)
+
+    def relies_on_kept_lease(self) -> bool:
+        """Whether we may serve for longer than the voters of the present stage allow."""
+        return self._kept_ms > max(self._heard_majority_ms(), self._ctx.now_ms - self.lease_ms)
 
     def _is_covered(self) -> bool:
         state = self._ctx.state

@@ -7,9 +7,9 @@ in a large cluster wakes up for heartbeats no more often than a node in a small 
 Gossip says only that a member is alive. Its role, its slots and whether its link to us works show only in its
 own messages. So once a second we also ping the member that has been silent for longest.
 
-A primary serves only while it hears from a majority of the primaries itself (`gossip.health`). In a small
+A primary serves only while it hears from a majority of the voters itself (`gossip.health`). In a small
 cluster the PINGs above see to that. In a large one gossip saves most of them, so a primary also pings as many
-silent primaries as it needs for a majority (`keep_in_touch`).
+silent voters as it needs for a majority (`keep_in_touch`). Named voters get no other extra PINGs.
 
 A node that is short of CPU reads gossip late, so ever more members seem due, and their answers would starve
 it and them further. So in a large cluster a round that starts late, or on a congested bus (`gossip.pacing`),
@@ -61,6 +61,8 @@ class Heartbeats:
             due += islice((each for each in self._by_silence(members) if each not in due), 1)
         idle = [member for member in idle if member not in due]
         self._outgoing.ping_all(due)
+        if ctx.state.has_named_voters and ctx.me.is_primary and not ctx.me.slots:
+            self.keep_in_touch(ctx.now_ms - heartbeat_ms)  # we need a lease as soon as we get a slot
         next_ms = self._period_ms
         if idle and not is_late:
             next_ms = min(
@@ -79,14 +81,14 @@ class Heartbeats:
         yield from _idle(sorted(members, key=heard))
 
     def keep_in_touch(self, since_ms: int) -> None:
-        """Ping enough primaries that, if they answer, we have heard from a majority since that time."""
+        """Ping enough voters that, if they answer, we have heard from a majority since that time."""
         ctx = self._ctx
-        silent = [
-            each for each in ctx.state.voters() if each.data_received_ms <= since_ms and not each.myself
-        ]
-        missing = ctx.state.quorum - (ctx.state.size - len(silent))
-        idle = list(_idle(silent))
-        self._outgoing.ping_all(ctx.rng.sample(idle, max(min(missing, len(idle)), 0)), brief=ctx.is_large)
+        for ids in ctx.state.voter_set.sets:
+            voters = ctx.state.members_of(ids)
+            silent = [each for each in voters if each.data_received_ms <= since_ms and not each.myself]
+            missing = ctx.state.quorum_of(ids) - (len(voters) - len(silent))
+            idle = list(_idle(silent))
+            self._outgoing.ping_all(ctx.rng.sample(idle, max(min(missing, len(idle)), 0)), brief=ctx.is_large)
 
 
 def _idle(members: Iterable[Member]) -> Iterator[Member]:

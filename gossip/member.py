@@ -8,7 +8,7 @@ Roles. A member is a primary, a replica, or (in a handshake, or known from gossi
 of a replica is None when it follows a node we do not know. A primary's `replicas` mirrors that relation.
 Only `gossip.state.ClusterState` changes roles and slots, so both ends always agree.
 
-Health. `pfail` is our own suspicion, `failed` the verdict of a majority of primaries; never both at once.
+Health. `pfail` is our own suspicion, `failed` the verdict of a majority of voters; never both at once.
 
 All times are Unix milliseconds, 0 for "never" or "none".
 """
@@ -138,6 +138,10 @@ class Member:
     link: Link | None = field(default=None, repr=False)
     inbound_link: Link | None = field(default=None, repr=False)
 
+    named_vote: bool | None = None  # whether the voter set gives it a vote; None: its slots decide
+    voters_tag: int = 0  # the stage of the voter set in its last header
+    heartbeat_tag: int = 0  # and in its last heartbeat
+
     @property
     def unreachable(self) -> bool:
         """Suspected by us or declared failed by the majority."""
@@ -160,7 +164,7 @@ class Member:
     @property
     def votes(self) -> bool:
         """Whether it counts in a majority."""
-        return self.owns_slots
+        return self.is_primary and bool(self.slots) if self.named_vote is None else self.named_vote
 
     @property
     def flags(self) -> int:

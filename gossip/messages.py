@@ -13,6 +13,7 @@ from enum import IntEnum
 from typing import NamedTuple
 
 from gossip.slots import SlotSet
+from gossip.voters import Proposal, VoterSet
 
 NodeId = str
 
@@ -90,7 +91,8 @@ class Header(NamedTuple):
     repeats its primary's). Where writes are confirmed, `history` and `history_epoch` give the sender's
     `Position`, and `replicas` counts its primary's replicas, the sender included. `run` identifies the
     sender's process (0: not sent), see `gossip.duplicate_ids`. For `unproven` and `doubts`, see
-    `gossip.succession`; for `lineage` (0: not sent), `gossip.failover`.
+    `gossip.succession`; for `lineage` (0: not sent), `gossip.failover`. `voters_tag` is `VoterSet.tag`, or 0
+    from a server that does not support named voters.
     """
 
     sender: NodeId
@@ -113,6 +115,7 @@ class Header(NamedTuple):
     unproven: bool = False
     doubts: bool = False
     lineage: int = 0
+    voters_tag: int = 0
 
 
 class GossipEntry(NamedTuple):
@@ -166,6 +169,7 @@ class Extensions(NamedTuple):
     availability_zone: str | None = None
     secret: str | None = None
     passed_over: tuple[tuple[int, bytes], ...] = ()
+    voters: VoterSet | None = None
 
 
 class Ping(NamedTuple):
@@ -178,7 +182,7 @@ class Ping(NamedTuple):
 
 
 class Fail(NamedTuple):
-    """FAIL: announces that a majority of primaries cannot reach `node`."""
+    """FAIL: announces that a majority of voters cannot reach `node`."""
 
     header: Header
     node: NodeId
@@ -194,7 +198,7 @@ class Update(NamedTuple):
 
 
 class AuthRequest(NamedTuple):
-    """A replica asks every primary for its vote in `header.current_epoch`."""
+    """A replica asks every voter for its vote in `header.current_epoch`."""
 
     header: Header
 
@@ -240,7 +244,44 @@ class Module(NamedTuple):
     payload: bytes
 
 
-Message = Ping | Fail | Update | AuthRequest | AuthAck | ManualFailoverStart | Publish | Module
+class VoterStep(IntEnum):
+    """STATE only reports the sender's voter set. The others are the requests of `gossip.voter_change`."""
+
+    STATE = 0
+    PREPARE = 1
+    ACCEPT = 2
+    COLLECT = 3
+    INSTALL = 4
+    RELEASE = 5
+
+
+class MemberView(NamedTuple):
+    """A member's claim, or else the primary that it replicates, as the sender knows it."""
+
+    entry: GossipEntry
+    replica_of: NodeId
+    config_epoch: int
+    slots: SlotSet
+
+
+class VoterMessage(NamedTuple):
+    """A request about the voter set, or the reply to one. `voter_set` is the sender's.
+
+    A reply to PREPARE or ACCEPT has the promised `ballot`, the accepted `proposal`, and a checksum of the
+    sender's `members`.
+    """
+
+    header: Header
+    step: VoterStep
+    voter_set: VoterSet
+    is_reply: bool = False
+    ballot: int = 0
+    proposal: Proposal | None = None
+    members: int = 0
+    view: tuple[MemberView, ...] = ()
+
+
+Message = Ping | Fail | Update | AuthRequest | AuthAck | ManualFailoverStart | Publish | Module | VoterMessage
 
 _TYPES: dict[type[Message], MessageType] = {
     Fail: MessageType.FAIL,
@@ -249,6 +290,7 @@ _TYPES: dict[type[Message], MessageType] = {
     AuthAck: MessageType.FAILOVER_AUTH_ACK,
     ManualFailoverStart: MessageType.MFSTART,
     Module: MessageType.MODULE,
+    VoterMessage: MessageType.MODULE,
 }
 
 

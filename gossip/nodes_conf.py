@@ -17,6 +17,11 @@ Redis and Valkey skip: one line per node for what it announces, and the slots th
 The time of the last backup is there too, if one was reported: `shoal-backup 1782874800:93600`. And
 `shoal-unsharded yes` says that the node's data was written with `cluster-unsharded-databases`.
 
+A cluster that has ever named voters has one more line, with the set (`gossip.voters`) and, if there are any,
+the promise and the proposal of `gossip.voter_change` and the replicas of `gossip.voter_sync`:
+
+    vars shoal-voters <set> shoal-promised <ballot> shoal-accepted <ballot>:<set> shoal-enrolled <id>:<id>,…
+
 CLUSTER NODES shows the same node lines without aux fields.
 
 Lines appended since the file was written may follow, each with the new state of one slot:
@@ -54,6 +59,7 @@ from gossip.messages import NodeFlag, NodeId
 from gossip.node_lines import parse_slots, split_line
 from gossip.slots import SLOT_COUNT, SlotSet
 from gossip.state import Backup, ClusterState, is_node_id, random_node_id, slots_of
+from gossip.voters import NEVER_NAMED, Proposal, VoterSet
 
 FLAG_NAMES = {
     NodeFlag.MYSELF: "myself",
@@ -79,6 +85,10 @@ _LEAVING = "shoal-leaving"
 _TAKEN = "shoal-taken"
 _BACKUP = "shoal-backup"
 _UNSHARDED = "shoal-unsharded"
+_VOTERS = "shoal-voters"
+_PROMISED = "shoal-promised"
+_ACCEPTED = "shoal-accepted"
+_ENROLLED = "shoal-enrolled"
 _ANNOUNCED = "vars shoal-announced "
 _SLOT = "shoal-slot"
 _ADDED = f"vars {_SLOT} "
@@ -149,6 +159,10 @@ class NodesConf:
     last_backup: Backup | None = None
     changes: tuple[SlotChange, ...] = ()
     has_unsharded: bool = False
+    voter_set: VoterSet = NEVER_NAMED
+    promised: int = 0
+    accepted: Proposal | None = None
+    enrolled: frozenset[tuple[NodeId, NodeId]] = frozenset()
 
     @property
     def myself(self) -> NodeRecord:
@@ -172,6 +186,8 @@ def _lines(record: NodeRecord) -> tuple[str, str]:
 
 def _file(lines: list[str], conf: NodesConf) -> bytes:
     """The lines, followed by the variables of `conf`."""
+    if conf.voter_set != NEVER_NAMED or conf.promised:
+        lines.append(_voters_line(conf))
     variables = f"vars currentEpoch {conf.current_epoch}"
     if conf.given:
         variables += f" {_GIVEN} {_with_commas(conf.given)}"
@@ -187,6 +203,17 @@ def _file(lines: list[str], conf: NodesConf) -> bytes:
         variables += f" {_UNSHARDED} yes"
     lines.append(f"{variables} lastVoteEpoch {conf.last_vote_epoch}\n")
     return "".join(lines).encode("utf-8", "replace")
+
+
+def _voters_line(conf: NodesConf) -> str:
+    line = f"vars {_VOTERS} {conf.voter_set}"
+    if conf.promised:
+        line += f" {_PROMISED} {conf.promised}"
+    if conf.accepted:
+        line += f" {_ACCEPTED} {conf.accepted.ballot}:{conf.accepted.joint}"
+    if conf.enrolled:
+        line += f" {_ENROLLED} {','.join(map(':'.join, sorted(conf.enrolled)))}"
+    return f"{line}\n"
 
 
 def _with_commas(slots: SlotSet) -> str:
@@ -275,6 +302,7 @@ def parse(data: bytes) -> NodesConf:
     records: dict[int, NodeRecord] = {}
     announced: dict[int, str] = {}
     changes: list[SlotChange] = []
+    voters_line = 0
     for number, line in enumerate(lines, 1):
         if epochs and (has_padding or number == last) and _is_piece(line):
             break
@@ -282,8 +310,12 @@ def parse(data: bytes) -> NodesConf:
             changes.append(_parse_change(number, line.removeprefix(_ADDED)))
         elif line.startswith(_ANNOUNCED):
             announced[number] = line.removeprefix(_ANNOUNCED)
+        elif line.startswith(f"vars {_VOTERS} "):
+            voters_line = number
         elif line.lower().startswith("vars "):
-            variables = _parse_vars(number, line)
+            variables = _parse_vars(
+                number, line, (*_EPOCHS, _GIVEN, _LEAVING, _TAKEN, _WHOLE, _BACKUP, _UNSHARDED)
+            )
             given |= _parse_commas(number, variables.pop(_GIVEN, ""))
             leaving |= _parse_by_node(number, variables.pop(_LEAVING, ""))
             taken |= _parse_by_node(number, variables.pop(_TAKEN, ""))
@@ -302,7 +334,7 @@ def parse(data: bytes) -> NodesConf:
             raise NodesConfError(0, f"no vars line with {name}: the file is truncated")
     _check_agreement(records, [*leaving, *taken])
     _take_announced(records, announced)
-    return NodesConf(
+    conf = NodesConf(
         records=tuple(records.values()),
         current_epoch=epochs["currentepoch"],
         last_vote_epoch=epochs["lastvoteepoch"],
@@ -314,6 +346,24 @@ def parse(data: bytes) -> NodesConf:
         changes=tuple(changes),
         has_unsharded=has_unsharded,
     )
+    return _with_voters(conf, voters_line, lines[voters_line - 1]) if voters_line else conf
+
+
+def _with_voters(conf: NodesConf, number: int, line: str) -> NodesConf:
+    variables = _parse_vars(number, line, (_VOTERS, _PROMISED, _ACCEPTED, _ENROLLED))
+    ballot, _, joint = variables.get(_ACCEPTED, "0").partition(":")
+    accepted_in = _parse_number(number, "ballot", ballot)
+    try:
+        voter_set = VoterSet.parse(variables[_VOTERS])
+        accepted = Proposal(accepted_in, VoterSet.parse(joint)) if _ACCEPTED in variables else None
+    except ValueError as error:
+        raise NodesConfError(number, str(error)) from None
+    if accepted and not accepted.joint.follows(voter_set):
+        raise NodesConfError(number, "the accepted proposal is not the next stage of the voters")
+    pairs = [each.partition(":") for each in variables.get(_ENROLLED, "").split(",") if each]
+    enrolled = frozenset((_parse_id(number, one), _parse_id(number, other)) for one, _, other in pairs)
+    promised = _parse_number(number, "ballot", variables.get(_PROMISED, "0"))
+    return replace(conf, voter_set=voter_set, promised=promised, accepted=accepted, enrolled=enrolled)
 
 
 def _take_announced(records: dict[int, NodeRecord], announced: dict[int, str]) -> None:
@@ -394,13 +444,12 @@ def _address(text: str) -> str:
         return ""
 
 
-def _parse_vars(number: int, line: str) -> dict[str, str]:
+def _parse_vars(number: int, line: str, known: tuple[str, ...]) -> dict[str, str]:
     """The known variables of a `vars` line, by lower-case name."""
     names_and_values = line.split()[1:]
     if len(names_and_values) % 2:
         raise NodesConfError(number, f"variable {names_and_values[-1]!r} has no value")
     pairs = zip(names_and_values[::2], names_and_values[1::2], strict=True)
-    known = (*_EPOCHS, _GIVEN, _LEAVING, _TAKEN, _WHOLE, _BACKUP, _UNSHARDED)
     return {name.lower(): value for name, value in pairs if name.lower() in known}
 
 
@@ -555,6 +604,10 @@ def dump(state: ClusterState) -> bytes:
         whole=state.whole,
         last_backup=state.last_backup,
         has_unsharded=state.has_unsharded,
+        voter_set=state.voter_set,
+        promised=state.promised,
+        accepted=state.accepted,
+        enrolled=state.enrolled,
     )
     return _file(lines, conf)
 
@@ -663,6 +716,9 @@ def load(data: bytes, now_ms: int, rng: Random) -> ClusterState:
     for change in conf.changes:
         _apply(state, change)
     state.last_backup, state.has_unsharded = conf.last_backup, conf.has_unsharded
+    state.voter_set = conf.voter_set
+    state.promised, state.accepted = conf.promised, conf.accepted
+    state.enrolled = frozenset(each for each in conf.enrolled if each[0] in members)
     state.last_vote_epoch = conf.last_vote_epoch
     state.current_epoch = conf.current_epoch
     # Only an edited file has a current epoch below a member's; it must not make us propose a used epoch.

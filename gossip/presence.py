@@ -2,7 +2,7 @@
 
 FAIL is a majority's verdict at one moment, and it lingers. A node that was restarted or paused may hear it
 after the primary is back, or keep it after the others have dropped it. So FAIL only permits an election.
-Before a replica stands, and before a primary votes, each checks its own evidence:
+Before a replica stands, and before a voter votes, each checks its own evidence:
 
 - A replica stands when its primary is *gone*: either it refused the last connection attempt, or a PING has
   been pending for a while and nothing has arrived lately on the bus or the replication stream. Until that is

@@ -47,9 +47,15 @@ from gossip.messages import (
     Position,
     Publish,
     Update,
+    VoterMessage,
     type_of,
 )
 from gossip.sender import Sender
+from gossip.voter_change import VoterChange
+from gossip.voter_sync import VoterSync
+from gossip.voters import NEVER_NAMED
+
+_FIRST_TAG = NEVER_NAMED.tag
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -72,6 +78,8 @@ class Receiver:
     lost_claims: LostClaims
     claims: SlotClaims
     handover: SlotHandover
+    voter_sync: VoterSync
+    voter_change: VoterChange
 
     def receive(self, link: Link, message: Message) -> None:
         ctx, header = self.ctx, message.header
@@ -84,10 +92,16 @@ class Receiver:
             kind = message.type if isinstance(message, Ping) else None
             if not self._recognize(link, sender, identity, kind):
                 return
+        if (
+            header is not None
+            and (ctx.state.voters_tag > _FIRST_TAG or header.voters_tag > _FIRST_TAG)
+            and not self.voter_sync.admit(link, sender, header, message)
+        ):
+            return
         if sender is not None and (link.inbound or sender is link.member):
-            self.heard(sender, ctx.now_ms)
             if header is not None:
                 self._observe(sender, header)
+            self.heard(sender, ctx.now_ms)
         if isinstance(message, Ping):
             self._heartbeat(link, sender, message)
         elif sender is not None:
@@ -104,8 +118,9 @@ class Receiver:
 
     def heard(self, sender: Member, at_ms: int) -> None:
         """Record that a member was alive at that time."""
-        sender.data_received_ms = at_ms
-        self.health.heard(sender)
+        if sender.voters_tag in (self.ctx.state.voters_tag, 0):  # see `gossip.voter_sync`
+            sender.data_received_ms = at_ms
+            self.health.heard(sender)
         if sender.link is None and not sender.queued:
             self.ctx.timers.by(sender, self.ctx.now_ms)
 
@@ -145,7 +160,7 @@ class Receiver:
         if header.flags != sender.own_flags:
             self.outgoing.learn_dialect(sender, header.flags)
         self.epochs.observe(sender, header)
-        sender.says_ok = header.state_ok
+        sender.says_ok, sender.voters_tag = header.state_ok, header.voters_tag
         if sender.run in (None, header.run):  # the process at its address
             sender.unproven, sender.doubts = header.unproven, header.doubts
             sender.lineage = None if header.replica_of else header.lineage or lineage_from(header.run)
@@ -225,6 +240,9 @@ class Receiver:
         self.gossip_section.listen(sender, ping)
         if sender.is_replica and sender.primary is None:  # the gossip may have introduced its primary
             self.claims.learn_role(sender, header)
+        state, sender.heartbeat_tag = self.ctx.state, header.voters_tag
+        if state.enrolled and not state.is_other_stage(header.voters_tag) and state.drop_enrolled(sender):
+            self.ctx.save_news(sender)
         if ping.extensions.shard_id == self.ctx.me.shard_id:
             self.claims.heard_from_own_shard(sender)
         self.gossip_section.read_extensions(sender, ping.extensions)
@@ -252,5 +270,7 @@ class Receiver:
                 self.ctx.local.append(Deliver(channel, payload, sharded))
             case Module(module_id=module_id, payload=payload) if module_id in NOTE_TOPICS:
                 self.ctx.local.append(DeliverNote(sender.node_id, payload, module_id))
-            case Module() | Ping():
+            case VoterMessage() if sender is link.member:
+                self.voter_change.receive(link, sender, message)
+            case Module() | Ping() | VoterMessage():
                 pass

@@ -14,7 +14,7 @@ from collections.abc import Iterable, Sequence
 
 from gossip.context import Context, TimedTask
 from gossip.effects import Send
-from gossip.member import NOWHERE, Link, Member, same_shard
+from gossip.member import NO_SLOTS, NOWHERE, Link, Member, same_shard
 from gossip.messages import (
     REPLICAS_MAX,
     Dialect,
@@ -22,12 +22,15 @@ from gossip.messages import (
     ForgottenNode,
     GossipEntry,
     Header,
+    MemberView,
     Message,
     MessageFlag,
     MessageType,
     NodeFlag,
     Ping,
     Update,
+    VoterMessage,
+    VoterStep,
     type_of,
 )
 from gossip.selection import RANDOM_ENTRIES, select
@@ -92,6 +95,7 @@ class Sender:
             stands_for.slots, "" if primary is None else primary.node_id,
             settings.announce_ip, me.port, me.bus_port, me.plain_port, ctx.ok, flags,
             position.history, position.epoch, ctx.run, replicas, me.unproven, me.doubts, me.lineage or 0,
+            ctx.state.voters_tag,
         ))  # fmt: skip
 
     def ping(self, link: Link | None, kind: MessageType = MessageType.PING, *, brief: bool = False) -> None:
@@ -153,6 +157,13 @@ class Sender:
         self._ctx.network += [Send(link.id, message) for link in links]
         self._ctx.sent[type_of(message)] += len(links)
 
+    def send_voters(self, links: list[Link]) -> None:
+        """Send our voter set on open links (`gossip.voter_sync`)."""
+        if links:
+            voter_set = self._ctx.state.voter_set
+            view = self.view() if voter_set.needs_view else ()
+            self.send_all(links, VoterMessage(self.header(), VoterStep.STATE, voter_set, view=view))
+
     def broadcast_pong(self) -> None:
         """Announce a change to every node now, without waiting for the next heartbeat."""
         self.ping_all(self._ctx.state.others(), MessageType.PONG)
@@ -192,7 +203,22 @@ class Sender:
 
     # content
 
+    def view(self) -> tuple[MemberView, ...]:
+        """Every claim and every replica that we know of."""
+        state = self._ctx.state
+        known = [(each, "", each.slots - state.unclaimed) for each in state.slot_owners()]
+        known += [(each, each.primary.node_id, NO_SLOTS) for each in state.members.values() if each.primary]
+        known += [(state.members[replica], primary, NO_SLOTS) for replica, primary in sorted(state.enrolled)]
+        return tuple(
+            MemberView(gossip_entries([each])[0], primary, each.config_epoch, slots)
+            for each, primary, slots in known
+        )
+
     def _extensions(self, dialect: int) -> Extensions:
+        state, said = self._ctx.state, self._common_extensions(dialect)
+        return said._replace(voters=state.voter_set) if state.has_named_voters else said
+
+    def _common_extensions(self, dialect: int) -> Extensions:
         """All our extensions that a receiver of this dialect understands."""
         if dialect == Dialect.NONE:
             return NO_EXTENSIONS

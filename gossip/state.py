@@ -28,6 +28,7 @@ from typing import NamedTuple
 from gossip.member import NO_SLOTS, Member, same_shard
 from gossip.messages import NodeId
 from gossip.slots import SLOT_COUNT, SlotSet
+from gossip.voters import NEVER_NAMED, PRIMARIES, Proposal, VoterSet
 
 _NODE_ID = re.compile(r"[0-9a-f]{40}\Z")
 
@@ -71,6 +72,12 @@ class ClusterState:
         self.has_unsharded = False  # whether our data was written with cluster-unsharded-databases
         self.current_epoch = 0
         self.last_vote_epoch = 0
+        self._voter_set = NEVER_NAMED
+        self.voters_tag = NEVER_NAMED.tag
+        self.has_named_voters = False
+        self.promised = 0  # this ballot and the proposal are our part in `gossip.voter_change`
+        self.accepted: Proposal | None = None
+        self.enrolled: frozenset[tuple[NodeId, NodeId]] = frozenset()  # replica, primary: `gossip.voter_sync`
         self.forgotten: dict[NodeId, int] = {}
         self.tls_first = False  # whether members' first port is the TLS port
         self._order: list[Member] = [me]
@@ -90,6 +97,7 @@ class ClusterState:
         assert member.node_id not in self.members, member.node_id
         self.members[member.node_id] = member
         self._order.append(member)
+        self._set_vote(member)
 
     def remove(self, member: Member) -> None:
         """Remove a member with its slots, open slots, replica relations and failure reports."""
@@ -105,6 +113,7 @@ class ClusterState:
                 del open_slots[slot]
         self.leaving.pop(member, None)
         self.taken.pop(member, None)
+        self.drop_enrolled(member)
         del self.members[member.node_id]
         self._order.remove(member)
         for other in self._order:
@@ -115,6 +124,7 @@ class ClusterState:
         del self.members[member.node_id]
         member.node_id = node_id
         self.members[node_id] = member
+        self._set_vote(member)
 
     def lead_with(self, *, tls: bool) -> None:
         """Set whether members' first port is the TLS port. If only one port is known, it stays the first."""
@@ -306,29 +316,85 @@ class ClusterState:
 
     # majorities
 
+    @property
+    def voter_set(self) -> VoterSet:
+        return self._voter_set
+
+    @voter_set.setter
+    def voter_set(self, voter_set: VoterSet) -> None:
+        """Enter a stage, in which nothing has been promised or accepted yet."""
+        self._voter_set, self.voters_tag = voter_set, voter_set.tag
+        self.has_named_voters = bool(voter_set.named)
+        self.promised, self.accepted = 0, None
+        for member in self._order:
+            self._set_vote(member)
+
+    def _set_vote(self, member: Member) -> None:
+        if member.node_id in self._voter_set.named:
+            member.named_vote = True
+        else:
+            member.named_vote = None if PRIMARIES in self._voter_set.sets else False
+
+    def is_other_stage(self, tag: int) -> bool:
+        """Whether a header's `voters_tag` names a stage other than ours."""
+        return tag not in (self.voters_tag, 0)
+
     def voters(self) -> Sequence[Member]:
-        """The members that count in a majority."""
-        return self._slot_owners
+        """The members that count in a majority. A named voter may be missing: we have not met it yet."""
+        if not self.has_named_voters:
+            return self._slot_owners
+        members = (each for ids in self._voter_set.sets for each in self.members_of(ids))
+        return [each for each in dict.fromkeys(members) if each.votes]
+
+    def members_of(self, voters: frozenset[NodeId]) -> Sequence[Member]:
+        """The known members of one of `VoterSet.sets`. Until there are slots, all stand in for PRIMARIES."""
+        if voters:
+            return [self.members[node] for node in sorted(voters) if node in self.members]
+        return self._slot_owners or [self.me, *self.others()]
+
+    def quorum_of(self, voters: frozenset[NodeId]) -> int:
+        return len(voters or self.members_of(voters)) // 2 + 1
+
+    def is_majority_of(self, voters: frozenset[NodeId], nodes: Collection[NodeId]) -> bool:
+        ids = voters or [each.node_id for each in self.members_of(voters)]
+        return sum(node in nodes for node in ids) >= self.quorum_of(voters)
 
     @property
     def quorum(self) -> int:
-        """The size of a majority of the primaries that serve slots."""
-        return len(self._slot_owners) // 2 + 1
+        """The size of a majority of the current voters. A joint stage may need more nodes."""
+        return len(self._voter_set.current or self._slot_owners) // 2 + 1
 
     def is_majority(self, voters: Collection[NodeId]) -> bool:
         """Whether these nodes, which were voters when they spoke, may decide for the cluster."""
+        if self.has_named_voters:
+            return all(self.is_majority_of(ids, voters) for ids in self._voter_set.sets)
         return len(voters) >= self.quorum
 
     def is_majority_with_us(self, nodes: Collection[NodeId]) -> bool:
         """Whether the present voters among these nodes and ourselves are a majority."""
         return len(nodes) + 1 >= self.quorum and self.is_majority(
-            [each.node_id for each in self.voters() if each.myself or each.node_id in nodes]
+            {each.node_id for each in self.voters() if each.myself or each.node_id in nodes}
         )
 
     def is_alone_without(self, missed: Iterable[Member]) -> bool:
         """Whether a node that cannot reach these members has lost the majority."""
-        count = len([member for member in missed if member.votes])
-        return count > 0 and self.size - count < self.quorum
+        lost = {member.node_id for member in missed if member.votes}
+        if lost and self.has_named_voters:
+            return not self.is_majority(
+                self._voter_set.named.union(each.node_id for each in self.voters()) - lost
+            )
+        return bool(lost) and self.size - len(lost) < self.quorum
+
+    def count_replicas(self, primary: Member) -> int:
+        """How many replicas may have confirmed the primary's writes, by our view or that of former voters."""
+        reported = {replica for replica, followed in self.enrolled if followed == primary.node_id}
+        return len(reported.union(each.node_id for each in primary.replicas))
+
+    def drop_enrolled(self, member: Member) -> bool:
+        """Drop other nodes' reports of the member's primary; returns whether there were any."""
+        reports = {each for each in self.enrolled if each[0] == member.node_id}
+        self.enrolled -= reports
+        return bool(reports)
 
     # epochs
 

@@ -5,7 +5,7 @@ All integers are big endian. A frame has one of two shapes, distinguished by the
     full header, 2256 bytes:  "RCmb" · length · version · port · type · gossip count · current epoch ·
                               config epoch · offset · sender · slots · replica of · ip · extension count ·
                               history epoch · history · run · replicas · unproven · doubts · lineage ·
-                              plain port · bus port · flags · state · 3 message flags
+                              plain port · bus port · flags · state · message flags · voters tag
     light header, 16 bytes:   "RCmb" · length · version · 2 reserved · type · 2 reserved
 
 What follows the full header depends on the type:
@@ -18,7 +18,11 @@ What follows the full header depends on the type:
     MODULE                module id · payload length · type · payload
     AUTH and MFSTART      nothing
 
-The fields from history epoch to lineage are our additions, in bytes that Redis reserves and zeroes.
+The fields from history epoch to lineage, and the voters tag, are our additions, in bytes that Redis reserves
+and zeroes. A `VoterMessage` is a MODULE frame with the id "ShoalVot", its step as the type, and this payload:
+
+    is reply · ballot · proposal's ballot · members · voter set and proposal, as NUL-terminated text ·
+    for each member of the view: gossip entry · replica of · config epoch · range count · slot ranges
 
 Only PUBLISH, PUBLISHSHARD and MODULE have a light form (Valkey); a light message names no sender. A real node
 reads and writes published messages in compiled code: see node/cluster/frames.pxd.
@@ -34,6 +38,7 @@ An extension's type means one thing to Redis and another to Valkey:
     5                                IPv6 address for clients
     6, 7                             port for clients, TLS port for clients: 2 bytes each
     8                                availability zone
+    0x5356                           Shoal only: the voter set, while voters are named
 
 The sender's flags in the same frame decide which applies: a node that understands light messages sets 2048
 there, and speaks Valkey's dialect. Valkey has had both since 8.0, Redis has neither. The same holds for what
@@ -51,10 +56,11 @@ Source: the Redis cluster specification, "Cluster bus"; the frames in tests/fixt
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv6Address
 from struct import Struct
+from struct import error as struct_error
 from typing import Any
 
 from gossip.errors import WireError
@@ -67,6 +73,7 @@ from gossip.messages import (
     GossipEntry,
     Header,
     ManualFailoverStart,
+    MemberView,
     Message,
     MessageFlag,
     MessageType,
@@ -76,15 +83,18 @@ from gossip.messages import (
     Ping,
     Publish,
     Update,
+    VoterMessage,
+    VoterStep,
 )
 from gossip.slots import SlotSet
+from gossip.voters import Proposal, VoterSet
 
 SIGNATURE = b"RCmb"
 VERSION = 1
 LIGHT_BIT = 0x8000
 
 _PREFIX = Struct("!4sIHHHH")
-_HEADER = Struct("!4sIHHHHQQQ40s2048s40s46sHQQQB??3sHHHBB2x")
+_HEADER = Struct("!4sIHHHHQQQ40s2048s40s46sHQQQB??3sHHHBBH")
 _GOSSIP = Struct("!40sII46sHHHH2x")
 _EXTENSION = Struct("!IH2x")
 _FORGOTTEN = Struct("!40sQ")
@@ -92,6 +102,10 @@ _PORT = Struct("!H6x")
 _UPDATE = Struct("!Q40s2048s")
 _PUBLISH = Struct("!II")
 _MODULE = Struct("!QIB")
+_VOTERS = Struct("!?QQI")
+_VIEW = Struct("!40sQH")
+_RANGE = Struct("!HH")
+_VOTERS_MODULE = int.from_bytes(b"ShoalVot")
 
 HEADER_BYTES = _HEADER.size
 LIGHT_HEADER_BYTES = _PREFIX.size
@@ -116,6 +130,7 @@ _EXT_CLIENT_IPV6 = 5
 _EXT_CLIENT_PORT = 6
 _EXT_CLIENT_TLS_PORT = 7
 _EXT_AVAILABILITY_ZONE = 8
+_EXT_VOTERS = 0x5356
 
 _make = tuple.__new__  # takes half as long as calling the class
 _NO_ID = bytes(ID_BYTES)
@@ -157,19 +172,40 @@ def encode(message: Message) -> bytes:
         case Module(maybe_header, module_id, module_type, data):
             body = _MODULE.pack(module_id, len(data), module_type) + data
             return _payload_frame(maybe_header, MessageType.MODULE, body)
+        case VoterMessage():
+            return encode(Module(message.header, _VOTERS_MODULE, message.step, _encode_voters(message)))
+
+
+def _encode_voters(message: VoterMessage) -> bytes:
+    proposed_in, joint = message.proposal or (0, "")
+    parts = [
+        _VOTERS.pack(message.is_reply, message.ballot, proposed_in, message.members),
+        f"{message.voter_set}\0{joint}\0".encode(),
+    ]
+    for entry, replica_of, config_epoch, slots in message.view:
+        ranges = [_RANGE.pack(*each) for each in slots.ranges()]
+        parts += [
+            *_encode_gossip([entry]),
+            _VIEW.pack(replica_of.encode(), config_epoch, len(ranges)),
+            *ranges,
+        ]
+    return b"".join(parts)
 
 
 def _encode_heartbeat(ping: Ping) -> bytes:
     header, type_, gossip, extensions = ping
     assert type_ in _HEARTBEAT_TYPES, f"{type_!r} is not a heartbeat"
     count, payload = _encode_extensions(extensions)
-    entries = [
+    return _full_frame(header, type_, b"".join([*_encode_gossip(gossip), payload]), len(gossip), count)
+
+
+def _encode_gossip(gossip: Iterable[GossipEntry]) -> list[bytes]:
+    return [
         _GOSSIP.pack(
             node.encode(), ping_sent_s, pong_received_s, ip.encode(), port, bus_port, flags, plain_port
         )
         for node, ping_sent_s, pong_received_s, ip, port, bus_port, flags, plain_port in gossip
     ]
-    return _full_frame(header, type_, b"".join([*entries, payload]), len(entries), count)
 
 
 def _payload_frame(header: Header | None, type_: MessageType, body: bytes) -> bytes:
@@ -210,6 +246,7 @@ def _full_frame(
         header.flags,
         not header.state_ok,
         flags,
+        header.voters_tag,
     )
     return head + body
 
@@ -238,6 +275,8 @@ def _encode_extensions(extensions: Extensions) -> tuple[int, bytes]:
         found.append((_EXT_SHARD_ID, _id_bytes(extensions.shard_id)))
     if extensions.secret is not None:
         found.append((_EXT_SECRET, extensions.secret.encode()))
+    if extensions.voters is not None:
+        found.append((_EXT_VOTERS, f"{extensions.voters}\0".encode()))
     found += extensions.passed_over
     return len(found), b"".join(_encode_extension(type_, payload) for type_, payload in found)
 
@@ -350,11 +389,13 @@ def _decode_header(frame: bytes) -> tuple[Header, int, int]:
         flags,
         state,
         message_flags,
+        voters_tag,
     ) = _HEADER.unpack_from(frame)
     header = _make(Header, (
         _id(sender), flags, current_epoch, config_epoch, offset, _slots(slots),
         "" if replica_of == _NO_ID else _id(replica_of), _ip(ip), port, bus_port, plain_port, state == 0,
         message_flags, history, history_epoch, run, replicas, unproven, doubts, int.from_bytes(lineage),
+        voters_tag,
     ))  # fmt: skip
     return header, gossip_count, extension_count
 
@@ -365,12 +406,7 @@ def _decode_heartbeat(
     gossip_bytes = gossip_count * _GOSSIP.size
     if gossip_bytes > len(body):
         raise WireError(f"{gossip_count} gossip entries do not fit in {len(body)} bytes")
-    gossip = [
-        _make(GossipEntry, (_id(node), ping_s, pong_s, _ip(ip), port, bus_port, flags, plain_port))
-        for node, ping_s, pong_s, ip, port, bus_port, flags, plain_port in _GOSSIP.iter_unpack(
-            body[:gossip_bytes]
-        )
-    ]
+    gossip = _decode_gossip(body[:gossip_bytes])
     # Without the flag the extension count is meaningless: older peers leave garbage there.
     if not header.message_flags & MessageFlag.EXT_DATA:
         extension_count = 0
@@ -378,6 +414,13 @@ def _decode_heartbeat(
     decode_extensions = _as_before if len(said) <= _REMEMBERED_BYTES_MAX else _decode_extensions
     by_valkey = header.flags & NodeFlag.LIGHT_PUBLISH_SUPPORTED
     return _make(Ping, (header, type_, tuple(gossip), decode_extensions(said, extension_count, by_valkey)))
+
+
+def _decode_gossip(data: memoryview) -> list[GossipEntry]:
+    return [
+        _make(GossipEntry, (_id(node), ping_s, pong_s, _ip(ip), port, bus_port, flags, plain_port))
+        for node, ping_s, pong_s, ip, port, bus_port, flags, plain_port in _GOSSIP.iter_unpack(data)
+    ]
 
 
 def _decode_extensions(data: bytes, count: int, by_valkey: int) -> Extensions:
@@ -410,7 +453,7 @@ _as_before = lru_cache(maxsize=2048)(_decode_extensions)
 class _FoundExtensions:
     """Collects extensions. If a type repeats, the last one wins, but all forgotten nodes are kept."""
 
-    def __init__(self, kinds: dict[int, tuple[str, Callable[[bytes], str | int]]]) -> None:
+    def __init__(self, kinds: dict[int, tuple[str, Callable[[bytes], object]]]) -> None:
         self._kinds = kinds
         self._said: dict[str, Any] = {}
         self._forgotten: list[ForgottenNode] = []
@@ -468,12 +511,42 @@ def _decode_any_publish(header: Header | None, body: memoryview, *, sharded: boo
     return Publish(header, bytes(body[_PUBLISH.size : end]), bytes(body[end:]), sharded)
 
 
-def _decode_module(header: Header | None, body: memoryview) -> Module:
+def _decode_module(header: Header | None, body: memoryview) -> Module | VoterMessage:
     if len(body) < _MODULE.size:
         raise WireError(f"a module message of {len(body)} bytes is too short")
     module_id, payload_bytes, type_ = _MODULE.unpack_from(body)
     _check_body(body, _MODULE.size + payload_bytes)
-    return Module(header, module_id, type_, bytes(body[_MODULE.size :]))
+    payload = bytes(body[_MODULE.size :])
+    if module_id != _VOTERS_MODULE or header is None or type_ > max(VoterStep):
+        return Module(header, module_id, type_, payload)
+    try:
+        return _decode_voters(header, VoterStep(type_), payload)
+    except (ValueError, struct_error) as wrong:
+        raise WireError(f"invalid message about the voters: {wrong}") from None
+
+
+def _decode_voters(header: Header, step: VoterStep, data: bytes) -> VoterMessage:
+    is_reply, ballot, proposed_in, members = _VOTERS.unpack_from(data)
+    present, joint, rest = data[_VOTERS.size :].split(b"\0", 2)
+    voter_set = VoterSet.parse(present.decode())
+    proposal = Proposal(proposed_in, VoterSet.parse(joint.decode())) if joint else None
+    if proposal is not None and not proposal.joint.follows(voter_set):
+        raise ValueError("its proposal is not the next stage")
+    if step is not VoterStep.STATE and (step <= VoterStep.ACCEPT) != (voter_set.next is None):
+        raise ValueError(f"{step.name} does not belong to its stage")
+    view = tuple(_decode_view(memoryview(rest)))
+    return VoterMessage(header, step, voter_set, is_reply, ballot, proposal, members, view)
+
+
+def _decode_view(data: memoryview) -> Iterator[MemberView]:
+    start = _GOSSIP.size + _VIEW.size
+    while data:
+        (entry,) = _decode_gossip(data[: _GOSSIP.size])
+        replica_of, config_epoch, count = _VIEW.unpack_from(data, _GOSSIP.size)
+        end = start + count * _RANGE.size
+        slots = SlotSet.from_ranges(_RANGE.unpack_from(data, at) for at in range(start, end, _RANGE.size))
+        yield MemberView(entry, "" if replica_of == _NO_ID else _id(replica_of), config_epoch, slots)
+        data = data[end:]
 
 
 _PAYLOADS: dict[int, Callable[[Header | None, memoryview], Message]] = {
@@ -561,7 +634,14 @@ def _client_port(data: bytes) -> int:
     return port
 
 
-_COMMON: dict[int, tuple[str, Callable[[bytes], str | int]]] = {
+def _voter_set(data: bytes) -> VoterSet:
+    try:
+        return VoterSet.parse(_c_string(data).decode())
+    except ValueError as wrong:
+        raise WireError(str(wrong)) from None
+
+
+_COMMON: dict[int, tuple[str, Callable[[bytes], object]]] = {
     _EXT_HOSTNAME: ("hostname", _text),
     _EXT_HUMAN_NODENAME: ("human_nodename", _name),
     _EXT_SHARD_ID: ("shard_id", _id),
@@ -574,6 +654,7 @@ _VALKEY = _COMMON | {
     _EXT_CLIENT_PORT: ("client_port", _client_port),
     _EXT_CLIENT_TLS_PORT: ("client_tls_port", _client_port),
     _EXT_AVAILABILITY_ZONE: ("availability_zone", _name),
+    _EXT_VOTERS: ("voters", _voter_set),
 }
 
 

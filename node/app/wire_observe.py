@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from node.app.services import Services
 from node.app.wire_aof import aof_fields, running_aof_fields
 from node.app.wire_workers import add_threads_info
-from node.cluster.views import backup_info, copies_info, member_links, proxy_info
+from node.cluster.views import backup_info, copies_info, member_links, proxy_info, voters_info
 from node.cluster.views import info_lines as cluster_lines
 from node.config import table as directives
 from node.observe.constant_fields import add_never
@@ -167,6 +167,7 @@ def _add_cluster_info(info: Info, cluster: Cluster | None, migrations: Migration
         "persistence", {"slot_migration_fork_in_progress": Of(migrations.source.snapshotter, "has_child")}
     )
     info.add("stats", migrations.info())
+    info.add("cluster", lambda: voters_info(cluster))
     info.add("cluster", lambda: copies_info(cluster))
     info.add("persistence", lambda: backup_info(cluster))
 

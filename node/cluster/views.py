@@ -14,6 +14,7 @@ from gossip.member import Link, Member
 from gossip.messages import MessageType, NodeFlag
 from gossip.nodes_conf import node_line, record_of
 from gossip.slots import SLOT_COUNT
+from gossip.voters import format_voters
 from node.cluster.endpoints import EndpointPreference
 from node.cluster.service import Cluster
 from node.config import table as directives
@@ -156,6 +157,15 @@ def info_lines(cluster: Cluster) -> list[str]:
         lines.append(f"cluster_refused_copies:{len(refused)}")
     lines.append(f"total_cluster_links_buffer_limit_exceeded:{cluster.bus.limit_exceeded_count}")
     return lines
+
+
+def voters_info(cluster: Cluster) -> Iterator[tuple[str, str]]:
+    """Fields of INFO: the voter set, and the one that it is changing to."""
+    voter_set, next_voters = cluster.core.state.voter_set, cluster.core.next_voters
+    yield "cluster_voters_version", str(voter_set.version)
+    yield "cluster_voters", format_voters(voter_set.current)
+    if next_voters is not None:
+        yield "cluster_voters_next", format_voters(next_voters)
 
 
 def copies_info(cluster: Cluster) -> Iterator[tuple[str, str]]:

@@ -30,7 +30,7 @@ _HELP = (
     "ADDSLOTSRANGE <first> <last> [<first> <last> ...]", "    Assign ranges of slots to this node.",
     "CANCELSLOTMIGRATIONS [ALL]", "    Cancel all outgoing atomic slot migrations.",
     "BUMPEPOCH", "    Give this node a new config epoch, higher than all others.",
-    "COUNT-FAILURE-REPORTS <node-id>", "    How many primaries report the node as failing.",
+    "COUNT-FAILURE-REPORTS <node-id>", "    How many voters report the node as failing.",
     "COUNTKEYSINSLOT <slot>", "    How many keys this node has in the slot.",
     "DELSLOTS <slot> [<slot> ...]", "    Unassign slots, in this node's view.",
     "DELSLOTSRANGE <first> <last> [<first> <last> ...]", "    Unassign ranges of slots, in this node's view.",
@@ -62,6 +62,8 @@ _HELP = (
     "SHARDS", "    The shards with their slots and nodes.",
     "SLOTS", "    Ranges of slots with the nodes that serve them.",
     "SLOT-STATS (SLOTSRANGE <first> <last>|ORDERBY <metric> [LIMIT <n>] [ASC|DESC])", "    Counters by slot.",
+    "VOTERS [SET <version> [<node-id> ...]|FORCE [<node-id> ...]]",
+    "    Show or change the nodes that vote; without ids, the primaries do. FORCE needs no majority.",
 )  # fmt: skip
 
 

@@ -17,7 +17,8 @@ from node.config.table import CLUSTER_LAST_BACKUP
 from node.observe.log import Log
 from node.registry.args import SYNTAX, integer, within
 from node.registry.spec import ADMIN, LOADING, NO_ASYNC_LOADING, NOSCRIPT, STALE, Route, command
-from node.resp.encode import OK, simple
+from node.resp import encode
+from node.resp.encode import OK, bulk, bulks, simple
 from node.search.service import Search
 
 ADMINISTRATION = ADMIN | STALE | NO_ASYNC_LOADING
@@ -232,6 +233,37 @@ def set_config_epoch(access: ClusterAccess, _client: Client, argv: list[bytes]) 
     epoch = integer(argv[2])
     cluster.order(lambda core, now_ms: core.set_config_epoch(epoch, now_ms))
     return OK
+
+
+@command(
+    b"CLUSTER|VOTERS", arity=-2, group="cluster", since="9.0.0", flags=ADMINISTRATION,
+    complexity="O(N), N: nodes", tips=["nondeterministic_output"], needs=ClusterAccess,
+    route=Route.CLUSTER_ONLY,
+)  # fmt: skip
+def voters(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes:
+    """Returns or changes the nodes that vote in failovers; without IDs, the primaries do."""
+    cluster = access.cluster
+    if len(argv) == 2:
+        voter_set, upcoming = cluster.core.state.voter_set, cluster.core.next_voters
+        fields = {
+            b"version": encode.integer(voter_set.version),
+            b"voters": _node_ids(voter_set.current),
+            b"next": client.reply.optional(None) if upcoming is None else _node_ids(upcoming),
+        }
+        return client.reply.map([(bulk(name), value) for name, value in fields.items()])
+    action, arguments = argv[2].upper(), [node_argument(each) for each in argv[3:]]
+    if action == b"SET" and arguments:
+        version = integer(argv[3])
+        cluster.order(lambda core, now_ms: core.set_voters(version, arguments[1:], now_ms))
+    elif action == b"FORCE":
+        cluster.order(lambda core, now_ms: core.force_voters(arguments, now_ms))
+    else:
+        raise CommandError(SYNTAX)
+    return OK
+
+
+def _node_ids(ids: frozenset[str]) -> bytes:
+    return bulks(each.encode() for each in sorted(ids))
 
 
 @command(

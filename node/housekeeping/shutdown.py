@@ -143,8 +143,11 @@ class ShutdownManager:
             raise ShutdownError(f"Error trying to save the DB, can't exit: {failed}") from None
 
     def _is_voting(self) -> bool:
-        """Whether this is a cluster primary with slots."""
-        return self._cluster is not None and self._cluster.core.state.me.votes
+        """Whether this is a cluster primary with slots, or a named voter."""
+        if self._cluster is None:
+            return False
+        me = self._cluster.core.state.me
+        return me.votes or me.owns_slots
 
     def _is_first_file_coming(self) -> bool:
         return self._aof.is_first_base_coming and not self._loading.active
@@ -153,7 +156,8 @@ class ShutdownManager:
         """Whether the cluster can spare this node or the shutdown is forced; if not, abandons it."""
         if not self._is_voting():
             return True
-        what = "This is a voting primary. Shutting down may cause the cluster to go down."
+        role = "replica" if self._cluster and self._cluster.core.state.me.is_replica else "primary"
+        what = f"This is a voting {role}. Shutting down may cause the cluster to go down."
         self._log.warning(f"{what} {'Exit anyway.' if self._options.force else 'Cannot exit.'}")
         if not self._options.force:
             self._log.warning(FAILED)

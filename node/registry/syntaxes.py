@@ -141,6 +141,7 @@ CLUSTER|SLOT-STATS filter=<SLOTSRANGE slotsrange=(start-slot:i end-slot:i)
     | ORDERBY orderby=(metric [LIMIT limit:i] [order=<ASC | DESC>])>
 CLUSTER|SYNCSLOTS subcommand=<SYNC sync=(task-id range=(start-slot:i end-slot:i)...) | RDBCHANNEL task-id
     | SNAPSHOT-EOF | STREAM-EOF | ACK ack=(state offset:i) | FAIL error | CONF conf=(option value)...>
+CLUSTER|VOTERS [change=<SET set=(version:i [node-id...]) | force=(force-token=FORCE [node-id...])>]
 CLUSTERSCAN cursor [MATCH match-pattern:p] [COUNT count:i] [TYPE type] [SLOT slot:i]
 CMS.INCRBY key:k items=(item increment:i)...
 CMS.INFO key:k

@@ -31,6 +31,7 @@ from gossip.messages import (
     Update,
 )
 from gossip.slots import SlotSet
+from gossip.voters import VoterSet
 from gossip.wire import FrameReader, decode, encode
 
 BUS = Path(__file__).parent.parent / "fixtures" / "bus"
@@ -211,6 +212,7 @@ headers = st.builds(
     history=u64,
     run=u64,
     lineage=st.integers(0, 2**24 - 1),
+    voters_tag=u16,
     history_epoch=u64,
     replicas=st.integers(0, 255),
 )
@@ -230,6 +232,7 @@ people = st.text(st.characters(exclude_categories=["Cs", "Cc", "Z"], exclude_cha
 unknown_extensions = st.tuples(
     st.integers(9, 0xFFFF), st.integers(0, 4).flatmap(lambda n: st.binary(min_size=8 * n, max_size=8 * n))
 )
+voter_ids = st.frozensets(ids, min_size=1, max_size=3)
 extension_sets = st.builds(
     Extensions,
     hostname=maybe_names,
@@ -242,6 +245,7 @@ extension_sets = st.builds(
     client_port=st.none() | u16,
     client_tls_port=st.none() | u16,
     secret=st.none(),
+    voters=st.none() | st.builds(VoterSet, ids, u32, voter_ids, st.none() | voter_ids),
     passed_over=st.lists(unknown_extensions, max_size=2).map(tuple),
 )
 heartbeats = st.builds(

@@ -88,8 +88,13 @@ class CatalogExchange:
 
     @property
     def is_in_minority(self) -> bool:
-        voters = self._cluster.core.state.voters()
-        return 2 * sum(each.unreachable for each in voters) > len(voters)
+        state = self._cluster.core.state
+        missed = [each for each in state.voters() if each.unreachable]
+        return (
+            state.is_alone_without(missed)
+            if state.has_named_voters
+            else 2 * len(missed) > len(state.voters())
+        )
 
     def apply(self, entries: Sequence[CatalogEntry], *, scans: bool = True) -> None:
         """Merges entries here."""

@@ -33,7 +33,15 @@ DELIBERATE |= {
 """(command, field) → why it differs here."""
 NOT_RECORDED = {"ft.hybrid", "lmovem", "sdiffcard", "sunioncard"}
 """Newer than the reference."""
-OUR_OWN = {"_coverage", "_multi", "_reserve", "cluster|leave-proxy-port", "ft._merge", "ft._names"}
+OUR_OWN = {
+    "_coverage",
+    "_multi",
+    "_reserve",
+    "cluster|leave-proxy-port",
+    "cluster|voters",
+    "ft._merge",
+    "ft._names",
+}
 
 
 def _recorded() -> dict[str, dict[str, Any]]:

@@ -49,6 +49,7 @@ class Node:
         self.catalog = Catalog(self, remembers_removals=True)
         state = SimpleNamespace(
             members=bus.nodes,
+            has_named_voters=False,
             voters=list,
             slot_owners=list,
             others=lambda: [n for n in bus.nodes.values() if n is not self],
