@@ -21,9 +21,11 @@ IMBALANCE = 1.25
 """The load of the busiest shard, relative to the mean, above which a cluster is imbalanced."""
 
 Condition = Literal[
-    "unhealthy", "down", "unlinked", "linked", "stray-keys", "disputed", "imbalanced", "unformed"
+    "unhealthy", "missing", "down", "unlinked", "linked", "stray-keys", "disputed", "imbalanced", "unformed"
 ]
-"""The first five apply to a member, the others to the cluster."""
+"""The first six apply to a member, the others to the cluster. An unhealthy member is missing while a
+majority is healthy, and down once the other nodes agree.
+"""
 
 
 class Failures(NamedTuple):
@@ -115,6 +117,8 @@ def _conditions(observation: Observation) -> Iterator[tuple[Condition, str]]:
     for member in snapshot.members:
         if not member.healthy:
             yield "unhealthy", member.node_id
+            if has_majority:
+                yield "missing", member.node_id
             if has_majority and is_down(snapshot, member):
                 yield "down", member.node_id
         elif is_unlinked(snapshot, member):

@@ -1,8 +1,8 @@
 """The cluster as the planner's rules see it: its shards, what each lacks, and the members outside them.
 
-A member is *absent* while the cluster considers it down. It is *lost* once the grace period is over, or as
-soon as an emptied node has taken its place. A replica that cannot connect to its primary for long is lost
-too.
+A member is *absent* while the cluster considers it down. It is *lost* if it has also been silent for the
+grace period, or an emptied node has taken its place. A replica that cannot connect to its primary for long is
+lost too.
 """
 
 from __future__ import annotations
@@ -111,7 +111,7 @@ class Survey:
             elif any(took_place_of(view, member) for view in views):
                 name = member.line.hostname or member.address or f"node {member.name}"
                 lost[member] = f"{name} has come back without its data"
-            elif self.has_lasted(grace_s, "down", member):
+            elif self.has_lasted(grace_s, "missing", member):
                 lost[member] = f"{member.name} has been down for longer than the grace period"
         return lost
 

@@ -103,6 +103,14 @@ def test_a_node_that_only_the_autopilot_cannot_reach_is_not_replaced():
     assert not cluster.acts
 
 
+def test_the_grace_period_includes_the_node_timeout():
+    cluster = formed("-" * 7, 3, 1)
+    del cluster.infos[node := cluster[5]]
+    assert [type(cluster.tick()) for _ in range(3)] == [Wait] * 3
+    cluster.update(node, flags=frozenset({"slave", "fail"}))
+    assert isinstance(cluster.tick(), Act)
+
+
 def test_nothing_changes_without_a_majority():
     cluster = formed("-" * 9, 3, 1)
     cluster.kill(cluster[0], cluster[1], cluster[5])
