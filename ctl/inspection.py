@@ -154,11 +154,6 @@ class Inspection:
         }
         return dict(sorted(counted.items(), key=lambda item: -item[1]))
 
-    @cached_property
-    def voters(self) -> tuple[Member, ...]:
-        """Primaries with slots; only their votes count."""
-        return tuple(member for member in self.snapshot.primaries if member.line.slots)
-
 
 def parse_config(reply: Value) -> dict[str, str] | None:
     return (

@@ -32,7 +32,7 @@ from ctl.simulate.plan.directives import NODE_TIMEOUT, PERIOD_MS_MAX, parse_dire
 from ctl.simulate.plan.scenario import VERBS, SimulationOptions, plan_scenario
 from ctl.simulate.plan.shape import ZONES, ClusterShape, imagine
 
-OF_A_SHAPE = ("replicas", "hosts", "zones", "durable")
+OF_A_SHAPE = ("replicas", "hosts", "zones", "durable", "voters", "witness")
 OF_A_CLUSTER = {
     "addr": "--addr",
     "directory": "--dir",
@@ -71,6 +71,8 @@ def fault_options(function: Decorated) -> Decorated:
 @click.option("--hosts", type=click.IntRange(1), help="Hosts that they run on.  [default: one each]")
 @click.option("--zones", default=1, type=click.IntRange(1, len(ZONES)), help="Zones, named a, b, c …")
 @click.option("--durable", is_flag=True, help="As in `ctl cluster create`.")
+@click.option("--voters/--no-voters", default=None, help="As in `ctl cluster create`.")
+@click.option("--witness", is_flag=True, help="Add a witness, on a host and in a zone of its own.")
 @click.option(
     "--node-timeout",
     type=click.IntRange(100, PERIOD_MS_MAX),
@@ -136,8 +138,8 @@ def _cluster(options: dict[str, Any]) -> Inspection:
             raise UsageError(
                 f"{typed[0]} is for a running cluster, and --nodes describes another", "Give one."
             )
-        hosts = options["hosts"] or nodes
-        return imagine(ClusterShape(nodes, options["replicas"], hosts, options["zones"], options["durable"]))
+        shape = {name: options[name] for name in OF_A_SHAPE} | {"hosts": options["hosts"] or nodes}
+        return imagine(ClusterShape(nodes, **shape))
     if typed := [name for name in OF_A_SHAPE if is_typed(name)]:
         raise UsageError(f"--{typed[0]} needs --nodes", "A running cluster is simulated as it is.")
     try:

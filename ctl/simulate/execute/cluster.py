@@ -6,6 +6,8 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
+from gossip.voters import VoterSet
+
 from ctl.drill.plan.timeline import Kind, TimelineEvent, kind_of, readable
 from ctl.simulate.plan.report import Cause, ShardState
 from ctl.simulate.plan.scenario import Scenario
@@ -54,7 +56,9 @@ class SimulatedCluster(Cluster):
         scenario = self._scenario
         records = [self._record(member) for member in scenario.members]
         epoch = max(view.current_epoch for view in scenario.inspection.snapshot.views)
-        common = nodes_conf.render(nodes_conf.NodesConf(tuple(records), epoch, 0))
+        named = scenario.inspection.snapshot.named_voters
+        voter_set = VoterSet(origin=min(named), version=1, current=named) if named else VoterSet()
+        common = nodes_conf.render(nodes_conf.NodesConf(tuple(records), epoch, 0, voter_set=voter_set))
         for member, record, node in zip(scenario.members, records, self.nodes, strict=True):
             if member not in scenario.absent:
                 own = replace(record, flags=record.flags | NodeFlag.MYSELF)

@@ -9,7 +9,7 @@ does not get there ends after LIMIT_TIMEOUTS node timeouts without a change.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from time import monotonic
@@ -26,6 +26,7 @@ from ctl.simulate.plan.report import (
     ShardState,
     SimulationReport,
     WriteGap,
+    lacking_majority,
     obstacles,
 )
 from ctl.simulate.plan.scenario import Scenario
@@ -192,8 +193,12 @@ class _ScenarioRunner:
             self._wrote_until_ms[member.name] = now_ms
         self._writing = [member for member in self._writing if cluster.accepts_writes(member)]
 
+    def _obstacles(self) -> list[RecoveryBlocker | None]:
+        snapshot, standings = self._scenario.inspection.snapshot, self._standings
+        return obstacles(standings, lacking_majority(snapshot, standings, self._cluster.away))
+
     def _is_over(self) -> bool:
-        found = obstacles(self._standings)
+        found = self._obstacles()
         if any(each.cause and not obstacle for each, obstacle in zip(self._standings, found, strict=True)):
             return False
         may_migrate = any(each.cause == "unconfirmed" for each in self._standings)
@@ -202,7 +207,7 @@ class _ScenarioRunner:
         return self._cluster.all_have_noticed()
 
     def _shard_reports(self) -> Iterator[ShardReport]:
-        found: Sequence[RecoveryBlocker | None] = obstacles(self._standings)
+        found = self._obstacles()
         for first, standing, gaps, obstacle in zip(
             self._shards, self._standings, self._gaps, found, strict=True
         ):

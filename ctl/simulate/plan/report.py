@@ -7,12 +7,13 @@ after the fault.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Literal
 
 from ctl.drill.plan.timeline import Milestone, TimelineEvent
 from ctl.simulate.plan.scenario import Scenario
+from ctl.snapshot import ClusterSnapshot, Member, majority_of
 from ctl.text import count
 from gossip.slots import SlotSet
 
@@ -70,17 +71,28 @@ TOO_FEW_REPLICAS = RecoveryBlocker(
 )
 
 
-def obstacles(standings: Sequence[ShardState]) -> list[RecoveryBlocker | None]:
+def lacking_majority(
+    snapshot: ClusterSnapshot, standings: Sequence[ShardState], away: Collection[Member]
+) -> RecoveryBlocker | None:
+    """The blocker if too few voters are left without the members that are `away`."""
+    if named := snapshot.named_voters:
+        reached, voters = len(named - {member.node_id for member in away}), count(len(named), "voter")
+    else:
+        reached, voters = sum(bool(each.primary) for each in standings), count(len(standings), "primary")
+    if reached >= (quorum := majority_of(named or standings)):
+        return None
+    return RecoveryBlocker(
+        "no-majority",
+        f"clients reach {reached} of {voters}, and a majority is {quorum}",
+        "Spread the voters over three places or more; see `ctl cluster voters`."
+        " `ctl cluster failover REPLICA --takeover` needs no majority.",
+    )
+
+
+def obstacles(
+    standings: Sequence[ShardState], no_majority: RecoveryBlocker | None
+) -> list[RecoveryBlocker | None]:
     """For each shard, what waiting cannot cure; None if it is available or may yet recover."""
-    voters, quorum = sum(bool(each.primary) for each in standings), len(standings) // 2 + 1
-    no_majority = None
-    if voters < quorum:
-        no_majority = RecoveryBlocker(
-            "no-majority",
-            f"clients reach {voters} of {count(len(standings), 'primary')}, and a majority is {quorum}",
-            "Spread the primaries over three places or more. `ctl cluster failover REPLICA --takeover` needs"
-            " no majority.",
-        )
 
     def of_orphan(shard: ShardState) -> RecoveryBlocker | None:
         return (

@@ -16,6 +16,7 @@ from ctl.inspection import Inspection
 from ctl.node_names import split_names
 from ctl.plan.failover import find_one
 from ctl.plan.findings.finding import names
+from ctl.plan.placement import Location
 from ctl.plan.steps import ArgumentError, PlanError
 from ctl.simulate.plan.directives import settings_of
 from ctl.snapshot import Member
@@ -90,7 +91,8 @@ class Scenario:
         sides = [set(fault.members) for fault in self.faults if fault.kind == "cut-off"]
         everybody = set(self.members)
         sides.insert(0, everybody.difference(*sides))
-        main = max(sides, key=lambda side: sum(bool(member.line.slots) for member in side - stopped))
+        voters = set(self.inspection.snapshot.voters) - stopped - self.absent
+        main = max(sides, key=lambda side: len(side & voters))
         return frozenset(everybody - (main - stopped))
 
 
@@ -102,6 +104,10 @@ def plan_scenario(inspection: Inspection, question: SimulationOptions) -> Scenar
     snapshot = inspection.snapshot
     absent = frozenset(m for m in snapshot.members if not m.healthy or m.link_state not in ("", "up"))
     _require_served(inspection, absent)
+    if snapshot.voter_set.next is not None:
+        raise PlanError("the voters are being changed", "Try again when that has finished.")
+    if not snapshot.is_majority(member.node_id for member in snapshot.voters if member not in absent):
+        raise PlanError("most voters are down or out of sync", "See `ctl cluster check`.")
     settings = {
         member.node_id: settings_of({**(inspection.facts_of(member).config or {}), **question.directives})
         for member in snapshot.members
@@ -144,11 +150,10 @@ def _require_served(inspection: Inspection, absent: frozenset[Member]) -> None:
 
 
 def _usual_fault(inspection: Inspection) -> tuple[Kind, str]:
-    zones = {inspection.zone_of(member) for member in inspection.snapshot.slot_owners} - {""}
+    snapshot = inspection.snapshot
+    zones = {Location.of(member).zone for member in snapshot.voters} - {""}
     return (
-        ("power-off", f"zone:{min(zones)}")
-        if len(zones) > 1
-        else ("kill", inspection.snapshot.slot_owners[0].node_id)
+        ("power-off", f"zone:{min(zones)}") if len(zones) > 1 else ("kill", snapshot.slot_owners[0].node_id)
     )
 
 

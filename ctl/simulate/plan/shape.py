@@ -6,7 +6,7 @@ the hosts in turn, and hosts to the zones. They get the roles that `ctl cluster 
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from hashlib import sha256
 from string import ascii_lowercase
 
@@ -16,6 +16,7 @@ from ctl.plan.create import primary_count
 from ctl.plan.durable import durable_directives
 from ctl.plan.placement import Location, lay_out
 from ctl.plan.steps import ArgumentError
+from ctl.plan.voters import WITNESS_ZONE, needs_voters, too_few_nodes, wanted_voters
 from ctl.snapshot import Address, ClusterSnapshot, NodeLine, NodeView
 from ctl.text import count
 from gossip.slots import SlotSet
@@ -23,6 +24,7 @@ from gossip.slots import SlotSet
 BASE_PORT = 7000
 ZONES = ascii_lowercase
 HOSTS_PER_SUBNET = 250
+WITNESS_HOST = "10.1.0.1"
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,6 +36,8 @@ class ClusterShape:
     hosts: int
     zones: int
     durable: bool
+    voters: bool | None = None
+    witness: bool = False
 
 
 def imagine(shape: ClusterShape) -> Inspection:
@@ -46,6 +50,8 @@ def imagine(shape: ClusterShape) -> Inspection:
         )
     if shape.durable and not shape.replicas:
         raise ArgumentError("--durable needs replicas, which confirm writes", "Give --replicas 1.")
+    if shape.witness and shape.voters is False:
+        raise ArgumentError("--witness and --no-voters are mutually exclusive", "A witness is a named voter.")
     primaries = primary_count(shape.nodes, shape.replicas)
     on = [index % shape.hosts for index in range(shape.nodes)]
     hosts = [f"10.0.{host // HOSTS_PER_SUBNET}.{host % HOSTS_PER_SUBNET + 1}" for host in on]
@@ -58,11 +64,23 @@ def imagine(shape: ClusterShape) -> Inspection:
         _view(index, hosts[index], zones[index], shards[number][0], ranges[number], (number + 1, primaries))
         for index, number in sorted(shard_of.items())
     )
+    if shape.witness:
+        zone = WITNESS_ZONE if shape.zones > 1 else ""
+        views += (_view(shape.nodes, WITNESS_HOST, zone, shape.nodes, None, (0, primaries)),)
+    if shape.witness or (needs_voters(primaries, shape.nodes) if shape.voters is None else shape.voters):
+        views = _with_voters(views, [view.myself.node_id for view in views[shape.nodes :]])
     return Inspection(ClusterSnapshot(views), {view.myself.node_id: NodeFacts(config) for view in views})
 
 
+def _with_voters(views: tuple[NodeView, ...], witnesses: list[str]) -> tuple[NodeView, ...]:
+    if not (voters := wanted_voters(ClusterSnapshot(views), witnesses=witnesses)):
+        raise too_few_nodes()
+    info = {"cluster_voters_version": "1", "cluster_voters": ",".join(voters)}
+    return tuple(replace(view, info={**view.info, **info}) for view in views)
+
+
 def _view(
-    index: int, host: str, zone: str, primary: int, slots: tuple[int, int], epochs: tuple[int, int]
+    index: int, host: str, zone: str, primary: int, slots: tuple[int, int] | None, epochs: tuple[int, int]
 ) -> NodeView:
     config_epoch, epoch = epochs
     address = Address(host, BASE_PORT + index)
@@ -77,7 +95,7 @@ def _view(
         pong_received_ms=0,
         config_epoch=config_epoch,
         link_up=True,
-        slots=SlotSet.from_ranges([slots] if primary == index else []),
+        slots=SlotSet.from_ranges([slots] if slots and primary == index else []),
         migrating={},
         importing={},
     )

@@ -172,3 +172,19 @@ def test_a_running_cluster_does_what_was_predicted(ctl: Any, free_run: Callable[
 
     ctl("call", "--node", str(base + 1), "CONFIG", "SET", "min-replicas-to-write", "1")
     assert "min-replicas-to-write set" in simulation.json(f"--kill={base + 1}")["notes"][1]
+
+
+@pytest.mark.parametrize(
+    ("arguments", "blocker"),
+    [
+        ("--nodes 3 --replicas 2", None),
+        ("--nodes 3 --replicas 2 --cut-off 7000", None),
+        ("--nodes 3 --replicas 2 --no-voters", "no-majority"),
+        ("--nodes 3 --replicas 2 --kill 7001,7002", "no-majority"),
+        ("--nodes 4 --zones 2 --witness --power-off zone:a", None),
+        ("--nodes 4 --zones 2 --witness --power-off zone:b", None),
+        ("--nodes 8 --zones 3 --voters", None),
+    ],
+)
+def test_named_voters(simulate: Any, arguments: str, blocker: str | None) -> None:
+    assert set(obstacles(simulate(arguments, status=int(bool(blocker))))) == {blocker}
