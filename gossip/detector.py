@@ -57,15 +57,15 @@ class FailureDetector:
     def examine(self, member: Member) -> None:
         """Connect, reconnect or suspect a member, whichever is due, and set its next deadline."""
         ctx = self._ctx
-        if member.no_address:
-            return
+        if member.no_address:  # it cannot be pinged, and times out as if it had been
+            member.ping_sent_ms = member.ping_sent_ms or ctx.now_ms
         if (
             member.link is not None
             and self._may_go_stale(member)
             and ctx.now_ms >= self._links.stale_at_ms(member)
         ):
             self._links.close(member.link)
-        if member.link is None:
+        if member.link is None and not member.no_address:
             self._links.connect(member)
         if self._may_go_stale(member):
             ctx.timers.by(member, self._links.stale_at_ms(member))

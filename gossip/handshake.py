@@ -14,6 +14,7 @@ takes over the address and the stand-in is dropped, unless the peer is a copy (`
 Addresses. A node announces its ports in every header, and its IP address if configured to; otherwise we use
 the address its PINGs come from. If these differ from what we know, the member has moved. If a member's link
 answers with another id, the member is no longer there, and we drop its address until gossip brings a new one.
+If none comes within the node timeout, the member is suspected like any silent one.
 If the answering node is a member that we had lost, we move it to that address. So nodes that all restart at
 new addresses find each other as soon as one old address leads to any of them, or an operator sends MEET.
 A node learns its own address from the local address on which it received a MEET.
@@ -185,7 +186,7 @@ class Handshake:
         member.ip, member.port, member.bus_port, member.plain_port = "", 0, 0, 0
         if member.link is not None:
             self._links.close(member.link)
-        ctx.timers.cancel(member)
+        ctx.timers.by(member, ctx.now_ms)
         ctx.save()
         ctx.recheck()
         if sender is None or header is None or (sender.link is not None and sender.link.is_open):

@@ -38,7 +38,8 @@ class LivenessCheck:
 
     def _is_gone(self, primary: Member) -> bool:
         ctx = self._ctx
-        if ctx.host.stream() is StreamState.UP:
+        # A replica without keys accepts the stream of an empty node that has taken its primary's address.
+        if ctx.host.stream() is StreamState.UP and (not primary.no_address or ctx.host.has_keys()):
             age_ms = ctx.host.data_age_ms(ctx.now_ms)
             if age_ms is not None and age_ms < self._lately_ms:
                 return False

@@ -1,8 +1,8 @@
 """Which members a heartbeat gossips about.
 
 Three are random, so that every member is mentioned now and then. All members we suspect are added, so that
-reports about them spread with every heartbeat. We leave out members in handshake, members without an address,
-and members with neither a link nor slots. A receiver that is marked failed gets an entry about itself,
+reports about them spread with every heartbeat. Of the others we leave out those in handshake, without an
+address, or with neither a link nor slots. A receiver that is marked failed gets an entry about itself,
 because a primary that was paused during its own failure needs to know (`gossip.confirmation`).
 
 The other entries are there for their PONG times, which save PINGs. The latest times save them for longest, so
@@ -54,7 +54,7 @@ def select(
         _choose(chosen, *_for_their_times(ctx, asked), receiver)
     entries = list(chosen)
     if ctx.suspected:
-        entries += [member for member in ctx.suspected.values() if not member.no_address]
+        entries += ctx.suspected.values()
     if receiver is not None and receiver.failed:
         entries.append(receiver)
     return entries

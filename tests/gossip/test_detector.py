@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+from random import Random
+
 import pytest
 
+from gossip import nodes_conf
 from gossip.effects import CloseLink, OpenLink, Send
 from gossip.messages import Fail, GossipEntry, MessageType, NodeFlag, Ping, Publish
 from gossip.sender import ROUND_MEMBERS_MAX
+from gossip.settings import StreamState
+from gossip.state import ClusterState
 from gossip.testing.instant import SETTINGS, InstantCluster, Resident
 
 NO_REFUSALS = SETTINGS.replace(refusals_are_evidence=False)
@@ -338,3 +343,15 @@ def test_changed_settings_move_deadlines(cluster: InstantCluster) -> None:
     a.core.settings = a.core.settings.replace(node_timeout_ms=1_000)
     cluster.carry_out(a)
     cluster.until(lambda: a.sees(b).pfail, 2_500)
+
+
+@pytest.mark.parametrize("stream", [StreamState.LOST, StreamState.UP])
+def test_a_primary_is_replaced_if_an_empty_node_takes_its_address(
+    cluster: InstantCluster, stream: StreamState
+) -> None:
+    primary, other, _, replica, *_ = cluster.cluster(3, 1)
+    replica.host.link = stream
+    cluster.restart(primary, nodes_conf.dump(ClusterState.fresh(Random(99))))
+    cluster.until(lambda: replica.me.is_primary, 2 * primary.core.settings.node_timeout_ms)
+    assert other.sees(primary).no_address
+    assert other.sees(primary).failed
