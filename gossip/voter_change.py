@@ -61,12 +61,16 @@ BALLOT_MAX = 2**64 - 1
 
 @dataclass(slots=True)
 class _Round:
-    """A request of ours, the nodes that have agreed to it, and the highest proposal that they reported."""
+    """A request of ours, the nodes that have agreed to it, and the highest proposal that they reported.
+
+    `blank` are those that reported none.
+    """
 
     request: VoterMessage
     resend_ms: int = 0
     agreed: set[NodeId] = field(default_factory=set)
     highest: Proposal | None = None
+    blank: set[NodeId] = field(default_factory=set)
 
 
 class VoterChange:
@@ -118,9 +122,8 @@ class VoterChange:
             return
         if not present.current:
             self._check_members()
-        reachable = {node for node, member in state.members.items() if not member.unreachable}
         for which, voters in (("current", present.current), ("new", ids)):
-            if not state.is_majority_of(voters, reachable):
+            if not self._is_reachable(voters):
                 raise ClusterError(f"A majority of the {which} voters must be reachable")
         self._wanted = present._replace(origin=present.origin or random_node_id(ctx.rng), next=ids)
         self._expires_ms = ctx.now_ms + max(2 * ctx.settings.node_timeout_ms, EXPIRY_MS_MIN)
@@ -156,6 +159,12 @@ class VoterChange:
             if nodes.count(node) > 1:
                 raise ClusterError(f"Node {node} specified multiple times")
         return frozenset(nodes)
+
+    def _is_reachable(self, voters: frozenset[NodeId]) -> bool:
+        state = self._ctx.state
+        return state.is_majority_of(
+            voters, {node for node, each in state.members.items() if not each.unreachable}
+        )
 
     def _check_members(self) -> None:
         for member in self._ctx.state.others():
@@ -228,6 +237,7 @@ class VoterChange:
     def proceed(self) -> None:
         """On a timer: take over, repeat our request, or give up."""
         ctx, state = self._ctx, self._ctx.state
+        self._drop_hopeless()
         if self._wanted and not state.accepted and ctx.now_ms >= self._expires_ms:
             self._give_up()
         is_ours = self._round or self._wanted or state.accepted or ctx.me.votes or not state.size
@@ -240,6 +250,18 @@ class VoterChange:
             number = (max(state.promised, self._rival_ballot) >> 32) + 1
             self._begin(VoterStep.PREPARE, min(number << 32 | crc32(ctx.me.node_id.encode()), BALLOT_MAX))
         self._advance()
+
+    def _drop_hopeless(self) -> None:
+        """Drop an accepted proposal whose voters are gone, if the promises show that it was not chosen."""
+        state, round_, new = self._ctx.state, self._round, self.next_voters
+        if state.accepted is None or round_ is None or new is None or self._is_reachable(new):
+            return
+        if state.is_majority_of(state.voter_set.current, round_.blank):
+            state.accepted = self._wanted = None
+            self._ctx.save(fsync=True)
+            self._ctx.log(
+                LogLevel.WARNING, "The voters were not changed, because the new ones are unreachable."
+            )
 
     def _give_up(self) -> None:
         reason = "another node has proposed a change too"
@@ -285,7 +307,9 @@ class VoterChange:
             self._stand_by()
             return
         if reply.step is VoterStep.PREPARE:
-            if reply.proposal and (round_.highest is None or reply.proposal.ballot > round_.highest.ballot):
+            if reply.proposal is None:
+                round_.blank.add(sender.node_id)
+            elif round_.highest is None or reply.proposal.ballot > round_.highest.ballot:
                 round_.highest = reply.proposal
             if round_.highest is None and reply.members != self._members():
                 return
@@ -321,7 +345,11 @@ class VoterChange:
             case VoterStep.PREPARE:
                 if not old and not all(each.failed and round_.highest for each in self._awaited(round_)):
                     return False
-                return state.is_majority_of(old, agreed) and state.is_majority_of(new, agreed)
+                return (
+                    state.is_majority_of(old, agreed)
+                    and state.is_majority_of(new, agreed)
+                    and self._is_reachable(new)
+                )
             case VoterStep.INSTALL:
                 return state.is_majority_of(new, agreed)
             case VoterStep.RELEASE:

@@ -11,7 +11,7 @@ PAUSED means that no more changes will come. Before we ask for the slots, our re
 pause to acknowledge what they were sent, so that one of them has everything if we die right after the
 hand-over. The grant is valid for a short time after our request. Then, in one turn, FINISH is sent to the
 replicas, the core takes the slots (nodes.conf is synced, all nodes are notified), and the keys become
-visible. The slots are served only once a majority of primaries knows of the claim, so a target alone behind a
+visible. The slots are served only once a majority of voters knows of the claim, so a target alone behind a
 partition acknowledges no write that would later be lost. While this node has granted slots of its own and
 does not know the outcome yet, it uses no grant but asks for another pause (`gossip.handover` says why). So it
 does during a manual failover: its successor would not get the slots, and the shard would split.

@@ -16,6 +16,7 @@ from gossip.errors import ClusterError, NodesConfError, WireError
 from gossip.messages import (
     AuthAck,
     AuthRequest,
+    Fail,
     Message,
     MessageFlag,
     MessageType,
@@ -154,6 +155,18 @@ def test_no_vote_across_stages_or_from_a_copy(
     assert voter.sent(AuthAck)
 
 
+def test_a_candidate_pauses_before_it_asks_a_better_sibling_again(cluster: InstantCluster) -> None:
+    primary, behind, ahead = nodes = cluster.cluster(1, 2, DURABLE)
+    change(cluster, primary, *nodes)
+    ahead.host.processed, ahead.host.age_ms = 200, None
+    behind.batches.clear()
+    drop(cluster, lambda *_: len(behind.batches) > 1_000)
+    cluster.kill(primary)
+    cluster.run(2 * TIMEOUT_MS)
+    assert behind.me.is_replica
+    assert 10 < len(behind.sent(Fail)) < 25
+
+
 # changes
 
 
@@ -246,6 +259,21 @@ def test_a_proposal_expires_if_the_new_voters_do_not_answer(
     cluster.until(lambda: has_voters(shard[0], *shard), 11_000)
     assert shard[0].logged(f"know other members: {shard[2].id}")
     assert serves(shard[0])
+
+
+def test_a_proposer_that_returns_does_not_revive_lost_voters(cluster: InstantCluster) -> None:
+    *voters, lost = cluster.cluster(1, 3)
+    change(cluster, lost, *voters)
+    drop(
+        cluster,
+        lambda _, said: isinstance(said, VoterMessage) and said.step is VoterStep.ACCEPT and lost.alive,
+    )
+    propose(cluster, voters[2], lost)
+    cluster.kill(lost)
+    back = cluster.restart(voters[2])
+    assert back.core.next_voters == {lost.id}
+    cluster.until(lambda: has_voters(back, *voters), 3 * TIMEOUT_MS)
+    assert serves(voters[0])
 
 
 def test_new_voters_wait_for_the_lease_from_the_old_ones(cluster: InstantCluster) -> None:

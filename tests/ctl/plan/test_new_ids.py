@@ -39,6 +39,12 @@ def test_slots_roles_and_epochs_stay() -> None:
     assert nodes_conf.load(renew(CONF, "n", ADDRESSES).encode(), 1, Random(1)).me.node_id == new_id(A, "n")
 
 
+def test_the_copies_of_voters_vote_in_a_set_of_another_origin() -> None:
+    text = renew(f"vars shoal-voters {SHARD}:4:{A},{B}:{C}\n{CONF}", "n", ADDRESSES)
+    origin, a, b, c = (new_id(each, "n") for each in (SHARD, A, B, C))
+    assert tuple(nodes_conf.parse(text.encode()).voter_set) == (origin, 4, {a, b}, {c})
+
+
 def test_nothing_refers_to_the_original() -> None:
     text = renew(CONF, "n", ADDRESSES)
     for old in (A, B, C, SHARD, "10.0.0.", "example", "7400", "nodename", "backup"):
