@@ -83,6 +83,7 @@ DRILL_VERBS = {
     "pause": "Pause a primary under load, resume it, and report.",
     "partition": "Partition the network between nodes, heal it, and report.",
     "restart-rolling": "Restart all nodes one by one under load, and report.",
+    "replace-nodes": "Destroy all nodes one by one under load, and report.",
     "slow-disk": "Slow down disk syncs on some nodes under load, and report.",
     "report": "Audit a recorded drill, and report again.",
 }

@@ -78,10 +78,7 @@ class Publisher:
             await _ask(behind, partial(_store, fleet, record, "off"))
             if record.paused:
                 return str(record)
-        holds = await _ask(records.results, partial(announcements_at, fleet, topic=HOLDS))
-        holds.require("tell whether a drill is running")
-        found = (parse_hold(text) for texts in holds.results.values() for text in texts)
-        return min((str(hold) for hold in found if hold), default="")
+        return min(map(str, await read_holds(fleet, records.results)), default="")
 
 
 @asynccontextmanager
@@ -97,6 +94,13 @@ async def read_status(fleet: Fleet, snapshot: ClusterSnapshot) -> AutopilotStatu
     record = latest(records.results.values())
     reports = await _reports(fleet, [*records.results, *records.refusals])
     return AutopilotStatus(reports, record if record and record.paused else None)
+
+
+async def read_holds(fleet: Fleet, nodes: Iterable[Address]) -> set[Hold]:
+    """The holds that are announced on these nodes. Raises CtlError if none of them can tell."""
+    holds = await _ask(nodes, partial(announcements_at, fleet, topic=HOLDS))
+    holds.require("tell whether a drill is running")
+    return set(filter(None, (parse_hold(text) for texts in holds.results.values() for text in texts)))
 
 
 @asynccontextmanager

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import Any, TypeVar
 
@@ -12,7 +12,7 @@ from ctl.commands.common import ClusterTarget, confirm, json_option, run, target
 from ctl.drill.commands.output import FILE, limits_of, pages_of, report_options, show
 from ctl.drill.execute.run import DrillOptions, run_drill
 from ctl.drill.plan.audit import audit
-from ctl.drill.plan.drill import Drill, Kind, plan_drill
+from ctl.drill.plan.drill import Drill, Kind, plan_drill, refusal_risks
 from ctl.drill.plan.report import DrillLimits
 from ctl.drill.render.report import print_plan
 from ctl.execute.durable import required_replicas
@@ -35,7 +35,7 @@ from ctl.sentinel.snapshot import SentinelSnapshot
 Decorated = TypeVar("Decorated", bound=Callable[..., object])
 
 
-def drill_options(function: Decorated) -> Decorated:
+def drill_options(function: Decorated, timeout_s: float = 60.0) -> Decorated:
     """Adds the options for limits, the workload, the report, and selecting the cluster."""
     number = click.FloatRange
     count = click.IntRange
@@ -46,7 +46,7 @@ def drill_options(function: Decorated) -> Decorated:
             ("--keys", count(1, 16384), 128, "Keys per shard."),
             ("--client-timeout-ms", count(10), 500, "How long clients wait for a reply."),
             ("--warm-up", number(0), 2.0, "Seconds of load before the fault."),
-            ("--timeout", number(0.1), 60.0, "Seconds allowed for recovery."),
+            ("--timeout", number(0.1), timeout_s, "Seconds allowed for recovery."),
         )
     ):
         shown = default is not None
@@ -75,8 +75,17 @@ def sentinel_options(function: Decorated) -> Decorated:
     return on(own_options(function))
 
 
-def drill(kind: Kind, options: dict[str, Any], **planning: Any) -> None:
-    """Plans, runs and reports a drill. Raises CtlError; exits with status 1 if a limit is exceeded."""
+def drill(
+    kind: Kind,
+    options: dict[str, Any],
+    *,
+    amend: Callable[[ClusterTarget, Drill], Awaitable[Drill]] | None = None,
+    **planning: Any,
+) -> None:
+    """Plans, runs and reports a drill. `amend` completes the plan for a cluster before it is shown.
+
+    Raises CtlError; exits with status 1 if a limit is exceeded.
+    """
     as_json = options["as_json"]
     if options.get("sentinel"):
         where, watch = _watched(options)
@@ -87,13 +96,18 @@ def drill(kind: Kind, options: dict[str, Any], **planning: Any) -> None:
     pages = pages_of(options, history=options["history"])
     if watch is None:
         planned, node_timeout_ms = run(lambda: _plan(where, kind, planning))
+        if amend is not None:
+            planned = run(lambda: amend(where, planned))
         opts = _opts(planned, where, options, node_timeout_ms, None)
     else:
         planned, snapshot = run(lambda: _plan_watched(watch, kind, planning))
         opts = _opts(planned, where, options, snapshot.down_after_ms, (watch, snapshot))
     if not as_json:
         print_plan(stderr(), planned)
-    confirm(f"Do this to {'these servers' if watch else 'the cluster'}?", yes=options["yes"], as_json=as_json)
+    question = f"Do this to {'these servers' if watch else 'the cluster'}?"
+    if kind == "replace-nodes":
+        question = "Destroy these nodes and delete their files?"
+    confirm(question, yes=options["yes"], as_json=as_json)
     with progress(quiet=as_json) as on_event:
         records, failure = run(lambda: run_drill(planned, opts, on_event))
     show(audit(records, opts.limits), pages, as_json=as_json, failure=failure)
@@ -152,4 +166,7 @@ async def _plan(where: ClusterTarget, kind: Kind, planning: dict[str, Any]) -> t
             nodes = {member.node_id for member in planned.victims}
             risks = restart_risks(snapshot, nodes, await required_replicas(fleet, snapshot))
             planned = replace(planned, risks=(*planned.risks, *risks))
+        elif kind == "replace-nodes":
+            refusals = refusal_risks(planned, await required_replicas(fleet, snapshot))
+            planned = replace(planned, risks=(*planned.risks, *refusals))
         return planned, node_timeout_ms

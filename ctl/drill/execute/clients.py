@@ -74,6 +74,10 @@ class ClientGroup:
         self._map_at_s = -1.0
         self._asking = trio.Lock()
 
+    def use_seeds(self, seeds: Iterable[Address]) -> None:
+        """Asks these nodes for the slot map from now on."""
+        self._seeds = list(seeds)
+
     async def learn(self) -> None:
         """Fetches the slot map from the first node that has one. Concurrent callers share one fetch."""
         wanted_s = trio.current_time()

@@ -7,6 +7,8 @@ records so far:
     {"drill": {…}, "limits": {…}, …}  crc   the `DrillSetup`
     ["write", "clients", …]  crc            a record: its kind, then the fields of its class in their order
 
+Format 2 adds the records `destroyed` and `restored`. Drills without them write format 1, for older readers.
+
 Each record is handed to the kernel at once, so it survives a killed ctl. A file that ends in the middle of a
 record is read up to the one before.
 """
@@ -29,7 +31,9 @@ from ctl.drill.plan.records import (
     DrillRecords,
     DrillSetup,
     FinalValue,
+    NodeDestroyed,
     Record,
+    RedundancyRestored,
     StageReached,
     VerdictNote,
     Writer,
@@ -39,7 +43,7 @@ from ctl.drill.plan.timeline import TimelineEvent
 from ctl.errors import CtlError
 
 SIGNATURE: bytes = msgpack.packb("shoal-drill-history")
-FORMAT = 1
+FORMATS = (1, 2)
 
 crc64: Callable[[bytes, int], int] = crcmod.mkCrcFun(0x1AD93D23594C935A9, initCrc=0, rev=True)
 """With the polynomial of RDB files."""
@@ -51,6 +55,8 @@ _CLASSES: dict[str, type[Record]] = {
     "final": FinalValue,
     "note": VerdictNote,
     "reached": StageReached,
+    "destroyed": NodeDestroyed,
+    "restored": RedundancyRestored,
 }
 _KINDS = {kind: name for name, kind in _CLASSES.items()}
 
@@ -70,7 +76,8 @@ class HistoryFile:
             self._file = path.open("wb", buffering=0)
         except OSError as error:
             raise CtlError(f"cannot write {path}: {error.strerror}") from error
-        if failure := self._write(SIGNATURE + self._packer.pack(FORMAT) + self._checked(asdict(setup))):
+        version = 2 if setup.drill.kind == "replace-nodes" else 1
+        if failure := self._write(SIGNATURE + self._packer.pack(version) + self._checked(asdict(setup))):
             self.close()
             raise failure
 
@@ -132,9 +139,9 @@ def read_history(path: Path) -> DrillRecords:
             version, data = file.read(1), file.read()
     except OSError as error:
         raise CtlError(f"cannot read {path}: {error.strerror}") from error
-    if version and version[0] != FORMAT:
+    if version and version[0] not in FORMATS:
         raise CtlError(
-            f"{path} has format {version[0]}, and this ctl reads format {FORMAT}",
+            f"{path} has format {version[0]}, and this ctl reads formats up to {FORMATS[-1]}",
             "Use the version of ctl that ran the drill, or a newer one.",
         )
     values = _checked_values(data)

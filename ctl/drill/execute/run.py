@@ -5,14 +5,16 @@
 
 Once the fault has started, it is always healed first, under a shield, whatever happens (an error, Ctrl-C, a
 signal that ends ctl). The first Ctrl-C ends the fault early and still produces a report; a second ends ctl.
+
+An autopilot would repair the fault, so it is held off, except by the drill that tests it.
 """
 
 from __future__ import annotations
 
 import signal
 import time
-from collections.abc import Awaitable
-from contextlib import closing
+from collections.abc import Awaitable, Sequence
+from contextlib import AbstractAsyncContextManager, closing, nullcontext
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TypeVar
@@ -24,16 +26,19 @@ from ctl.drill.execute.discovery import Discovery, nodes_guide, sentinels_guide
 from ctl.drill.execute.faults import Fault, fault_for
 from ctl.drill.execute.history_file import HistoryFile
 from ctl.drill.execute.logs import LogCollector
+from ctl.drill.execute.replacement import Destroyer, NodeReplacement, running_autopilot
 from ctl.drill.plan.drill import Drill
 from ctl.drill.plan.records import DrillRecords, DrillSetup, Stage, StageReached, VerdictNote, Writer
 from ctl.drill.plan.report import DrillLimits
 from ctl.drill.plan.timeline import TimelineEvent, mark_of, sentinel_marks
-from ctl.errors import CtlError
+from ctl.errors import CtlError, StoppedByUserError
+from ctl.execute.autopilot_status import holding_autopilot
+from ctl.execute.change import ChangeTarget
 from ctl.execute.fleet import Credentials, Fleet, primary_exception
 from ctl.execute.local.cluster import LocalCluster
 from ctl.execute.restart import LocalRestarter, Restarter, StopStartCommands
 from ctl.execute.rolling import RollingRestart, until_well
-from ctl.plan.steps import OnEvent, StageDone, StageStarted, Waiting
+from ctl.plan.steps import Note, OnEvent, StageDone, StageStarted, Waiting
 from ctl.sentinel.execute.convergence import wait_for_convergence
 from ctl.sentinel.execute.gather import MonitoredPrimary
 from ctl.sentinel.snapshot import SentinelSnapshot
@@ -48,6 +53,7 @@ HEAL_TIMEOUT_S = 90.0
 POLL_EVERY_S = 0.1
 LOOK_EVERY_S = 0.02
 READ_LOGS_EVERY_S = 0.25
+FINISH_REPAIR = "Unless an autopilot is running, finish the repair with `ctl cluster autopilot --once`."
 
 T = TypeVar("T")
 
@@ -91,8 +97,10 @@ class DrillRunner:
             ClientGroup(name, self._guide(), opts.credentials, timeout_s) for name in _groups(drill)
         ]
         self._workload = Workload(self._groups, self._shards, records, rate=opts.rate, keys=opts.keys)
-        self._logs = LogCollector(opts.cluster, fleet) if opts.cluster is not None else None
-        self._fault = self._make_fault()
+        self._replacement = self._make_replacement() if drill.kind == "replace-nodes" else None
+        self._fault = self._replacement or self._make_fault()
+        # A destroyed node takes its log with it.
+        self._logs = LogCollector(opts.cluster, fleet) if opts.cluster and not self._replacement else None
 
     def _guide(self) -> Discovery:
         if self._opts.sentinels is None:
@@ -117,6 +125,8 @@ class DrillRunner:
         except BaseExceptionGroup as group:
             raise primary_exception(group) from None
         if "end" not in self._records.reached_ms:
+            if self._replacement and (member := self._replacement.unreplaced):
+                raise StoppedByUserError(f"interrupted before {member.name} was replaced", FINISH_REPAIR)
             raise KeyboardInterrupt
 
     async def _all(self) -> None:
@@ -159,6 +169,8 @@ class DrillRunner:
             self._reach("recovered")
         except CtlError as error:
             self._records.add(VerdictNote(error.text))
+            if self._replacement and self._replacement.unreplaced:
+                self._records.add(VerdictNote(FINISH_REPAIR))
         with trio.move_on_after(min(1.0, opts.warm_up_s)):
             await self._interrupted.wait()
         self._reach("stopped")
@@ -196,7 +208,7 @@ class DrillRunner:
             await self._interrupted.wait()
 
     async def _heal(self) -> None:
-        if self._drill.kind != "restart-rolling":
+        if not self._drill.outline.is_rolling:
             self._records.add(TimelineEvent(_now_ms(), "", "step", "healing starts", "ctl"))
         for group in self._groups:
             group.cut = frozenset()
@@ -218,6 +230,9 @@ class DrillRunner:
         raise CtlError("some clients still cannot write")
 
     async def _until_well(self, timeout_s: float) -> None:
+        if self._replacement:
+            await self._replacement.until_settled()
+            return
         if self._opts.sentinels is None:
             await until_well(self._fleet, self._addresses, len(self._addresses), timeout_s)
             return
@@ -236,7 +251,10 @@ class DrillRunner:
                     everything.cancel()
                 self._interrupted.set()
                 self._reach("interrupted")
-                self._on_event(Waiting("interrupted: healing first, then the report"))
+                if not self._replacement:
+                    self._on_event(Waiting("interrupted: healing first, then the report"))
+                elif not everything.cancel_called:
+                    self._on_event(Note("interrupted: no more nodes are destroyed; waiting for the repair"))
 
     async def _follow_logs(self) -> None:
         """Reads the logs as they grow, so that a history that is cut short has its timeline."""
@@ -305,6 +323,25 @@ class DrillRunner:
             interrupted=self._interrupted,
         )
 
+    def _make_replacement(self) -> NodeReplacement:
+        fault_command, heal_command = self._opts.commands
+        return NodeReplacement(
+            self._drill,
+            destroyer=Destroyer(self._opts.cluster, fault_command),
+            heal_command=heal_command,
+            fleet=self._fleet,
+            records=self._records,
+            timeout_s=self._opts.recover_timeout_s,
+            on_event=self._on_event,
+            on_members=self._follow_members,
+            interrupted=self._interrupted,
+        )
+
+    def _follow_members(self, members: Sequence[Member]) -> None:
+        self._names |= {member.node_id: member.name for member in members}
+        for group in self._groups:
+            group.use_seeds(member.address for member in members if member.address)
+
     def _record_step(self, node: str, text: str) -> None:
         self._records.add(TimelineEvent(_now_ms(), node, "step", text, "ctl"))
         self._on_event(Waiting(text))
@@ -344,12 +381,26 @@ def _setup(drill: Drill, opts: DrillOptions) -> DrillSetup:
         ),
         limits=opts.limits,
         settings=(
-            ("duration", f"{drill.duration_s:g} s"),
+            *([("duration", f"{drill.duration_s:g} s")] if drill.duration_s else []),
+            *([("grace period", f"{drill.autopilot.grace_period_s:g} s")] if drill.autopilot else []),
             ("writes a second, to each shard", f"{opts.rate:g}"),
             ("keys for each shard", str(opts.keys)),
             ("warm-up", f"{opts.warm_up_s:g} s"),
             ("time allowed for recovery", f"{opts.recover_timeout_s:g} s"),
         ),
+    )
+
+
+def _autopilot(drill: Drill, opts: DrillOptions, on_event: OnEvent) -> AbstractAsyncContextManager[None]:
+    """Runs the drill's own autopilot, leaves a running one to its work, or holds it off."""
+    if drill.autopilot is not None:
+        seeds = tuple(view.address for view in drill.snapshot.views)
+        where = ChangeTarget(seeds, opts.credentials, opts.cluster, opts.recover_timeout_s)
+        return running_autopilot(where, drill.autopilot, on_event)
+    if drill.kind == "replace-nodes" or drill.by_sentinels:
+        return nullcontext()
+    return holding_autopilot(
+        opts.credentials, drill.snapshot, "a drill", lambda text: on_event(Waiting(text, may_last=True))
     )
 
 
@@ -361,7 +412,7 @@ async def run_drill(
     Raises CtlError; KeyboardInterrupt when it was interrupted before the fault, or twice.
     """
     records = DrillRecords(_setup(drill, opts))
-    async with Fleet(opts.credentials) as fleet:
+    async with Fleet(opts.credentials) as fleet, _autopilot(drill, opts, on_event):
         run = DrillRunner(drill, opts, records, fleet, on_event)
         await run.check()
         if opts.history is None:

@@ -6,13 +6,13 @@ that later writes revealed. Such a drill never passes, because its keys were not
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
 from ctl.drill.plan.history import History, Read, Write, WriteOutcome, check
-from ctl.drill.plan.outage import Outage, outage
+from ctl.drill.plan.outage import Outage, longest_gap_ms, outage
 from ctl.drill.plan.records import DrillRecords
-from ctl.drill.plan.report import DrillLimits, DrillReport, grouped, judge
+from ctl.drill.plan.report import DrillLimits, DrillReport, LimitCheck, Replacement, grouped, judge
 from ctl.drill.plan.throughput import pace
 from ctl.drill.plan.timeline import TimelineEvent, condensed, milestones, write_marks
 from ctl.errors import CtlError
@@ -41,6 +41,10 @@ def audit(records: DrillRecords, limits: DrillLimits) -> DrillReport:
     errors = grouped([(each.at_ms - zero_ms, each.kind, each.text) for each in records.errors])
     marks = _marks(records, outages)
     begin_ms = min(write.sent_ms for write in writes)
+    verdict = judge(limits, outages, findings, errors, recovered="recovered" in reached, complete=complete)
+    if setup.drill.kind == "replace-nodes":
+        planned, done = len(setup.drill.victims), len(records.restored)
+        verdict += (LimitCheck("nodes not replaced", "0", f"{planned - done} of {planned}", done == planned),)
     return DrillReport(
         drill=setup.drill,
         began_at_s=setup.began_at_s,
@@ -56,13 +60,31 @@ def audit(records: DrillRecords, limits: DrillLimits) -> DrillReport:
         recovered_ms=reached["recovered"] - zero_ms if "recovered" in reached else None,
         interrupted="interrupted" in reached,
         notes=(*records.notes, *([] if complete else [_cut_short(end_ms, healed="healed" in reached)])),
-        verdict=judge(limits, outages, findings, errors, recovered="recovered" in reached, complete=complete),
+        verdict=verdict,
         paces=tuple(
             pace(shard, clients, own, begin_ms, end_ms) for (clients, shard), own in by_writer.items()
         ),
         settings=(*setup.settings, *_limits(limits)),
         complete=complete,
+        replacements=tuple(_replacements(records, by_writer.values(), end_ms)),
     )
+
+
+def _replacements(
+    records: DrillRecords, by_shard: Iterable[Sequence[Write]], end_ms: float
+) -> Iterator[Replacement]:
+    acked = [sorted(each.done_ms for each in own if each.outcome is WriteOutcome.OK) for own in by_shard]
+    times_ms = [*(each.at_ms - records.reached_ms["fault"] for each in records.destroyed), end_ms]
+    for at, destroyed in enumerate(records.destroyed):
+        restored = records.restored[at] if at < len(records.restored) else None
+        yield Replacement(
+            destroyed.node,
+            destroyed.role,
+            at_ms=times_ms[at],
+            redundancy_ms=restored.at_ms - destroyed.at_ms if restored else None,
+            unavailable_ms=max(longest_gap_ms(own, times_ms[at], times_ms[at + 1]) for own in acked),
+            replaced_by=restored.new_nodes if restored else (),
+        )
 
 
 def _writes_by_writer(records: DrillRecords, zero_ms: float) -> dict[tuple[str, str], list[Write]]:
@@ -87,9 +109,11 @@ def _without_pending(reads: Sequence[Read], writes: Sequence[Write]) -> list[Rea
 def _marks(records: DrillRecords, outages: Sequence[Outage]) -> list[TimelineEvent]:
     drill, reached = records.setup.drill, records.reached_ms
     marks = [TimelineEvent(reached["fault"], "", "fault", drill.title, "ctl")]
-    if "healed" in reached and drill.kind != "restart-rolling":
+    if "healed" in reached and not drill.is_rolling:
         marks.append(TimelineEvent(reached["healed"], "", "healed", "healed", "ctl"))
     marks += records.marks
+    marks += (TimelineEvent(d.at_ms, "", "step", f"destroy {d.node}", "ctl") for d in records.destroyed)
+    marks += (TimelineEvent(r.at_ms, "", "step", "redundancy is whole", "ctl") for r in records.restored)
     if "recovered" in reached:
         marks.append(TimelineEvent(reached["recovered"], "", "well", "all is well again", "ctl"))
     after_fault = [replace(mark, at_ms=mark.at_ms - reached["fault"]) for mark in marks]

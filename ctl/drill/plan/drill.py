@@ -10,16 +10,18 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Literal
 
+from ctl.autopilot.plan.spec import Spec
+from ctl.drill.plan.redundancy import Shape, require_expendable, role_of
 from ctl.errors import UsageError
 from ctl.node_names import split_names
 from ctl.plan.durable import is_durable
 from ctl.plan.failover import find_one
 from ctl.plan.findings.finding import names
 from ctl.plan.rolling import outages, require_health, restart_order, without_replica
-from ctl.snapshot import ClusterSnapshot, Member
-from ctl.text import count
+from ctl.snapshot import FEW_NODES, ClusterSnapshot, Member
+from ctl.text import count, listed
 
-Kind = Literal["kill", "pause", "partition", "restart-rolling", "slow-disk"]
+Kind = Literal["kill", "pause", "partition", "restart-rolling", "replace-nodes", "slow-disk"]
 TIMEOUTS = 2.5  # default duration of a fault, in node timeouts: enough for detection, plus a margin
 SHORTEST_S = 3.0
 SLOW_DISK_S = 10.0
@@ -36,6 +38,11 @@ class DrillSummary:
     patience: str
     majority: int | None
     out_of_reach: tuple[str, ...]
+
+    @property
+    def is_rolling(self) -> bool:
+        """Whether the drill takes one node after another, so that it has many failovers and no healing."""
+        return self.kind in ("restart-rolling", "replace-nodes")
 
 
 @dataclass(frozen=True)
@@ -57,6 +64,13 @@ class Drill:
     by_sentinels: bool = False
     lost_max: int | None = None  # acknowledged writes; None: replication is asynchronous
     majority: int | None = 0  # the index of the side with a majority of the voters; None if there is none
+    details: tuple[str, ...] = ()  # sentences that are shown below the title
+    autopilot: Spec | None = None  # set if the drill runs an autopilot of its own
+
+    @property
+    def snapshot(self) -> ClusterSnapshot:
+        """The cluster when the drill was planned."""
+        return ClusterSnapshot(tuple(member.view for side in self.sides for member in side if member.view))
 
     @property
     def patience(self) -> str:
@@ -137,6 +151,8 @@ def _plan(
         return _partition(snapshot, sides, lasts_s)
     if kind == "restart-rolling":
         return _rolling(snapshot, named)
+    if kind == "replace-nodes":
+        return _replacement(snapshot, named)
     victims = tuple(named or [member for member in snapshot.primaries if member.line.slots][:1])
     lasts_s = duration_s if duration_s is not None else SLOW_DISK_S
     title = f"delay every sync on {names(victims)} by {sync_delay_ms} ms, for {lasts_s:g} s"
@@ -221,3 +237,43 @@ def _rolling(snapshot: ClusterSnapshot, named: list[Member]) -> Drill:
     nodes = count(len(victims), "node")
     title = f"restart {nodes} one by one, replicas first, primaries after a graceful failover"
     return Drill("restart-rolling", title, tuple(victims), (snapshot.members,), 0.0, risks)
+
+
+def _replacement(snapshot: ClusterSnapshot, named: list[Member]) -> Drill:
+    """Each primary goes before its replicas, so that a shard fails over as often as possible."""
+    if twice := next((member for member in named if named.count(member) > 1), None):
+        raise UsageError(f"{twice.name} is named twice")
+    victims = tuple(named or snapshot.members)
+    for member in victims:
+        if role_of(snapshot, member) == "primary" and not member.line.slots:
+            raise UsageError(
+                f"{member.name} is a primary without slots, which the autopilot would not replace",
+                f"Name the other nodes, or remove it: `ctl cluster remove-node {member.name}`.",
+            )
+        require_expendable(snapshot, member)
+    order = listed((f"{each.name} ({role_of(snapshot, each)})" for each in victims), limit=FEW_NODES)
+    details = (
+        f"In this order: {order}.",
+        f"After each, the drill waits until the cluster has its shape again: {Shape.of(snapshot)}.",
+    )
+    risks = ["The nodes are killed and their files are deleted. This cannot be undone: take a backup first."]
+    if not is_durable(snapshot):
+        risks.append("The cluster is not durable: each primary may lose the last writes of any client.")
+    if 1 in Shape.of(snapshot).replicas:
+        risks.append("During its repair, a shard with one replica has only one copy of its data.")
+    title = f"destroy {count(len(victims), 'node')} one by one, and let the autopilot replace each"
+    return Drill("replace-nodes", title, victims, (snapshot.members,), 0.0, tuple(risks), details=details)
+
+
+def refusal_risks(drill: Drill, required: Mapping[str, int]) -> tuple[str, ...]:
+    """A sentence about the shards that a destroyed node leaves with fewer replicas than `required`."""
+    snapshot = drill.snapshot
+    affected = {member.line.primary_id or member.node_id for member in drill.victims}
+    short = [
+        primary
+        for primary in snapshot.slot_owners
+        if primary.node_id in affected
+        and len(snapshot.replicas_of(primary.node_id)) <= required.get(primary.node_id, 0)
+    ]
+    effect = "writes are refused (NOREPLICAS) while a node of the shard is being replaced"
+    return (f"{names(short, 'has')} no spare replica: {effect}.",) if short else ()

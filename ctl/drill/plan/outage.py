@@ -75,6 +75,12 @@ def outage(
     )
 
 
+def longest_gap_ms(acked_ms: Sequence[float], begin_ms: float, end_ms: float) -> float:
+    """The longest part of a period without a write. `acked_ms` are the sorted times of a shard's writes."""
+    within = acked_ms[bisect_left(acked_ms, begin_ms) : bisect_left(acked_ms, end_ms)]
+    return max(late - early for early, late in pairwise([begin_ms, *within, max(begin_ms, end_ms)]))
+
+
 def _resumed(writes: Sequence[Write], fault_ms: float) -> Write | None:
     later = sorted((write for write in writes if write.done_ms >= fault_ms), key=lambda write: write.done_ms)
     failed = next((at for at, write in enumerate(later) if write.outcome is not WriteOutcome.OK), len(later))

@@ -70,6 +70,21 @@ class VerdictNote:
     text: str
 
 
+@dataclass(frozen=True, slots=True)
+class NodeDestroyed:
+    node: str
+    role: str
+    at_ms: float
+
+
+@dataclass(frozen=True, slots=True)
+class RedundancyRestored:
+    """The cluster has made up for the latest destroyed node."""
+
+    new_nodes: tuple[str, ...]
+    at_ms: float
+
+
 Stage = Literal["fault", "interrupted", "healed", "recovered", "stopped", "end"]
 """The clients are `stopped` before the final values are read; `end` is the last record."""
 
@@ -80,7 +95,17 @@ class StageReached:
     at_ms: float
 
 
-Record = CompletedWrite | Read | ClientError | TimelineEvent | FinalValue | VerdictNote | StageReached
+Record = (
+    CompletedWrite
+    | Read
+    | ClientError
+    | TimelineEvent
+    | FinalValue
+    | VerdictNote
+    | StageReached
+    | NodeDestroyed
+    | RedundancyRestored
+)
 
 
 @dataclass
@@ -96,6 +121,8 @@ class DrillRecords:
     final: dict[str, int | None] = field(default_factory=dict)
     notes: list[str] = field(default_factory=list)
     reached_ms: dict[Stage, float] = field(default_factory=dict)
+    destroyed: list[NodeDestroyed] = field(default_factory=list)
+    restored: list[RedundancyRestored] = field(default_factory=list)
 
     def add(self, record: Record) -> None:
         match record:
@@ -113,6 +140,10 @@ class DrillRecords:
                 self.notes.append(record.text)
             case StageReached():
                 self.reached_ms[record.stage] = record.at_ms
+            case NodeDestroyed():
+                self.destroyed.append(record)
+            case RedundancyRestored():
+                self.restored.append(record)
             case _:
                 assert_never(record)
         if self.on_add is not None:

@@ -42,6 +42,22 @@ class LimitCheck:
     passed: bool
 
 
+@dataclass(frozen=True, slots=True)
+class Replacement:
+    """A node that was destroyed at `at_ms`, and the `role` that it had then.
+
+    `redundancy_ms` is the time from then until full redundancy; None if that was not reached.
+    `unavailable_ms` is the longest time without a write to any one shard, until the next node was destroyed.
+    """
+
+    node: str
+    role: str
+    at_ms: float
+    redundancy_ms: float | None
+    unavailable_ms: float
+    replaced_by: tuple[str, ...]
+
+
 @dataclass(frozen=True)
 class DrillReport:
     """The results of a drill.
@@ -69,6 +85,7 @@ class DrillReport:
     paces: tuple[Throughput, ...] = ()
     settings: tuple[tuple[str, str], ...] = ()
     complete: bool = True
+    replacements: tuple[Replacement, ...] = ()
 
     @property
     def passed(self) -> bool:

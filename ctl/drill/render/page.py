@@ -21,8 +21,10 @@ def drill_page(report: DrillReport) -> str:
     """One self-contained file."""
     verdict, *rest = sections(report)
     parts = [*section_parts(verdict, verdict_label(report)), _first_figures(report)]
-    if len(report.milestones) > 1 and report.drill.kind != "restart-rolling":
+    if len(report.milestones) > 1 and not report.drill.is_rolling:
         parts += [html.heading("Phases, after the fault"), phases(report.milestones)]
+    if repairs := _repairs(report):
+        parts += [html.heading("Repairs"), html.phases(repairs)]
     if report.paces:
         parts += [html.heading("Writes per second"), *_shards(report)]
     for section in rest:
@@ -50,6 +52,15 @@ def _first_figures(report: DrillReport) -> Html:
             ("from the fault until full recovery", recovered),
         ]
     )
+
+
+def _repairs(report: DrillReport) -> list[tuple[str, float, float, str]]:
+    """A span for each destroyed node, until full redundancy."""
+    return [
+        (each.node, each.at_ms, each.at_ms + each.redundancy_ms, duration(round(each.redundancy_ms)))
+        for each in report.replacements
+        if each.redundancy_ms is not None
+    ]
 
 
 def phases(milestones: Sequence[Milestone]) -> Html:
@@ -81,7 +92,7 @@ def _shard(report: DrillReport, pace: Throughput, outage: Outage | None, most: f
     def share(at_ms: float) -> float:
         return (at_ms - pace.begin_ms) / lasts_ms
 
-    shapes = [html.moment(share(0.0))]
+    shapes = [html.moment(share(at_ms)) for at_ms in [each.at_ms for each in report.replacements] or [0.0]]
     shapes += [html.moment(share(each.at_ms)) for each in report.milestones if each.name == HEALED]
     who = pace.shard if len(report.drill.sides) == 1 else f"{pace.shard}, {pace.clients}"
     gap = ""

@@ -20,6 +20,8 @@ from ctl.render.terminal import warn
 def print_plan(console: Console, drill: Drill) -> None:
     """Prints what is about to be done, and the risks."""
     console.print(Text(drill.title, style="bold"))
+    for sentence in drill.details:
+        console.print(Text(sentence))
     for risk in drill.risks:
         warn(console, risk)
 
@@ -64,6 +66,7 @@ def document(report: DrillReport) -> dict[str, Json]:
         "sides": report.drill.sides,
         "victims": report.drill.victims,
         "milestones": [asdict(each) for each in report.milestones],
+        "replacements": [asdict(each) for each in report.replacements],
         "outages": [asdict(each) for each in report.outages],
         "counts": {
             **{name: len(getattr(found, name)) for name in lists},

@@ -37,9 +37,10 @@ def verdict_label(report: DrillReport) -> str:
 
 def sections(report: DrillReport) -> list[Section]:
     """Builds the report's sections: how it ended, what happened, who was affected."""
-    rolling = report.drill.kind == "restart-rolling"
+    rolling = report.drill.is_rolling
     return [
         _verdict(report),
+        *([_replacements(report)] if report.replacements else []),
         *([] if rolling else [milestones_section(report.milestones)]),  # each step has its own
         _outages(report),
         _writes(report),
@@ -69,7 +70,9 @@ def _verdict(report: DrillReport) -> Section:
         if len(sides) > 1
     ]
     if report.interrupted and report.complete:
-        sentences.append("Interrupted: the fault was healed early.")
+        destroys = report.drill.kind == "replace-nodes"
+        effect = "no more nodes were destroyed" if destroys else "the fault was healed early"
+        sentences.append(f"Interrupted: {effect}.")
     sentences += report.notes
     return Section(
         f"Verdict: {verdict_label(report)}", ("what", "allowed", "found", ""), tuple(rows), tuple(sentences)
@@ -79,6 +82,22 @@ def _verdict(report: DrillReport) -> Section:
 def milestones_section(milestones: Sequence[Milestone]) -> Section:
     rows = [(_ms(each.at_ms), each.name, each.node) for each in milestones]
     return Section("Milestones", ("ms", "what", "where"), tuple(rows))
+
+
+def _replacements(report: DrillReport) -> Section:
+    missing = "not reached" if report.complete else "unknown"
+    rows = [
+        (
+            each.node,
+            each.role,
+            missing if each.redundancy_ms is None else _ms(each.redundancy_ms),
+            _ms(each.unavailable_ms),
+            ", ".join(each.replaced_by),
+        )
+        for each in report.replacements
+    ]
+    headings = ("destroyed", "role", "ms", "ms without a write", "replaced by")
+    return Section("Time to full redundancy", headings, tuple(rows))
 
 
 def _outages(report: DrillReport) -> Section:

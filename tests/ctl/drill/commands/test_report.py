@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -22,7 +23,9 @@ from ctl.drill.plan.records import (
     CompletedWrite,
     DrillSetup,
     FinalValue,
+    NodeDestroyed,
     Record,
+    RedundancyRestored,
     StageReached,
     VerdictNote,
     Writer,
@@ -70,8 +73,8 @@ RECORDS: list[Record] = [
 ]
 
 
-def record(path: Path, records: list[Record]) -> Path:
-    with closing(HistoryFile(path, SETUP)) as file:
+def record(path: Path, records: list[Record], setup: DrillSetup = SETUP) -> Path:
+    with closing(HistoryFile(path, setup)) as file:
         for each in records:
             file.append(each)
     return path
@@ -106,6 +109,24 @@ def test_other_limits_give_another_verdict(tmp_path: Path) -> None:
     assert "<figcaption>" in (tmp_path / "charts").read_text()
     report(FORMAT_1, "--max-unavailable-ms", "299", status=1)
     report(FORMAT_1, "--max-unavailable-ms", "300", "--max-errors", "1", status=0)
+
+
+def test_each_destroyed_node_has_its_time_to_full_redundancy(tmp_path: Path) -> None:
+    setup = replace(SETUP, drill=replace(SETUP.drill, kind="replace-nodes", victims=(OLD, NEW)))
+    steps = [
+        NodeDestroyed(OLD, "primary", 1005),
+        RedundancyRestored(("10.0.0.3:7000",), 1350),
+        NodeDestroyed(NEW, "primary", 1450),
+    ]
+    path = record(tmp_path / "history", [*RECORDS, *steps], setup)
+    assert path.read_bytes().startswith(SIGNATURE + b"\x02")
+    found = json.loads(report(path, "--json", "--html", tmp_path / "charts", status=1))
+    times = [(each["at_ms"], each["redundancy_ms"], each["unavailable_ms"]) for each in found["replacements"]]
+    assert times == [(5, 345, 285), (450, None, 750)]
+    assert [each["found"] for each in found["judgements"] if not each["passed"]] == ["1 of 2"]
+    assert "345 ms" in (tmp_path / "charts").read_text()
+    text = " ".join(report(path, status=1).split())
+    assert f"{OLD} primary 345 285 10.0.0.3:7000 {NEW} primary not reached 750" in text
 
 
 def test_an_interrupted_drill_keeps_its_exit_status(tmp_path: Path) -> None:
@@ -160,7 +181,7 @@ def test_a_damaged_file_never_passes(tmp_path: Path) -> None:
         (b"", "is not the history of a drill"),
         (b'{"drill": "kill"}', "is not the history of a drill"),
         (msgpack.packb({"drill": "kill"}), "is not the history of a drill"),
-        (SIGNATURE + b"\x02", "has format 2, and this ctl reads format 1"),
+        (SIGNATURE + b"\x03", "has format 3, and this ctl reads formats up to 2"),
         (SIGNATURE + b"\x01\x88", "ends within its header"),
         (SIGNATURE + b"\x01\x00\x00", "is damaged in record 1"),
         (None, "No such file"),

@@ -25,6 +25,7 @@ from ctl.drill.execute.run import DrillRunner
 from ctl.drill.plan.history import Write, WriteOutcome
 from ctl.drill.plan.records import DrillRecords
 from ctl.errors import CtlError
+from ctl.execute.autopilot_status import HOLDS
 from ctl.execute.local import cluster as local
 from waiting import wait_until, wait_until_async
 
@@ -305,6 +306,15 @@ def test_a_fault_lasts_for_its_duration(shoal: Drills) -> None:
     report = shoal.report("slow-disk", "--delay-ms", "1", "--duration", "0.5")
     [healed] = [each for each in report["milestones"] if each["name"] == "healed"]
     assert healed["at_ms"] >= 500
+
+
+def test_the_autopilot_is_held_off_during_the_fault(shoal: Drills, replica: Redis, hold: Hold) -> None:
+    def is_held() -> bool:
+        return bool(replica.pubsub_channels(HOLDS))
+
+    hold(lambda _: wait_until_async(is_held, "the hold is announced"))
+    shoal.report("slow-disk", "--delay-ms", "1", *BRIEF, *PATIENT)
+    wait_until(lambda: not is_held(), "the hold has ended")
 
 
 def test_invalid_options_are_rejected_before_the_drill_starts(shoal: Drills) -> None:

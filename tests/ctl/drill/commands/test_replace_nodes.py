@@ -1,0 +1,74 @@
+"""`ctl drill replace-nodes` on real nodes."""
+
+from __future__ import annotations
+
+import signal
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from ctl.drill.execute.replacement import Destroyer
+from ctl.snapshot import Member
+from shoal.testing import Cluster
+
+pytestmark = pytest.mark.extended
+
+DURABLE = {
+    "min-replicas-to-acknowledge": 1,
+    "min-replicas-acknowledge-timeout": 30_000,
+    "appendonly": "yes",
+    "cluster-node-timeout": 15_000,
+}
+DRILL = (
+    *("replace-nodes", "--grace-period", "0", "--timeout", "90", "--yes"),
+    *("--warm-up", "0.1", "--rate", "50", "--keys", "16", "--client-timeout-ms", "60000"),
+)
+
+
+@pytest.mark.parametrize(("shards", "replicas"), [(1, 2), pytest.param(3, 1, marks=pytest.mark.slow)])
+def test_every_node_is_replaced_and_no_write_is_lost(
+    ctl: Any, tmp_path: Path, shards: int, replicas: int
+) -> None:
+    history = str(tmp_path / "history")
+    with Cluster(shards=shards, replicas=replicas, voters=shards < 3, config=DURABLE) as cluster:
+        drill = replace(ctl, directory=cluster.directory, group="drill")
+        original = {node.address: node.node_id for node in cluster.nodes}
+        cluster.primary_of("key").call("SET", "key", "value")
+        report = drill.json(*DRILL, "--max-lost", "0", "--history", history)
+        assert {node.node_id for node in cluster.nodes}.isdisjoint(original.values())
+        assert (len(cluster.nodes), len(cluster.voters)) == (len(original), 3)
+        assert cluster.primary_of("key").call("GET", "key") == b"value"
+    assert (report["verdict"], report["lost"]) == ("passed", [])
+    assert sorted(each["node"] for each in report["replacements"]) == sorted(original)
+    whole_ms = 0
+    for each in report["replacements"]:
+        assert each["at_ms"] > whole_ms
+        whole_ms = each["at_ms"] + each["redundancy_ms"]
+    assert drill.json("report", history) == report
+
+
+def test_nothing_more_is_destroyed_after_an_error_or_ctrl_c(
+    ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    destroy = Destroyer.destroy
+
+    async def interrupted(destroyer: Destroyer, member: Member) -> None:
+        signal.raise_signal(signal.SIGINT)
+        await destroy(destroyer, member)
+
+    with Cluster(shards=1, replicas=2, voters=True, config=DURABLE) as cluster:
+        drill = replace(ctl, directory=cluster.directory, group="drill")
+        original = {node.node_id for node in cluster.nodes}
+        remote = (*DRILL, "--addr", cluster.nodes[0].address)
+        assert "needs a confirmation" in drill("replace-nodes", status=2)
+        assert "Give --fault-command" in drill(*remote, status=2)
+        report = drill.json(*remote, "--fault-command", "echo $DRILL_NODE; exit 7", status=1)
+        assert f"status 7: {report['victims'][0]}" in report["notes"][0]
+        assert report["replacements"] == []
+
+        monkeypatch.setattr(Destroyer, "destroy", interrupted)
+        [only] = drill.json(*DRILL, status=130)["replacements"]
+        assert only["redundancy_ms"] is not None
+        assert sorted(node.node_id in original for node in cluster.nodes) == [False, True, True]
