@@ -61,6 +61,16 @@ SCENARIOS = {
         [[Event("kill-ahead")]],
         tuple(sorted(PROBES)),
     ),
+    "two shards and a witness change their voters and fail over": Scenario(
+        Setup(shards=2, durable=True, renamed=("HSET",), witness=True),
+        [Client("registers"), Client("bank", proxy=True)],
+        [[Event("set-voters", seed=1)], [Event("kill-primary", for_s=0.1)]],
+    ),
+    "the autopilot replaces the primary of a single shard": Scenario(
+        Setup(shards=1, replicas=2, durable=True, voters=True, autopilot=True),
+        [Client("registers"), Client("queue", proxy=True, unsharded=True)],
+        [[Event("destroy-primary")]],
+    ),
 }
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from random import Random
 
 from whole_cluster.events import EVENTS
@@ -14,11 +15,20 @@ _RENAMEABLE = (
     *("RPUSH", "SCAN", "SSUBSCRIBE", "UNLINK", "UNWATCH", "WATCH"),
 )
 """Not the commands that ctl needs."""
+_BESIDE_DESTRUCTION = (
+    *("backup", "cut-bus", "failover", "kill-autopilot", "partition", "pause", "reshard", "reshard-by-key"),
+    *("save", "set-voters", "slow-disk"),
+)
+"""Together with the loss of a node for good, other events could cost a shard's data or the majority."""
+FIRST_SELF_HEALING_SEED = 100
+"""From here on, even seeds have named voters, the autopilot, or both."""
 
 
 def scenario_of(seed: int, rounds: int = 8) -> Scenario:
     rng = Random(seed)
     setup = _setup(rng)
+    if seed >= FIRST_SELF_HEALING_SEED and seed % 2 == 0:
+        setup = _self_healing(rng, setup)
     clients = [_client(rng, name) for name in ("mirror", "registers", *rng.sample(sorted(WORKLOADS), 6))]
     probes = (rng.choice(sorted(PROBES)),)  # one that fails would disturb the next
     return Scenario(setup, clients, [_round(rng, setup) for _ in range(rounds)], probes)
@@ -42,6 +52,19 @@ def _setup(rng: Random) -> Setup:
     )
 
 
+def _self_healing(rng: Random, setup: Setup) -> Setup:
+    shards, replicas = rng.choice(((1, 1), (1, 2), (1, 2), (2, 1), (2, 1), (3, 1), (3, 1), (3, 1)))
+    voters = shards < 3 or rng.random() < 0.3
+    return replace(
+        setup,
+        shards=shards,
+        replicas=replicas,
+        voters=voters,
+        witness=voters and (shards == replicas == 1 or rng.random() < 0.3),
+        autopilot=not voters or rng.random() < 0.5,
+    )
+
+
 def _client(rng: Random, workload: str) -> Client:
     return Client(workload, rng.random() < 0.6, rng.random() < 0.4, rng.choice((2, 3)), rng.randrange(10_000))
 
@@ -49,10 +72,16 @@ def _client(rng: Random, workload: str) -> Client:
 def _round(rng: Random, setup: Setup) -> list[Event]:
     """Most events of a round concern one shard, because that is where they get in each other's way."""
     has_faults, focus = rng.random() < 0.65, rng.randrange(setup.shards)
-    weights = {name: kind.weight for name, kind in EVENTS.items() if has_faults or not kind.effects.is_fault}
+    weights = {
+        name: kind.weight
+        for name, kind in EVENTS.items()
+        if kind.suits(setup) and (has_faults or not kind.effects.is_fault)
+    }
     kinds = rng.choices(list(weights), list(weights.values()), k=rng.choice((1, 1, 2, 2, 3, 4)))
     if "kill-and-reshard" in kinds:  # it is an overlap in itself
         kinds = ["kill-and-reshard"]
+    if first := next((at + 1 for at, kind in enumerate(kinds) if kind.startswith("destroy-")), 0):
+        kinds = [kind for at, kind in enumerate(kinds, 1) if at == first or kind in _BESIDE_DESTRUCTION]
     return [
         Event(
             kind,

@@ -10,7 +10,7 @@ from itertools import count
 from pathlib import Path
 from typing import NamedTuple
 
-from ctl.snapshot import parse_cluster_nodes
+from ctl.snapshot import parse_cluster_nodes, parse_info
 from gossip.slots import SLOT_COUNT, SlotSet, key_slot
 from shoal.testing import Cluster, Node, Server, Tls
 from waiting import wait_until
@@ -53,13 +53,18 @@ class Deployment:
         files = [certificates / name for name in ("ca.crt", "node.crt", "node.key")]
         self._tls = _context(*files) if setup.tls else None
         self.single = Node(config=self._common_config())
+        data_nodes = setup.shards * (1 + setup.replicas)
         self.cluster = Cluster(
             shards=setup.shards,
             replicas=setup.replicas,
             proxy=True,
             tls=Tls(*files) if setup.tls else None,
             config=self._common_config() | self._cluster_config(),
+            voters=setup.voters and data_nodes >= 3,
+            witness=setup.witness and data_nodes >= 2,
         )
+        self.voters: list[Server] = []  # the named ones, when the round began
+        self.witnesses: list[Server] = []
         self.servers: dict[int, Server] = {}
         self.proxy_port = 0
 
@@ -102,6 +107,18 @@ class Deployment:
     def find_servers(self) -> None:
         self.servers = {server.port: server for server in self.cluster.nodes}
 
+    def find_voters(self) -> None:
+        """For a cluster at rest."""
+        if self.setup.voters or self.setup.witness:
+            info = parse_info(self.call(self.shard(0).primary, "INFO", "cluster").decode())
+            self.voters = [each for each in self.servers.values() if each.node_id in info["cluster_voters"]]
+            empty = [shard.primary for shard in self.shards() if not shard.slots]
+            self.witnesses = [server for server in empty if server in self.voters]
+
+    @property
+    def can_fail_over(self) -> bool:
+        return self.setup.shards > 2 or bool(self.voters)
+
     def note(self, text: str) -> None:
         with self._log.open("a") as log:
             log.write(f"{datetime.now().time().isoformat('milliseconds')} {text}\n")
@@ -138,6 +155,8 @@ class Deployment:
 
     def shards(self) -> list[Shard]:
         """As the first node that answers sees them, which during a round may be out of date."""
+        if self.setup.autopilot and self.effects.is_fault:  # it may have replaced nodes
+            self.find_servers()
         lines = parse_cluster_nodes(wait_until(self._node_table, "any node answers").decode())
         servers = self.servers
         known = [(line, servers[line.address.port]) for line in lines if _port(line) in servers]

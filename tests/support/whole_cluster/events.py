@@ -5,14 +5,17 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial, reduce
 from operator import or_
 from random import Random
 from typing import NamedTuple
 
+import psutil
+
+from ctl.execute.local.node_files import remove_tree
 from gossip.slots import SLOT_COUNT
-from shoal.testing import Server
+from shoal.testing import Error, Server
 from waiting import wait_until
 from whole_cluster.effects import Effects
 from whole_cluster.operator import Operator
@@ -45,6 +48,10 @@ class Action:
     def _replica(self) -> Server:
         _require(replicas := self._deployment.shard(self._event.shard).replicas)
         return self._rng.choice(replicas)
+
+    def _witness(self) -> Server:
+        _require(self._deployment.witnesses)
+        return self._deployment.witnesses[0]
 
     def _members(self) -> list[Server]:
         shard = self._deployment.shard(self._event.shard)
@@ -126,6 +133,21 @@ class Action:
             options = ("--new-password-file", file, "--quiet-for", 2, "--wait", RESUME_S)
             self._operator.change("rotate-password", user, *options)
 
+    def set_voters(self, *, by_way_of_primaries: bool = False) -> None:
+        """Names the witnesses, and some nodes of the shards."""
+        with self._operator.changing:
+            shards = [shard for shard in self._deployment.shards() if shard.slots]
+            nodes = [server for shard in shards for server in (shard.primary, *shard.replicas)]
+            nodes = [*self._deployment.witnesses, *self._rng.sample(nodes, len(nodes))]
+            _require(sizes := [size for size in (3, 5, 7) if size <= len(nodes)])
+            if by_way_of_primaries:
+                self._operator.change("voters", "--primaries")
+            self._operator.change("voters", *(server.port for server in nodes[: self._rng.choice(sizes)]))
+
+    def kill_autopilot(self) -> None:
+        time.sleep(self._rng.uniform(0, 2))  # a repair begins after the grace period
+        self._operator.autopilot.kill_and_restart()
+
     def backup(self) -> None:
         options = self._rng.choice(((), ("--from-replicas",))) if self._deployment.setup.replicas else ()
         self._operator.change("backup", self._operator.directory / f"backup-{time.monotonic_ns()}", *options)
@@ -147,8 +169,9 @@ class Action:
             yield
             time.sleep(self._event.for_s)
         finally:
-            for server in self._rng.sample(servers, len(servers)):
-                self._restart(server)
+            if not self._deployment.setup.autopilot:  # else that restarts them
+                for server in self._rng.sample(servers, len(servers)):
+                    self._restart(server)
 
     def _restart(self, server: Server) -> None:
         with self._operator.starting:
@@ -157,7 +180,7 @@ class Action:
                 server.restart()
 
     def _wait_for_successor(self, primary: Server) -> None:
-        if self._is_alone and self._deployment.setup.replicas and self._deployment.setup.shards > 2:
+        if self._is_alone and self._deployment.setup.replicas and self._deployment.can_fail_over:
             wait_until(lambda: self._primary() != primary, "a replica takes over", timeout_s=RESUME_S)
 
     def kill_primary(self) -> None:
@@ -168,7 +191,7 @@ class Action:
     def kill_ahead(self) -> None:
         """The primary dies with writes that it has not replicated."""
         primary, *replicas = self._members()
-        _require(replicas and self._deployment.setup.shards > 2)
+        _require(replicas and self._deployment.can_fail_over)
         for replica in replicas:
             self._cut(replica, [f"127.0.0.1:{primary.port}"], 1)
         time.sleep(0.3)
@@ -191,6 +214,26 @@ class Action:
         with self._killed(self._replica()):
             pass
 
+    def kill_witness(self) -> None:
+        with self._killed(self._witness()):
+            pass
+
+    def destroy(self, choose: Callable[[Action], Server]) -> None:
+        """A node is lost with its files. They go first, or the autopilot might restart it from them."""
+        _require(self._deployment.can_fail_over and len(self._members()) > 1)
+        shape = self._is_alone and self._operator.autopilot.settle()
+        server = choose(self)
+        self._deployment.note(f"destroy {server.port}")
+        process = psutil.Process(server.pid)
+        (self._operator.directory / f"{server.port}-{process.pid}.log").write_text(server.log)
+        process.suspend()
+        with suppress(psutil.NoSuchProcess):  # the autopilot may have removed it by now
+            remove_tree(server.directory)
+            process.kill()
+        if shape:
+            found = self._operator.autopilot.settle()
+            assert found == shape, f"the cluster had {shape!r}, and has {found!r}"
+
     def replace_replica(self) -> None:
         with self._killed(self._replica()):
             self.add_replica()
@@ -207,7 +250,11 @@ class Action:
         self._deployment.note(f"pause {server.port}")
         server.pause()
         time.sleep(self._event.for_s)
-        server.resume()
+        try:
+            server.resume()
+        except Error:
+            if not self._deployment.setup.autopilot or server in self._deployment.cluster.nodes:
+                raise
 
     def partition(self) -> None:
         side = self._members()[: self._rng.choice((1, 1, 2))]
@@ -242,6 +289,20 @@ class Kind(NamedTuple):
     effects: Effects
     weight: float = 1
     may_stop: bool = False  # even if nothing gets in its way
+    suits: Callable[[Setup], bool] = lambda _: True
+
+
+def _has_voters(setup: Setup) -> bool:
+    return setup.voters or setup.witness
+
+
+def _has_autopilot(setup: Setup) -> bool:
+    return setup.autopilot
+
+
+def _lacks_autopilot(setup: Setup) -> bool:
+    """For events that need a killed node to stay down."""
+    return not setup.autopilot
 
 
 _MOVES, _SPLITS = Effects.REROUTES, Effects.REROUTES | Effects.SPLITS_SLOTS
@@ -264,15 +325,31 @@ EVENTS = {
     "save": Kind(Action.save, Effects.NONE),
     "kill-primary": Kind(Action.kill_primary, _LOSES, 4),
     "kill-ahead": Kind(Action.kill_ahead, Effects.FAULT | Effects.LOSES, 2),
-    "kill-and-reshard": Kind(Action.kill_and_reshard, _ISOLATES),
+    "kill-and-reshard": Kind(Action.kill_and_reshard, _ISOLATES, suits=_lacks_autopilot),
     "kill-replica": Kind(Action.kill_replica, Effects.FAULT, 3),
-    "replace-replica": Kind(Action.replace_replica, Effects.FAULT),
+    "replace-replica": Kind(Action.replace_replica, Effects.FAULT, suits=_lacks_autopilot),
     "kill-shard": Kind(Action.kill_shard, _LOSES),
     "restart": Kind(Action.restart, Effects.FAULT, 2),
     "pause": Kind(Action.pause, _ISOLATES, 2),
     "partition": Kind(Action.partition, _ISOLATES, 2),
     "cut-bus": Kind(Action.cut_bus, _ISOLATES),
     "slow-disk": Kind(Action.slow_disk, Effects.FAULT),
+    "set-voters": Kind(Action.set_voters, Effects.NONE, 5, suits=_has_voters),
+    "unset-and-set-voters": Kind(
+        partial(Action.set_voters, by_way_of_primaries=True), Effects.NONE, 2, suits=_has_voters
+    ),
+    "kill-witness": Kind(Action.kill_witness, Effects.FAULT, 3, suits=lambda setup: setup.witness),
+    "kill-autopilot": Kind(Action.kill_autopilot, Effects.NONE, 3, suits=_has_autopilot),
+    "destroy-primary": Kind(partial(Action.destroy, choose=Action._primary), _LOSES, 7, suits=_has_autopilot),
+    "destroy-replica": Kind(
+        partial(Action.destroy, choose=Action._replica), Effects.FAULT, 4, suits=_has_autopilot
+    ),
+    "destroy-witness": Kind(
+        partial(Action.destroy, choose=Action._witness),
+        Effects.FAULT,
+        3,
+        suits=lambda setup: setup.autopilot and setup.witness,
+    ),
 }
 
 

@@ -13,6 +13,7 @@ import psutil
 from shoal.testing import Server
 from shoal.testing.forks import Fork, ctl_server
 from waiting import PAUSE_MAX_S, wait_until
+from whole_cluster.autopilot import Autopilot
 from whole_cluster.deployment import GLANCE_S, Deployment
 from whole_cluster.effects import Effects
 from whole_cluster.session import RESUME_S
@@ -32,6 +33,7 @@ class Operator:
     def __init__(self, deployment: Deployment, directory: Path) -> None:
         self.deployment = deployment
         self.directory = directory
+        self.autopilot = Autopilot(deployment, directory / "autopilot.log")
         self.hot_slots: list[int] = []
         self.added_nodes = 0
         self.spare: list[Server] = []
@@ -44,7 +46,7 @@ class Operator:
         shards, anchors = self.deployment.shards(), self.deployment.anchors()
         spare = [shard.primary for shard in shards if not any(slot in shard.slots for slot in anchors)]
         spare += [shard.replicas[0] for shard in shards if len(shard.replicas) > 1]
-        self.spare = spare[:1]
+        self.spare = [server for server in spare if server not in self.deployment.witnesses][:1]
 
     def ctl(self, *arguments: object, kill_after_s: float = math.inf) -> str:
         """The output of `ctl cluster …`. Raises CtlFailedError."""
@@ -89,7 +91,8 @@ class Operator:
 
     def recover(self, unfinished: list[Effects]) -> None:
         """`unfinished` has the effects of each event that has stopped half-way."""
-        for server in self.deployment.servers.values():
+        has_autopilot = self.deployment.setup.autopilot
+        for server in () if has_autopilot else self.deployment.servers.values():
             if not psutil.pid_exists(server.pid):
                 assert any(Effects.DISCONNECTS in each for each in unfinished), f"{server.port} has exited"
                 server.restart()
@@ -97,6 +100,9 @@ class Operator:
         fix = ("fix", "--yes", *(("--keep", "target") if loses else ()))
         if unfinished:
             self._insist("resume", "--yes")
+        if has_autopilot:
+            self.autopilot.settle()
+        if unfinished:
             self._insist(*fix)
         self.new_password = None
         self.deployment.cluster.settle()

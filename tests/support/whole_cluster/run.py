@@ -61,7 +61,8 @@ def play(scenario: Scenario, certificates: Path, directory: Path) -> Outcome:
             run.play()
         finally:
             for server in deployment.cluster.nodes:
-                (directory / f"{server.port}.log").write_text(server.log)
+                if server.directory.exists():
+                    (directory / f"{server.port}.log").write_text(server.log)
     return run.outcome
 
 
@@ -75,6 +76,8 @@ class _Run:
     def play(self) -> None:
         with ExitStack() as stack:
             stack.callback(self._dismiss_clients)
+            if self._scenario.setup.autopilot:
+                self._stage("autopilot", stack.enter_context(self._operator.autopilot).settle)
             for events in self._scenario.rounds or [[]]:
                 if not self._steps or Effects.LOSES in self._deployment.effects:
                     self._stage("set-up", self._start_afresh)
@@ -146,6 +149,7 @@ class _Run:
         self.outcome.rounds += 1
         deployment.note(f"ROUND {self.outcome.rounds}: {events}")
         deployment.effects, self._unfinished = effects_of(events, deployment.setup), []
+        deployment.find_voters()
         self._operator.choose_spare()
         clients = [(workload, step, ended) for workload, steps in self._steps.items() for step in steps]
         with _in_threads(self._repeat, clients):
@@ -167,6 +171,8 @@ class _Run:
             outages.begin(action)
         with self._checking(event.kind), suppress(NotApplicableError):
             try:
+                if not kind.suits(self._deployment.setup):  # shrinking has removed the setting
+                    return
                 kind.run(action)
             except (CtlFailedError, Error, OSError) as error:
                 self._unfinished.append(kind.effects)
@@ -176,6 +182,8 @@ class _Run:
                 if is_alone and not kind.may_stop:
                     raise
             finally:
+                if self._deployment.setup.autopilot and kind.effects.is_fault:
+                    outages.begin(_UNFINISHED)
                 outages.end(action)
             self.outcome.events[event.kind] += 1
 

@@ -32,6 +32,9 @@ class Setup:
     indexes: int = 0
     replica_migration: bool = True
     transactions: bool = True  # across shards, on the proxy port
+    voters: bool = False  # named ones, if there are three nodes
+    witness: bool = False  # implies `voters`
+    autopilot: bool = False
 
     __repr__ = _as_code
 
