@@ -137,9 +137,9 @@ class Chaos:
             self._cluster.power_off(number)
             self._restart_later(number)
 
-    def _crash_between_effects(self) -> None:
+    def _crash_between_effects(self, within: int = 200) -> None:
         """Kill a node just before it carries out one of the next effects, chosen at random."""
-        effects_left = self._rng.randint(1, 200)
+        effects_left = self._rng.randint(1, within)
 
         def strike(number: int) -> bool:
             nonlocal effects_left
@@ -211,7 +211,8 @@ class Chaos:
             if node.life and not node.life.paused and node.life.core.state.me.primary is not None
         ]
         if replicas:
-            force = self._cluster.confirmations is None and self._rng.random() < 0.5
+            is_durable = self._cluster.confirmations or self._cluster[1].settings.must_acknowledge
+            force = not is_durable and self._rng.random() < 0.5
             self._switch(self._rng.choice(replicas), force=force)
 
     def _switch(self, number: int, *, force: bool = False) -> None:

@@ -8,8 +8,8 @@ Always (`Safety`):
     each node's own views agree (`ClusterState.check`)
 
 After the faults are over and time has passed (`unsettled`):
-    every slot has one owner, all nodes agree on members, roles, owners and epochs, nobody is suspected,
-    no two primaries have one config epoch, and every node says the cluster is ok
+    every slot has one owner, all nodes agree on members, roles, owners, epochs and voters, nobody is
+    suspected, no two primaries have one config epoch, and every node says the cluster is ok
 
 Source: the Redis cluster specification, "Replica election and promotion" and "Hash slots configuration
 propagation".
@@ -115,6 +115,10 @@ def _differences(cores: Sequence[Core]) -> Iterator[str]:
     for name, core in by_name.items():
         if not core.ok:
             yield f"{name} says the cluster is not ok"
+        if core.next_voters is not None:
+            yield f"{name} is still changing the voters"
+        if core.state.voter_set != cores[0].state.voter_set:
+            yield f"{name} has other voters than {cores[0].state.me.node_id}"
         known = {member.node_id for member in core.state.members.values() if not member.handshake}
         if known != by_name.keys():
             missing, extra = by_name.keys() - known, known - by_name.keys()

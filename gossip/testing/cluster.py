@@ -10,6 +10,7 @@ Nodes are counted from 1, as in scenarios. A node is a machine with an address, 
 
     crash      the process is killed; written data survives
     power off  the machine dies too; data written without fsync may be lost
+    wipe       the process is killed and its disk is lost, so it starts again under a new id
     pause      the process is stopped (SIGSTOP), and on resuming gets all pending input at once
     strike     a callback that decides before each effect whether the node's process is killed there
 
@@ -20,7 +21,7 @@ from __future__ import annotations
 
 import re
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import lru_cache, partial
@@ -68,6 +69,7 @@ from gossip.testing.confirmations import Confirmations
 from gossip.testing.host import SimHost
 from gossip.testing.keys import COMPARE_MS, Keys
 from gossip.testing.network import Address, End, Network, Phase, Weather
+from gossip.voters import NEVER_NAMED, VoterSet
 
 START_MS = 1_700_000_000_000
 PORT = 7000
@@ -415,17 +417,19 @@ class Cluster:
 
     # --- forming a cluster ---------------------------------------------------------------------------------
 
-    def form(self, replicas: int) -> None:
+    def form(self, replicas: int, *, witnesses: int = 0, voters: Iterable[int] = ()) -> None:
         """Give every node a nodes.conf of one formed cluster, and start them all.
 
         The first nodes are the primaries, with equal shares of the slots; replicas are assigned round-robin.
+        The last `witnesses` nodes are primaries without slots. `voters` are the numbers of the named voters;
+        without any, the primaries with slots vote.
         """
-        count = len(self.nodes)
+        count = len(self.nodes) - witnesses
         primary_count = count // (replicas + 1)
         ids = [random_node_id(self.rng) for _ in self.nodes]
         shards = [random_node_id(self.rng) for _ in range(primary_count)]
         records = []
-        for index, node in enumerate(self.nodes):
+        for index, node in enumerate(self.nodes[:count]):
             shard = index % primary_count
             is_primary = index < primary_count
             share = (shard * SLOT_COUNT // primary_count, (shard + 1) * SLOT_COUNT // primary_count - 1)
@@ -441,7 +445,15 @@ class Cluster:
                 shard_id=shards[shard],
             )
             records.append(record)
-        common = nodes_conf.render(nodes_conf.NodesConf(tuple(records), primary_count, 0))
+        for epoch, node in enumerate(self.nodes[count:], primary_count + 1):
+            name = ids[node.number - 1]
+            records.append(
+                replace(records[0], node=name, ip=node.ip, config_epoch=epoch, slots=SlotSet(), shard_id=name)
+            )
+        named = frozenset(ids[number - 1] for number in voters)
+        voter_set = VoterSet(ids[0], 1, named) if named else NEVER_NAMED
+        conf = nodes_conf.NodesConf(tuple(records), primary_count + witnesses, 0, voter_set=voter_set)
+        common = nodes_conf.render(conf)
         for record, node in zip(records, self.nodes, strict=True):
             own = replace(record, flags=record.flags | NodeFlag.MYSELF)
             lines = (nodes_conf.node_line(each, aux=True).encode() for each in (record, own))
@@ -475,6 +487,12 @@ class Cluster:
             disk.go_back(self.agenda.now_ms, self.rng)
         elif self.rng.random() < 0.5:
             disk.written = disk.durable
+
+    def wipe(self, number: int) -> None:
+        self.crash(number)
+        self.note(f"{number} loses its disk")
+        node = self[number]
+        node.disk, node.offset_on_disk, node.past_on_disk, node.keys_on_disk = Disk(), 0, [], {}
 
     def _end(self, number: int, what: str) -> None:
         node = self[number]
@@ -605,15 +623,23 @@ class Cluster:
         """
         if force and mode is FailoverMode.NORMAL:
             mode = FailoverMode.FORCE
+        return self._try(number, lambda core, now_ms: core.failover(mode, now_ms))
+
+    def try_set_voters(self, number: int, voters: list[int]) -> bool:
+        """CLUSTER VOTERS SET, from the version that the node has; returns whether it accepted the command."""
+        version, ids = self.core(number).state.voter_set.version, [self.name_of(each) for each in voters]
+        return self._try(number, lambda core, now_ms: core.set_voters(version, ids, now_ms))
+
+    def _try(self, number: int, command: Callable[[Core, int], None]) -> bool:
         try:
-            self.act(number, lambda core, now_ms: core.failover(mode, now_ms))
+            self.act(number, command)
         except ClusterError as refusal:
             self.note(f"{number} refuses: {refusal}")
             return False
         return True
 
-    def settle(self, within_ms: int) -> str | None:
-        """End all faults, restart dead nodes and let the cluster settle; returns any remaining difference."""
+    def end_faults(self) -> None:
+        """Heal the network, and restart or resume every node."""
         self.strike = None
         self.network.weather = Weather()
         self.heal()
@@ -622,6 +648,10 @@ class Cluster:
                 self.start(node.number)
             elif node.life.paused:
                 self.resume(node.number)
+
+    def settle(self, within_ms: int) -> str | None:
+        """End all faults, restart dead nodes and let the cluster settle; returns any remaining difference."""
+        self.end_faults()
         self._close_slots()
         if not self.advance_until(lambda: unsettled(self.cores()) is None, within_ms // 2, step_ms=500):
             self._cover_slots()

@@ -16,7 +16,7 @@ from gossip.testing.checkers import InvariantError
 SAMPLE_MS = 20
 
 
-def confirming(life: ProcessView, running: list[ProcessView]) -> int:
+def confirming(life: ProcessView, running: Iterable[ProcessView]) -> int:
     """How many replicas have this primary's data and may confirm it."""
     return sum(
         other.replication_source() is life.host and other.host.stream() is StreamState.UP

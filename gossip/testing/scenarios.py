@@ -4,12 +4,14 @@ One step per line; `#` starts a comment. First the cluster, then what happens to
 
     nodes 6                      its machines, numbered from 1; `nodes 6 fresh`: unconnected, without slots
     replicas 1                   a formed cluster's replicas per primary; the first nodes are the primaries
+    witnesses 1                  how many of its last nodes are primaries without slots
+    voters 1,2,7                 its named voters
     seed 7                       seeds the network's delays and the cores' choices
     set node_timeout_ms 2000     any field of `gossip.settings.Settings`
     delay 1..3ms                 how long a segment takes
 
     advance 5s                   let time pass (`200ms`, `2m`)
-    crash 1 · power-off 1 · start 1..6
+    crash 1 · power-off 1 · wipe 1 · start 1..6
     move 1..6 · rotate 1..6      machines that are down get new addresses; each gets the next one's
     copy 1,2                     starts copies of their disks on new machines, 7 and 8
     pause 2 [5s] · resume 2      SIGSTOP and SIGCONT
@@ -17,12 +19,14 @@ One step per line; `#` starts a comment. First the cluster, then what happens to
     heal
     meet 1 2 · forget 1 3        node 1 is told to meet 2, to forget 3
     slots 1 0-5460 · replicate 4 1 · failover 4 [force|takeover]
+    set-voters 1 2,3,4           node 1 is told to change the voters; `primaries` is Redis's rule
 
     expect role 5 primary        or replica
     expect replica 4 1           4 replicates 1
     expect state ok              of all running nodes; `expect state 1 fail` of one
     expect sees 2 1 fail         or pfail, up, nothing
     expect owner 0 4             all running nodes say that node 4 owns slot 0
+    expect voters 2,3,4          all running nodes have finished the change to these
     expect settled               see `gossip.testing.checkers`
     within 5s expect …           let time pass until the expectation holds
 
@@ -89,6 +93,8 @@ class Scenario:
     def __init__(self) -> None:
         self._node_count = 6
         self._replicas = 1
+        self._witnesses = 0
+        self._first_voters: list[int] = []
         self._fresh = False
         self._seed = 0
         self._settings = Settings(node_timeout_ms=2_000)
@@ -98,6 +104,8 @@ class Scenario:
         self._preparations: dict[str, Callable[[list[str]], None]] = {
             "nodes": self._nodes,
             "replicas": self._set_replicas,
+            "witnesses": self._set_witnesses,
+            "voters": lambda args: self._first_voters.extend(_voters(args[0])),
             "seed": self._set_seed,
             "set": self._set,
             "delay": self._delay,
@@ -106,6 +114,7 @@ class Scenario:
             "advance": lambda args: self.cluster.advance(_ms(args[0])),
             "crash": lambda args: _each(self.cluster.crash, args),
             "power-off": lambda args: _each(self.cluster.power_off, args),
+            "wipe": lambda args: _each(self.cluster.wipe, args),
             "start": lambda args: _each(self.cluster.start, args),
             "move": self._move,
             "rotate": self._rotate,
@@ -119,6 +128,7 @@ class Scenario:
             "slots": self._slots,
             "replicate": self._replicate,
             "failover": self._failover,
+            "set-voters": self._set_voters,
             "expect": self._expect,
             "within": self._within,
             "watch": self._watch,
@@ -129,6 +139,7 @@ class Scenario:
             "state": self._state,
             "sees": self._sees,
             "owner": self._owner,
+            "voters": self._has_voters,
             "settled": lambda _: unsettled(self.cluster.cores()),
         }
 
@@ -141,7 +152,7 @@ class Scenario:
                 for node in self._cluster.nodes:
                     self._cluster.start(node.number)
             else:
-                self._cluster.form(self._replicas)
+                self._cluster.form(self._replicas, witnesses=self._witnesses, voters=self._first_voters)
         return self._cluster
 
     def step(self, words: list[str]) -> None:
@@ -170,6 +181,9 @@ class Scenario:
 
     def _set_replicas(self, args: list[str]) -> None:
         self._replicas = int(args[0])
+
+    def _set_witnesses(self, args: list[str]) -> None:
+        self._witnesses = int(args[0])
 
     def _set_seed(self, args: list[str]) -> None:
         self._seed = int(args[0])
@@ -223,6 +237,10 @@ class Scenario:
         mode = FailoverMode[args[1].upper()] if args[1:] else FailoverMode.NORMAL
         self.cluster.act(int(args[0]), lambda core, now_ms: core.failover(mode, now_ms))
 
+    def _set_voters(self, args: list[str]) -> None:
+        is_accepted = self.cluster.try_set_voters(int(args[0]), _voters(args[1]))
+        assert is_accepted, "the node refuses"
+
     def _watch(self, _: list[str]) -> None:
         self._watched_from = len(self.cluster.trace)
 
@@ -268,6 +286,13 @@ class Scenario:
                 return f"{self.cluster.number_of(core.state.me.node_id)} says {number}"
         return None
 
+    def _has_voters(self, args: list[str]) -> str | None:
+        wanted = frozenset(map(self.cluster.name_of, _voters(args[0])))
+        for core in self.cluster.cores():
+            if core.state.voter_set.sets != (wanted,):
+                return f"not on {self.cluster.number_of(core.state.me.node_id)}"
+        return None
+
     def _core(self, number: str) -> Core:
         return self.cluster.core(int(number))
 
@@ -292,6 +317,10 @@ def _ms(text: str) -> int:
 def _each(step: Callable[[int], None], args: list[str]) -> None:
     for number in _numbers(args[0]):
         step(number)
+
+
+def _voters(text: str) -> list[int]:
+    return [] if text == "primaries" else _numbers(text)
 
 
 def _numbers(text: str) -> list[int]:
