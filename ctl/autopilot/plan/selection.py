@@ -22,7 +22,6 @@ def select_nodes(
 
     `witnesses` is None if the primaries vote.
     """
-    hosts = Counter(node.host for node in (*nodes, *(witnesses or ())))
 
     def exposure(indexes: Iterable[int]) -> tuple[int, ...]:
         """The cost of the best layout. Dealing sorted nodes spreads each domain evenly over the shards."""
@@ -33,10 +32,11 @@ def select_nodes(
         return (*total.confined_shards, *total.colocated_nodes, *total.excess_voters)
 
     def distinct(indexes: Iterable[int]) -> Iterable[int]:
-        """The first of each group of interchangeable nodes."""
-        first: dict[Location, int] = {}
+        """The first of each group of interchangeable nodes: in one zone, on hosts that are equally used."""
+        used = Counter(node.host for node in (*(nodes[at] for at in chosen), *(witnesses or ())))
+        first: dict[tuple[str, int], int] = {}
         for at in indexes:
-            first.setdefault(nodes[at] if hosts[nodes[at].host] > 1 else Location("", nodes[at].zone), at)
+            first.setdefault((nodes[at].zone, used[nodes[at].host]), at)
         return first.values()
 
     chosen = frozenset(range(shard_count * shard_size))
