@@ -37,6 +37,7 @@ class ChangeContext:
     `secrets` are passwords that ctl was given. `marks` has a client id for each node, taken just after it got
     a new password. With `ignore_maxmemory`, nodes are given data even if they have no capacity for it.
     `joins_replica` says that a node which joins becomes a replica next.
+    With `renew_ids`, a removed node gets a new id, since the members refuse its old one for a minute.
     """
 
     deployment: Deployment
@@ -56,6 +57,7 @@ class ChangeContext:
     secrets: tuple[str, ...] = ()
     ignore_maxmemory: bool = False
     joins_replica: bool = False
+    renew_ids: bool = False
     shown_notes: set[str] = field(default_factory=set)
     marks: dict[Address, int] = field(default_factory=dict)
 

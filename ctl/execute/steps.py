@@ -238,6 +238,24 @@ async def _leave(context: ChangeContext, step: Leave) -> None:
     left = [view.address for view in snapshot.views if view.myself.node_id == step.node]
     # The removed node may keep answering, but knows no other node, so it is no use as a seed.
     context.seeds = tuple(seed for seed in context.seeds if seed not in left)
+    for view in snapshot.views:
+        if view.address in left:
+            await _prepare_reuse(context, view)
+
+
+async def _prepare_reuse(context: ChangeContext, view: NodeView) -> None:
+    """Saves a node that was reset. Otherwise a restart would load its old keys, and claim their slots."""
+    commands: list[tuple[str, ...]] = [("SAVE",)]
+    if view.info.get("aof_enabled") == "1":
+        commands.append(("BGREWRITEAOF",))
+    if context.renew_ids:
+        commands.append(("CLUSTER", "RESET", "HARD"))
+    for command in commands:
+        try:
+            await context.fleet.call(view.address, *command)
+        except (LinkError, ReplyError) as error:
+            failure = f"{' '.join(command)} failed on the removed node {view.address} ({error})."
+            context.note(f"{failure} Delete its files before it starts again.")
 
 
 async def _attach(context: ChangeContext, step: Attach) -> None:

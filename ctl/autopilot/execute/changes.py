@@ -115,6 +115,7 @@ class WatchedChange:
         self, context: ChangeContext, objection: Callable[[ClusterSnapshot], Awaitable[str]]
     ) -> None:
         """Runs the steps. Raises OvertakenError if `objection` gives a reason to stop, CtlError."""
+        context.renew_ids = True  # a removed node is a spare, which may be needed at once
         directory = self._where.journals[0]
         remove_stale(directory)
         journal = Journal.create(directory, self._change)

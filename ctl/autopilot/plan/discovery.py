@@ -30,6 +30,8 @@ def choose_cluster(
         # A node that returns after all the members it knew were replaced serves nothing.
         named = [ours, *(c for c in named if c is not ours and any(view.state_ok for view in c.views))]
     candidates = named if named or known else clusters
+    # A spare that starts with old keys claims their slots, but that does not make it a second cluster.
+    candidates = [c for c in candidates if c is ours or len(c.members) > 1 or not c.uncovered] or candidates
     if len(candidates) > 1:
         nodes = sorted(str(min(view.address for view in each.views)) for each in candidates)
         raise PlanError(
