@@ -43,7 +43,7 @@ def test_every_line_for_several_machines_works_as_typed(
     """Each machine is an address of a network of the test's own."""
     script = typed("docs/operations.md").replace("SHOAL_PASSWORD=…", "SHOAL_PASSWORD=secret")
     reported = run_typed(f"{MACHINES}{script}\n{STATUS}", tmp_path, private_network)
-    assert "10.0.0.2:7001 is primary in place of 10.0.0.1:7000" in reported
+    assert "10.0.0.3:7001 is primary in place of 10.0.0.1:7000" in reported
     status = reported.rpartition("\ncluster ")[2]
     assert "4 primaries, 2 replicas" in status  # the replica that was removed has no successor
     assert "10.0.0.4:7000" in status
