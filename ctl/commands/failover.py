@@ -21,7 +21,7 @@ from ctl.commands.common import (
 from ctl.errors import CtlError, UsageError
 from ctl.execute.failover import FailoverReport, run_failover
 from ctl.execute.fleet import Fleet
-from ctl.plan.failover import Failover, Mode, already_promoted, majority_remedy, plan_failover
+from ctl.plan.failover import Failover, Mode, after_override, already_promoted, majority_remedy, plan_failover
 from ctl.plan.steps import OnEvent, StageStarted, Waiting
 from ctl.plan.voters import FORCE_WARNING, lost_majority, voter_risks, voter_steps
 from ctl.render import json_output
@@ -88,15 +88,15 @@ def command(
     with progress(quiet=as_json) as on_event:
         report = run(lambda: _carry_out(where.fleet(), planned, snapshot, on_event, timeout))
     if planned.stays_down:
-        _require_serving(run(lambda: look(where)), planned.replica)
+        _require_serving(run(lambda: look(where)), planned.replica, overridden=planned.voters is not None)
     _show(planned, report, as_json=as_json)
 
 
-def _require_serving(snapshot: ClusterSnapshot, promoted: Member) -> None:
+def _require_serving(snapshot: ClusterSnapshot, promoted: Member, *, overridden: bool = False) -> None:
     if lost := lost_majority(snapshot):
         raise CtlError(
             f"{promoted.name} is a primary now, but the cluster is still down: {lost}",
-            majority_remedy(snapshot),
+            after_override(snapshot) if overridden else majority_remedy(snapshot),
         )
 
 

@@ -9,19 +9,21 @@ import click
 from ctl.commands.addresses import node_name
 from ctl.commands.change import ChangeOptions, build, change_options, make_change
 from ctl.commands.common import Verb, confirm, look, run
-from ctl.errors import UsageError
+from ctl.errors import CtlError, UsageError
+from ctl.execute import runner
 from ctl.execute.fleet import Fleet
 from ctl.execute.voters import force_voters
 from ctl.inspection import Inspection
 from ctl.plan.change import Change, Roster, SetVoters
-from ctl.plan.failover import find_one
+from ctl.plan.failover import after_override, find_one
 from ctl.plan.findings.voters import dead_voters
-from ctl.plan.step_titles import step_title
 from ctl.plan.voters import (
     FORCE_WARNING,
     best_voters,
     checked_voters,
+    lost_majority,
     plan_override,
+    plan_recovery,
     plan_voters,
     require_live_majority,
     require_support,
@@ -73,7 +75,7 @@ def command(nodes: tuple[str, ...], auto: bool, primaries: bool, force: bool, **
         if auto and not voters:
             raise too_few_nodes()
         steps = plan_voters(snapshot, voters)
-        title = step_title(steps[0], Roster.of(snapshot)) if steps else "the cluster already has these voters"
+        title = "change the voters" if steps else "the cluster already has these voters"
         return await build(fleet, snapshot, "voters", title, steps)
 
     if is_change:
@@ -102,6 +104,10 @@ def _override(opts: ChangeOptions, snapshot: ClusterSnapshot, step: SetVoters) -
         async with opts.where.fleet() as fleet:
             nodes = [view.address for view in snapshot.views]
             await force_voters(fleet, nodes, step.voters, lambda _: None, timeout_s=opts.timeout_s)
+            if lost := lost_majority(after := await look(opts.where)):
+                raise CtlError(f"the voters are replaced, but {lost}", after_override(after))
+            if all(member.reachable for member in after.slot_owners) and not after.uncovered:
+                await runner.run(plan_recovery(nodes), fleet, lambda _: None, timeout_s=opts.timeout_s)
         return await look(opts.where)
 
     _show(run(carry_out), as_json=opts.as_json)

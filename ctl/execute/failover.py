@@ -188,7 +188,7 @@ async def run_failover(
     except trio.TooSlowError:
         raise CtlError(
             f"not done after {timeout_s:g} s: {last_step}",
-            "Writes need more replicas: start one, or add one with `ctl cluster add-node --replica`."
+            "Writes need more replicas. `ctl cluster add-node --replica` adds one."
             if "NOREPLICAS" in probe.errors
             else "The replica's log may say more: `ctl cluster logs`.",
         ) from None

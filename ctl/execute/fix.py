@@ -120,5 +120,6 @@ async def _lock_if_possible(
         )
         yield lambda: None
         return
-    async with locked(credentials, seeds, "fix", say, node_count=len(snapshot.views)) as lock:
+    lockable = Deployment(fleet).lockable(snapshot)
+    async with locked(credentials, lockable, "fix", say, node_count=len(snapshot.views)) as lock:
         yield lock.check

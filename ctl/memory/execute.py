@@ -82,7 +82,8 @@ def _begin(scan: MemoryScan, snapshot: ClusterSnapshot) -> list[NodeScan]:
 
     A primary without slots may still hold keys, but is not missed if it is down.
     """
-    return [scan.begin(member) for member in snapshot.primaries if member.view or member.line.slots]
+    primaries = (member for member in snapshot.primaries if member not in snapshot.witnesses)
+    return [scan.begin(member) for member in primaries if member.view or member.line.slots]
 
 
 @dataclass(slots=True)

@@ -63,6 +63,7 @@ CHECKS: tuple[Check, ...] = (
     placement.shared_hosts,
     placement.shared_zones,
     voters.few_primaries,
+    voters.few_voters,
     voters.unfinished_change,
     backups.old_backup,
     imports.import_mode,

@@ -94,13 +94,26 @@ def require_majority(snapshot: ClusterSnapshot) -> None:
         raise NoAnswerError(f"{lost}, so no replica can be elected", majority_remedy(snapshot))
 
 
-def majority_remedy(snapshot: ClusterSnapshot) -> str:
-    """How a cluster without a majority can serve again."""
-    commands = [
+def _takeovers(snapshot: ClusterSnapshot) -> list[str]:
+    """The command that replaces each lost primary with a live replica."""
+    return [
         f"`ctl cluster failover {best_replica(snapshot, member).name} --takeover`"
         for member in snapshot.slot_owners
         if is_gone(snapshot, member) and any(each.reachable for each in snapshot.replicas_of(member.node_id))
     ]
+
+
+def after_override(snapshot: ClusterSnapshot) -> str:
+    """What is left to do if an override has not restored a majority. Lost voters must not be started now."""
+    commands = _takeovers(snapshot) or [
+        "`ctl cluster fix --forget NODE --cover-uncovered` (its keys are lost)"
+    ]
+    return f"Next: {commands[0]}."
+
+
+def majority_remedy(snapshot: ClusterSnapshot) -> str:
+    """How a cluster without a majority can serve again."""
+    commands = _takeovers(snapshot)
     loss = "(writes that the replica has not received are lost)"
     if snapshot.voter_set.is_named:
         override = f"{commands[0]} {loss}" if commands else f"`{FORCE}`"

@@ -31,8 +31,16 @@ def require_health(snapshot: ClusterSnapshot, why: str) -> None:
 
 
 def restart_order(snapshot: ClusterSnapshot, named: Sequence[Member]) -> list[Member]:
-    """The named nodes, or all. Replicas come first, so a new version is tried where no client writes."""
+    """The named nodes, or all. Replicas come first, so a new version is tried where no client writes.
+
+    Raises PlanError if the named voters have no majority without one of these nodes.
+    """
     chosen = named or snapshot.members
+    for member in snapshot.voters if snapshot.named_voters else ():
+        if member in chosen and not snapshot.is_majority(snapshot.identities - {member.node_id}):
+            raise PlanError(
+                f"no majority of the voters is left while {member.name} restarts", "See `ctl cluster check`."
+            )
     return [each for each in chosen if not each.is_primary] + [each for each in chosen if each.is_primary]
 
 

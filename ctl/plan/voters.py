@@ -14,7 +14,7 @@ from collections.abc import Collection, Iterable, Sequence
 
 from ctl.plan.change import SetVoters, Step
 from ctl.plan.placement import LEVELS, Location, choose_voters, critical_domains
-from ctl.plan.steps import ArgumentError, NoAnswerError, PlanError
+from ctl.plan.steps import ArgumentError, AwaitEach, NoAnswerError, Plan, PlanError, Stage, UnmetCondition
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView, majority_of, server_name
 from ctl.text import count, listed
 
@@ -131,6 +131,15 @@ def plan_override(snapshot: ClusterSnapshot, voters: Collection[str]) -> SetVote
     return SetVoters(tuple(voters), tuple(sorted(snapshot.named_voters)))
 
 
+def plan_recovery(nodes: Sequence[Address]) -> Plan:
+    """Waits for the nodes to serve after an override. A primary that regains its majority first pauses."""
+
+    def lack(view: NodeView) -> UnmetCondition | None:
+        return None if view.state_ok else UnmetCondition(f"{view.address} says cluster_state:fail")
+
+    return Plan("recover", (Stage("serve again", (AwaitEach("every node serves", tuple(nodes), lack),)),))
+
+
 def checked_voters(members: Sequence[Member]) -> tuple[str, ...]:
     """The ids of the voters that the user has chosen. Raises PlanError if they cannot be the voters."""
     if twice := next((member for member in members if members.count(member) > 1), None):
@@ -239,9 +248,18 @@ def require_live_majority(snapshot: ClusterSnapshot) -> None:
 
 
 def voter_risks(snapshot: ClusterSnapshot, steps: Iterable[Step]) -> tuple[str, ...]:
-    """Sentences about a return to Redis's rule in `steps`."""
-    if not any(isinstance(step, SetVoters) and not step.voters for step in steps):
+    """Sentences about what the cluster gives up by a change of voters in `steps`."""
+    step = next((step for step in steps if isinstance(step, SetVoters)), None)
+    if step is None or step.address is not None:
         return ()
+    if step.voters:
+        before = [Location.of(member) for member in snapshot.voters]
+        after = [Location.of(member) for member in snapshot.members if member.node_id in step.voters]
+        return tuple(
+            f"If {level} {critical[0]} fails afterwards, no majority of the voters is left."
+            for level in LEVELS
+            if (critical := critical_domains(after, level)) and not critical_domains(before, level)
+        )
     shards = len(snapshot.slot_owners)
     effect = f", so {count(shards, 'shard')} cannot fail over automatically" if shards < VOTERS_MIN else ""
     return (

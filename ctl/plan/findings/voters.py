@@ -65,3 +65,15 @@ def few_primaries(inspection: Inspection) -> Iterator[Finding]:
         "Without named voters, failover needs the votes of a majority of primaries, so at least three.",
         action=action,
     )
+
+
+def few_voters(inspection: Inspection) -> Iterator[Finding]:
+    """ctl never names so few, but CLUSTER VOTERS does."""
+    if 0 < (number := len(inspection.snapshot.named_voters)) < VOTERS_MIN:
+        yield Finding(
+            "warning",
+            "few-voters",
+            f"the cluster has only {count(number, 'named voter')}",
+            "It stops serving whenever a voter fails or restarts.",
+            action=AUTO if best_voters(inspection.snapshot) else "ctl cluster voters --primaries",
+        )

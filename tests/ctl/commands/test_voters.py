@@ -51,6 +51,11 @@ def test_one_shard_fails_over_by_itself(ctl: Any, free_run: Callable[[int], int]
     kill(ctl, port)
     wait_until(lambda: accepts_writes(port + 1) or accepts_writes(port + 2), "a replica has taken over")
     wait_until(lambda: "voter-down" in codes(ctl), "check reports the dead voter")
+    wait_until(
+        lambda: "up" in [node["link"] for node in ctl.json("voters")["nodes"]], "the other replica follows"
+    )
+    assert "returns to Redis's rule" in ctl("fix", "--forget", str(port), "--yes")
+    assert voters(ctl) == []
 
 
 @pytest.mark.parametrize(
@@ -88,10 +93,10 @@ def test_a_lost_majority_is_overridden(ctl: Any, free_run: Callable[[int], int],
     port = free_run(3)
     ctl("create", "--nodes", "2", "--witness", "--base-port", str(port))
     kill(ctl, port + 2, port + 1 - survivor)
-    wait_until(lambda: ctl.json("status", status=None)["state"] == "fail", "the survivor stops serving")
+    wait_until(lambda: {"no-majority", "state-fail"} <= codes(ctl), "the survivor stops serving")
     override = ("failover", str(port + 1), "--takeover") if survivor else ("voters", "--force")
     assert "stopped for good" in ctl(*override, "--yes")
-    wait_until(lambda: accepts_writes(port + survivor), "the survivor serves")
+    assert accepts_writes(port + survivor)
     assert voters(ctl) == []
 
 

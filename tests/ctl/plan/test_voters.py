@@ -22,9 +22,18 @@ from ctl.plan.failover import plan_failover
 from ctl.plan.fix import FixOptions, plan_fix
 from ctl.plan.placement import Location, critical_domains
 from ctl.plan.rebalance import shares_of
-from ctl.plan.rolling import ServerProgram, before_upgrade
+from ctl.plan.rolling import ServerProgram, before_upgrade, restart_order
 from ctl.plan.steps import PlanError
-from ctl.plan.voters import before_joining, best_voters, plan_override, select, wanted_voters, with_witness
+from ctl.plan.voters import (
+    before_joining,
+    before_leaving,
+    best_voters,
+    plan_override,
+    select,
+    voter_risks,
+    wanted_voters,
+    with_witness,
+)
 from ctl.snapshot import Address, ClusterSnapshot
 
 CAPABLE = {"cluster_voters_version": "0", "cluster_voters": "primaries"}
@@ -207,3 +216,17 @@ def test_drills_and_explanations_count_the_right_votes(cluster: Any, voters: str
     assert plan_drill(snapshot, "partition").majority == (1 if voters else 0)
     statements = explain_node(Inspection(snapshot), snapshot.members[0], {}).statements
     assert any("could take over" in each.text for each in statements) == bool(voters)
+
+
+def test_a_rolling_restart_keeps_a_majority(cluster: Any) -> None:
+    assert len(restart_order(cluster("axy", "axy"), ())) == 3
+    assert "few-voters" in findings(cluster("axy", "ax"))
+    with pytest.raises(PlanError, match="no majority"):
+        restart_order(cluster("axy", "ax"), ())
+
+
+def test_removing_the_witness_of_two_zones_is_a_risk(cluster: Any) -> None:
+    views = zip(cluster("abxzw", "abxzw").views, "12213", strict=True)
+    snapshot = ClusterSnapshot(tuple(replace(v, info={**v.info, "availability_zone": z}) for v, z in views))
+    [risk] = voter_risks(snapshot, before_leaving(snapshot, ids("w")))
+    assert risk.startswith("If zone ")
