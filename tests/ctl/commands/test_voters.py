@@ -48,11 +48,13 @@ def test_one_shard_fails_over_by_itself(ctl: Any, free_run: Callable[[int], int]
     assert "nothing to do" in ctl("voters", "--auto")
     assert "3, 5 or 7" in ctl("voters", str(port), status=2)
     assert "no override is needed" in ctl("voters", "--force", "--yes", status=1)
+    dead = ctl.cluster.node_id(ctl.cluster.nodes[0])
     kill(ctl, port)
     wait_until(lambda: accepts_writes(port + 1) or accepts_writes(port + 2), "a replica has taken over")
     wait_until(lambda: "voter-down" in codes(ctl), "check reports the dead voter")
     wait_until(
-        lambda: "up" in [node["link"] for node in ctl.json("voters")["nodes"]], "the other replica follows"
+        lambda: any(n["link"] == "up" and n["primary_id"] != dead for n in ctl.json("voters")["nodes"]),
+        "the other replica follows",
     )
     assert "returns to Redis's rule" in ctl("fix", "--forget", str(port), "--yes")
     assert voters(ctl) == []
