@@ -69,7 +69,7 @@ class DefinitionChange:
         if client.from_primary:
             return self._replay()
         if search.exchange().is_in_minority:
-            raise CommandError(b"CLUSTERDOWN Most primaries cannot be reached, so definitions cannot change")
+            raise CommandError(b"CLUSTERDOWN Most voters cannot be reached, so definitions cannot change")
         if client.may_block:
             return self._queries.block(client, self._run_everywhere)
         if self._deletes():
