@@ -1,4 +1,4 @@
-# Six nodes and the cluster they form:  kubectl apply -f deploy/kubernetes/shoal.yaml
+# Six nodes, and the autopilot that forms and repairs their cluster:  kubectl apply -f deploy/kubernetes/shoal.yaml
 # docs/kubernetes.md says how to use, grow and upgrade it. Everything is in one namespace, the current one.
 
 apiVersion: v1
@@ -8,7 +8,18 @@ metadata:
 stringData:
   password: change-me
 ---
-# Gives each pod a DNS name, ready or not. A starting node uses this service to find the others.
+# The cluster's shape. The autopilot follows changes, and also reshapes an existing cluster to match.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: shoal-autopilot
+data:
+  autopilot.toml: |
+    shards = 3
+    replicas = 1
+    nodes = ["shoal-nodes:6379"]
+---
+# Gives each pod a DNS name, ready or not. The autopilot and starting nodes find the pods through this service.
 apiVersion: v1
 kind: Service
 metadata:
@@ -51,7 +62,10 @@ metadata:
   labels: {app: shoal}
 spec:
   serviceName: shoal-nodes
+  # Exactly shards * (1 + replicas) of the ConfigMap. A spare pod is not ready, and would hold up upgrades and drains.
+  # To shrink, change the ConfigMap first: see docs/kubernetes.md.
   replicas: 6
+  # No pod can become ready alone, so they must not wait for each other.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {app: shoal}
@@ -69,6 +83,13 @@ spec:
         runAsGroup: 999
         fsGroup: 999
         seccompProfile: {type: RuntimeDefault}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          # DoNotSchedule would rule out all machines without a zone label.
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {app: shoal}
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
@@ -109,7 +130,12 @@ spec:
             - $(POD_NAME).shoal-nodes.$(POD_NAMESPACE).svc
             - --cluster-preferred-endpoint-type
             - hostname
+            - --availability-zone
+            - $(ZONE)
           env:
+            # Kubernetes 1.35 and later copy this label from the machine. Without it the variable is empty.
+            - name: ZONE
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - name: POD_NAME
@@ -126,19 +152,19 @@ spec:
             - {name: proxy, containerPort: 7379}
             - {name: bus, containerPort: 16379}
           lifecycle:
-            postStart:
-              exec: {command: [node-hook, meet, shoal-nodes]}
             preStop:
               exec: {command: [node-hook, hand-over]}
+          # `meet` is not a postStart hook, because a pod's address may reach DNS only after that hook has ended.
           startupProbe:
-            exec: {command: [node-health]}
+            exec: {command: [sh, -c, node-hook meet shoal-nodes && node-health]}
             periodSeconds: 2
-            timeoutSeconds: 3
+            # `meet` gives up after a minute.
+            timeoutSeconds: 90
             # Ten minutes for a large data set to load.
             failureThreshold: 300
-          # An upgrade moves to the next pod only when this one is in sync with its primary.
+          # Clients, upgrades and drains wait until the node is a member that serves, and has its primary's data.
           readinessProbe:
-            exec: {command: [node-health, --in-step]}
+            exec: {command: [node-health, --ready]}
             periodSeconds: 2
             timeoutSeconds: 3
           livenessProbe:
@@ -167,43 +193,54 @@ spec:
         resources:
           requests: {storage: 2Gi}
 ---
-# Joins the nodes. If applied again it changes nothing and succeeds, as long as the cluster has these six nodes.
-apiVersion: batch/v1
-kind: Job
+# Forms the cluster and keeps it in shape. Failovers do not depend on it, and it needs no access to Kubernetes.
+apiVersion: apps/v1
+kind: Deployment
 metadata:
-  name: shoal-create
+  name: shoal-autopilot
+  labels: {app: shoal-autopilot}
 spec:
-  backoffLimit: 20
-  ttlSecondsAfterFinished: 600
+  replicas: 1
+  # An old and a new pod could otherwise work towards different shapes.
+  strategy: {type: Recreate}
+  selector:
+    matchLabels: {app: shoal-autopilot}
   template:
+    metadata:
+      labels: {app: shoal-autopilot}
     spec:
-      restartPolicy: OnFailure
+      automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
         runAsUser: 999
+        runAsGroup: 999
+        fsGroup: 999
         seccompProfile: {type: RuntimeDefault}
       containers:
-        - name: create
+        - name: autopilot
           image: shoal:latest
-          command: [ctl, cluster, create]
-          args:
-            - shoal-0.shoal-nodes:6379
-            - shoal-1.shoal-nodes:6379
-            - shoal-2.shoal-nodes:6379
-            - shoal-3.shoal-nodes:6379
-            - shoal-4.shoal-nodes:6379
-            - shoal-5.shoal-nodes:6379
-            - --replicas
-            - "1"
-            - --if-missing
-            - --timeout
-            - "120"
-            - --yes
+          command: [ctl, cluster, autopilot]
+          args: [/etc/shoal/autopilot.toml, --yes]
           env:
             - name: SHOAL_PASSWORD
               valueFrom: {secretKeyRef: {name: shoal, key: password}}
+            # For the journal. A new pod does without it.
+            - name: XDG_STATE_HOME
+              value: /tmp
+          resources:
+            requests: {cpu: 50m, memory: 128Mi}
+            limits: {memory: 512Mi}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
+          volumeMounts:
+            # The whole directory: a subPath mount is never updated.
+            - {name: config, mountPath: /etc/shoal, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
+      volumes:
+        - name: config
+          configMap: {name: shoal-autopilot}
+        - name: tmp
+          emptyDir: {}

@@ -13,7 +13,7 @@ import shlex
 import signal
 import subprocess
 import sys
-import time
+import tomllib
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
@@ -22,15 +22,20 @@ import kubernetes_validate
 import pytest
 import yaml
 
+from ctl.execute.local.node_files import remove_tree
 from internal_errors import reporting
 from node.config.file import load, parse_arguments
-from node.config.table import CLUSTER_PROXY_PORT, PORT
+from node.config.table import AVAILABILITY_ZONE, CLUSTER_PROXY_PORT, PORT
+from waiting import wait_until
 
 PASSWORD = "two words"
 KEYS = 200
 """That client.py writes."""
 DEADLINE_S = 60.0
 BUS_OFFSET = 10_000
+RESHAPED_WITHIN_S = 180.0
+AUTOPILOT = "autopilot"
+ZONE = "metadata.labels['topology.kubernetes.io/zone']"
 
 
 @pytest.fixture(scope="module")
@@ -59,17 +64,25 @@ def test_they_belong_together(manifests: Mapping[str, Any]) -> None:
     labels = pods["template"]["metadata"]["labels"]
     assert pods["selector"]["matchLabels"] == labels
     assert manifests["PodDisruptionBudget"]["spec"]["selector"]["matchLabels"] == labels
-    names = [f"shoal-{number}.{pods['serviceName']}:6379" for number in range(pods["replicas"])]
-    assert container(manifests["Job"])["args"][: len(names)] == names
+    shape = tomllib.loads(manifests["ConfigMap"]["data"]["autopilot.toml"])
+    assert shape["nodes"] == [f"{pods['serviceName']}:6379"]
+    assert pods["replicas"] == shape["shards"] * (1 + shape["replicas"]), "a spare would block upgrades"
+    # No pod is ready before the cluster is formed.
+    assert pods["podManagementPolicy"] == "Parallel"
+    assert manifests["Service/shoal-nodes"]["spec"]["publishNotReadyAddresses"]
+    autopilot = manifests["Deployment"]["spec"]["template"]
+    assert autopilot["metadata"]["labels"]["app"] != labels["app"]
+    assert autopilot["spec"]["volumes"][0]["configMap"]["name"] == manifests["ConfigMap"]["metadata"]["name"]
     node = container(manifests["StatefulSet"])
     config = load(parse_arguments(substituted(node["args"], environment(node, "shoal-0", "10.0.0.1")))).config
     ports = [port["containerPort"] for port in node["ports"]]
     assert ports == [config[PORT], config[CLUSTER_PROXY_PORT], config[PORT] + BUS_OFFSET]
+    assert config[AVAILABILITY_ZONE] == "", "Kubernetes before 1.35 gives pods no zone"
 
 
-def environment(node: Mapping[str, Any], name: str, address: str) -> dict[str, str]:
+def environment(node: Mapping[str, Any], name: str, address: str, zone: str = "") -> dict[str, str]:
     """As the engine fills it in."""
-    fields = {"status.podIP": address, "metadata.name": name, "metadata.namespace": "default"}
+    fields = {"status.podIP": address, "metadata.name": name, "metadata.namespace": "default", ZONE: zone}
 
     def value(variable: Mapping[str, Any]) -> str:
         if "value" in variable:
@@ -111,12 +124,13 @@ def test_probes_hooks_and_ctl_work_with_the_variables_of_a_kubelet(
     assert variables["SHOAL_PORT"] == "tcp://127.0.0.1:6379"
     path = f"{root / 'deploy' / 'bin'}:{Path(sys.executable).parent}:/usr/sbin:/usr/bin:/sbin:/bin"
     hooks = node["lifecycle"]
-    steps = (hooks["postStart"], node["startupProbe"], node["readinessProbe"], node["livenessProbe"])
+    steps = (node["startupProbe"], node["livenessProbe"])
     script = [
         "ip link set lo up",
         shlex.join(["start-node", *substituted(node["args"], variables), "--bind", "127.0.0.1"]) + " &",
         "until redis-cli PING 2>&1 | grep -q NOAUTH; do kill -0 $!; sleep 0.05; done",
         *(shlex.join(step["exec"]["command"]) for step in steps),
+        shlex.join(node["readinessProbe"]["exec"]["command"]) + " 2>&1 | grep 'not in a cluster'",
         "ctl cluster call PING --addr 6379",
         shlex.join(hooks["preStop"]["exec"]["command"]),
         "kill $!; wait $!",
@@ -138,14 +152,17 @@ class Pods:
 
     def __init__(self, manifests: Mapping[str, Any], root: Path, directory: Path) -> None:
         self.node = container(manifests["StatefulSet"])
-        self.job = container(manifests["Job"])
+        self.autopilot = container(manifests["Deployment"])
+        self.shape: str = manifests["ConfigMap"]["data"]["autopilot.toml"]
         self.links = service_links(manifests)
         self.root = root
         self.directory = directory
         self.names = [f"shoal-{number}" for number in range(manifests["StatefulSet"]["spec"]["replicas"])]
         self.prefix = f"shoal-{os.getpid()}-k8s-"
+        self.places = ["bridge"]
         self.addresses: dict[str, str] = {}
         self.running: dict[str, subprocess.Popen[str]] = {}
+        self.unused = (f"10.77.0.{number}" for number in range(250, 0, -1))
 
     def ip(self, *lines: str, namespace: str = "") -> None:
         options = ["-n", self.prefix + namespace] if namespace else []
@@ -155,79 +172,128 @@ class Pods:
         )
 
     def __enter__(self) -> Pods:
-        self.ip(*(f"netns add {self.prefix}{place}" for place in [*self.names, "bridge"]))
+        self.ip(f"netns add {self.prefix}bridge")
         self.ip("link set lo up", "link add br0 type bridge", "link set br0 up", namespace="bridge")
-        for number, name in enumerate(self.names):
-            ends = (
-                f"veth{number} netns {self.prefix}bridge type veth peer name eth0 netns {self.prefix}{name}"
-            )
-            self.ip(f"link add {ends}")
-            self.ip(f"link set veth{number} master br0 up", namespace="bridge")
-            self.ip("link set lo up", "link set eth0 up", namespace=name)
+        (self.directory / "hosts").touch()
+        self.connect(AUTOPILOT)
         return self
 
     def __exit__(self, *_error: object) -> None:
         for process in self.running.values():
             process.kill()
             process.wait()
-        for place in [*self.names, "bridge"]:
+        for place in self.places:
             subprocess.run(["ip", "netns", "del", self.prefix + place], capture_output=True, check=False)
 
-    def move(self, first: int) -> None:
-        """All pods get other addresses, and the name service tells them."""
-        lines = ["127.0.0.1 localhost"]
-        for number, name in enumerate(self.names):
-            address = self.addresses[name] = f"10.77.0.{first + number}"
-            self.ip("addr flush dev eth0", f"addr add {address}/24 dev eth0", namespace=name)
-            lines.append(f"{address} {name}.shoal-nodes.default.svc {name}.shoal-nodes shoal-nodes")
-        (self.directory / "hosts").write_text("\n".join([*lines, ""]))
+    def connect(self, name: str) -> None:
+        """Gives a pod an address that none has had before."""
+        if name not in self.places:
+            self.places.append(name)
+            ends = f"{name} netns {self.prefix}bridge type veth peer name eth0 netns {self.prefix}{name}"
+            self.ip(f"netns add {self.prefix}{name}", f"link add {ends}")
+            self.ip(f"link set {name} master br0 up", namespace="bridge")
+            self.ip("link set lo up", "link set eth0 up", namespace=name)
+        self.addresses[name] = next(self.unused)
+        self.ip("addr flush dev eth0", f"addr add {self.addresses[name]}/24 dev eth0", namespace=name)
+        self.update_names()
+
+    def update_names(self) -> None:
+        """Overwrites the file without truncating it, since running pods have it mounted."""
+        lines = [
+            f"{address} {name}.shoal-nodes.default.svc {name}.shoal-nodes shoal-nodes"
+            for name, address in self.addresses.items()
+            if name != AUTOPILOT
+        ]
+        with (self.directory / "hosts").open("r+") as hosts:
+            hosts.write("\n".join(["127.0.0.1 localhost", *lines]).ljust(1024, "\n"))
+
+    def variables(self, name: str) -> dict[str, str]:
+        if name == AUTOPILOT:
+            return environment(self.autopilot, name, "") | {"XDG_STATE_HOME": str(self.directory)}
+        zone = "abc"[int(name.removeprefix("shoal-")) % 3]
+        # No killed pod returns with its data here.
+        return environment(self.node, name, self.addresses[name], zone) | {"SHOAL_RESTART_DELAY": "0"}
 
     def popen(self, name: str, words: list[str], **options: Any) -> subprocess.Popen[str]:
         hosts = 'mount --bind "$0" /etc/hosts; exec "$@"'
         named = ["unshare", "--mount", "sh", "-c", hosts, str(self.directory / "hosts")]
         bin_ = f"{self.root / 'deploy' / 'bin'}:{Path(sys.executable).parent}:/usr/sbin:/usr/bin:/sbin:/bin"
-        variables = {"PATH": bin_, **self.links, **environment(self.node, name, self.addresses[name])}
-        variables["SHOAL_RESTART_DELAY"] = "0"  # nobody is killed here
+        variables = {"PATH": bin_, **self.links, **self.variables(name), **reporting()}
         prefix = ["ip", "netns", "exec", self.prefix + name]
-        return subprocess.Popen([*prefix, *named, *words], text=True, env=variables | reporting(), **options)
+        return subprocess.Popen([*prefix, *named, *words], text=True, env=variables, **options)
 
-    def run(self, name: str, *words: str) -> str:
+    def run(self, name: str, *words: str, check: bool = True) -> str:
         process = self.popen(name, list(words), stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
-        output, _ = process.communicate(timeout=DEADLINE_S)
-        assert process.returncode == 0, output
+        output, _ = process.communicate(timeout=2 * DEADLINE_S)
+        assert process.returncode == 0 or (output and not check), output
         return output
 
-    def start(self) -> None:
-        """All at the same time; returns when the startup probes and the hooks are done."""
-        for name in self.names:
-            home = self.directory / name
-            home.mkdir(exist_ok=True)
-            words = substituted(self.node["args"], environment(self.node, name, self.addresses[name]))
-            with (home / "log").open("a") as log:
-                self.running[name] = self.popen(
-                    name, ["start-node", *words], cwd=home, stdout=log, stderr=log
-                )
-        hooks = [self.popen(n, self.node["lifecycle"]["postStart"]["exec"]["command"]) for n in self.names]
-        assert [hook.wait(DEADLINE_S) for hook in hooks] == [0] * len(hooks)
-        deadline_s = time.monotonic() + DEADLINE_S
-        for name in self.names:
-            while self.popen(name, self.node["readinessProbe"]["exec"]["command"]).wait():
-                assert time.monotonic() < deadline_s, (self.directory / name / "log").read_text()
+    def launch(self, name: str, words: list[str]) -> None:
+        (self.directory / name).mkdir(exist_ok=True)
+        with (self.directory / f"{name}.log").open("a") as log:
+            self.running[name] = self.popen(name, words, cwd=self.directory / name, stdout=log, stderr=log)
 
-    def stop(self) -> None:
-        for process in self.running.values():
-            process.send_signal(signal.SIGTERM)
-        assert [process.wait(DEADLINE_S) for process in self.running.values()] == [0] * len(self.names)
+    def await_probe(self, probe: str, *names: str, problem: str = "") -> None:
+        """Waits until the probe passes in each pod, or reports `problem`."""
+        command = self.node[probe]["exec"]["command"]
+        expected = problem and f"port 6379: {problem}\n"
+        for name in names:
+            wait_until(
+                lambda name=name: self.run(name, *command, check=False) == expected, f"{probe} of {name}"
+            )
 
-    def create(self) -> str:
-        return self.run("shoal-0", *self.job["command"], *self.job["args"])
+    def start(self, *names: str) -> None:
+        """Starts pods at new addresses, and waits for their startup probes."""
+        for name in names:
+            self.connect(name)
+            self.launch(name, ["start-node", *substituted(self.node["args"], self.variables(name))])
+        self.await_probe("startupProbe", *names)
 
-    def ask(self, name: str, *words: str) -> str:
-        return self.run(name, "ctl", "cluster", *words, "--addr", f"{self.addresses[name]}:6379")
+    def stop(self, *names: str, by: signal.Signals = signal.SIGTERM) -> None:
+        for name in names:
+            self.running[name].send_signal(by)
+        for name in names:
+            assert self.running[name].wait(DEADLINE_S) == (0 if by == signal.SIGTERM else -by)
+            del self.running[name], self.addresses[name]
+        self.update_names()
 
-    def node_of(self, name: str) -> Any:
-        nodes = json.loads(self.ask(name, "status", "--json"))["nodes"]
-        return next(node for node in nodes if node["address"] == f"{self.addresses[name]}:6379")
+    def declare(self, shards: int) -> None:
+        """Updates the ConfigMap's file as a kubelet does, by replacing a symbolic link."""
+        version = self.directory / f"{shards}.toml"
+        version.write_text(self.shape.replace("shards = 3", f"shards = {shards}"))
+        (self.directory / "link").symlink_to(version)
+        (self.directory / "link").replace(self.directory / "autopilot.toml")
+
+    def start_autopilot(self) -> None:
+        self.declare(3)
+        mounted = self.autopilot["volumeMounts"][0]["mountPath"]
+        arguments = [each.replace(mounted, str(self.directory)) for each in self.autopilot["args"]]
+        self.launch(AUTOPILOT, [*self.autopilot["command"], *arguments])
+
+    def await_members(self, *names: str) -> None:
+        """Waits until the autopilot has settled with exactly these pods, and they are ready."""
+        log = self.directory / f"{AUTOPILOT}.log"
+
+        def is_settled() -> bool:
+            assert self.running[AUTOPILOT].poll() is None, log.read_text()
+            if "settled" not in log.read_text().rstrip().rpartition("\n")[2].lower():  # cheaper than ctl
+                return False
+            status = json.loads(self.ask("status", "--json"))
+            states = [each["state"] for each in status.get("autopilot", {}).get("running", [])]
+            members = {node["address"] for node in status["nodes"]}
+            return states == ["settled"] and members == {f"{self.addresses[name]}:6379" for name in names}
+
+        wait_until(is_settled, f"the autopilot settles; see {log}", timeout_s=RESHAPED_WITHIN_S)
+        self.await_probe("readinessProbe", *names)
+
+    def ask(self, *words: str) -> str:
+        return self.run("shoal-0", "ctl", "cluster", *words, "--addr", f"{self.addresses['shoal-0']}:6379")
+
+    def call(self, name: str, *words: str) -> list[str]:
+        return self.run(name, "redis-cli", "--no-auth-warning", "-a", PASSWORD, *words).split()
+
+    def is_primary(self, name: str) -> bool:
+        return self.call(name, "ROLE")[0] == "master"
 
     def write(self, prefix: str) -> None:
         """As a client that finds the nodes by their names."""
@@ -252,23 +318,67 @@ def pods(manifests: Mapping[str, Any], root: Path, tmp_path: Path) -> Iterator[P
         made.__exit__()
 
 
-@pytest.mark.needs("ip", "unshare")
+@pytest.mark.needs("ip", "unshare", "redis-cli")
 @pytest.mark.extended
-def test_pods_that_end_hand_over_and_all_may_come_back_at_other_addresses(pods: Pods) -> None:
-    pods.move(10)
-    pods.start()
-    assert "16384 of 16384 slots" in pods.create()
+def test_the_cluster_forms_changes_shape_and_survives_its_pods(pods: Pods) -> None:
+    pods.start_autopilot()
+    pods.start(*pods.names)
+    pods.await_members(*pods.names)
+    assert pods.call("shoal-4", "CONFIG", "GET", "availability-zone")[1] == "b"
     pods.write("before")
-
-    hand_over = pods.node["lifecycle"]["preStop"]["exec"]["command"]
-    assert pods.node_of("shoal-0")["role"] == "primary"
-    for _ in range(2):  # there is nothing to do for a replica
-        pods.run("shoal-0", *hand_over)
-        assert pods.node_of("shoal-0")["role"] == "replica"
-
-    pods.stop()
-    pods.move(50)
-    pods.start()
-    assert "already exists and is healthy" in pods.create()
-    assert pods.ask("shoal-0", "call", "--node", "primaries", "KEYS", "before:*").count("before:") == KEYS
+    grow_and_shrink(pods)
+    lose_a_volume(pods, next(name for name in pods.names if not pods.is_primary(name)))
+    assert "The pause is lost if" in pods.ask("autopilot", "--pause")
+    hand_over(pods, next(filter(pods.is_primary, pods.names)))
+    restart_all(pods)
     pods.write("after")
+    pods.stop(AUTOPILOT)
+
+
+def grow_and_shrink(pods: Pods) -> None:
+    added = ("shoal-6", "shoal-7")
+    pods.start(*added)
+    pods.await_probe("readinessProbe", *added, problem="not in a cluster")
+    pods.declare(4)
+    pods.await_members(*pods.names, *added)
+    await_all_keys(pods, "shoal-7")
+    pods.declare(3)
+    pods.await_members(*pods.names)
+    pods.await_probe("readinessProbe", *added, problem="not in a cluster")
+    pods.stop(*added)
+
+
+def lose_a_volume(pods: Pods, name: str) -> None:
+    pods.stop(name, by=signal.SIGKILL)
+    remove_tree(pods.directory / name)
+    pods.start(name)
+    pods.await_members(*pods.names)
+    await_all_keys(pods, name)
+
+
+def hand_over(pods: Pods, name: str) -> None:
+    for _ in range(2):  # there is nothing to do for a replica
+        output = pods.run(name, *pods.node["lifecycle"]["preStop"]["exec"]["command"])
+        assert not pods.is_primary(name), output
+
+
+def restart_all(pods: Pods) -> None:
+    """The members find each other at new addresses, a removed pod stays out, and the pause lasts."""
+
+    def is_healthy_and_paused() -> bool:
+        status = json.loads(pods.ask("status", "--json"))
+        is_healthy = all(node["health"] == "ok" and node["link"] in (None, "up") for node in status["nodes"])
+        return is_healthy and bool(status.get("autopilot", {}).get("pause"))
+
+    wait_until(lambda: "paused by" in (pods.directory / f"{AUTOPILOT}.log").read_text(), "it sees the pause")
+    pods.stop(*pods.names)
+    pods.start("shoal-6", *pods.names)
+    pods.await_probe("readinessProbe", *pods.names)
+    wait_until(is_healthy_and_paused, "the cluster is healthy, and the autopilot still paused")
+    pods.await_probe("readinessProbe", "shoal-6", problem="not in a cluster")
+    await_all_keys(pods, "shoal-0")
+
+
+def await_all_keys(pods: Pods, name: str) -> None:
+    """Waits until the pod's proxy port lists the keys that were written first."""
+    wait_until(lambda: len(pods.call(name, "-p", "7379", "KEYS", "before:*")) == KEYS, f"{name} has all keys")

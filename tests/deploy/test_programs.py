@@ -6,6 +6,7 @@ import os
 import signal
 import socket
 import subprocess
+import sys
 import threading
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -183,6 +184,49 @@ class TestNodeHealth:
         begin(primary)
         wait_until(lambda: health(primary)[0] == 0, "the primary is in step with itself")
         wait_until(lambda: health(replica)[0] == 0, "the replica has all")
+
+    @pytest.mark.parametrize(
+        ("me", "fields", "role", "reason"),
+        [
+            (PRIMARY, {}, "master", ""),
+            (REPLICA, {}, "connected", ""),
+            (NEW, {"cluster_voters": f"{'b' * 40},{'a' * 40}"}, "master", ""),
+            (REPLICA, {}, "sync", "replica of"),
+            (NEW, {"cluster_slots_assigned": "0"}, "", "not in a cluster"),
+            (NEW, {}, "", "has no slots"),
+            (PRIMARY, {"cluster_state": "fail"}, "", "cut off"),
+            (PRIMARY, {"cluster_proxy_port": "CLOSED"}, "", "proxy port"),
+        ],
+        ids=["primary", "replica", "witness", "syncing", "new", "joining", "isolated", "no proxy"],
+    )
+    def test_only_a_node_that_can_serve_is_ready(
+        self,
+        tmp_path: Path,
+        node: tuple[socket.socket, list[bytes]],
+        free_port: Callable[[], int],
+        me: str,
+        fields: dict[str, str],
+        role: str,
+        reason: str,
+    ) -> None:
+        def bulk(text: str) -> str:
+            return f"${len(text)}\r\n{text}\r\n"
+
+        fields = {"cluster_state": "ok", "cluster_slots_assigned": "16384"} | fields
+        info = "".join(f"{name}:{value}\r\n" for name, value in fields.items())
+        replies = (
+            "+PONG\r\n" + bulk(info.replace("CLOSED", str(free_port()))) * 2 + bulk(OTHER + me) + "*5\r\n"
+        )
+        replies += bulk(role) if role == "master" else f"{bulk('slave')}{bulk('host')}:1\r\n{bulk(role)}"
+        listener, _ = node
+        # The test's process may be slower than the probe allows a node to be.
+        patient = (BIN / "node-health").read_text().replace("TIMEOUT_S = 2.0", f"TIMEOUT_S = {TIMEOUT_S}")
+        process = start(tmp_path, sys.executable, "-ISc", patient, "--ready", str(listener.getsockname()[1]))
+        with listener.accept()[0] as connection:
+            connection.sendall(replies.encode())
+            status, _, errors = finished(process)
+        assert status == bool(reason), errors
+        assert reason in errors
 
     def test_nobody_there(self, tmp_path: Path, free_port: Callable[[], int]) -> None:
         port = free_port()

@@ -1,12 +1,15 @@
-"""deploy/systemd/shoal-node@.service: what it starts, how it is fenced in, what systemd says to it."""
+"""The systemd units of a node and of the autopilot: what they start, and how they are confined."""
 
 from __future__ import annotations
 
+import re
 import subprocess
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner
 
+from ctl.cli import cli
 from node.config import table as directives
 from node.config.file import load, parse_arguments
 from programs import program
@@ -49,12 +52,23 @@ def test_state_survives_and_the_configuration_is_private(unit: str) -> None:
     assert values(unit, "DynamicUser") == ["yes"]
 
 
-@pytest.fixture
-def installed(unit: str, tmp_path: Path) -> Path:
+def test_ctl_accepts_the_autopilots_arguments(root: Path, tmp_path: Path) -> None:
+    unit = (root / "deploy/systemd/shoal-autopilot.service").read_text()
+    [line], [state] = values(unit, "ExecStart"), values(unit, "StateDirectory")
+    assert values(unit, "Environment") == [f"XDG_STATE_HOME=/var/lib/{state}"]
+    (tmp_path / "autopilot.toml").write_text("shards = 0\n")
+    result = CliRunner().invoke(cli, line.replace("/etc/shoal", str(tmp_path)).split()[1:])
+    assert result.exit_code != 0
+    assert "shards" in result.stderr
+
+
+@pytest.fixture(params=["shoal-node@.service", "shoal-autopilot.service"])
+def installed(request: pytest.FixtureRequest, root: Path, tmp_path: Path) -> Path:
     """The unit with a program that is there; systemd-analyze looks for it."""
     program("systemd-analyze")
-    path = tmp_path / "shoal-node@7000.service"
-    path.write_text(unit.replace("/opt/shoal/bin/shoal-node", "/bin/true"))
+    name: str = request.param
+    path = tmp_path / name.replace("@", "@7000")
+    path.write_text(re.sub(r"/opt/shoal/bin/\S+", "/bin/true", (root / "deploy/systemd" / name).read_text()))
     return path
 
 
