@@ -40,7 +40,7 @@ from node.dispatch.dispatcher import Dispatcher
 from node.dispatch.effects import Effects
 from node.dispatch.notifications import Notifications
 from node.dispatch.observers import Observers
-from node.dispatch.propagation import PropagationLog
+from node.dispatch.propagation import TO_FILES, PropagationLog
 from node.dispatch.pubsub import PubSub
 from node.dispatch.reservations import Reservations
 from node.dispatch.tracking import Tracking
@@ -384,7 +384,7 @@ class Services:
 
     def _make_cluster(self, host: DataHost) -> Cluster:
         rng = random.Random(secrets.randbits(64))
-        return Cluster(
+        cluster = Cluster(
             self.context,
             watches=self.watches,
             pubsub=self.pubsub,
@@ -396,6 +396,9 @@ class Services:
             rng=rng,
             fatal=self._fail,
         )
+        cluster.on_flushed.append(partial(self.propagation.propagate, 0, [b"FLUSHALL"], TO_FILES))
+        cluster.on_flushed.append(self.saving.flushed)
+        return cluster
 
     def _make_migrations(self, cluster: Cluster) -> Migrations:
         from node.slot_migration.service import Migrations  # a standalone node has no slots to move

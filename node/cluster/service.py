@@ -79,7 +79,7 @@ class Cluster:
     Raises NodesFileError at construction when nodes.conf cannot be used.
 
     `fatal` shuts the node down with a reason. The services above register callbacks in `on_routes_changed`,
-    `on_slots_lost`, `on_old_keys` and `on_note`.
+    `on_slots_lost`, `on_old_keys`, `on_flushed` and `on_note`.
     """
 
     def __init__(
@@ -109,6 +109,7 @@ class Cluster:
         self.on_routes_changed: list[Callable[[], None]] = []
         self.on_slots_lost: list[Callable[[SlotSet], None]] = []
         self.on_old_keys: list[Callable[[SlotSet], None]] = []
+        self.on_flushed: list[Callable[[], None]] = []  # a replica has left its shard and dropped the data
         self.on_note: dict[int, Callable[[str, bytes], None]] = {}  # by topic
         self._loop = context.loop
         self._due_ms = 0  # when the loop calls `due`; 0: not set
@@ -485,6 +486,8 @@ class Cluster:
                 for database in self._databases:
                     database.clear()
                 self._watches.recheck()
+                for flushed in self.on_flushed:
+                    flushed()
 
     def _routes_changed(self) -> None:
         self.router.rebuild()

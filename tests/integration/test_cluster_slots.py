@@ -170,6 +170,28 @@ def test_a_replica_of_no_one_is_an_empty_primary(new_cluster: Callable[..., Clus
     wait_until(lambda: not call(node, "CLUSTER REPLICAS", name), "its primary of before knows")
 
 
+@pytest.mark.parametrize(
+    ("order", "config"),
+    [
+        ("RESET", {"appendonly": "yes", "appendfsync": "always", "rename-command": 'FLUSHALL ""'}),
+        ("REPLICATE NO ONE", {"save": "3600 1"}),
+    ],
+    ids=["aof", "rdb"],
+)
+def test_a_replica_that_left_its_shard_restarts_empty(
+    new_cluster: Callable[..., Cluster], order: str, config: dict[str, str]
+) -> None:
+    primary, replica = new_cluster(1, config, replicas=1).nodes
+    primary.call("SET", "a", "b")
+    wait_until(lambda: replica.call("DBSIZE") == 1, "the replica has the data")
+    wait_until(lambda: b"aof_rewrite_in_progress:0" in replica.call("INFO"), "its AOF is complete")
+    replica.call("SAVE")
+    replica.call("CLUSTER", *order.split())
+    replica.kill()
+    replica.restart()
+    assert replica.call("DBSIZE") == 0
+
+
 def test_clusterscan_knows_types_that_have_no_small_encoding(new_cluster: Callable[..., Cluster]) -> None:
     node = connect(new_cluster(1).nodes[0])
     node.xadd("stream", {"field": "value"})
