@@ -91,8 +91,6 @@ def look(
             node_id: {name: _rounded(getattr(each, name)) for name in NodeMetrics.__slots__}
             for node_id, each in figures.items()
         },
-        "votes": dict.fromkeys(sorted(now.snapshot.named_voters), "voter")
-        | {member.node_id: "witness" for member in now.snapshot.witnesses},
         "changes": [_under_way(each) for each in under_way],
         "trouble": trouble or None,
     }

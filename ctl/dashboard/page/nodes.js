@@ -49,7 +49,7 @@ export class NodeTable {
   show(look) {
     const rows = inOrder(look.nodes).map((node) => {
       const row = this.rows.get(node.id) ?? blank(node.id);
-      return Object.assign(row, { node, figures: look.figures[node.id] ?? {}, zone: this.zones[node.id], vote: look.votes[node.id] });
+      return Object.assign(row, { node, figures: look.figures[node.id] ?? {}, zone: this.zones[node.id], vote: voteOf(node, look.voters) });
     });
     this.rows = new Map(rows.map((row) => [row.node.id, row]));
     rows.forEach(fill);
@@ -104,6 +104,12 @@ function inOrder(nodes) {
   const shard = (node) => node.primary_id ?? node.id;
   const troubled = new Set(nodes.filter((node) => node.health !== "ok" || isCutOff(node)).map(shard));
   return [...nodes].sort((one, other) => troubled.has(shard(other)) - troubled.has(shard(one)));
+}
+
+// Under Redis's rule nothing is marked: all primaries with slots vote.
+function voteOf({ id }, voters) {
+  if (voters.witness_ids.includes(id)) return "witness";
+  return voters.named && voters.ids.includes(id) ? "voter" : null;
 }
 
 // A healthy replica with no link to its primary.
