@@ -276,7 +276,8 @@ class Pods:
 
         def is_settled() -> bool:
             assert self.running[AUTOPILOT].poll() is None, log.read_text()
-            if "settled" not in log.read_text().rstrip().rpartition("\n")[2].lower():  # cheaper than ctl
+            logged = re.findall(r"  (settled|acting|waiting) ", log.read_text())
+            if logged[-1:] != ["settled"]:  # this is cheaper than starting ctl
                 return False
             status = json.loads(self.ask("status", "--json"))
             states = [each["state"] for each in status.get("autopilot", {}).get("running", [])]
