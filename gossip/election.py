@@ -81,7 +81,7 @@ from gossip.effects import LogLevel
 from gossip.epochs import Epochs
 from gossip.failover import RoleChanges
 from gossip.member import LinkId, Member
-from gossip.messages import REPLICAS_MAX, AuthAck, AuthRequest, Fail, Header, MessageFlag, NodeId
+from gossip.messages import REPLICAS_MAX, AuthAck, AuthRequest, Fail, Header, MessageFlag, NodeId, Position
 from gossip.presence import LivenessCheck
 from gossip.sender import Sender, open_links
 from gossip.settings import StreamState
@@ -257,6 +257,7 @@ class Candidate:
         self._attempt: ElectionAttempt | None = None
         self._last_request = (0, "")  # the latest election: its epoch, and the id of the primary to replace
         self._last_request_ms = 0
+        self._sibling_positions: dict[Member, Position] = {}  # as of their last requests for votes
         self._logged_reason = ""
         self._logged_ms = 0
 
@@ -276,6 +277,13 @@ class Candidate:
         """Another replica asks for votes. If it uses our epoch, at most one of us can win: plan a retry."""
         if rival.primary is not None:
             self._note_request(header.current_epoch, rival.primary)
+        siblings = self._ctx.state.siblings()
+        if (
+            header.history
+            and rival in siblings
+            and 0 < self._ctx.settings.confirming_replicas <= len(siblings)
+        ):
+            self._sibling_positions[rival] = rival.position
         if self._attempt is not None and self._attempt.epoch == header.current_epoch:
             self._collided(self._attempt)
 
@@ -299,6 +307,8 @@ class Candidate:
         ctx = self._ctx
         primary = ctx.me.primary
         manual = ctx.manual.may_ask
+        if primary in self._sibling_positions and ctx.host.stream() is StreamState.UP:
+            self._sibling_positions.clear()
         if primary is None or not primary.slots or not self._called_for(primary, manual=manual):
             if self._attempt is not None:
                 self.reset()
@@ -340,8 +350,18 @@ class Candidate:
             return False
         if not (wanted := ctx.settings.confirming_replicas):
             return self._data_is_fresh(manual=False)
+        if self._is_behind_winner():
+            return False
         has_data = ctx.host.data_age_ms(ctx.now_ms) is not None or self._has_all_confirmed()
         return has_data and sum(map(self._cannot_vouch, ctx.state.siblings())) < wanted
+
+    def _is_behind_winner(self) -> bool:
+        """Whether our primary was elected with data that we still lack; it may have confirmed that alone."""
+        ctx = self._ctx
+        needed = ctx.me.primary and self._sibling_positions.get(ctx.me.primary)
+        if not (needed and ctx.settings.confirming_replicas):
+            return False
+        return ctx.host.stream() is StreamState.AWAITED and not ctx.position().covers(needed)
 
     def _cannot_vouch(self, sibling: Member) -> bool:
         """Whether it has failed, has replaced its data with that of our primary's new process, or keeps data
@@ -361,6 +381,8 @@ class Candidate:
             return (
                 "This replica could not apply some writes. CLUSTER FAILOVER FORCE promotes it without them."
             )
+        if not manual and self._is_behind_winner():
+            return "The master was elected with writes that this replica has not received."
         if not self._data_is_fresh(manual=manual):
             return (
                 "Disconnected from master for longer than allowed. Please check the"
