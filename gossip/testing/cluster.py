@@ -351,6 +351,8 @@ class Life:
         life = source.life if source is not None else None
         if life is None or life.paused or not life.core.copies.may_feed:
             return None
+        if len(life.core.state.members) == 1:
+            return None  # it has lost its disk, and a replica keeps its data from an empty primary
         if not self.cluster.network.connected(self.machine, life.machine):
             return None
         return life

@@ -67,7 +67,7 @@ inline promise(n, is_heard) {
   promised[n] = ballot;
   if
   :: is_heard && !is_prepared ->
-     answers = answers | only(n);
+     answers = answers | only(n); blank = blank | ((accepted_ballot[n] == 0) << n);
      if
 #ifndef NO_ADOPTED_VALUE
      :: accepted_ballot[n] > highest -> highest = accepted_ballot[n]; value = accepted_value[n]
@@ -84,6 +84,9 @@ inline accept_value(n, is_heard) {
   answers = answers | (is_heard << n)
 }
 
+/* The coordinator, if it is this voter, drops a proposal that the promises show was not chosen. */
+inline drop(n) { old_majority(blank) && promised[n] == ballot; accepted_ballot[n] = 0; accepted_value[n] = 0 }
+
 inline leave_old_stage(n) {
   chosen && stage[n] == OLD;
   stage[n] = chosen; promised[n] = 0; accepted_ballot[n] = 0; accepted_value[n] = 0
@@ -92,14 +95,14 @@ inline leave_old_stage(n) {
 #define acceptor(n) \
   :: d_step { promise(n, true) } :: d_step { promise(n, false) } \
   :: d_step { accept_value(n, true) } :: d_step { accept_value(n, false) } \
-  :: d_step { leave_old_stage(n) }
+  :: d_step { drop(n) } :: d_step { leave_old_stage(n) }
 
 active [3] proctype proposal() {
-  byte ballot = _pid + 1, value = A + _pid % 2, highest, answers;
+  byte ballot = _pid + 1, value = A + _pid % 2, highest, answers, blank;
   bool is_prepared;
   do
   acceptor(0) acceptor(1) acceptor(2)
-  :: d_step { !is_prepared && old_majority(answers) -> is_prepared = true; answers = 0; highest = 0 }
+  :: d_step { !is_prepared && old_majority(answers) -> is_prepared = true; answers = 0; highest = 0; blank = 0 }
   :: d_step { is_prepared && old_majority(answers) -> announce_joint(value) }
   od
 }
