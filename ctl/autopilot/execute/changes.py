@@ -92,7 +92,9 @@ class WatchedChange:
         where, snapshot = self._where, self._snapshot
         async with AsyncExitStack() as held:
             try:
-                context = await held.enter_async_context(locked_context(where, self._change, self._on_event))
+                with as_ctl_errors():
+                    locking = locked_context(where, self._change, self._on_event)
+                    context = await held.enter_async_context(locking)
             except CtlError as error:
                 is_served = not snapshot.uncovered and all(each.healthy for each in snapshot.slot_owners)
                 if is_served or self._change.moves or isinstance(error, LockedError):

@@ -90,8 +90,7 @@ async def restart(cluster: LocalCluster, nodes: Collection[Address], fleet: Flee
         down = [n for n in cluster.nodes if n.port in ports and not (n.running or n.is_stopped)]
         require_for_start(cluster)
         require_free(cluster.host, [node.port for node in down])
-        for node in down:
-            cluster = local.launch(cluster, [node])
+        cluster = local.launch(cluster, down)
         started = [node for node in cluster.nodes if node.port in ports]
         await local.wait_ready(cluster, started, fleet, timeout_s=timeout_s)
 

@@ -41,6 +41,7 @@ from ctl.plan.autopilot_status import Report, State
 from ctl.plan.change import Change, Start
 from ctl.plan.steps import Event, Note
 from ctl.snapshot import ClusterSnapshot, poll_period_s
+from ctl.text import listed
 
 ROUND_EVERY_S = 1.0
 WAITING_EVERY_S = 0.3
@@ -234,6 +235,8 @@ class Autopilot:
             await local_nodes.tidy_record(self._where.local, self._snapshot)
         if error := (self._file and self._file.error) or self._sampler.error:
             await self._enter("blocked", error.text, error.hint)
+        elif refusing := [str(view.address) for view in self._snapshot.views if not view.state_ok]:
+            await self._enter("waiting", f"{listed(refusing, 'says')} cluster_state:fail")
         elif self._spec.rebalance != "off" and not self._sampler.loads:
             await self._enter("waiting", "the load is being measured")
         else:

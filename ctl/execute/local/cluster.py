@@ -492,8 +492,7 @@ def _launch_one(
     recorded = next((each for each in cluster.nodes if each.port == node.port), None)
     if recorded is None:
         raise CtlError(f"node {node.port} has been removed from {cluster.directory}")
-    if recorded.is_stopped and not node.is_stopped:
-        raise CtlError(f"node {node.port} has been stopped meanwhile")
+    _require_wanted([node], cluster)
     if recorded.process != node.process and recorded.running:
         if cluster.server_of(recorded) != server:
             raise CtlError(f"node {node.port} has been started with another program meanwhile")
@@ -509,6 +508,14 @@ def _launch_one(
     return _with_started([node], [process], server, cluster)
 
 
+def _require_wanted(nodes: Sequence[LocalNode], recorded: LocalCluster) -> None:
+    """Raises CtlError if an operator has stopped one of the nodes since they were read from the record."""
+    stopped = {node.port for node in recorded.nodes if node.is_stopped}
+    for node in nodes:
+        if node.port in stopped and not node.is_stopped:
+            raise CtlError(f"node {node.port} has been stopped meanwhile")
+
+
 def _launch_forked(cluster: LocalCluster, nodes: Sequence[LocalNode]) -> LocalCluster:
     """Forks the nodes from one process, since loading Python and the modules is most of a start's cost."""
     arguments = list(map(cluster.arguments, nodes))
@@ -522,6 +529,7 @@ def _launch_forked(cluster: LocalCluster, nodes: Sequence[LocalNode]) -> LocalCl
 def _with_started(
     nodes: Sequence[LocalNode], processes: Sequence[Process], server: tuple[str, ...], cluster: LocalCluster
 ) -> LocalCluster:
+    _require_wanted(nodes, cluster)
     for node, process in zip(nodes, processes, strict=True):
         if server != (node.server or cluster.server):
             cluster = cluster.with_server(node.port, server)

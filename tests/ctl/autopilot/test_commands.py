@@ -112,7 +112,7 @@ def test_two_autopilots_form_one_cluster(
     tmp_path: Path, redis_server_path: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
-    with Cluster(shards=3, replicas=0, joined=False, config=PATIENT, server=redis_server_path) as cluster:
+    with Cluster(shards=3, replicas=0, joined=False, server=redis_server_path) as cluster:
         file = declare(tmp_path, shards=3, replicas=0, nodes=[node.address for node in cluster.nodes])
         with running(tmp_path / "a.log", file) as one, running(tmp_path / "b.log", file) as other:
             one("settled", "3 shards")
