@@ -6,8 +6,6 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
-from gossip.voters import VoterSet
-
 from ctl.drill.plan.timeline import Kind, TimelineEvent, kind_of, readable
 from ctl.simulate.plan.report import Cause, ShardState
 from ctl.simulate.plan.scenario import Scenario
@@ -19,6 +17,7 @@ from gossip.messages import NodeFlag
 from gossip.settings import StreamState
 from gossip.testing.cluster import BUS_PORT, PORT, Cluster, Life
 from gossip.testing.network import Weather
+from gossip.voters import VoterSet
 
 _CAUSES: dict[DownReason, Cause] = {DownReason.UNCOVERED: "coverage", DownReason.MINORITY: "minority"}
 _SAID_BY_MANY: frozenset[Kind] = frozenset(("pfail", "fail", "vote", "denied", "state", "cleared"))
