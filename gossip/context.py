@@ -101,6 +101,7 @@ class Context:
     ok: bool = False
     served_ms: int = 0  # when we were last a primary in state ok; 0: never. While ok, read it as now.
     manual: ManualFailoverState = field(default_factory=ManualFailoverState)
+    candidacy: int = 0  # the flags of `gossip.candidacy` in our headers
     timers: DeadlineHeap[Member | TimedTask] = field(default_factory=DeadlineHeap)
     pace: BusPacer = field(default_factory=BusPacer)
     links: dict[LinkId, Link] = field(default_factory=dict)

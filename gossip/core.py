@@ -34,6 +34,7 @@ from collections.abc import Callable, Iterable, Sequence
 from random import Random
 
 from gossip.admin import Admin, FailoverMode, SlotAction
+from gossip.candidacy import awaits_candidate
 from gossip.claims import SlotClaims
 from gossip.confirmation import RejoinConfirmation
 from gossip.context import Context, TimedTask
@@ -770,7 +771,14 @@ class Core:
     def may_confirm(self) -> bool:
         """Whether this replica's acknowledgements may count towards confirming writes."""
         primary, is_asked = self._ctx.me.primary, self._ctx.settings.must_acknowledge
-        return primary is not None and not primary.failed and (self._enrolment.done or not is_asked)
+        if primary is None or primary.failed or awaits_candidate(self._ctx):
+            return False
+        return self._enrolment.done or not is_asked
+
+    @property
+    def leads(self) -> bool:
+        """Whether this primary may confirm writes. A manual failover's pause lets the last ones finish."""
+        return self._ctx.ok and (self._ctx.manual.paused or not awaits_candidate(self._ctx))
 
     @property
     def copies(self) -> DuplicateIds:

@@ -74,6 +74,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from operator import attrgetter
 
+from gossip.candidacy import can_be_bypassed
 from gossip.completeness import is_complete
 from gossip.context import Context, TimedTask
 from gossip.duplicate_ids import DuplicateIds
@@ -222,13 +223,15 @@ class ElectionAttempt:
     for them or after a collision; it is 0 while we wait for votes. `asked_ms` is when we first asked, `epoch`
     is the last epoch we asked in (0: none yet), and `votes` holds the votes of every such epoch. `informed`
     holds the links on which we sent a sibling the FAIL before asking for its position, and when. `spare`
-    holds the members that have yet to get the `request`.
+    holds the members that have yet to get the `request`. While `is_standing`, the siblings await the result
+    (`gossip.candidacy`).
     """
 
     primary: Member
     ready_ms: int
     awaited: list[Member] = field(default_factory=list)
     rank: int = 0
+    is_standing: bool = False
     epoch: int = 0
     asked_ms: int = 0
     informed: dict[LinkId, int] = field(default_factory=dict)
@@ -305,6 +308,18 @@ class Candidate:
     def proceed(self) -> None:
         """Take whatever step is due; called after every input while we are a replica."""
         ctx = self._ctx
+        flags = ctx.candidacy
+        if flags & MessageFlag.TAKING_OVER and not ctx.manual.active:
+            self.reset()  # our primary resumes, so late votes must not count
+            ctx.candidacy = 0
+        self._step()
+        if self._attempt is None or not self._attempt.is_standing:
+            ctx.candidacy &= ~MessageFlag.STANDING
+        if flags & ~ctx.candidacy and ctx.me.primary is not None:
+            self._outgoing.tell(open_links([ctx.me.primary, *ctx.state.siblings()]), [])
+
+    def _step(self) -> None:
+        ctx = self._ctx
         primary = ctx.me.primary
         manual = ctx.manual.may_ask
         if primary in self._sibling_positions and ctx.host.stream() is StreamState.UP:
@@ -314,6 +329,7 @@ class Candidate:
                 self.reset()
             return
         if not ctx.me.contests and (unfit := self._unfit(manual=manual)):
+            self._stand_down()
             self._hindered(unfit)
             ctx.timers.by(TimedTask.ELECTION, ctx.now_ms + RECHECK_MS)
             return
@@ -325,11 +341,17 @@ class Candidate:
             attempt = None
         asked = attempt is not None and attempt.epoch
         if not (manual or asked or ctx.me.contests or self._presence.may_be_replaced(primary)):
+            self._stand_down()
             self._await_silence(primary)
             return
         if attempt is None:
             attempt = self._attempt = self._begin(primary, manual=manual)
         self._advance(attempt, manual=manual)
+
+    def _stand_down(self) -> None:
+        """Give up an attempt that cannot go on, if siblings are waiting for it."""
+        if self._attempt is not None and self._attempt.is_standing:
+            self.reset()
 
     def _await_silence(self, primary: Member) -> None:
         """Ping our primary, which is marked failed but is not gone, and check again soon."""
@@ -450,10 +472,15 @@ class Candidate:
         of us stands for longer, because answers arrive one at a time and we may need several.
         """
         ctx = self._ctx
-        wanted, siblings = ctx.settings.confirming_replicas, ctx.state.siblings()
-        if not wanted or len(siblings) < wanted:
+        if not can_be_bypassed(ctx):
             return False
+        wanted, siblings = ctx.settings.confirming_replicas, ctx.state.siblings()
         links = [(each, each.link) for each in siblings if each.link is not None and each.link.is_open]
+        may_win = is_complete(ctx.position(), [each.position for each, _ in links], len(siblings) + 1, wanted)
+        if may_win and not attempt.is_standing:
+            ctx.candidacy |= MessageFlag.STANDING
+            attempt.informed.clear()  # only answers to flagged PINGs are binding
+        attempt.is_standing = may_win
         at_rest = [(sibling, link) for sibling, link in links if not link.unanswered]
         positions = [sibling.position for sibling, link in at_rest if link.id in attempt.informed]
         if is_complete(ctx.position(), positions, len(siblings) + 1, wanted):
@@ -550,6 +577,7 @@ class Candidate:
             self._collided(attempt)
         again_ms = self._turn_ms(attempt, manual=manual) if attempt.ready_ms else end_ms
         if ctx.now_ms >= end_ms:
+            attempt.is_standing = False
             self._hindered("Failover attempt expired.")
             ctx.timers.by(TimedTask.ELECTION, end_ms + self._timeout_ms)
         elif won := [epoch for epoch in attempt.votes if ctx.state.is_majority(self._votes(attempt, epoch))]:

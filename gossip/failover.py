@@ -30,11 +30,12 @@ Source: the page of CLUSTER FAILOVER.
 
 from __future__ import annotations
 
+from gossip.candidacy import add_candidate, can_be_bypassed
 from gossip.context import Context, ManualFailoverState, TimedTask
 from gossip.effects import BecomePrimary, FollowPrimary, LogLevel, PauseWrites, ResumeWrites
 from gossip.enrolment import Enrolment
 from gossip.member import Link, Member, lineage_from
-from gossip.messages import Header, ManualFailoverStart
+from gossip.messages import Header, ManualFailoverStart, MessageFlag
 from gossip.sender import Sender
 from gossip.settings import StreamState
 
@@ -71,6 +72,8 @@ class RoleChanges:
         self._followed = None
         self.refresh()
         is_paused = ctx.manual.paused
+        if primary is ctx.manual.replica:  # its election is later than those that we awaited
+            ctx.state.candidates = frozenset()
         self._manual.reset()
         ctx.save(fsync=True)
         ctx.recheck()
@@ -119,6 +122,7 @@ class RoleChanges:
         """Become a primary, with the slots we have (none)."""
         ctx = self._ctx
         ctx.state.make_primary(ctx.me)
+        ctx.candidacy, ctx.state.candidates = 0, frozenset()
         ctx.me.lineage = lineage_from(ctx.run + ctx.now_ms)
         self._followed = None
         ctx.local.append(BecomePrimary(expects_replicas))
@@ -138,6 +142,8 @@ class ManualFailover:
         ctx = self._ctx
         if ctx.manual.paused:
             ctx.local.append(ResumeWrites())
+            if ctx.state.candidates:
+                ctx.recheck()
         ctx.manual = ManualFailoverState()
         ctx.timers.cancel(TimedTask.MANUAL_FAILOVER)
 
@@ -163,6 +169,8 @@ class ManualFailover:
             return ctx.now_ms + CATCH_UP_POLL_MS
         if ctx.now_ms >= ctx.manual.asked_ms + ASK_PERIOD_MS:
             ctx.manual.asked_ms = ctx.now_ms
+            if can_be_bypassed(ctx):
+                ctx.candidacy |= MessageFlag.TAKING_OVER
             if ctx.me.primary is not None:
                 self._outgoing.send(ctx.me.primary.link, ManualFailoverStart(self._outgoing.header()))
         return ctx.manual.asked_ms + ASK_PERIOD_MS
@@ -181,7 +189,7 @@ class ManualFailover:
 
     # the primary's side
 
-    def requested(self, link: Link, replica: Member) -> None:
+    def requested(self, link: Link, replica: Member, header: Header) -> None:
         """Handle MFSTART: pause writes if it comes from one of our replicas."""
         ctx = self._ctx
         if not ctx.me.is_primary or replica.primary is not ctx.me:
@@ -191,6 +199,8 @@ class ManualFailover:
         ctx.manual.paused, ctx.manual.replica = True, replica
         ctx.local.append(PauseWrites(ctx.now_ms + PAUSE_TIMEOUTS * ctx.settings.manual_failover_timeout_ms))
         ctx.log(LogLevel.NOTICE, f"Manual failover requested by replica {replica.label}.")
+        if header.message_flags & MessageFlag.TAKING_OVER:
+            add_candidate(ctx, replica, header)
         self._outgoing.ping(link)
         ctx.timers.at(TimedTask.MANUAL_FAILOVER, self._next_ping_ms())
 
@@ -206,11 +216,14 @@ class ManualFailover:
         manual = ctx.manual
         if not manual.active:
             return
-        if ctx.now_ms > manual.end_ms:
+        end_ms = manual.end_ms
+        if manual.paused and ctx.state.candidates:  # the replica gives up now too: let it say so
+            end_ms += ctx.settings.manual_failover_timeout_ms // 2
+        if ctx.now_ms > end_ms:
             ctx.log(LogLevel.WARNING, "Manual failover timed out.")
             self.reset()
             return
-        next_ms = manual.end_ms + 1
+        next_ms = end_ms + 1
         if manual.replica is None and not manual.may_ask and manual.primary_offset is None:
             next_ms = min(next_ms, self._ask_primary())
         elif manual.replica is not None:

@@ -16,6 +16,7 @@ Redis and Valkey skip: one line per node for what it announces, and the slots th
 
 The time of the last backup is there too, if one was reported: `shoal-backup 1782874800:93600`. And
 `shoal-unsharded yes` says that the node's data was written with `cluster-unsharded-databases`.
+`shoal-candidates <id>,…` lists the elections whose results the node awaits (`gossip.candidacy`).
 
 A cluster that has ever named voters has one more line, with the set (`gossip.voters`) and, if there are any,
 the promise and the proposal of `gossip.voter_change` and the replicas of `gossip.voter_sync`:
@@ -81,6 +82,7 @@ _BUS_PORT_OFFSET = 10000
 _EPOCH_MAX = 2**64 - 1
 _GIVEN = "shoal-given"
 _WHOLE = "shoal-whole"
+_CANDIDATES = "shoal-candidates"
 _LEAVING = "shoal-leaving"
 _TAKEN = "shoal-taken"
 _BACKUP = "shoal-backup"
@@ -144,7 +146,7 @@ class SlotChange(NamedTuple):
 @dataclass(frozen=True, slots=True)
 class NodesConf:
     """What a nodes.conf holds; exactly one record has the MYSELF flag. `gossip.state` says what `given`,
-    `leaving`, `taken` and `whole` mean.
+    `leaving`, `taken`, `whole` and `candidates` mean.
 
     `changes` were appended after the records, in this order.
     """
@@ -156,6 +158,7 @@ class NodesConf:
     leaving: dict[NodeId, SlotSet] = field(default_factory=dict)
     taken: dict[NodeId, SlotSet] = field(default_factory=dict)
     whole: str = ""
+    candidates: frozenset[NodeId] = frozenset()
     last_backup: Backup | None = None
     changes: tuple[SlotChange, ...] = ()
     has_unsharded: bool = False
@@ -197,6 +200,8 @@ def _file(lines: list[str], conf: NodesConf) -> bytes:
             variables += f" {name} {'/'.join(parts)}"
     if conf.whole:
         variables += f" {_WHOLE} {conf.whole}"
+    if conf.candidates:
+        variables += f" {_CANDIDATES} {','.join(sorted(conf.candidates))}"
     if conf.last_backup:
         variables += f" {_BACKUP} {conf.last_backup.at_s}:{conf.last_backup.max_age_s}"
     if conf.has_unsharded:
@@ -297,6 +302,7 @@ def parse(data: bytes) -> NodesConf:
     leaving: dict[NodeId, SlotSet] = {}
     taken: dict[NodeId, SlotSet] = {}
     whole = ""
+    candidates: list[NodeId] = []
     last_backup: Backup | None = None
     has_unsharded = False
     records: dict[int, NodeRecord] = {}
@@ -314,12 +320,13 @@ def parse(data: bytes) -> NodesConf:
             voters_line = number
         elif line.lower().startswith("vars "):
             variables = _parse_vars(
-                number, line, (*_EPOCHS, _GIVEN, _LEAVING, _TAKEN, _WHOLE, _BACKUP, _UNSHARDED)
+                number, line, (*_EPOCHS, _GIVEN, _LEAVING, _TAKEN, _WHOLE, _CANDIDATES, _BACKUP, _UNSHARDED)
             )
             given |= _parse_commas(number, variables.pop(_GIVEN, ""))
             leaving |= _parse_by_node(number, variables.pop(_LEAVING, ""))
             taken |= _parse_by_node(number, variables.pop(_TAKEN, ""))
             whole = variables.pop(_WHOLE, "")
+            candidates += [_parse_id(number, n) for n in variables.pop(_CANDIDATES, "").split(",") if n]
             last_backup = _parse_backup(number, variables.pop(_BACKUP, ""))
             has_unsharded = variables.pop(_UNSHARDED, "") == "yes"
             epochs |= {name: _parse_number(number, _EPOCHS[name], text) for name, text in variables.items()}
@@ -342,6 +349,7 @@ def parse(data: bytes) -> NodesConf:
         leaving=leaving,
         taken=taken,
         whole=whole,
+        candidates=frozenset(candidates),
         last_backup=last_backup,
         changes=tuple(changes),
         has_unsharded=has_unsharded,
@@ -602,6 +610,7 @@ def dump(state: ClusterState) -> bytes:
         leaving=leaving,
         taken=taken,
         whole=state.whole,
+        candidates=state.candidates,
         last_backup=state.last_backup,
         has_unsharded=state.has_unsharded,
         voter_set=state.voter_set,
@@ -718,6 +727,7 @@ def load(data: bytes, now_ms: int, rng: Random) -> ClusterState:
     state.last_backup, state.has_unsharded = conf.last_backup, conf.has_unsharded
     state.voter_set = conf.voter_set
     state.promised, state.accepted = conf.promised, conf.accepted
+    state.candidates = conf.candidates.intersection(members)
     state.enrolled = frozenset(each for each in conf.enrolled if each[0] in members)
     state.last_vote_epoch = conf.last_vote_epoch
     state.current_epoch = conf.current_epoch

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from gossip.candidacy import add_candidate, drop_candidate
 from gossip.claims import SlotClaims
 from gossip.confirmation import RejoinConfirmation
 from gossip.context import Context
@@ -101,6 +102,8 @@ class Receiver:
         if sender is not None and (link.inbound or sender is link.member):
             if header is not None:
                 self._observe(sender, header)
+                if header.message_flags & MessageFlag.STANDING and link.inbound and ctx.me.is_replica:
+                    add_candidate(ctx, sender, header)
             self.heard(sender, ctx.now_ms)
         if isinstance(message, Ping):
             self._heartbeat(link, sender, message)
@@ -243,6 +246,8 @@ class Receiver:
         state, sender.heartbeat_tag = self.ctx.state, header.voters_tag
         if state.enrolled and not state.is_other_stage(header.voters_tag) and state.drop_enrolled(sender):
             self.ctx.save_news(sender)
+        if state.candidates and link.inbound:
+            drop_candidate(self.ctx, sender, header)
         if ping.extensions.shard_id == self.ctx.me.shard_id:
             self.claims.heard_from_own_shard(sender)
         self.gossip_section.read_extensions(sender, ping.extensions)
@@ -264,8 +269,8 @@ class Receiver:
                 self.voter.asked(sender, header)
             case AuthAck(header=header):
                 self.candidate.voted(sender, header)
-            case ManualFailoverStart():
-                self.manual.requested(link, sender)
+            case ManualFailoverStart(header=header):
+                self.manual.requested(link, sender, header)
             case Publish(channel=channel, payload=payload, sharded=sharded):
                 self.ctx.local.append(Deliver(channel, payload, sharded))
             case Module(module_id=module_id, payload=payload) if module_id in NOTE_TOPICS:

@@ -77,6 +77,7 @@ class ClusterState:
         self.has_named_voters = False
         self.promised = 0  # this ballot and the proposal are our part in `gossip.voter_change`
         self.accepted: Proposal | None = None
+        self.candidates: frozenset[NodeId] = frozenset()  # that rely on us: `gossip.candidacy`
         self.enrolled: frozenset[tuple[NodeId, NodeId]] = frozenset()  # replica, primary: `gossip.voter_sync`
         self.forgotten: dict[NodeId, int] = {}
         self.tls_first = False  # whether members' first port is the TLS port
@@ -114,6 +115,7 @@ class ClusterState:
         self.leaving.pop(member, None)
         self.taken.pop(member, None)
         self.drop_enrolled(member)
+        self.candidates -= {member.node_id}
         del self.members[member.node_id]
         self._order.remove(member)
         for other in self._order:

@@ -2,7 +2,7 @@
 
 A serving primary confirms its data once enough of its replicas have it too. Only replicas that receive its
 stream and may confirm are counted. The confirmed point is sampled every few milliseconds, and compared with a
-replica's data at the moment of its election.
+replica's data at the moment of its election, and again whenever it confirms writes itself.
 """
 
 from __future__ import annotations
@@ -39,9 +39,10 @@ class Confirmations:
         running = [life for life in lives if not (life.paused or life.dead)]
         for life in running:
             me = life.core.state.me
-            if not (me.owns_slots and life.core.ok):
+            if not (me.owns_slots and life.core.leads):
                 continue
             if confirming(life, running) >= self._wanted:
+                self.elected(life)
                 self.last[me.shard_id] = (life.host.history(), life.host.offset())
 
     def elected(self, life: ProcessView) -> None:

@@ -44,7 +44,7 @@ class Keys:
         for life in running:
             core = life.core
             mine = [slot for slot in self.slots if slot in core.state.me.slots]
-            serves = core.ok and not life.host.holds_writes
+            serves = core.leads and not life.host.holds_writes
             if serves and mine and confirming(life, running) >= self._wanted:
                 slot = self._rng.choice(mine)
                 if slot not in core.state.migrating:

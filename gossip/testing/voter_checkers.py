@@ -76,7 +76,7 @@ class CheckedCluster(Cluster):
         writers = [
             life
             for life in running
-            if life.core.ok
+            if life.core.leads
             and life.core.state.me.slots
             and not life.host.holds_writes
             and (not self._wanted or confirming(life, running) >= self._wanted)

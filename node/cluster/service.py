@@ -492,7 +492,7 @@ class Cluster:
     def _routes_changed(self) -> None:
         self.router.rebuild()
         core, replication = self.core, self._replication
-        replication.primary.confirmation.lead(core.ok)
+        replication.primary.confirmation.lead(core.leads)
         replication.follower.hold(held=not core.may_follow)
         replication.withhold(withheld=not core.copies.may_feed)
         replication.primary.send_now()  # slot commands must reach replicas now, as peers learn of them
