@@ -41,13 +41,14 @@ from ctl.plan.change import (
     Move,
     Pause,
     Restart,
+    SetVoters,
     Start,
     Step,
     check_current,
     is_lasting,
     undo_of,
 )
-from ctl.plan.findings.finding import a
+from ctl.plan.findings.finding import a_change
 from ctl.plan.open_moves import plan_leftover
 from ctl.plan.progress import OnChangeEvent
 from ctl.plan.step_titles import step_title
@@ -123,7 +124,7 @@ def check_may_begin(change: Change, snapshot: ClusterSnapshot, others: list[Unfi
 
 def require_finished(change: Change, others: list[UnfinishedChange], program: str) -> None:
     """Raises CtlError if one of `others` must be finished before `change`. An unfinished move of slots allows
-    a new or restarted replica, which it may be waiting for.
+    a new or restarted replica, which it may be waiting for. So does a change of the voters.
     """
     every_step = range(len(change.steps))
     for other in others:
@@ -131,11 +132,12 @@ def require_finished(change: Change, others: list[UnfinishedChange], program: st
         is_moving = all(isinstance(step, Move) for step in other.change.steps) or any(
             isinstance(step, Move) for step in left
         )
-        if is_moving and _adds_replica(change):
+        is_voting = all(isinstance(step, SetVoters) for step in other.change.steps)
+        if (is_moving or is_voting) and _adds_replica(change):
             continue
         if not other.rests or change.waits_at(every_step):
             raise CtlError(
-                f"{a(other.change.verb)} was not finished: {other.change.title}", _go_on_hint(program)
+                f"{a_change(other.change.verb)} was not finished: {other.change.title}", _go_on_hint(program)
             )
 
 

@@ -21,7 +21,7 @@ from ctl.execute.deployment import Deployment
 from ctl.execute.fleet import Credentials, Fleet, as_ctl_errors
 from ctl.execute.journal import Journal, UnfinishedChange, at_work, remove_stale, unfinished
 from ctl.execute.lock import LockedError, claimed
-from ctl.plan.change import Attach, Change, Leave, Move, Start
+from ctl.plan.change import Attach, Change, Leave, Move, Restart, Start, Step, Stop
 from ctl.plan.clusters import REPLACED, clusters_in
 from ctl.plan.progress import ChangeEvent
 from ctl.plan.steps import Note, StageStarted, Waiting
@@ -163,12 +163,25 @@ class WatchedChange:
 def yield_to_others(where: ChangeTarget, snapshot: ClusterSnapshot, change: Change) -> None:
     """Raises LockedError if a ctl on this machine is making a change, CtlError if one has left a change that
     must be finished before this one.
+
+    Any change may be waiting for a crashed node. So its restart yields only to those that start or stop it.
     """
     others = unfinished(where.journals, snapshot)
+    started = {step.address for step in change.steps if isinstance(step, Start)}
+    if len(started) == len(change.steps):
+        others = [o for o in others if any(_controls(step, started, snapshot) for step in o.change.steps)]
     for other in others:
         if at_work(other) and not other.rests:
             raise LockedError(f"another ctl is running here: {other.change.verb} ({other.change.title})")
     require_finished(change, others, snapshot.program)
+
+
+def _controls(step: Step, nodes: Collection[Address], snapshot: ClusterSnapshot) -> bool:
+    """Whether the step may start or stop the process of one of `nodes`."""
+    if isinstance(step, Restart):
+        member = snapshot.member(step.node)
+        return member is None or member.address in nodes
+    return isinstance(step, Start | Stop | Leave) and step.address in nodes
 
 
 def is_syncing(snapshot: ClusterSnapshot) -> bool:

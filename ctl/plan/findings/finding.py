@@ -59,3 +59,8 @@ def names(members: Iterable[Member], verb: str = "", limit: int = 6) -> str:
 def a(noun: str) -> str:
     """The noun with its indefinite article: `a reshard`, `an upgrade`."""
     return f"{'an' if noun[0] in 'aeiou' else 'a'} {noun}"
+
+
+def a_change(verb: str) -> str:
+    """What a sentence calls a change that this verb makes."""
+    return a({"voters": "change of the voters", "autopilot": "change by the autopilot"}.get(verb, verb))

@@ -30,11 +30,13 @@ def begun(change: Change, program: str = "ctl cluster", *, under_way: bool, rest
             action=_go_on(program),
         )
     if under_way:
-        return Finding("info", "change-under-way", f"{a(change.verb)} is in progress: {change.title}", "")
+        return Finding(
+            "info", "change-under-way", f"{a_change(change.verb)} is in progress: {change.title}", ""
+        )
     return Finding(
         "warning",
         "unfinished-change",
-        f"{a(change.verb)} was interrupted: {change.title}",
+        f"{a_change(change.verb)} was interrupted: {change.title}",
         "Clients are unaffected. Finish or undo this change first.",
         action=_go_on(program),
     )

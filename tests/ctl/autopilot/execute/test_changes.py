@@ -16,7 +16,7 @@ from ctl.execute.context import ChangeContext
 from ctl.execute.fleet import Credentials
 from ctl.execute.journal import Journal, unfinished
 from ctl.execute.lock import LockedError
-from ctl.plan.change import Attach, Change, Failover, Move, Roster
+from ctl.plan.change import Attach, Change, Failover, Move, Restart, Roster, SetVoters, Start
 from ctl.snapshot import ClusterSnapshot
 from gossip.slots import SlotSet
 
@@ -86,3 +86,22 @@ def test_an_unfinished_move_allows_only_a_new_replica(before: ClusterSnapshot, c
     yield_to_others(WHERE, before, change)
     with pytest.raises(CtlError, match="a reshard was not finished"):
         yield_to_others(WHERE, before, replace(change, steps=(Failover("x"),)))
+
+
+def test_a_change_of_the_voters_holds_up_no_repair(before: ClusterSnapshot, change: Change) -> None:
+    journal = Journal.create(WHERE.journals[0], replace(change, verb="voters", steps=(SetVoters((), ()),)))
+    yield_to_others(WHERE, before, replace(change, steps=(Start(before.members[0].address),)))
+    journal.close()
+    yield_to_others(WHERE, before, change)
+    with pytest.raises(CtlError, match="a change of the voters was not finished"):
+        yield_to_others(WHERE, before, replace(change, steps=(Failover("x"),)))
+
+
+def test_a_node_that_an_upgrade_restarts_is_left_to_it(before: ClusterSnapshot, change: Change) -> None:
+    upgraded, other, *_ = before.members
+    upgrade = replace(change, verb="upgrade", steps=(Restart(upgraded.node_id, (), (), "", "", ""),))
+    journal = Journal.create(WHERE.journals[0], upgrade)
+    yield_to_others(WHERE, before, replace(change, steps=(Start(other.address),)))
+    with pytest.raises(LockedError):
+        yield_to_others(WHERE, before, replace(change, steps=(Start(upgraded.address),)))
+    journal.close()
