@@ -58,6 +58,7 @@ CHECKS: tuple[Check, ...] = (
     logins.refused_logins,
     streams.stream_errors,
     replication.replica_lag,
+    replication.unresolved_elections,
     replication.unconfirmed_writes,
     replication.replica_count,
     placement.shared_hosts,

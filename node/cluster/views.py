@@ -160,12 +160,14 @@ def info_lines(cluster: Cluster) -> list[str]:
 
 
 def voters_info(cluster: Cluster) -> Iterator[tuple[str, str]]:
-    """Fields of INFO: the voter set, and the one that it is changing to."""
+    """Fields of INFO: the voter set, the one that it is changing to, and the elections that we await."""
     voter_set, next_voters = cluster.core.state.voter_set, cluster.core.next_voters
     yield "cluster_voters_version", str(voter_set.version)
     yield "cluster_voters", format_voters(voter_set.current)
     if next_voters is not None:
         yield "cluster_voters_next", format_voters(next_voters)
+    if candidates := cluster.core.state.candidates:
+        yield "cluster_awaited_candidates", ",".join(sorted(candidates))
 
 
 def copies_info(cluster: Cluster) -> Iterator[tuple[str, str]]:

@@ -103,6 +103,22 @@ def unconfirmed_writes(inspection: Inspection) -> Iterator[Finding]:
             )
 
 
+def unresolved_elections(inspection: Inspection) -> Iterator[Finding]:
+    """Nodes that confirm no writes, because a failed candidate may have won its election."""
+    snapshot = inspection.snapshot
+    for view in snapshot.views:
+        for node in view.info.get("cluster_awaited_candidates", "").split(","):
+            if (candidate := snapshot.member(node)) and candidate.failed_by:
+                yield Finding(
+                    "error",
+                    "election-unresolved",
+                    f"{view.address} confirms no writes, because {candidate.name} failed during its election",
+                    "It may have won, and would discard later writes when it returns.",
+                    (view.myself.node_id, node),
+                    f"Bring it back; or ctl cluster fix --forget {candidate.name}",
+                )
+
+
 def replica_count(inspection: Inspection) -> Iterator[Finding]:
     snapshot = inspection.snapshot
     for primary in snapshot.primaries:

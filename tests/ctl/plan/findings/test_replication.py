@@ -53,3 +53,13 @@ def test_a_primary_whose_writes_nobody_confirms(clusters: Any, state: str, code:
     specs[0].info = {"confirmation_state": state}
     found = list(replication.unconfirmed_writes(Inspection(clusters.build(*specs))))
     assert [finding.code for finding in found] == ([code] if code else [])
+
+
+def test_an_awaited_candidate_is_reported_once_it_has_failed(clusters: Any) -> None:
+    specs = clusters.three_shards()
+    replica = next(spec.name for spec in specs if spec.primary == specs[0].name)
+    specs[0].info = {"cluster_awaited_candidates": clusters.node_id(replica)}
+    assert not list(replication.unresolved_elections(Inspection(clusters.build(*specs))))
+    failed = clusters.build(*specs, edit={(specs[0].name, replica): {"flags": {"fail"}}})
+    [found] = replication.unresolved_elections(Inspection(failed))
+    assert (found.code, found.nodes[1]) == ("election-unresolved", clusters.node_id(replica))
