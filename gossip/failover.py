@@ -72,6 +72,7 @@ class RoleChanges:
         self._followed = None
         self.refresh()
         is_paused = ctx.manual.paused
+        ctx.state.candidates -= {primary.node_id}
         if primary is ctx.manual.replica:  # its election is later than those that we awaited
             ctx.state.candidates = frozenset()
         self._manual.reset()
