@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ctl.plan.findings.finding import Finding, a, count, names
+from ctl.plan.findings.finding import Finding, a_change, count, names
 from ctl.snapshot import ClusterSnapshot
 from ctl.text import shortened
 from gossip.slots import SlotSet
