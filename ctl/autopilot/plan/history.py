@@ -64,7 +64,9 @@ class History:
         if observation.inspection is None:
             return replace(self, since_s=since_s)
         snapshot = observation.inspection.snapshot
-        offsets = {member.node_id: member.replication_offset or 0 for member in snapshot.primaries}
+        offsets = {
+            member.node_id: member.replication_offset or 0 for member in snapshot.primaries if member.healthy
+        }
         due = {node: min(offset, self.offsets.get(node) or offset) for node, offset in offsets.items()}
         caught_up = frozenset(
             replica.node_id

@@ -78,7 +78,10 @@ class Survey:
         self, reason: str, hint: str, condition: Condition, member: Member | None = None
     ) -> Wait | Blocked:
         """Waits for the condition to pass, and calls for an operator once it has lasted too long."""
-        is_overdue = self.has_lasted(max(self.spec.grace_period_s, PATIENCE_S), condition, member)
+        timeouts_ms = (facts.number("cluster-node-timeout") or 0 for facts in self.inspection.facts.values())
+        # A primary that returns with its slots stays marked as failed for two node timeouts.
+        period_s = max(self.spec.grace_period_s, PATIENCE_S, 3 * max(timeouts_ms, default=0) / 1000)
+        is_overdue = self.has_lasted(period_s, condition, member)
         return Blocked(reason, hint) if is_overdue else Wait(reason)
 
     def act(self, title: str, reason: str, steps: Iterable[Step], risks: tuple[str, ...] = ()) -> Act:
@@ -103,7 +106,9 @@ class Survey:
         grace_s, lost = self.spec.grace_period_s, {}
         views = (*self.observation.outsiders, *self.snapshot.views)
         for member in self.snapshot.members:
-            patience_s = PATIENCE_S if str(member.address) in self.history.failures else UNLINKED_MAX_S
+            primary = self.snapshot.member(member.line.primary_id or "")
+            may_be_syncing = primary and primary.healthy and str(member.address) not in self.history.failures
+            patience_s = UNLINKED_MAX_S if may_be_syncing else PATIENCE_S
             if self.has_lasted(max(grace_s, patience_s), "unlinked", member):
                 lost[member] = f"{member.name} cannot connect to its primary"
             elif not self.has_lasted(0, "down", member):

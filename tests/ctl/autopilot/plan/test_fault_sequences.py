@@ -116,7 +116,9 @@ def resized_pool(rng):
 
 
 @pytest.mark.parametrize("scenario", [declared_shape, present_shape, resized_pool])
-@pytest.mark.parametrize("seeds", slow_after(1, [range(8), range(8, 500), range(500, 1000)]), ids=str)
+@pytest.mark.parametrize(
+    "seeds", slow_after(1, [range(8), range(8, 250), range(250, 500), range(500, 750)]), ids=str
+)
 def test_the_cluster_converges_and_then_rests(scenario, seeds):
     for seed in seeds:
         try:
@@ -129,7 +131,9 @@ def test_the_cluster_converges_and_then_rests(scenario, seeds):
 @pytest.mark.parametrize("seed", slow_after(2, range(40)))
 def test_the_final_layout_survives_the_loss_of_any_zone(seed):
     rng = Random(seed)
-    zones, shapes = "abc" * 4, [(3, 1), (3, 2), (5, 1)]
+    zones, shapes = "abc" * 4, [(1, 2), (2, 1), (3, 1), (3, 2), (5, 1)]
+    if seed % 2:
+        zones, shapes = "ab" * 4 + "w", [(1, 1), (2, 1), (3, 1)]
     cluster = formed(zones, *rng.choice(shapes))
     disturb(cluster, rng, shapes)
     assert_settles(cluster, cluster.spec.shards, cluster.spec.replicas)

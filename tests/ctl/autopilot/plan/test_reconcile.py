@@ -259,3 +259,11 @@ def test_drained_nodes_become_the_further_replicas():
     cluster.declare(shards=2, replicas=2)
     assert isinstance(cluster.settle(), Settled)
     assert not steps(cluster, Join | Leave)
+
+
+def test_a_forgotten_node_that_returns_becomes_a_spare():
+    cluster = formed("-" * 8, 3, 1)
+    cluster.kill(returning := cluster[0])
+    cluster.settle()
+    cluster.revive(returning)
+    assert "spare: 192.0.2.1:6379" in cluster.settle().summary
