@@ -14,6 +14,7 @@ from dataclasses import replace
 import trio
 
 from ctl.autopilot.plan.discovery import known_cluster
+from ctl.autopilot.plan.health import is_down
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.change import ChangeRunner, ChangeTarget, locked_context, require_finished
 from ctl.execute.context import ChangeContext, addresses
@@ -79,7 +80,8 @@ class WatchedChange:
         self._progressed_at_s = math.inf
 
     def _connect(self) -> Deployment:
-        failed = {m.address for m in self._snapshot.failed if not m.reachable and m.reason != REPLACED}
+        silent = [m for m in self._snapshot.members if not m.reachable and m.reason != REPLACED]
+        failed = {m.address for m in silent if m.failed_by or is_down(self._snapshot, m)}
         started = {step.address for step in self._change.steps if isinstance(step, Start)}
         fleet = _LiveFleet(self._where.credentials, failed - started - {*self._where.seeds})
         return _Members(fleet, self._snapshot.identities)

@@ -19,6 +19,7 @@ from ctl.execute.lock import LockedError
 from ctl.plan.change import Attach, Change, Failover, Move, Restart, Roster, SetVoters, Start
 from ctl.snapshot import ClusterSnapshot
 from gossip.slots import SlotSet
+from node.resp.client import LinkError
 
 WHERE = ChangeTarget((), Credentials(), None, timeout_s=10, ignore_maxmemory=True)
 
@@ -70,6 +71,18 @@ async def test_a_failure_or_a_pause_stops_a_change(
         await run(clusters.build(*clusters.three_shards(), edit={("b", "a"): {"flags": {"fail"}}}))
     with pytest.raises(OvertakenError, match="paused"):
         await run(before, "paused")
+
+
+async def test_a_change_does_not_wait_for_a_node_that_most_suspect(
+    change: Change, clusters: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("ctl.execute.fleet.Fleet.connect", lambda *_: pytest.fail("it connects"))
+    *others, last = clusters.three_shards()
+    suspicions = {(viewer, last.name): {"flags": {"fail?"}} for viewer in "axy"}
+    snapshot = clusters.build(*others, replace(last, answers=False), edit=suspicions)
+    async with WatchedChange(WHERE, snapshot, change, print)._connect() as deployment:
+        with pytest.raises(LinkError, match="it has failed"):
+            await deployment.fleet.connect(*snapshot.unreachable)
 
 
 def test_an_autopilots_journal_counts_only_while_it_runs(before: ClusterSnapshot, change: Change) -> None:
