@@ -34,6 +34,7 @@ KEYS = 200
 DEADLINE_S = 60.0
 BUS_OFFSET = 10_000
 RESHAPED_WITHIN_S = 180.0
+PROBES = ("startup", "liveness", "readiness")
 AUTOPILOT = "autopilot"
 ZONE = "metadata.labels['topology.kubernetes.io/zone']"
 
@@ -124,13 +125,14 @@ def test_probes_hooks_and_ctl_work_with_the_variables_of_a_kubelet(
     assert variables["SHOAL_PORT"] == "tcp://127.0.0.1:6379"
     path = f"{root / 'deploy' / 'bin'}:{Path(sys.executable).parent}:/usr/sbin:/usr/bin:/sbin:/bin"
     hooks = node["lifecycle"]
-    steps = (node["startupProbe"], node["livenessProbe"])
+    # A kubelet repeats probes too: they give a node only two seconds.
+    probes = [shlex.join(node[f"{kind}Probe"]["exec"]["command"]) + " 2>&1" for kind in PROBES]
+    probes[-1] += " | grep 'not in a cluster'"
     script = [
         "ip link set lo up",
         shlex.join(["start-node", *substituted(node["args"], variables), "--bind", "127.0.0.1"]) + " &",
         "until redis-cli PING 2>&1 | grep -q NOAUTH; do kill -0 $!; sleep 0.05; done",
-        *(shlex.join(step["exec"]["command"]) for step in steps),
-        shlex.join(node["readinessProbe"]["exec"]["command"]) + " 2>&1 | grep 'not in a cluster'",
+        *(f"until {probe}; do kill -0 $!; sleep 0.05; done" for probe in probes),
         "ctl cluster call PING --addr 6379",
         shlex.join(hooks["preStop"]["exec"]["command"]),
         "kill $!; wait $!",
@@ -162,6 +164,7 @@ class Pods:
         self.places = ["bridge"]
         self.addresses: dict[str, str] = {}
         self.running: dict[str, subprocess.Popen[str]] = {}
+        self.actions = 0  # of the autopilot, when it last settled
         self.unused = (f"10.77.0.{number}" for number in range(250, 0, -1))
 
     def ip(self, *lines: str, namespace: str = "") -> None:
@@ -270,14 +273,18 @@ class Pods:
         arguments = [each.replace(mounted, str(self.directory)) for each in self.autopilot["args"]]
         self.launch(AUTOPILOT, [*self.autopilot["command"], *arguments])
 
+    def autopilot_state(self) -> str:
+        """The last state in its log. Reading that is much cheaper than starting ctl."""
+        log = (self.directory / f"{AUTOPILOT}.log").read_text()
+        assert self.running[AUTOPILOT].poll() is None, log
+        return ["", *re.findall(r"  (settled|acting|waiting|blocked|paused) ", log)][-1]
+
     def await_members(self, *names: str) -> None:
-        """Waits until the autopilot has settled with exactly these pods, and they are ready."""
+        """Waits until the autopilot has acted and settled with exactly these pods, and they are ready."""
         log = self.directory / f"{AUTOPILOT}.log"
 
         def is_settled() -> bool:
-            assert self.running[AUTOPILOT].poll() is None, log.read_text()
-            logged = re.findall(r"  (settled|acting|waiting) ", log.read_text())
-            if logged[-1:] != ["settled"]:  # this is cheaper than starting ctl
+            if self.autopilot_state() != "settled" or log.read_text().count("  acting ") == self.actions:
                 return False
             status = json.loads(self.ask("status", "--json"))
             states = [each["state"] for each in status.get("autopilot", {}).get("running", [])]
@@ -285,6 +292,7 @@ class Pods:
             return states == ["settled"] and members == {f"{self.addresses[name]}:6379" for name in names}
 
         wait_until(is_settled, f"the autopilot settles; see {log}", timeout_s=RESHAPED_WITHIN_S)
+        self.actions = log.read_text().count("  acting ")
         self.await_probe("readinessProbe", *names)
 
     def ask(self, *words: str) -> str:
@@ -367,11 +375,13 @@ def restart_all(pods: Pods) -> None:
     """The members find each other at new addresses, a removed pod stays out, and the pause lasts."""
 
     def is_healthy_and_paused() -> bool:
+        if pods.autopilot_state() != "paused":
+            return False
         status = json.loads(pods.ask("status", "--json"))
         is_healthy = all(node["health"] == "ok" and node["link"] in (None, "up") for node in status["nodes"])
         return is_healthy and bool(status.get("autopilot", {}).get("pause"))
 
-    wait_until(lambda: "paused by" in (pods.directory / f"{AUTOPILOT}.log").read_text(), "it sees the pause")
+    wait_until(lambda: pods.autopilot_state() == "paused", "it sees the pause")
     pods.stop(*pods.names)
     pods.start("shoal-6", *pods.names)
     pods.await_probe("readinessProbe", *pods.names)
