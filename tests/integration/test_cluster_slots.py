@@ -184,7 +184,8 @@ def test_a_replica_that_left_its_shard_restarts_empty(
     primary, replica = new_cluster(1, config, replicas=1).nodes
     primary.call("SET", "a", "b")
     wait_until(lambda: replica.call("DBSIZE") == 1, "the replica has the data")
-    wait_until(lambda: b"aof_rewrite_in_progress:0" in replica.call("INFO"), "its AOF is complete")
+    at_rest = {b"aof_rewrite_in_progress:0", b"aof_rewrite_scheduled:0"}
+    wait_until(lambda: at_rest <= set(replica.call("INFO").split()), "its AOF is complete")
     replica.call("SAVE")
     replica.call("CLUSTER", *order.split())
     replica.kill()

@@ -67,9 +67,10 @@ def compare_imported_files(operator: Operator, original: DataSet) -> None:
     with renamed commands can be read only by a server that knows their names.
     """
     deployment, setup = operator.deployment, operator.deployment.setup
+    temporary = shutil.ignore_patterns("*.tmp", "temp-*")  # a node may save its nodes.conf at any time
     shards = [
         [
-            shutil.copytree(each.directory, operator.directory / f"files-{each.port}")
+            shutil.copytree(each.directory, operator.directory / f"files-{each.port}", ignore=temporary)
             for each in (primary, *replicas)
         ]
         for primary, replicas, _ in deployment.shards()
