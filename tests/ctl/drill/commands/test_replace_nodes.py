@@ -10,8 +10,10 @@ from typing import Any
 import pytest
 
 from ctl.drill.execute.replacement import Destroyer
+from ctl.execute.autopilot_status import REPORTS
 from ctl.snapshot import Member
 from shoal.testing import Cluster
+from waiting import wait_until
 
 pytestmark = pytest.mark.extended
 
@@ -67,6 +69,10 @@ def test_nothing_more_is_destroyed_after_an_error_or_ctrl_c(
         report = drill.json(*remote, "--fault-command", "echo $DRILL_NODE; exit 7", status=1)
         assert f"status 7: {report['victims'][0]}" in report["notes"][0]
         assert report["replacements"] == []
+        wait_until(
+            lambda: not any(node.call("PUBSUB", "CHANNELS", REPORTS) for node in cluster.nodes),
+            "the drill's autopilot has gone",
+        )
 
         monkeypatch.setattr(Destroyer, "destroy", interrupted)
         [only] = drill.json(*DRILL, status=130)["replacements"]
