@@ -101,6 +101,7 @@ def _override(opts: ChangeOptions, snapshot: ClusterSnapshot, step: SetVoters) -
     confirm("Are the other voters stopped for good?", yes=opts.yes, as_json=opts.as_json)
 
     async def carry_out() -> ClusterSnapshot:
+        plan_override(await look(opts.where), step.voters)  # voters may have returned during the question
         async with opts.where.fleet() as fleet:
             nodes = [view.address for view in snapshot.views]
             await force_voters(fleet, nodes, step.voters, lambda _: None, timeout_s=opts.timeout_s)

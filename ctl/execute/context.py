@@ -38,6 +38,7 @@ class ChangeContext:
     a new password. With `ignore_maxmemory`, nodes are given data even if they have no capacity for it.
     `joins_replica` says that a node which joins becomes a replica next.
     With `renew_ids`, a removed node gets a new id, since the members refuse its old one for a minute.
+    With `delete_first`, a local node that leaves is deleted before it is forgotten, which cannot be undone.
     """
 
     deployment: Deployment
@@ -58,6 +59,7 @@ class ChangeContext:
     ignore_maxmemory: bool = False
     joins_replica: bool = False
     renew_ids: bool = False
+    delete_first: bool = False
     shown_notes: set[str] = field(default_factory=set)
     marks: dict[Address, int] = field(default_factory=dict)
 

@@ -226,7 +226,7 @@ async def _leave(context: ChangeContext, step: Leave) -> None:
         )
     is_reused = any(v.address == step.address and v.myself.node_id != step.node for v in snapshot.views)
     if step.address is not None and step.stop and not is_reused:
-        await local_growth.end_node(_local(context), step.address.port, remove=False)
+        await local_growth.end_node(_local(context), step.address.port, remove=context.delete_first)
         context.seeds = tuple(address for address in addresses(snapshot) if address != step.address)
         snapshot = await context.look()
     elif step.address is not None and step.address not in addresses(snapshot):

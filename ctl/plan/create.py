@@ -194,11 +194,14 @@ def plan_create(layout: Layout) -> Plan:
 
 
 def _identities(layout: Layout) -> list[Step]:
-    """Assigns epochs and slots, except those that an interrupted creation has assigned."""
+    """Assigns epochs and slots, except those that an interrupted creation has assigned.
+
+    A witness keeps epoch 0, which tells it from a replaced primary when it is down.
+    """
     steps: list[Step] = [
         Send(node.address, ("CLUSTER", "SET-CONFIG-EPOCH", number))
         for number, node in enumerate(layout.nodes, start=1)
-        if not (node.myself.config_epoch or node.others)
+        if not (node.myself.config_epoch or node.others or node in layout.witnesses)
     ]
     steps += [
         Send(shard.primary.address, ("CLUSTER", "ADDSLOTSRANGE", *shard.slots))

@@ -120,6 +120,7 @@ class WatchedChange:
     ) -> None:
         """Runs the steps. Raises OvertakenError if `objection` gives a reason to stop, CtlError."""
         context.renew_ids = True  # a removed node is a spare, which may be needed at once
+        context.delete_first = True  # once forgotten, its files would look like those that an operator keeps
         directory = self._where.journals[0]
         remove_stale(directory)
         journal = Journal.create(directory, self._change)

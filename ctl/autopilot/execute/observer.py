@@ -21,6 +21,7 @@ from ctl.execute.gather import gather
 from ctl.execute.inspection import inspection_of
 from ctl.execute.local.cluster import LocalCluster
 from ctl.execute.local.membership import free_ports
+from ctl.execute.local.retired import retired_ports
 from ctl.execute.slots.move_step import open_slots
 from ctl.inspection import Inspection
 from ctl.plan.clusters import clusters_in
@@ -90,11 +91,12 @@ class Observer:
         if cluster is not None:
             await self._inspect(fleet, replace(cluster, views=(*cluster.views, *outsiders)), facts_age_s)
             inspection = replace(self._inspected, snapshot=cluster)
+        expected = dict.fromkeys((*pool, *witnesses, *(sorted(given) if cluster is None else ())))
         observation = Observation(
             now_s=trio.current_time(),
             inspection=inspection,
             outsiders=outsiders,
-            silent=tuple(address for address in (*pool, *witnesses) if address in found.unreachable),
+            silent=tuple(address for address in expected if address in found.unreachable),
             pool=tuple(address for address in pool if address not in witnesses),
             witnesses=witnesses,
         )
@@ -129,12 +131,13 @@ class Observer:
 
     def _with_local(self, observation: Observation, local: LocalCluster) -> Observation:
         stopped = [n for n in local.nodes if not (n.running or n.is_stopped) and local.has_files(n)]
+        retired = retired_ports(local, self._known) if stopped else set()
         addresses = (Address(local.host, port) for port in free_ports(local))
         unused = (address for address in addresses if address not in self._members)
         return replace(
             observation,
             own=tuple(local.addresses),
-            stopped=tuple(map(local.address, stopped)),
+            stopped=tuple(local.address(node) for node in stopped if node.port not in retired),
             free=tuple(islice(unused, FREE_PORTS)),
         )
 

@@ -28,7 +28,7 @@ def form(spec: Spec, observation: Observation, history: History) -> Decision:
     if observation.silent:
         return escalated(
             f"{listed(map(str, observation.silent), 'does')} not answer, and may hold an existing cluster",
-            "A cluster is formed only when all nodes answer. Start them, or take them out of the file.",
+            "A cluster is formed only when all nodes answer. Start them, or do not name them.",
         )
     if history.was_formed:
         return escalated(

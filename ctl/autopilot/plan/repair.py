@@ -31,7 +31,16 @@ def restart_stopped(survey: Survey) -> Iterator[Proposal]:
             has_successor = any(replica.healthy for replica in snapshot.replicas_of(member.node_id))
             if has_successor and not survey.has_lasted(PATIENCE_S, "unhealthy", member):
                 continue
+        if member and member.line.slots and any(map(_would_lose_keys, snapshot.replicas_of(member.node_id))):
+            continue
         yield survey.act(f"start {address}", f"the process of {address} is not running", [Start(address)])
+
+
+def _would_lose_keys(replica: Member) -> bool:
+    """Without an AOF, a primary restarts with old data. Shoal's replicas take over then; others copy it."""
+    if replica.view is None or replica.server.startswith("shoal"):
+        return False
+    return replica.view.key_count > 0 and replica.view.info.get("aof_enabled") != "1"
 
 
 def introduce(survey: Survey) -> Iterator[Proposal]:
@@ -116,7 +125,10 @@ def forget_lost(survey: Survey) -> Iterator[Proposal]:
     if survey.snapshot.uncovered:  # any of them may have the only copy of those slots
         return
     shard_of = {member: shard for shard in survey.shards for member in shard.absent}
+    targets = {node for owner in survey.snapshot.slot_owners for node in owner.line.migrating.values()}
     for member, why in survey.lost.items():
+        if member.node_id in targets and member not in shard_of:  # only it has the keys that have moved
+            continue
         shard, followers = shard_of.get(member), survey.snapshot.replicas_of(member.node_id)
         if member.line.slots or member in survey.witnesses or set(followers) - set(survey.unassigned):
             continue

@@ -19,6 +19,8 @@ from ctl.snapshot import Address, Member, NodeView, server_name
 from ctl.text import listed
 
 ADD_NODES = "Start an empty node, and list it under `nodes` in the autopilot's file."
+FAULTY_MAX = 3
+"""No local node is created while this many cannot start, join or sync: it would get the same settings."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -64,12 +66,24 @@ def spares(survey: Survey, needed: int = 1) -> list[Candidate]:
         for view in views
         if view.address not in observation.witnesses and not objection(survey, view)
     ]
-    if observation.free:  # they share an address, since only one is started at a time
+    if observation.free and len(_faulty(survey)) < FAULTY_MAX:
+        # They share an address, since only one is started at a time.
         address = min(observation.free, key=survey.keeps_failing)
         used = Counter(Location.of(node).zone for shard in survey.shards for node in shard.nodes)
         zones = sorted(survey.history.zones, key=lambda zone: (used[zone], zone)) or [""]
         found += [Candidate(address, Location(address.host, zone)) for zone in zones * needed]
     return found
+
+
+def _faulty(survey: Survey) -> list[Address]:
+    """The local nodes that have failed to become members, or run but cannot connect to their primary."""
+    members = {member.address for member in survey.snapshot.members}
+    unlinked = {member.address for member in survey.lost if member.healthy}
+    return [
+        address
+        for address in survey.observation.own
+        if address in unlinked or (address not in members and str(address) in survey.history.failures)
+    ]
 
 
 def reliable(survey: Survey, candidates: Sequence[Candidate], needed: int = 1) -> list[Candidate]:
@@ -94,6 +108,9 @@ def shortage(survey: Survey, candidate: Candidate, shard: Shard) -> str:
 
 def no_spare(survey: Survey, need: str, objections: Sequence[str] = ()) -> Blocked:
     """Reports a `need` for which there is no node, and why the pool's other nodes will not do."""
+    if len(faulty := _faulty(survey)) >= FAULTY_MAX:
+        reason = f"{need}, and no node is created while {listed(map(str, faulty))} cannot start, join or sync"
+        return Blocked(reason, "`ctl cluster logs` shows why.")
     members = {member.address for member in survey.snapshot.members}
     silent = [str(address) for address in survey.observation.silent if address not in members]
     found = [*objections, *(objection(survey, view) for view in survey.observation.outsiders)]

@@ -16,6 +16,7 @@ from ctl.execute.local.membership import end_node
 from ctl.execute.local.ports import require_free
 from ctl.execute.local.proxy_port import proxy_ports_of, require_for_start, wait_listening
 from ctl.execute.local.reservations import reserved_ports
+from ctl.execute.local.retired import retired_ports
 from ctl.execute.local.versions import record_versions
 from ctl.plan.bus_contact import heard
 from ctl.plan.clusters import clusters_in
@@ -30,19 +31,27 @@ LINKED_WITHIN_S = 5.0
 REPLACE_HINT = "`ctl cluster autopilot --once` replaces a lost node."
 
 
+def obstacles(cluster: LocalCluster) -> dict[int, str]:
+    """Phrases, by port, about the nodes that cannot or must not start."""
+    overridden = "it is among the voters that were overridden, and they could form a second cluster"
+    gone = {n.port: f"{cluster.conf_path(n)} is gone" for n in cluster.nodes if not cluster.has_files(n)}
+    return dict.fromkeys(retired_ports(cluster), overridden) | gone
+
+
 async def start_nodes(
     cluster: LocalCluster, nodes: Sequence[LocalNode], on_event: OnEvent, *, timeout_s: float
 ) -> ClusterSnapshot:
     """Starts `nodes`; returns once every running node reports cluster_state:ok and replicas are in sync.
 
-    Nodes that have lost their files or are no longer members are reported in notes, and not waited for.
+    Nodes that have an obstacle or are no longer members are reported in notes, and not waited for.
     Raises CtlError if a node exits or on a timeout; the nodes that were started keep running.
     """
     missing = "they do not answer"
+    skipped = obstacles(cluster)
     for node in nodes:
-        if not cluster.has_files(node):
-            on_event(Note(f"Node {node.port} is skipped: {cluster.conf_path(node)} is gone. {REPLACE_HINT}"))
-    nodes = [node for node in nodes if cluster.has_files(node)]
+        if node.port in skipped:
+            on_event(Note(f"Node {node.port} is skipped: {skipped[node.port]}. {REPLACE_HINT}"))
+    nodes = [node for node in nodes if node.port not in skipped]
     if not (nodes or cluster.running):
         raise CtlError("no node has its files", "`ctl cluster destroy` removes what is left.")
     try:

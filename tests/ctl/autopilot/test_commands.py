@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import socket
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
@@ -61,6 +62,10 @@ def test_mistakes_change_nothing(ctl: Any, tmp_path: Path) -> None:
 def test_an_interrupted_creation_is_finished(ctl: Any, tmp_path: Path) -> None:
     with Cluster(shards=3, replicas=0, joined=False, config=PATIENT) as cluster:
         file = declare(tmp_path, shards=3, replicas=0, nodes=[node.address for node in cluster.nodes])
+        with socket.socket() as closed:
+            closed.bind(("127.0.0.1", 0))
+            seed = f"127.0.0.1:{closed.getsockname()[1]}"
+            assert "may hold an existing cluster" in ctl("autopilot", file, "--dry-run", "--addr", seed)
         first = cluster.nodes[0]
         first.call("CLUSTER", "SET-CONFIG-EPOCH", 1)
         first.call("CLUSTER", "ADDSLOTSRANGE", 0, 99)

@@ -267,3 +267,42 @@ def test_a_forgotten_node_that_returns_becomes_a_spare():
     cluster.settle()
     cluster.revive(returning)
     assert "spare: 192.0.2.1:6379" in cluster.settle().summary
+
+
+@pytest.mark.parametrize(
+    ("server", "aof", "starts"), [("redis", "0", 0), ("redis", "1", 1), ("shoal", "0", 1)]
+)
+def test_a_primary_is_not_restarted_if_its_replica_would_lose_keys(server, aof, starts):
+    cluster = formed("---", 1, 2, server=server)
+    cluster.spec, cluster.voters = Spec(), ()
+    cluster.infos[cluster[1]] |= KEYS | {"aof_enabled": aof}
+    cluster.kill(cluster[0])
+    cluster.base = replace(cluster.base, stopped=(address(0),))
+    assert isinstance(cluster.settle(), Settled if starts else Blocked)
+    assert len(steps(cluster)) == starts
+
+
+def test_the_lost_target_of_a_move_is_not_forgotten():
+    cluster = formed("----", 3, 0)
+    cluster.apply(Join(target := cluster[3], address(3)))
+    cluster.update(cluster[0], migrating={7: target})
+    cluster.kill(target)
+    assert_blocked(cluster, "slot 7 is open")
+    assert not cluster.acts
+
+
+@pytest.mark.parametrize("fault", ["cannot join", "cannot sync"])
+def test_local_nodes_are_not_created_without_end(fault):
+    cluster = local("-" * 6, 3, 1)
+    cluster.kill(cluster[3])
+    for _ in range(40):
+        cluster.now_s += 400
+        if not isinstance(decision := cluster.decide(), Act):
+            continue
+        for step in decision.change.steps:
+            if fault == "cannot sync" or isinstance(step, Start):
+                cluster.apply(step)
+        for node in cluster.replicas_of(cluster[0]):
+            cluster.infos[node]["master_link_status"] = "down"
+        cluster.history = cluster.history.acted(decision.change, cluster.now_s, failed=True)
+    assert len(cluster.base.own) <= 9
