@@ -119,7 +119,7 @@ async def holding_autopilot(
         problem = await announcer.announce(nodes[:FEW_NODES], encode(Hold(_who(), purpose)))
         async with Fleet(credentials) as fleet:
             if problem and await _reports(fleet, nodes):
-                raise CtlError(f"ctl cannot hold off the autopilot: {problem}", PERMISSIONS)
+                raise CtlError(f"cannot hold off the autopilot: {problem}", PERMISSIONS)
             while acting := [each for each in await _reports(fleet, nodes) if each.state == "acting"]:
                 on_wait(f"the autopilot is making a change: {acting[0].reason}")
                 await trio.sleep(LOOK_EVERY_S)
@@ -222,9 +222,9 @@ class _Answers(Generic[Result]):
         if self.results:
             return
         if not self.refusals:
-            raise UnreachableError(f"ctl cannot {what}: no node answers")
+            raise UnreachableError(f"cannot {what}: no node answers")
         node, text = min(self.refusals.items())
-        raise CtlError(f"ctl cannot {what}: {node}: {text}", PERMISSIONS if text.startswith("NOPERM") else "")
+        raise CtlError(f"cannot {what}: {node}: {text}", PERMISSIONS if text.startswith("NOPERM") else "")
 
 
 async def _ask(

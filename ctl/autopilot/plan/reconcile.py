@@ -54,11 +54,13 @@ def reconcile(spec: Spec, observation: Observation, history: History) -> Decisio
         return form(spec, observation, history)
     survey = Survey(spec, observation, observation.inspection, history)
     obstacle = _obstacle(survey)
-    problems: list[Wait | Blocked] = [obstacle] if obstacle else []
+    problems: list[Wait | Blocked] = []
     for decision in _decisions(survey, repair.restart_stopped, *(() if obstacle else REPAIRS)):
         if isinstance(decision, Act):
             return decision
         problems.append(decision)
+    if obstacle:
+        problems.append(obstacle)
     if waiting := next((each for each in problems if isinstance(each, Wait)), None):
         return (
             waiting
@@ -106,7 +108,7 @@ def _postponed(survey: Survey, change: Change) -> Wait | Blocked | None:
     reason = f"{count(failures.times, 'attempt')} to {change.title} failed"
     if failures.times < FAILURES_MAX:
         return Wait(f"{reason}; another one follows")
-    return Blocked(reason, "The autopilot's log has the error. It keeps trying.")
+    return Blocked(reason, "The log has the error. A running autopilot keeps trying.")
 
 
 def _is_quiet(survey: Survey) -> bool:

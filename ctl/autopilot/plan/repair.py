@@ -32,6 +32,11 @@ def restart_stopped(survey: Survey) -> Iterator[Proposal]:
             if has_successor and not survey.has_lasted(PATIENCE_S, "unhealthy", member):
                 continue
         if member and member.line.slots and any(map(_would_lose_keys, snapshot.replicas_of(member.node_id))):
+            mode = "--force" if can_elect else "--takeover"
+            yield Blocked(
+                f"{address} is not restarted, because its replica would copy its old data",
+                f"Promote the replica first: `ctl cluster failover {address} {mode}`.",
+            )
             continue
         yield survey.act(f"start {address}", f"the process of {address} is not running", [Start(address)])
 
