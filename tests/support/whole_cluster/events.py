@@ -271,7 +271,8 @@ class Action:
         primary = self._primary()
         others = [server for server in self._deployment.servers.values() if server != primary]
         chosen = self._rng.sample(others, self._rng.randint(1, len(others)))
-        self._cut(primary, [server.node_id for server in chosen], self._event.for_s)
+        _require(ids := [node for server in chosen if (node := server.node_id)])  # a destroyed one has none
+        self._cut(primary, ids, self._event.for_s)
         time.sleep(self._event.for_s)
 
     def _cut(self, server: Server, peers: list[str], for_s: float) -> None:
