@@ -16,6 +16,7 @@ from functools import partial
 from random import Random
 
 from gossip.admin import FailoverMode
+from gossip.core import Core
 from gossip.messages import NodeId, VoterMessage
 from gossip.settings import Settings
 from gossip.testing.chaos import CLOCK_SPREAD_MS, NOTED_LINES, Chaos
@@ -93,6 +94,7 @@ class VoterChaos(Chaos):
     def disturb(self) -> None:
         """Run one change under faults. An earlier fault may make it coincide with an election."""
         cluster, rng = self._cluster, self._rng
+        cluster.on_win = self._hide_winner if rng.random() < 0.2 else None
         if self._mode is Mode.MOVES:
             Operator(cluster, rng, rng.choice((20, NODE_TIMEOUT_MS))).move_slots()
         if rng.random() < 0.4:
@@ -133,6 +135,13 @@ class VoterChaos(Chaos):
             cluster.partition([[number]])
             cluster.agenda.after(NODE_TIMEOUT_MS + self._some_time_ms(), cluster.heal)
             cluster.advance(rng.randint(NODE_TIMEOUT_MS // 2, NODE_TIMEOUT_MS * 3 // 2))
+
+    def _hide_winner(self, number: int) -> None:
+        """Cut off a winner before anybody hears of it, which also ends an earlier partition."""
+        cluster = self._cluster
+        cluster.counts["unheard winners"] += 1
+        cluster.agenda.after(0, partial(cluster.partition, [[number]]))
+        cluster.agenda.after(NODE_TIMEOUT_MS + self._some_time_ms(), cluster.heal)
 
     def _compete(self) -> None:
         for _ in range(self._rng.choice((1, 2, 3))):
@@ -190,7 +199,7 @@ class VoterChaos(Chaos):
     def recover(self) -> None:
         """End all faults. The nodes must then agree, serve, and be able to change their voters again."""
         cluster = self._cluster
-        cluster.on_step = None
+        cluster.on_step = cluster.on_win = None
         if self._lost is not None:
             self._replace(*self._lost)
         if (difference := cluster.settle(SETTLE_MS)) is not None:
@@ -198,6 +207,7 @@ class VoterChaos(Chaos):
         cluster.counts["changes"] += cluster.core(1).state.voter_set.version
         self._change(self._numbers, self.some_voters())
         self._await("rest after the last change", lambda: unsettled(cluster.cores()) is None)
+        self._await("confirmation of writes", lambda: all(map(_may_confirm, cluster.cores())))
         if cluster.keys is not None:
             cluster.keys.check()
 
@@ -251,6 +261,10 @@ class VoterChaos(Chaos):
     def _await(self, what: str, condition: Callable[[], bool]) -> None:
         if not self._cluster.advance_until(condition, SETTLE_MS):
             raise InvariantError(f"no {what} within {SETTLE_MS} ms")
+
+
+def _may_confirm(core: Core) -> bool:
+    return core.leads if core.state.me.is_primary else core.may_confirm
 
 
 def main(first: int, end: int) -> bool:

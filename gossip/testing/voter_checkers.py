@@ -33,13 +33,15 @@ class CheckedCluster(Cluster):
     delayed message defeats. It is then checked only while `is_fenced` is set. Slots that an operator moves
     have two owners for a while, and are left to `gossip.testing.keys`.
 
-    `on_step` gets each message about the voters, with the numbers of its sender and receiver.
+    `on_step` gets each message about the voters, with the numbers of its sender and receiver. `on_win` gets
+    the number of an election's winner before its claim is sent.
     """
 
     def __init__(self, seed: int, node_count: int, settings: Settings, clock_spread_ms: int = 0) -> None:
         super().__init__(seed, node_count, settings, clock_spread_ms)
         self.is_fenced = False
         self.on_step: Callable[[VoterMessage, int, int], None] | None = None
+        self.on_win: Callable[[int], None] | None = None
         self.counts: Counter[str] = Counter()
         self._wanted = settings.confirming_replicas
         self._votes: dict[tuple[NodeId, int], int] = {}  # by voter and epoch: the candidate's number
@@ -54,6 +56,8 @@ class CheckedCluster(Cluster):
             self._check_primaries()
         elif isinstance(effect, Log) and effect.text.startswith("Failover election won"):
             self._check_winner(life)
+            if self.on_win is not None:
+                self.on_win(life.node.number)
 
     def observe_send(self, life: Life, effect: Send, frame: bytes) -> None:
         super().observe_send(life, effect, frame)
