@@ -197,6 +197,8 @@ class DuplicateIds:
 
     def admit(self, member: NodeId) -> None:
         """A member accepts us under our id."""
+        if member in self._rivals and self._rivals[member] == self._ctx.state.members[member].run:
+            del self._rivals[member]  # it answers at the member's address, so it was a restart
         if not self.admitted:
             self.admitted = True
             self._ctx.recheck()

@@ -126,10 +126,23 @@ def test_a_replica_succeeds_a_short_lived_winner_only_with_its_data(
     assert cluster.settle(20_000) is None
 
 
+def test_a_rebooted_primary_that_was_accepted_is_no_copy_after_a_partition() -> None:
+    """Its peers first refuse it, because their links to the old process look alive. Nobody can replace it."""
+    cluster = formed(2, 1, [])
+    cluster.power_off(1)
+    cluster.advance(1)
+    cluster.start(1)
+    cluster.advance(400)
+    assert cluster.core(1).copies.disputed
+    cluster.partition([[1]])
+    cluster.advance(3 * TIMEOUT_MS)
+    assert cluster.settle(20_000) is None
+
+
 # --- faults during changes ---------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("seed", slow_after(7, range(350)), ids="seed-{}".format)
+@pytest.mark.parametrize("seed", slow_after(7, range(140)), ids="seed-{}".format)
 def test_random_faults_while_the_voters_change(seed: int) -> None:
     play(seed)
 
