@@ -18,7 +18,7 @@ from random import Random
 from gossip.admin import FailoverMode
 from gossip.core import Core
 from gossip.messages import NodeId, VoterMessage
-from gossip.settings import Settings
+from gossip.settings import Settings, StreamState
 from gossip.testing.chaos import CLOCK_SPREAD_MS, NOTED_LINES, Chaos
 from gossip.testing.checkers import InvariantError, unsettled
 from gossip.testing.cluster import BUS_PORT, PORT
@@ -238,6 +238,13 @@ class VoterChaos(Chaos):
         )
         if lost in cores[0].state.voter_set.current:
             self._change(others, others[:3])
+        # A replica that is behind must catch up first: without that sibling it would count as complete.
+        lives = [node.life for node in cluster.nodes if node.life]
+        self._await(
+            "sync of the replicas",
+            lambda: all(life.host.stream() is StreamState.UP for life in lives if life.core.state.me.primary),
+        )
+        cluster.note(f"the former {number} is forgotten")
         for each in others:
             cluster.act(each, lambda core, now_ms: core.forget(lost, now_ms))
         cluster.act(others[0], lambda core, now_ms: core.meet(cluster[number].ip, PORT, BUS_PORT, now_ms))
