@@ -535,7 +535,9 @@ def _decode_voters(header: Header, step: VoterStep, data: bytes) -> VoterMessage
     if step is not VoterStep.STATE and (step <= VoterStep.ACCEPT) != (voter_set.next is None):
         raise ValueError(f"{step.name} does not belong to its stage")
     view = tuple(_decode_view(memoryview(rest)))
-    return VoterMessage(header, step, voter_set, is_reply, ballot, proposal, members, view)
+    return VoterMessage(
+        header, step, voter_set, is_reply, ballot=ballot, proposal=proposal, members=members, view=view
+    )
 
 
 def _decode_view(data: memoryview) -> Iterator[MemberView]:

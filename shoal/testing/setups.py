@@ -255,7 +255,9 @@ class Cluster(Setup):
         if witness and 0 < len(zones) != count:
             configs[-1]["availability-zone"] = "witness"
         nodes = tuple(map(NodeOptions.of, configs, servers))
-        options = Options(common, nodes, port, tls, replicas, proxy, joined, voters, witness)
+        options = Options(
+            common, nodes, port, tls, replicas, proxy=proxy, joined=joined, voters=voters, witness=witness
+        )
         super().__init__("cluster", options)
 
     @property
