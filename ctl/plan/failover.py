@@ -111,6 +111,15 @@ def after_override(snapshot: ClusterSnapshot) -> str:
     return f"Next: {commands[0]}."
 
 
+def restart_loses_keys(snapshot: ClusterSnapshot, primary: Member) -> bool:
+    """Whether a replica would copy the old data of a primary without an AOF. Shoal's take over instead."""
+    others = [
+        each.view for each in snapshot.replicas_of(primary.node_id) if not each.server.startswith("shoal")
+    ]
+    is_at_risk = any(view and view.key_count and view.info.get("aof_enabled") != "1" for view in others)
+    return bool(primary.line.slots) and is_at_risk
+
+
 def majority_remedy(snapshot: ClusterSnapshot) -> str:
     """How a cluster without a majority can serve again."""
     commands = _takeovers(snapshot)
@@ -121,7 +130,12 @@ def majority_remedy(snapshot: ClusterSnapshot) -> str:
     missing = _primaries_missing(snapshot)
     if len(commands) < missing:
         return "Start them again: they have too few replicas that answer."
-    return f"Start them again, or: {' and '.join(commands[:missing])} {loss}."
+    takeovers = f"{' and '.join(commands[:missing])} {loss}."
+    if any(is_gone(snapshot, each) and restart_loses_keys(snapshot, each) for each in snapshot.slot_owners):
+        return (
+            f"Without an AOF they would restart with old data, and replicas would copy it. First: {takeovers}"
+        )
+    return f"Start them again, or: {takeovers}"
 
 
 def _primaries_missing(snapshot: ClusterSnapshot) -> int:

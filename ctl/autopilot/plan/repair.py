@@ -10,6 +10,7 @@ from ctl.autopilot.plan.spares import Candidate, attach, no_spare, reliable, rem
 from ctl.autopilot.plan.survey import PATIENCE_S, Shard, Survey
 from ctl.plan.change import Join, Leave, Start, Stop
 from ctl.plan.create import why_not_empty
+from ctl.plan.failover import restart_loses_keys
 from ctl.plan.placement import best_replica
 from ctl.plan.repairs import Meet
 from ctl.snapshot import Member, NodeView
@@ -31,7 +32,7 @@ def restart_stopped(survey: Survey) -> Iterator[Proposal]:
             has_successor = any(replica.healthy for replica in snapshot.replicas_of(member.node_id))
             if has_successor and not survey.has_lasted(PATIENCE_S, "unhealthy", member):
                 continue
-        if member and member.line.slots and any(map(_would_lose_keys, snapshot.replicas_of(member.node_id))):
+        if member and restart_loses_keys(snapshot, member):
             mode = "--force" if can_elect else "--takeover"
             yield Blocked(
                 f"{address} is not restarted, because its replica would copy its old data",
@@ -39,13 +40,6 @@ def restart_stopped(survey: Survey) -> Iterator[Proposal]:
             )
             continue
         yield survey.act(f"start {address}", f"the process of {address} is not running", [Start(address)])
-
-
-def _would_lose_keys(replica: Member) -> bool:
-    """Without an AOF, a primary restarts with old data. Shoal's replicas take over then; others copy it."""
-    if replica.view is None or replica.server.startswith("shoal"):
-        return False
-    return replica.view.key_count > 0 and replica.view.info.get("aof_enabled") != "1"
 
 
 def introduce(survey: Survey) -> Iterator[Proposal]:

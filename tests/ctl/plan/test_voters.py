@@ -202,6 +202,18 @@ def test_check_says_why_a_small_cluster_does_not_fail_over(cluster: Any) -> None
     assert found["few-primaries"].action == "ctl cluster voters --auto"
 
 
+@pytest.mark.parametrize(
+    ("server", "aof", "is_safe"), [("redis", 0, False), ("redis", 1, True), ("shoal", 0, True)]
+)
+def test_check_suggests_a_restart_only_if_it_keeps_the_keys(
+    cluster: Any, server: str, aof: int, is_safe: bool
+) -> None:
+    snapshot = cluster("axy", dead="a")
+    for view in snapshot.views:
+        view.info.update(server_name=server, aof_enabled=str(aof), db0="keys=1,expires=0")
+    assert ("Start them again" in findings(snapshot)["no-majority"].action) == is_safe
+
+
 def test_check_reports_the_state_of_the_voters(cluster: Any) -> None:
     assert findings(cluster("axy", "axy")) == {}
     assert findings(cluster("axy", "axy", dead="y"))["voter-down"].nodes == ids("y")
