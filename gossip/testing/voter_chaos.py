@@ -17,6 +17,7 @@ from random import Random
 
 from gossip.admin import FailoverMode
 from gossip.core import Core
+from gossip.errors import ClusterError
 from gossip.messages import NodeId, VoterMessage
 from gossip.settings import Settings, StreamState
 from gossip.testing.chaos import CLOCK_SPREAD_MS, NOTED_LINES, Chaos
@@ -215,6 +216,7 @@ class VoterChaos(Chaos):
         """Do what an operator does about a node that has lost its disk."""
         cluster = self._cluster
         cluster.end_faults()
+        cluster.advance(NODE_TIMEOUT_MS)  # its last claim may still be under way
         others = [each for each in self._numbers if each != number]
         views = [cluster.core(each).state.members[lost] for each in others]
 
@@ -280,7 +282,7 @@ def main(first: int, end: int) -> bool:
     for seed in range(first, end):
         try:
             totals.update(play(seed).counts, passed=1)
-        except AssertionError as error:
+        except (AssertionError, ClusterError) as error:
             totals["failed"] += 1
             print(f"seed {seed}: {error!r}", flush=True)
     for name, count in sorted(totals.items()):
