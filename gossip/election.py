@@ -130,7 +130,7 @@ class Voter:
             self._postponed = candidate, header
             ctx.timers.by(TimedTask.VOTE, ctx.now_ms + LOOK_PERIOD_MS)
         else:
-            self._vote(candidate)
+            self._vote(candidate, header)
 
     def proceed(self) -> None:
         """Give the postponed vote once nothing prevents it."""
@@ -142,7 +142,7 @@ class Voter:
         elif self._is_needless(candidate, header):
             self._ctx.timers.by(TimedTask.VOTE, self._ctx.now_ms + LOOK_PERIOD_MS)
         else:
-            self._vote(candidate)
+            self._vote(candidate, header)
 
     def _is_needless(self, candidate: Member, header: Header) -> bool:
         """Whether the primary to be replaced still answers, and the failover is not a manual one."""
@@ -151,7 +151,7 @@ class Voter:
             return False
         return candidate.primary.myself or self._presence.answers(candidate.primary)
 
-    def _vote(self, candidate: Member) -> None:
+    def _vote(self, candidate: Member, request: Header) -> None:
         ctx = self._ctx
         assert candidate.primary is not None
         self._postponed = None
@@ -166,6 +166,9 @@ class Voter:
             candidate.primary.voted_ms = ctx.now_ms
             candidate.primary.voted_for = candidate.node_id
             candidate.primary.voted_epoch = ctx.state.current_epoch
+            if request.message_flags & MessageFlag.STANDING:
+                ctx.state.open_votes[candidate.node_id] = ctx.state.current_epoch
+                ctx.save(fsync=True)
             self._outgoing.send(candidate.link, AuthAck(self._outgoing.header()))
         text = f"Failover auth granted to {candidate.label} for epoch {ctx.state.current_epoch}"
         ctx.log(LogLevel.NOTICE, text)
@@ -223,7 +226,7 @@ class ElectionAttempt:
     for them or after a collision; it is 0 while we wait for votes. `asked_ms` is when we first asked, `epoch`
     is the last epoch we asked in (0: none yet), and `votes` holds the votes of every such epoch. `informed`
     holds the links on which we sent a sibling the FAIL before asking for its position, and when. `spare`
-    holds the members that have yet to get the `request`. While `is_standing`, the siblings await the result
+    holds the members that have yet to get the `request`. While `is_standing`, other nodes await the result
     (`gossip.candidacy`).
     """
 
@@ -316,7 +319,7 @@ class Candidate:
         if self._attempt is None or not self._attempt.is_standing:
             ctx.candidacy &= ~MessageFlag.STANDING
         if flags & ~ctx.candidacy and ctx.me.primary is not None:
-            self._outgoing.tell(open_links([ctx.me.primary, *ctx.state.siblings()]), [])
+            self._outgoing.tell(open_links(self._audience()), [])
 
     def _step(self) -> None:
         ctx = self._ctx
@@ -349,7 +352,7 @@ class Candidate:
         self._advance(attempt, manual=manual)
 
     def _stand_down(self) -> None:
-        """Give up an attempt that cannot go on, if siblings are waiting for it."""
+        """Give up an attempt that cannot go on, if other nodes are waiting for it."""
         if self._attempt is not None and self._attempt.is_standing:
             self.reset()
 
@@ -606,6 +609,9 @@ class Candidate:
         ctx = self._ctx
         attempt.epoch = self._epochs.next_for_election()
         attempt.votes[attempt.epoch] = set()
+        if ctx.settings.confirming_replicas:
+            attempt.is_standing = True
+            ctx.candidacy |= MessageFlag.STANDING
         attempt.ready_ms = 0
         self._note_request(attempt.epoch, attempt.primary)
         ctx.log(LogLevel.NOTICE, f"Starting a failover election for epoch {attempt.epoch}.")

@@ -7,14 +7,15 @@ one of the candidate's voters knows the newcomer, and a voter refuses a candidat
 than the voter does (`gossip.election`).
 
 A voter knows us once it has answered a PING sent after we started to follow our primary. A link keeps
-order, so PONGs to earlier PINGs are skipped.
+order, so PONGs to earlier PINGs are skipped. So are voters with an open vote (`gossip.candidacy`).
 """
 
 from __future__ import annotations
 
+from gossip.candidacy import has_open_vote
 from gossip.context import Context
 from gossip.member import Link, LinkId, Member
-from gossip.messages import NodeId
+from gossip.messages import Header, MessageFlag, NodeId
 from gossip.sender import Sender
 
 
@@ -37,7 +38,7 @@ class Enrolment:
         if self._ctx.settings.must_acknowledge:  # else the next heartbeats will do
             self._outgoing.ping_all(self._ctx.state.voters())
 
-    def answered(self, member: Member, link: Link) -> None:
+    def answered(self, member: Member, link: Link, header: Header) -> None:
         """A PONG came on our own link."""
         if self.done or not self._ctx.me.is_replica:
             return
@@ -45,6 +46,9 @@ class Enrolment:
         if stale:
             self._stale_pongs[link.id] = stale - 1
             return
-        if member.votes:
+        ctx = self._ctx
+        is_strict = ctx.settings.confirming_replicas
+        if member.votes and not (is_strict and header.message_flags & MessageFlag.OPEN_VOTE):
             self._known_to.add(member.node_id)
-        self.done = self._ctx.state.is_majority_with_us(self._known_to)
+        if not (is_strict and ctx.state.open_votes and has_open_vote(ctx, self._outgoing.header())):
+            self.done = ctx.state.is_majority_with_us(self._known_to)

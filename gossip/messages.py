@@ -65,7 +65,8 @@ class MessageFlag:
     PAUSED = 1  # the sender, a primary, has paused writes for a manual failover
     FORCE_ACK = 2  # vote although the primary is not in FAIL (manual failover)
     EXT_DATA = 4  # extensions follow the gossip section
-    STANDING = 64  # Shoal's: the sender may be elected on its siblings' positions (`gossip.candidacy`)
+    OPEN_VOTE = 32  # Shoal's: this PONG does not count towards the receiver's enrolment
+    STANDING = 64  # Shoal's: the sender may be elected, and will report the result (`gossip.candidacy`)
     TAKING_OVER = 128  # Shoal's: the sender may be elected on its primary's pause
 
 

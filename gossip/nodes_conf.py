@@ -16,7 +16,8 @@ Redis and Valkey skip: one line per node for what it announces, and the slots th
 
 The time of the last backup is there too, if one was reported: `shoal-backup 1782874800:93600`. And
 `shoal-unsharded yes` says that the node's data was written with `cluster-unsharded-databases`.
-`shoal-candidates <id>,…` lists the elections whose results the node awaits (`gossip.candidacy`).
+`shoal-candidates <id>,…` and `shoal-open-votes <id>:<epoch>,…` list the elections whose results the node
+awaits (`gossip.candidacy`).
 
 A cluster that has ever named voters has one more line, with the set (`gossip.voters`) and, if there are any,
 the promise and the proposal of `gossip.voter_change` and the replicas of `gossip.voter_sync`:
@@ -83,6 +84,7 @@ _EPOCH_MAX = 2**64 - 1
 _GIVEN = "shoal-given"
 _WHOLE = "shoal-whole"
 _CANDIDATES = "shoal-candidates"
+_OPEN_VOTES = "shoal-open-votes"
 _LEAVING = "shoal-leaving"
 _TAKEN = "shoal-taken"
 _BACKUP = "shoal-backup"
@@ -146,7 +148,7 @@ class SlotChange(NamedTuple):
 @dataclass(frozen=True, slots=True)
 class NodesConf:
     """What a nodes.conf holds; exactly one record has the MYSELF flag. `gossip.state` says what `given`,
-    `leaving`, `taken`, `whole` and `candidates` mean.
+    `leaving`, `taken`, `whole`, `candidates` and `open_votes` mean.
 
     `changes` were appended after the records, in this order.
     """
@@ -159,6 +161,7 @@ class NodesConf:
     taken: dict[NodeId, SlotSet] = field(default_factory=dict)
     whole: str = ""
     candidates: frozenset[NodeId] = frozenset()
+    open_votes: tuple[tuple[NodeId, int], ...] = ()
     last_backup: Backup | None = None
     changes: tuple[SlotChange, ...] = ()
     has_unsharded: bool = False
@@ -202,6 +205,8 @@ def _file(lines: list[str], conf: NodesConf) -> bytes:
         variables += f" {_WHOLE} {conf.whole}"
     if conf.candidates:
         variables += f" {_CANDIDATES} {','.join(sorted(conf.candidates))}"
+    if conf.open_votes:
+        variables += f" {_OPEN_VOTES} " + ",".join(f"{node}:{epoch}" for node, epoch in conf.open_votes)
     if conf.last_backup:
         variables += f" {_BACKUP} {conf.last_backup.at_s}:{conf.last_backup.max_age_s}"
     if conf.has_unsharded:
@@ -303,6 +308,7 @@ def parse(data: bytes) -> NodesConf:
     taken: dict[NodeId, SlotSet] = {}
     whole = ""
     candidates: list[NodeId] = []
+    open_votes: list[tuple[NodeId, int]] = []
     last_backup: Backup | None = None
     has_unsharded = False
     records: dict[int, NodeRecord] = {}
@@ -320,13 +326,16 @@ def parse(data: bytes) -> NodesConf:
             voters_line = number
         elif line.lower().startswith("vars "):
             variables = _parse_vars(
-                number, line, (*_EPOCHS, _GIVEN, _LEAVING, _TAKEN, _WHOLE, _CANDIDATES, _BACKUP, _UNSHARDED)
+                number,
+                line,
+                (*_EPOCHS, _GIVEN, _LEAVING, _TAKEN, _WHOLE, _CANDIDATES, _OPEN_VOTES, _BACKUP, _UNSHARDED),
             )
             given |= _parse_commas(number, variables.pop(_GIVEN, ""))
             leaving |= _parse_by_node(number, variables.pop(_LEAVING, ""))
             taken |= _parse_by_node(number, variables.pop(_TAKEN, ""))
             whole = variables.pop(_WHOLE, "")
             candidates += [_parse_id(number, n) for n in variables.pop(_CANDIDATES, "").split(",") if n]
+            open_votes += _parse_votes(number, variables.pop(_OPEN_VOTES, ""))
             last_backup = _parse_backup(number, variables.pop(_BACKUP, ""))
             has_unsharded = variables.pop(_UNSHARDED, "") == "yes"
             epochs |= {name: _parse_number(number, _EPOCHS[name], text) for name, text in variables.items()}
@@ -350,6 +359,7 @@ def parse(data: bytes) -> NodesConf:
         taken=taken,
         whole=whole,
         candidates=frozenset(candidates),
+        open_votes=tuple(open_votes),
         last_backup=last_backup,
         changes=tuple(changes),
         has_unsharded=has_unsharded,
@@ -459,6 +469,11 @@ def _parse_vars(number: int, line: str, known: tuple[str, ...]) -> dict[str, str
         raise NodesConfError(number, f"variable {names_and_values[-1]!r} has no value")
     pairs = zip(names_and_values[::2], names_and_values[1::2], strict=True)
     return {name.lower(): value for name, value in pairs if name.lower() in known}
+
+
+def _parse_votes(number: int, text: str) -> list[tuple[NodeId, int]]:
+    pairs = [each.partition(":") for each in text.split(",") if each]
+    return [(_parse_id(number, node), _parse_number(number, "vote epoch", epoch)) for node, _, epoch in pairs]
 
 
 def _parse_backup(number: int, text: str) -> Backup | None:
@@ -611,6 +626,7 @@ def dump(state: ClusterState) -> bytes:
         taken=taken,
         whole=state.whole,
         candidates=state.candidates,
+        open_votes=tuple(state.open_votes.items()),
         last_backup=state.last_backup,
         has_unsharded=state.has_unsharded,
         voter_set=state.voter_set,
@@ -728,6 +744,7 @@ def load(data: bytes, now_ms: int, rng: Random) -> ClusterState:
     state.voter_set = conf.voter_set
     state.promised, state.accepted = conf.promised, conf.accepted
     state.candidates = conf.candidates.intersection(members)
+    state.open_votes = {node: epoch for node, epoch in conf.open_votes if node in members}
     state.enrolled = frozenset(each for each in conf.enrolled if each[0] in members)
     state.last_vote_epoch = conf.last_vote_epoch
     state.current_epoch = conf.current_epoch

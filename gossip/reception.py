@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from gossip.candidacy import add_candidate, drop_candidate
+from gossip.candidacy import add_candidate, drop_candidate, has_open_vote
 from gossip.claims import SlotClaims
 from gossip.confirmation import RejoinConfirmation
 from gossip.context import Context
@@ -187,7 +187,9 @@ class Receiver:
             if sender is None and ping.type is MessageType.MEET:
                 self.handshake.met(link, header)
                 self.introductions.expect()
-            if not (sender and sender.newcomer and self.introductions.welcome(link, sender)):
+            if self.ctx.state.open_votes and has_open_vote(self.ctx, header):
+                self.outgoing.answer_with_open_vote(link)
+            elif not (sender and sender.newcomer and self.introductions.welcome(link, sender)):
                 self.outgoing.answer(link, ping)
         if not link.inbound:
             member = link.member
@@ -246,14 +248,14 @@ class Receiver:
         state, sender.heartbeat_tag = self.ctx.state, header.voters_tag
         if state.enrolled and not state.is_other_stage(header.voters_tag) and state.drop_enrolled(sender):
             self.ctx.save_news(sender)
-        if state.candidates and link.inbound:
+        if (state.candidates or state.open_votes) and link.inbound:
             drop_candidate(self.ctx, sender, header)
         if ping.extensions.shard_id == self.ctx.me.shard_id:
             self.claims.heard_from_own_shard(sender)
         self.gossip_section.read_extensions(sender, ping.extensions)
         if ping.type is MessageType.PONG and not link.inbound and sender.node_id in self.ctx.state.members:
             self.confirmation.answered(sender, link, ping)
-            self.enrolment.answered(sender, link)
+            self.enrolment.answered(sender, link, header)
             self.handover.answered(sender, link)
 
     def _from_member(self, link: Link, sender: Member, message: Message) -> None:

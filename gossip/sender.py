@@ -110,6 +110,10 @@ class Sender:
         else:
             self.tell([link], select(self._ctx, link.member, brief=False, asked=ping.gossip))
 
+    def answer_with_open_vote(self, link: Link) -> None:
+        """Send a PONG that does not count towards the receiver's enrolment."""
+        self.tell([link], select(self._ctx, link.member, brief=False), flags=MessageFlag.OPEN_VOTE)
+
     def greet(self, link: Link, kind: MessageType) -> None:
         """Send a brief heartbeat. In a large cluster, those of one batch of effects share their gossip, and
         so are mostly built and encoded once.
@@ -125,9 +129,16 @@ class Sender:
             ping = ctx.greetings[kind, dialect] = Ping(header, kind, gossip, self._extensions(dialect))
         self._send_heartbeat(link, ping)
 
-    def tell(self, links: Iterable[Link], about: list[Member], kind: MessageType = MessageType.PONG) -> None:
+    def tell(
+        self,
+        links: Iterable[Link],
+        about: list[Member],
+        kind: MessageType = MessageType.PONG,
+        *,
+        flags: int = 0,
+    ) -> None:
         """Send a heartbeat about these members on open links, building only one per dialect."""
-        header, gossip = self.header(), tuple(gossip_entries(about))
+        header, gossip = self.header(flags), tuple(gossip_entries(about))
         by_dialect: dict[int, Ping] = {}
         for link in links:
             dialect = link.dialect

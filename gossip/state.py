@@ -78,6 +78,7 @@ class ClusterState:
         self.promised = 0  # this ballot and the proposal are our part in `gossip.voter_change`
         self.accepted: Proposal | None = None
         self.candidates: frozenset[NodeId] = frozenset()  # that rely on us: `gossip.candidacy`
+        self.open_votes: dict[NodeId, int] = {}  # epochs by candidate, likewise
         self.enrolled: frozenset[tuple[NodeId, NodeId]] = frozenset()  # replica, primary: `gossip.voter_sync`
         self.forgotten: dict[NodeId, int] = {}
         self.tls_first = False  # whether members' first port is the TLS port
@@ -116,6 +117,7 @@ class ClusterState:
         self.taken.pop(member, None)
         self.drop_enrolled(member)
         self.candidates -= {member.node_id}
+        self.open_votes.pop(member.node_id, 0)
         del self.members[member.node_id]
         self._order.remove(member)
         for other in self._order:

@@ -8,6 +8,7 @@ from gossip.admin import FailoverMode
 from gossip.settings import Settings
 from gossip.testing.cluster import Cluster
 from gossip.testing.confirmations import confirming
+from gossip.testing.voter_chaos import play
 
 SETTINGS = Settings(node_timeout_ms=1000, must_acknowledge=1, manual_failover_timeout_ms=1000)
 
@@ -72,6 +73,22 @@ def test_a_later_election_ends_the_wait(planned: bool) -> None:
     assert cluster.advance_until(lambda: confirms(cluster, sibling), 2000)
     assert cluster.settle(20_000) is None
     assert confirms(cluster, sibling)
+
+
+@pytest.mark.parametrize("is_forgotten", [False, True])
+def test_a_replica_that_the_winner_did_not_know_confirms_nothing(is_forgotten: bool) -> None:
+    cluster, winner, _ = with_unheard_winner(3, planned=False)
+    cluster.act(9, lambda core, now_ms: core.replicate(cluster.name_of(1), now_ms))
+    for voter in (2, 3) if is_forgotten else ():
+        cluster.act(voter, lambda core, now_ms: core.forget(cluster.name_of(winner), now_ms))
+    assert cluster.advance_until(lambda: cluster.core(9).may_confirm, 8000) == is_forgotten
+    cluster.crash(2)
+    cluster.start(2)
+    assert bool(cluster.core(2).state.open_votes) != is_forgotten
+
+
+def test_a_former_primary_confirms_nothing_that_an_unheard_winner_discards() -> None:
+    play(1862)
 
 
 def test_a_manual_failover_that_times_out_fails_no_write() -> None:
