@@ -133,7 +133,7 @@ def require_finished(change: Change, others: list[UnfinishedChange], program: st
             isinstance(step, Move) for step in left
         )
         is_voting = all(isinstance(step, SetVoters) for step in other.change.steps)
-        if (is_moving or is_voting) and _adds_replica(change):
+        if (is_moving or is_voting) and adds_replica(change):
             continue
         if not other.rests or change.waits_at(every_step):
             raise CtlError(
@@ -141,7 +141,8 @@ def require_finished(change: Change, others: list[UnfinishedChange], program: st
             )
 
 
-def _adds_replica(change: Change) -> bool:
+def adds_replica(change: Change) -> bool:
+    """Whether the change only adds or restarts a replica."""
     kinds = {type(step) for step in change.steps}
     if change.verb != AUTOPILOT:
         return change.verb == "add-node" and Attach in kinds

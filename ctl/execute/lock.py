@@ -62,11 +62,13 @@ REDIRECTIONS_MAX = 8
 MARK = "shoal-ctl-lock"
 WRITE_REFUSALS = ("NOREPLICAS", "UNCONFIRMED", "OOM", "MISCONF")
 CLAIM_LANE = 1  # a write that times out closes its own connection
-_CLAIM = re.compile(rb" name=%b:(\S+) .*?\bidle=(\d+)" % MARK.encode())
+_CLAIM = rb" name=%b:(\S+) .*?\bidle=(\d+)"
 
 
 class LockedError(CtlError):
-    """Another ctl is running."""
+    """Another ctl is running; `verb` is what it does, if that is known."""
+
+    verb = ""
 
 
 class LockLostError(CtlError):
@@ -291,7 +293,8 @@ class LockKey:
     the primary among `seeds`.
     """
 
-    def __init__(self, fleet: Fleet, seeds: tuple[Address, ...], lease_s: float) -> None:
+    def __init__(self, fleet: Fleet, seeds: tuple[Address, ...], lease_s: float, mark: str = MARK) -> None:
+        self._mark = mark
         self.fleet = fleet
         self._seeds = seeds
         self._at = seeds[0]
@@ -317,7 +320,9 @@ class LockKey:
         [reply] = await self.fleet.pipeline(self._at, [("CLIENT", "LIST")], timeout_s=self._timeout_s)
         return [
             Lease(LockOwner.parse(unquote_to_bytes(value)), round((self._lease_s - int(idle_s)) * 1000))
-            for value, idle_s in _CLAIM.findall(reply if isinstance(reply, bytes) else b"")
+            for value, idle_s in re.findall(
+                _CLAIM % self._mark.encode(), reply if isinstance(reply, bytes) else b""
+            )
             if int(idle_s) <= math.ceil(self._lease_s)
         ]
 
@@ -325,7 +330,7 @@ class LockKey:
         """Makes or renews a claim. Raises LinkError, or ReplyError if ctl may not make or see claims."""
         self._claimed_at.add(self._at)
         commands = [
-            ("CLIENT", "SETNAME", f"{MARK}:{quote(owner.value())}"),
+            ("CLIENT", "SETNAME", f"{self._mark}:{quote(owner.value())}"),
             ("CLIENT", "LIST", "TYPE", "master"),
         ]
         for reply in await self.fleet.pipeline(
@@ -421,8 +426,11 @@ async def locked(
 
 
 @asynccontextmanager
-async def claimed(credentials: Credentials, nodes: Iterable[Address], verb: str) -> AsyncIterator[None]:
-    """Holds a claim on each of `nodes`, for a cluster that is down or not formed yet.
+async def claimed(
+    credentials: Credentials, nodes: Iterable[Address], verb: str, mark: str = MARK
+) -> AsyncIterator[None]:
+    """Holds a claim on each of `nodes`, for a cluster that is down or not formed yet. Claims with another
+    `mark` exclude only each other, and not the lock.
 
     Raises LockedError if another ctl has a claim on one of them; LinkError, ReplyError.
     """
@@ -435,7 +443,7 @@ async def claimed(credentials: Credentials, nodes: Iterable[Address], verb: str)
                 await key.claim(owner)
 
         for node in sorted(nodes):
-            key = LockKey(fleet, (node,), CREATION_LEASE_S)
+            key = LockKey(fleet, (node,), CREATION_LEASE_S, mark)
             await key.claim(owner)
             for holder, _ in await key.claims():
                 if holder != owner:
@@ -446,10 +454,12 @@ async def claimed(credentials: Credentials, nodes: Iterable[Address], verb: str)
 
 
 def _held_by(holder: LockOwner) -> LockedError:
-    return LockedError(
+    error = LockedError(
         f"another ctl is running here: {holder.verb}, by {holder.who}",
         "Wait for it or stop it. Its lock then expires.",
     )
+    error.verb = holder.verb
+    return error
 
 
 async def _acquire(key: LockKey, owner: LockOwner, on_wait: Callable[[str], None], lease_s: float) -> Lock:

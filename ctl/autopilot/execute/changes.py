@@ -16,7 +16,7 @@ import trio
 from ctl.autopilot.plan.discovery import known_cluster
 from ctl.autopilot.plan.health import is_down
 from ctl.errors import CtlError, UnreachableError
-from ctl.execute.change import ChangeRunner, ChangeTarget, locked_context, require_finished
+from ctl.execute.change import ChangeRunner, ChangeTarget, adds_replica, locked_context, require_finished
 from ctl.execute.context import ChangeContext, addresses
 from ctl.execute.deployment import Deployment
 from ctl.execute.fleet import Credentials, Fleet, as_ctl_errors
@@ -31,6 +31,8 @@ from ctl.text import listed
 from node.resp.client import Client, LinkError
 
 WATCH_EVERY_S = 1.0
+MOVING_VERBS = ("reshard", "rebalance")
+REPLICA_MARK = "shoal-ctl-new-replica"
 
 
 class OvertakenError(CtlError):
@@ -89,19 +91,29 @@ class WatchedChange:
     @asynccontextmanager
     async def locked(self) -> AsyncIterator[ChangeContext]:
         """Takes the cluster's lock. While a shard is down, nobody may be able to read the lock's key; the
-        other shards are then repaired under claims. Raises LockedError, CtlError.
+        other shards are then repaired under claims. A new replica is added even while a move of slots holds
+        the lock, so a claim at its primary keeps other autopilots away. Raises LockedError, CtlError.
         """
         where, snapshot = self._where, self._snapshot
+        ids = _short_primaries(self._change)
+        primaries = [view.address for view in snapshot.views if view.myself.node_id in ids]
         async with AsyncExitStack() as held:
+            await held.enter_async_context(
+                claimed(where.credentials, primaries, self._change.verb, REPLICA_MARK)
+            )
             try:
                 with as_ctl_errors():
                     locking = locked_context(where, self._change, self._on_event)
                     context = await held.enter_async_context(locking)
             except CtlError as error:
                 is_served = not snapshot.uncovered and all(each.healthy for each in snapshot.slot_owners)
-                if is_served or self._change.moves or isinstance(error, LockedError):
+                if isinstance(error, LockedError):
+                    if not _may_run_beside(self._change, error.verb):
+                        raise
+                elif is_served or self._change.moves:
                     raise
-                await held.enter_async_context(claimed(where.credentials, where.seeds, self._change.verb))
+                else:
+                    await held.enter_async_context(claimed(where.credentials, where.seeds, self._change.verb))
                 context = ChangeContext(
                     deployment=await held.enter_async_context(where.deployment()),
                     seeds=where.seeds,
@@ -174,9 +186,20 @@ def yield_to_others(where: ChangeTarget, snapshot: ClusterSnapshot, change: Chan
     if len(started) == len(change.steps):
         others = [o for o in others if any(_controls(step, started, snapshot) for step in o.change.steps)]
     for other in others:
-        if at_work(other) and not other.rests:
+        if at_work(other) and not (other.rests or _may_run_beside(change, other.change.verb)):
             raise LockedError(f"another ctl is running here: {other.change.verb} ({other.change.title})")
     require_finished(change, others, snapshot.program)
+
+
+def _short_primaries(change: Change) -> set[str]:
+    """The primaries to which the change gives a spare node, if it does nothing else."""
+    steps = change.steps if adds_replica(change) else ()
+    return {step.primary for step in steps if isinstance(step, Attach) and step.former is None}
+
+
+def _may_run_beside(change: Change, verb: str) -> bool:
+    """Whether the change need not wait for `verb`. A move from a durable shard waits for its replicas."""
+    return verb in MOVING_VERBS and bool(_short_primaries(change))
 
 
 def _controls(step: Step, nodes: Collection[Address], snapshot: ClusterSnapshot) -> bool:

@@ -95,7 +95,11 @@ def test_an_autopilots_journal_counts_only_while_it_runs(before: ClusterSnapshot
 
 def test_an_unfinished_move_allows_only_a_new_replica(before: ClusterSnapshot, change: Change) -> None:
     reshard = replace(change, verb="reshard", steps=(Move("a", "b", SlotSet([1])),))
-    Journal.create(WHERE.journals[0], reshard).close()
+    journal = Journal.create(WHERE.journals[0], reshard)
+    yield_to_others(WHERE, before, change)
+    with pytest.raises(LockedError):
+        yield_to_others(WHERE, before, replace(change, steps=(Attach("x", None, "a", "b"),)))
+    journal.close()
     yield_to_others(WHERE, before, change)
     with pytest.raises(CtlError, match="a reshard was not finished"):
         yield_to_others(WHERE, before, replace(change, steps=(Failover("x"),)))
