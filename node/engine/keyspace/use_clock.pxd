@@ -12,7 +12,7 @@ cpdef enum:  # what is tracked: access times for LRU, frequencies for LFU
 cdef class UseClock:
     cdef readonly int observed
     cdef public bint counts_only_writes  # LRM: a key is used when it is modified
-    cdef public bint ignores_reads  # while a child runs: recording a read would copy the key's page
+    cdef public bint ignores_reads  # only modules set it
     cdef uint32_t _number
     cdef int64_t _since_ms
     cdef int64_t _log_factor
