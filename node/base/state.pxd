@@ -21,6 +21,7 @@ cpdef enum StateFlag:
     ALL_PAUSED = 0x4000  # with PAUSED: not only writes
     REPLICA_BEHIND = 0x8000  # so writes do not run in parallel
     SLOTS_RESERVED = 0x10000  # see node.dispatch.reservations
+    SNAPSHOTTING = 0x20000  # writes may have to wait: see node.dispatch.snapshot_waits
 
 cdef enum:
     RESERVED_FOR_WRITING = -1

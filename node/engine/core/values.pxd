@@ -60,6 +60,7 @@ cdef struct Saving:  # state for serialising values; initially zeros, apart from
     bint goes_on  # there is more to write
     size_t bucket, position  # where to resume
     void* walk  # where to resume, for a type that needs more state
+    void* deferred  # long strings that later steps write: see node.engine.files.steps
 
 
 cdef struct Loaded:  # a loaded value, ready for a record; initially zeros, reusable for the next value
