@@ -55,6 +55,7 @@ cdef struct Saving:  # state for serialising values; initially zeros, apart from
     bint compresses
     int reader  # FOR_REDIS, FOR_VALKEY, FOR_ALL
     Buffer pack  # scratch space for compressing a string
+    void* commands  # where to resume, for node.persistence.aof.key_commands; one allocation
     # For a big value that is written over several calls
     bint in_steps  # whether that is allowed
     bint goes_on  # there is more to write

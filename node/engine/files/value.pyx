@@ -74,6 +74,7 @@ cdef void append_footer(Buffer* payload, int reader) noexcept nogil:
 
 
 cdef void close_saving(Saving* to) noexcept nogil:
+    free(to.commands)
     close(&to.out)
     close(&to.pack)
     free(to.walk)

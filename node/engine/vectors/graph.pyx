@@ -22,7 +22,8 @@ from node.engine.core.memory cimport allocate, free
 from node.engine.core.random cimport next_random
 from node.engine.core.records cimport value_of
 from node.engine.vectors.nodes cimport (
-    LEVEL_MAX, LINKS_MAX, Node, are_copies, distance_to, free_last, links_in, new_node, node_at, own_slot, point_at, vector_at,
+    LEVEL_MAX, LINKS_MAX, Node, Watcher, are_copies, distance_to, free_last, links_in, new_node, node_at, own_slot,
+    point_at, vector_at,
 )
 from node.engine.vectors.search cimport descend, key_of, position_in, search_layer, sort_keys
 from node.engine.vectors.shared cimport last_goes, node_moved
@@ -36,6 +37,14 @@ cdef enum:
     # Bounds on the work for nodes with thousands of links; typical nodes have 32
     COMPARED = 64  # maximum other nodes that a node is compared with
     THINNED = 32  # maximum full neighbours thinned out to link a new node
+
+
+cdef inline void _will_change(const Graph* graph, uint32_t position, bint leaves) noexcept nogil:
+    """Calls the graph's watchers. Every change to an existing node begins with this."""
+    cdef const Watcher* watcher = graph.watchers
+    while watcher != NULL:
+        watcher.before_change(watcher.owner, position, leaves)
+        watcher = watcher.next
 
 
 # Links
@@ -64,6 +73,7 @@ cdef inline void _point(const Graph* graph, uint32_t position, int layer, uint32
     """Adds a link in one direction."""
     cdef uint32_t count
     cdef uint32_t* links = links_in(graph, node_at(graph, position), layer, &count)
+    _will_change(graph, position, False)
     links[count] = to
     _set_degree(graph, position, layer, count + 1)
 
@@ -78,6 +88,7 @@ cdef void _forget(const Graph* graph, uint32_t position, int layer, uint32_t gon
     """Removes a node's links to `gone`. An unusual file may have created duplicates."""
     cdef uint32_t count, at, kept = 0
     cdef uint32_t* links = links_in(graph, node_at(graph, position), layer, &count)
+    _will_change(graph, position, False)
     for at in range(count):
         links[kept] = links[at]
         kept += links[at] != gone
@@ -221,6 +232,7 @@ cdef uint32_t _trade_with_copy(const Graph* graph, uint32_t position) noexcept n
     cdef uint32_t other = _next_copy(graph, position)
     if other == NO_NODE:
         return position
+    _will_change(graph, other, True)
     node_at(graph, position).record, node_at(graph, other).record = node_at(graph, other).record, node_at(graph, position).record
     memcpy(value_of(node_at(graph, position).record), &position, sizeof(position))
     return other
@@ -249,9 +261,12 @@ cdef void move_node(const Graph* graph, uint32_t position, uint32_t to) noexcept
     cdef int layer
     if position == to:
         return
+    _will_change(graph, position, True)
+    _will_change(graph, to, True)
     for layer in range(node.level + 1):
         links = links_in(graph, node, layer, &count)
         for at in range(count):
+            _will_change(graph, links[at], False)
             near_links = links_in(graph, node_at(graph, links[at]), layer, &near_count)
             for other in range(near_count):
                 if near_links[other] == position:
@@ -370,6 +385,7 @@ cdef uint32_t _first_after(Graph* graph) noexcept nogil:
 cdef void remove_node(Graph* graph, uint32_t position) noexcept nogil:
     """Removes a node. The caller frees its record."""
     cdef uint32_t[2 * LINKS_MAX] near
+    _will_change(graph, position, True)
     if graph.chains_copies:
         position = _trade_with_copy(graph, position)
     cdef Node* node = node_at(graph, position)

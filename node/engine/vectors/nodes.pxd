@@ -53,6 +53,13 @@ cdef struct Chunk:
     char* nodes
 
 
+cdef struct Watcher:  # is called before a node changes
+    # `leaves`: its vector and record change too, not only its links
+    void (*before_change)(void* owner, uint32_t position, bint leaves) noexcept nogil
+    void* owner
+    Watcher* next
+
+
 cdef struct Graph:
     Chunk* chunks  # each holds `capacity` nodes
     size_t chunk_count
@@ -63,6 +70,7 @@ cdef struct Graph:
     # Only in search indexes
     bint has_lengths  # vectors are not normalised; see `distances_to`
     bint chains_copies  # see graph.pyx
+    Watcher* watchers  # a list of the snapshots that are writing the graph
     uint32_t dimensions, links_max
     int level_bits  # one node in 2^`level_bits` is also in the next layer up
     int top  # the highest layer; node 0 is in it and is the entry point of searches
