@@ -132,9 +132,6 @@ RDB_DEL_SYNC_FILES = yes_no(
 RDB_KEY_SAVE_DELAY = integer(
     "rdb-key-save-delay", 0, "Slow saves down.", low=-INT_MAX - 1, hidden=True, ignored=_TESTING
 )
-KEY_LOAD_DELAY = integer(
-    "key-load-delay", 0, "Slow loads down.", low=-INT_MAX - 1, hidden=True, ignored=_TESTING
-)
 LOADING_PROCESS_EVENTS_INTERVAL_BYTES = integer(
     "loading-process-events-interval-bytes",
     2 * MB,

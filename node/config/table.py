@@ -521,6 +521,13 @@ RDB_FIELD_EXPIRY = choice(
     " own).",
 )
 RDB_SAVE_INCREMENTAL_FSYNC = yes_no("rdb-save-incremental-fsync", True, "Sync a snapshot as it is written.")
+KEY_LOAD_DELAY = integer(
+    "key-load-delay",
+    0,
+    "For tests: microseconds that a load waits per key or command; -N is one microsecond per N of them.",
+    low=-INT_MAX - 1,
+    hidden=True,
+)
 STOP_WRITES_ON_BGSAVE_ERROR = yes_no("stop-writes-on-bgsave-error", True, "Refuse writes when a save failed.")
 APPENDONLY = yes_no("appendonly", False, "Keep an append-only file.", deny_loading=True)
 APPENDFILENAME = text(

@@ -17,9 +17,13 @@ from functools import partial
 import trio
 
 from node.base.state import ServerState, StateFlag
+from node.config.config import Config
+from node.config.table import KEY_LOAD_DELAY
 from node.observe.info import Fields, Of, Sources
 
 SLICE_S = 0.01
+_SLEEP_MIN_S = 0.005
+_SLEEP_MAX_S = 0.02
 
 
 class TimeSlicer:
@@ -36,6 +40,34 @@ class TimeSlicer:
         if time.monotonic() >= self._end_s:
             await trio.lowlevel.checkpoint()
             self._end_s = time.monotonic() + self._slice_s
+
+
+class LoadDelay:
+    """Slows one load down as key-load-delay says. A new value also applies to the wait in progress.
+
+    The loads that block the server (DEBUG RELOAD, DEBUG LOADAOF) have no delay, since nobody could end it.
+    """
+
+    def __init__(self, config: Config) -> None:
+        self._config = config
+        self._owed_keys = 0.0
+
+    @property
+    def per_key_s(self) -> float:
+        delay_us = self._config[KEY_LOAD_DELAY]
+        return (delay_us if delay_us >= 0 else -1 / delay_us) / 1e6
+
+    async def wait(self, key_count: int) -> None:
+        """Waits for that many keys or commands. Delays that are too short for a timer add up."""
+        self._owed_keys += key_count
+        per_key_s = self.per_key_s
+        while (owed_s := self._owed_keys * per_key_s) >= _SLEEP_MIN_S:
+            start_s = trio.current_time()
+            await trio.sleep(min(owed_s, _SLEEP_MAX_S))
+            self._owed_keys = max(0.0, self._owed_keys - (trio.current_time() - start_s) / per_key_s)
+            per_key_s = self.per_key_s
+        if not per_key_s:
+            self._owed_keys = 0.0
 
 
 class LoadProgress:

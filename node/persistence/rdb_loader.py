@@ -23,7 +23,7 @@ from node.formats.rdb.key_loader import adopt_keys
 from node.observe.access import AccessRecorder
 from node.observe.log import Log
 from node.persistence.files import keep_aside
-from node.persistence.loading import LoadProgress, TimeSlicer
+from node.persistence.loading import LoadDelay, LoadProgress, TimeSlicer
 from node.persistence.snapshot import StreamPosition
 
 PIECE_BYTES = 128 * 1024
@@ -53,7 +53,7 @@ class RdbLoader:
     the keys' idle times and frequencies. `expired` lists the skipped keys with their database index. Values
     that only other servers support (module types and new types) are an error, unless `skip_modules`
     (rdb-skip-module-values) leaves their keys out; so is anything that `losses` names.
-    `relaxed` is rdb-version-check.
+    `relaxed` is rdb-version-check. With a `delay`, the caller awaits `pause` after each step.
     """
 
     def __init__(
@@ -67,7 +67,10 @@ class RdbLoader:
         skip_modules: bool = False,
         relaxed: bool = False,
         losses: Losses = without_search,
+        delay: LoadDelay | None = None,
     ) -> None:
+        self._delay = delay
+        self._keys_delayed = 0
         self._losses = losses
         self._databases = databases
         self._now_ms = now_ms
@@ -112,6 +115,16 @@ class RdbLoader:
         """Signals the end of the input. Raises RdbError if the file is incomplete."""
         return self._take(self._reader.close())
 
+    async def pause(self) -> None:
+        """Waits as long as key-load-delay asks for the keys of the last step."""
+        if self._delay is not None:
+            before, self._keys_delayed = self._keys_delayed, self.keys_loaded + len(self.expired)
+            await self._delay.wait(self._keys_delayed - before)
+
+    def _is_delayed(self) -> bool:
+        """Whether each key is a step of its own."""
+        return self._delay is not None and self._delay.per_key_s > 0
+
     @property
     def used_memory_bytes(self) -> int:
         """The memory use that the file states for its data; 0 if it states none."""
@@ -141,7 +154,7 @@ class RdbLoader:
                 yield
             elif type(item) is Key:
                 self._store(item)
-                if number % _KEYS_IN_STEP == 0:
+                if number % _KEYS_IN_STEP == 0 or self._is_delayed():
                     yield
             elif type(item) is ModuleAux or (type(item) is Aux and item.name in SEARCH_RECORDS):
                 self._keep(item)
@@ -216,7 +229,7 @@ class RdbLoader:
             self._database(db),
             data,
             start,
-            _BYTES_IN_STEP,
+            1 if self._is_delayed() else _BYTES_IN_STEP,
             self._now_ms,
             uses,
             used_ms,
@@ -264,6 +277,7 @@ class RdbFile:
         try:
             for loaded_bytes in self._steps(loader):
                 loading.progress(loaded_bytes, loader.used_memory_bytes)
+                await loader.pause()
                 await pace.breathe()
         finally:
             loading.end()

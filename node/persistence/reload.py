@@ -8,7 +8,7 @@ from node.config import table as directives
 from node.context import NodeContext
 from node.observe.access import AccessRecorder
 from node.observe.info import Of, Sources
-from node.persistence.loading import LoadProgress
+from node.persistence.loading import LoadDelay, LoadProgress
 from node.persistence.rdb_loader import LoadError, Losses, RdbFile, RdbLoader
 from node.persistence.saving import SnapshotSaver
 
@@ -69,6 +69,7 @@ class SnapshotReloader:
             losses=self._losses,
             skip_modules=self._config[directives.RDB_SKIP_MODULE_VALUES],
             relaxed=self._config[directives.RDB_VERSION_CHECK] == "relaxed",
+            delay=LoadDelay(self._config),
         )
 
     def _loaded(self, loader: RdbLoader) -> None:

@@ -15,6 +15,7 @@ import trio
 from node.context import NodeContext
 from node.dataset.database import Database
 from node.observe.access import AccessRecorder
+from node.persistence.loading import LoadDelay
 from node.persistence.rdb_loader import Losses, RdbLoader, without_search
 
 SLICE_S = 0.002
@@ -46,6 +47,7 @@ class SnapshotLoader:
             skip_modules=skip_modules,
             relaxed=relaxed,
             losses=losses,
+            delay=LoadDelay(context.config),
         )
         self.trust = self._loader.trust
 
@@ -111,6 +113,7 @@ class SnapshotLoader:
     async def _take(self, steps: Iterator[None]) -> None:
         end_s = time.monotonic() + SLICE_S
         for _ in steps:
+            await self._loader.pause()
             if time.monotonic() > end_s:
                 await trio.lowlevel.checkpoint()
                 end_s = time.monotonic() + SLICE_S

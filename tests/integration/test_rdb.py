@@ -20,6 +20,7 @@ from shoal.testing.forks import Fork
 from waiting import wait_until
 
 DEADLINE_S = 20.0
+HELD_US = "2000000000"
 FIXTURES = Path(__file__).parents[1] / "fixtures" / "rdb"
 DEBUG = ("--enable-debug-command", "yes")
 
@@ -122,24 +123,40 @@ def test_a_restart_brings_everything_back(shoal, data: Path) -> None:
 def test_appendonly_cannot_be_turned_on_while_a_file_loads(shoal, start_node, data: Path) -> None:
     """The first AOF's base would hold only what is loaded by then, and a restart would lose the rest."""
     client = shoal(data)
-    client.execute_command("DEBUG", "POPULATE", 300_000)
+    client.set("k", "v")
     end(client, "SAVE")
-    ask = b"INFO persistence\r\nCONFIG SET appendonly yes\r\nINFO persistence\r\n"
-    for _ in range(20):
-        node = start_node("--dir", str(data))
-        connection = node.connect_when_up()
-        connection.send(ask)
-        before, answer, after = (connection.reply() for _ in range(3))
-        if b"\nloading:1\r" in before and b"\nloading:1\r" in after:
-            break
-        node.process.kill()  # it was faster than we are
-        node.process.wait()
-    else:
-        pytest.fail("never asked while the file was being loaded")
+    node = start_node("--dir", str(data), "--key-load-delay", HELD_US)
+    connection = node.connect_when_up()
+    answer = connection.call("CONFIG", "SET", "appendonly", "yes")
     assert str(answer) == "LOADING Redis is loading the dataset in memory"
+    connection.call("CONFIG", "SET", "key-load-delay", 0)
     node.wait_for_log("Ready to accept connections")
     assert connection.call("CONFIG", "GET", "appendonly") == [b"appendonly", b"no"]
-    assert connection.call("DBSIZE") == 300_000
+    assert connection.call("DBSIZE") == 1
+
+
+@pytest.mark.parametrize("source", ["rdb", "aof base", "aof commands", "disabled", "flushdb"])
+def test_key_load_delay_holds_a_load_until_it_is_reset(shoal, start_node, data: Path, source: str) -> None:
+    """The last two are full syncs, by their repl-diskless-load."""
+    first = shoal(data, "--appendonly", "yes", "--repl-diskless-sync-delay", "0")
+    for key in "abc":
+        first.set(key, "v")
+    if source == "aof base":
+        first.bgrewriteaof()
+        first.node.wait_for_log("Background AOF rewrite finished successfully")
+    if source in ("disabled", "flushdb"):
+        options = ("--replicaof", f"127.0.0.1 {first.node.port}", "--repl-diskless-load", source)
+    else:
+        end(first, "SAVE")
+        options = ("--dir", str(data), "--appendonly", "no" if source == "rdb" else "yes")
+    client = start_node(*options, "--key-load-delay", HELD_US).connect_when_up()
+    if "--replicaof" in options:
+        wait_until(lambda: b"master_sync_in_progress:1" in client.call("INFO", "replication"))
+    wait_until(lambda: b"\nloading:1" in client.call("INFO", "persistence"))
+    for _ in range(50):
+        assert str(client.call("GET", "a")).startswith("LOADING")
+    assert client.call("CONFIG", "SET", "key-load-delay", 0) == b"OK"
+    wait_until(lambda: client.call("DBSIZE") == 3)
 
 
 def test_bgsave_and_kill_9_bring_the_last_save_back(shoal, data: Path) -> None:

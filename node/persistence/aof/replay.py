@@ -42,12 +42,13 @@ from node.persistence.aof.errors import AofError
 from node.persistence.aof.runner import AofCommandRunner
 from node.persistence.aof.salvage import commands_behind, copy_tail, tail_name
 from node.persistence.files import keep_aside
-from node.persistence.loading import LoadProgress
+from node.persistence.loading import LoadDelay, LoadProgress
 from node.persistence.rdb_loader import LoadError, Losses, RdbLoader, log_left_out
 from node.registry.foreign import is_foreign
 
 BLOCK_BYTES = 64 * 1024
 SLICE_S = 0.005
+_COMMANDS_IN_STEP = 64
 _COMPLAINTS_MAX = 10
 _WAY_OUT = "Load the file with the server that wrote it, or a newer one."
 
@@ -95,6 +96,7 @@ class Replay:
         self._relaxed = relaxed
         self._complaints = 0
         self._slice_end_s = math.inf if at_once else 0.0
+        self._delay = None if at_once else LoadDelay(context.config)
         self._read_bytes = 0
 
     async def load(self, paths: Iterable[str], cut_torn_tail: bool) -> None:
@@ -162,25 +164,27 @@ class Replay:
     async def breathe(self) -> None:
         """Yields to other tasks when the time slice is used up."""
         if time.monotonic() > self._slice_end_s:
-            from_primary, self._policy.from_primary = self._policy.from_primary, False
             await trio.lowlevel.checkpoint()
-            self._policy.from_primary = from_primary
-            self._policy.expires = False  # a role change may have turned it on
             self._slice_end_s = time.monotonic() + SLICE_S
+        self._policy.expires = False  # a role change may have turned it on
 
     async def run(self, path: str, batch: CommandBatch, end: int) -> None:
         """Runs the batch up to the file offset `end`. Raises AofError."""
         at, size = 0, end - batch.offset
-        self._policy.from_primary = True
-        try:
-            while at < size:
-                await self.breathe()
-                at, failed = self._runner.run(batch.data, at, size)
-                if failed is not None:
-                    start, name, text = failed
-                    self._refused(path, batch.offset + start, name, text)
-        finally:
-            self._policy.from_primary = False
+        while at < size:
+            count = _COMMANDS_IN_STEP
+            if self._delay is not None and self._delay.per_key_s:
+                count = 1
+                await self._delay.wait(count)
+            await self.breathe()
+            self._policy.from_primary = True
+            try:
+                at, failed = self._runner.run(batch.data, at, size, count)
+            finally:
+                self._policy.from_primary = False
+            if failed is not None:
+                start, name, text = failed
+                self._refused(path, batch.offset + start, name, text)
 
     def _refused(self, path: str, offset: int, sent_name: bytes, text: bytes) -> None:
         """Handles a command's error reply. Raises AofError if the command must not be skipped."""
@@ -227,6 +231,7 @@ class Replay:
             losses=self._losses,
             skip_modules=self._skip_modules,
             relaxed=self._relaxed,
+            delay=self._delay,
         )
 
     def log_left_out(self, rdb: RdbLoader, path: str) -> None:
@@ -277,6 +282,7 @@ class _FileReading:
         """Returns the bytes after the RDB part."""
         try:
             for _ in rdb.feed(block):
+                await rdb.pause()
                 await self._replay.breathe()
         except RdbError as bad:
             raise self._bad_rdb(bad) from bad
@@ -308,6 +314,7 @@ class _FileReading:
         if self._rdb is not None:
             try:
                 for _ in self._rdb.close():
+                    await self._rdb.pause()
                     await self._replay.breathe()
             except RdbError as bad:
                 raise self._bad_rdb(bad) from bad

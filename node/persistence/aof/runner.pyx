@@ -10,9 +10,6 @@ from node.dispatch.dispatcher cimport Dispatcher
 from node.engine.core.blob cimport Blob
 from node.resp.request cimport COMPLETE
 
-cdef enum:
-    COMMANDS_PER_RUN = 64
-
 
 cdef class AofCommandRunner:
     """Skips MULTI and EXEC: the caller passes a transaction only when it is known to be complete."""
@@ -24,8 +21,8 @@ cdef class AofCommandRunner:
     def __init__(self, Client client not None, Dispatcher dispatcher not None):
         self._client, self._dispatcher = client, dispatcher
 
-    def run(self, data not None, size_t at, size_t end):
-        """Runs the first few commands of `data[at:end]`, which holds only complete ones, and stops after a failure.
+    def run(self, data not None, size_t at, size_t end, int count):
+        """Runs up to `count` commands of `data[at:end]`, which holds only complete ones, and stops after a failure.
 
         Returns the position of the next command, and the position, name and error of the failed one or None.
         """
@@ -37,7 +34,7 @@ cdef class AofCommandRunner:
         self._client.parser.max_bulk_bytes, self._client.parser.is_trusted = INT64_MAX, True
         call.source = blob
         try:
-            for _ in range(COMMANDS_PER_RUN):
+            for _ in range(count):
                 if at == end:
                     break
                 status = call.read_next(self._dispatcher.declared_commands, commands + at, end - at)

@@ -9,8 +9,10 @@ import trio
 
 from info_fields import info_fields
 from node.base.state import ServerState, StateFlag
+from node.config.config import Config
+from node.config.table import KEY_LOAD_DELAY
 from node.persistence import loading as module
-from node.persistence.loading import LoadProgress, TimeSlicer
+from node.persistence.loading import LoadDelay, LoadProgress, TimeSlicer
 
 
 def test_the_loading_flag_is_set_from_the_first_expectation_to_the_end() -> None:
@@ -97,3 +99,13 @@ def test_data_loaded_beside_those_that_are_served_keep_nobody_waiting() -> None:
     assert (reported["loading"], reported["async_loading"], reported["loading_total_bytes"]) == (0, 1, 500)
     loading.end()
     assert info_fields(loading.info(), loading.status) == {"loading": 0, "async_loading": 0}
+
+
+@pytest.mark.parametrize(("delay_us", "total_s"), [(0, 0), (10, 1), (-2, 0.05)])
+async def test_the_delays_of_keys_add_up(autojump_clock: Any, delay_us: int, total_s: float) -> None:
+    config = Config()
+    config.store(KEY_LOAD_DELAY, delay_us)
+    delay = LoadDelay(config)
+    for _ in range(1000):
+        await delay.wait(100)
+    assert trio.current_time() == pytest.approx(total_s, abs=0.006)
