@@ -59,7 +59,8 @@ cdef struct Saving:  # state for serialising values; initially zeros, apart from
     # For a big value that is written over several calls
     bint in_steps  # whether that is allowed
     bint goes_on  # there is more to write
-    size_t bucket, position  # where to resume
+    size_t phase, bucket, position  # where to resume; zeros in the first step
+    size_t work  # done in this step, as a number of bytes
     void* walk  # where to resume, for a type that needs more state
     void* deferred  # long strings that later steps write: see node.engine.files.steps
 
