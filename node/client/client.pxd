@@ -132,6 +132,8 @@ cdef class Client:
     cdef bint has_encrypted  # OpenSSL holds output that the socket has not accepted
     cdef int events
     cdef Output output
+    cdef readonly size_t behind_bytes  # wait for a replica in the buffer that all share: see node.replication.sender
+    cdef bint needs_refill  # the next of them are ready to follow its output
     cdef HeldOutput held
     cdef Buffer pending_pushes  # they follow the running command's reply
     cdef list on_sent  # or None

@@ -82,11 +82,42 @@ cdef void move_output(Output* source, Output* target, size_t size) noexcept nogi
         source.last = NULL
 
 
-cdef void copy_output(const Output* source, Output* target) noexcept nogil:
-    cdef const Chunk* chunk = source.first
-    while chunk != NULL:
-        share_output(target, chunk.data + chunk.start, chunk.end - chunk.start, chunk.blob)
-        chunk = chunk.next
+cdef void prepend_output(Output* output, const char* data, size_t size) noexcept nogil:
+    """Puts consumed bytes back. The cursors must then forget their chunks."""
+    cdef Output front = Output(NULL, NULL, 0, 0, 0)
+    if not size:
+        return
+    append_output(&front, data, size)
+    front.last.next, output.first = output.first, front.first
+    if output.last == NULL:
+        output.last = front.last
+    output.size += size
+    output.consumed -= size
+
+
+cdef size_t copy_output(const Output* source, OutputCursor* cursor, Output* target, size_t most) noexcept nogil:
+    """Appends the bytes at a cursor to `target`, advances the cursor, and returns by how much.
+
+    Stops after `most` copied bytes; those in blobs do not count. The cursor must not be before `consumed`.
+    """
+    cdef uint64_t start = cursor.position, end = source.consumed + source.size
+    cdef size_t portion
+    if start == end or not most:
+        return 0
+    if cursor.chunk == NULL or start == source.consumed:
+        cursor.chunk, cursor.at = source.first, source.first.start + (start - source.consumed)
+    while most and cursor.position < end:
+        while cursor.at >= cursor.chunk.end:
+            cursor.at = cursor.at - cursor.chunk.end + cursor.chunk.next.start
+            cursor.chunk = cursor.chunk.next
+        portion = cursor.chunk.end - cursor.at
+        if cursor.chunk.blob == NULL:
+            portion = min(portion, most)
+            most -= portion
+        share_output(target, cursor.chunk.data + cursor.at, portion, cursor.chunk.blob)
+        cursor.at += portion
+        cursor.position += portion
+    return cursor.position - start
 
 
 cdef bytes output_as_bytes(const Output* output):

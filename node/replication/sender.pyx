@@ -8,7 +8,7 @@ from libc.string cimport memset, strlen
 
 from node.base.borrowed cimport list_item, list_len
 from node.client.held cimport release_batch
-from node.client.output cimport copy_output, move_output, output_as_bytes
+from node.client.output cimport OutputCursor, copy_output, move_output, output_as_bytes
 from node.client.queue cimport enqueue
 from node.client.topics cimport Interest
 from node.engine.core.buffer cimport append
@@ -153,6 +153,7 @@ cdef class Sender(TurnWriter):
         return 0
 
     cdef int _send_to(self, Link link, const Output* data, bint with_next) except -1 nogil:
+        cdef OutputCursor cursor = OutputCursor(data.consumed, NULL, 0)
         if not link.is_online or link.starts_on_ack:
             with gil:
                 self.keep_for(link, output_as_bytes(data))
@@ -162,7 +163,7 @@ cdef class Sender(TurnWriter):
             with gil:
                 link.client.send_with_next(output_as_bytes(data))
         elif link.client.is_connected:
-            copy_output(data, &link.client.output)
+            copy_output(data, &cursor, &link.client.output, data.size)
         if link.client.output.size:  # ahead of the replies that acknowledge these writes
             enqueue(&link.client.main_loop.replicas, <void*> link.client)
         return 0
