@@ -151,6 +151,7 @@ class NodeRunner:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(services.loop.run)
             nursery.start_soon(services.timers.run)
+            nursery.start_soon(services.snapshots.run)
             nursery.start_soon(services.aof.run)
             nursery.start_soon(services.saving.run)
             nursery.start_soon(self._start, nursery, bus_listeners)

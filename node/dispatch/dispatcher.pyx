@@ -431,6 +431,7 @@ cdef class Dispatcher(CallStack):
         if call.command.engine_handler != NULL:
             if is_parallel and self.lock_set.thread.holds_node_lock:
                 self.lock_set.flush_and_unlock(call.in_unit)
+            call.only_reads = not call.command.flags & (WRITE | MAY_REPLICATE)
             call.run(call.command.engine_handler)
             return self._wait(call, start) if call.waits and not call.error.size else 0
         ensure_node_lock()

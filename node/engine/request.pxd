@@ -76,6 +76,7 @@ cdef class Request:
     cdef PermissionCache permissions  # of a restricted user, else None
     cdef bint in_unit  # called from a transaction or a script
     cdef bint from_primary  # the primary has already run it, so limits are not checked
+    cdef bint only_reads  # set before `run`, which resets it: `find` need not preserve keys for a snapshot
     # The reply
     cdef char* out
     cdef size_t out_bytes

@@ -30,7 +30,8 @@ from node.engine.core.numbers cimport parse_integer, write_integer
 from node.engine.core.records cimport HAS_LRU, TIMED, expiry_of, free_record, new_record, timed_record
 from node.engine.core.spliced cimport append_run, clear_spliced, close_spliced
 from node.engine.core.table cimport (
-    Bucket, bucket_of, find as find_entry, hash_of, home_index, insert, prefetch_entry, put_back, record_at, store_at, take,
+    HAS_CHANGED, Bucket, bucket_of, find as find_entry, hash_of, home_index, insert, prefetch_entry, preserve, preserve_for, put_back,
+    record_at, store_at, take,
 )
 from node.engine.core.values cimport type_name
 from node.engine.keyspace.changes cimport MISSED
@@ -89,7 +90,7 @@ cdef class Request:
         self.begin_changes()
         self.may_cut = True
         handler(self)
-        self.may_cut = False
+        self.may_cut = self.only_reads = False
         if self.retry_bytes:
             self.rewritten.copied.size, self.retry_bytes = self.retry_bytes - 1, self.rewritten.copied.size - (self.retry_bytes - 1)
             self.rewritten_count -= 1
@@ -199,6 +200,8 @@ cdef class Request:
         if key.record[0] & TIMED and expiry_of(key.record) <= self.now_ms and self.db.expire(key.record, key.slot, key.hashed):
             key.entry, key.record, key.was_expired = NULL, NULL, True
             return False
+        if not self.only_reads:
+            preserve(key.table, key.entry)
         return True
 
     cdef bint find_hidden(self, Key* key) noexcept nogil:
@@ -206,6 +209,8 @@ cdef class Request:
         if key.was_expired:
             key.entry = find_entry(key.table, key.name, key.size, key.hashed)
             key.record = NULL if key.entry == NULL else record_at(key.entry)
+            if not self.only_reads:
+                preserve(key.table, key.entry)
         return key.record != NULL
 
     cdef bint read(self, Key* key, int arg) noexcept nogil:
@@ -273,6 +278,8 @@ cdef class Request:
     cdef void changed(self, Key* key, char kind, const char* event) noexcept nogil:
         """Records a change to a key."""
         cdef Change* change
+        if self.only_reads:
+            preserve_for(key.table, self.db.entry_of(key.name, key.size, key.slot, key.hashed), HAS_CHANGED)
         if self.change_count == self._changes_capacity:
             self._changes_capacity *= 2
             self.changes = <Change*> resized(self.changes, self._changes_capacity * sizeof(Change))

@@ -13,8 +13,6 @@ Source: https://redis.io/docs/reference/eviction/.
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 from node.base.clock import Clock
 from node.config.config import Config
 from node.config.table import LFU_DECAY_TIME, LFU_LOG_FACTOR, MAXMEMORY_POLICY
@@ -63,13 +61,6 @@ class AccessRecorder:
         """Stops recording reads while a child runs, as Redis does: the kernel would copy each key's page."""
         self.uses.ignores_reads = is_running
 
-    def usage(self) -> Callable[[int], tuple[int | None, int | None]] | None:
-        """Converts LRU/LFU data to (idle seconds, LFU counter) for snapshots; None if the policy needs
-        neither.
-        """
-        uses, now_ms, policy = self.uses, self.now_ms, self._config[MAXMEMORY_POLICY]
-        if policy.endswith("lfu"):
-            return lambda lru: (None, uses.frequency(lru, now_ms))
-        if policy.endswith(("lru", "lrm")):
-            return lambda lru: (uses.idle_ms(lru, now_ms) // 1000, None)
-        return None
+    def usage(self) -> tuple[UseClock, int] | None:
+        """The clock and time by which a snapshot reads LRU/LFU data; None if the policy needs neither."""
+        return (self.uses, self.now_ms) if self._config[MAXMEMORY_POLICY][-3:] in _OBSERVED else None

@@ -1,17 +1,7 @@
-"""Point-in-time RDB snapshots of the whole data set, made while clients are still served.
+"""Point-in-time snapshots of the data set, for files, replicas and slot migration.
 
-There are two methods. *Inline*: a small data set is serialised between two commands, within limits on keys,
-bytes and time. *Forked*: a child process (`node.persistence.child`) sees memory as it was at the fork. It
-writes to a file, or for replicas to a pipe. The parent reads the pipe at the consumer's pace, and the pipe's
-buffer throttles the child.
-
-A third method was measured and rejected: writing slot by slot in this process, with each unwritten slot
-written before its first change. It needs no memory for copies, but costs clients a third of their throughput
-while it runs, whereas the child uses a processor of its own.
-
-Measured (Python 3.11, two cores): 0.2 us per small key; a fork takes 4 to 8 ms at a million keys. So up to
-`INLINE_KEYS_MAX` keys, serialising inline is the shorter pause. Strings for replicas are not compressed: LZF
-costs more than the serialisation.
+`node.engine.keyspace.snapshot` keeps the keys as they were, and `node.persistence.background` encodes them
+while clients are served. One such snapshot runs at a time.
 
 No slot hints are written, because Redis 7.0 does not load a file that has them.
 
@@ -24,24 +14,26 @@ import os
 import signal
 import time
 from collections.abc import Callable, Iterator
-from typing import NamedTuple, Protocol
+from itertools import chain
+from typing import Any, NamedTuple, Protocol
 
 import trio
 
 from node.base.platform import enlarge_pipe, nonblocking_pipe
 from node.context import NodeContext
-from node.dataset.database import Database
-from node.formats.rdb.file import RdbWriter, Usage
+from node.engine.keyspace.snapshot import KeySnapshot
+from node.engine.keyspace.use_clock import UseClock
+from node.formats.rdb.file import RdbWriter
 from node.formats.rdb.foreign import AFTER_KEYS, BEFORE_KEYS
+from node.formats.rdb.key_writer import RdbEncoder
 from node.formats.rdb.primitives import RdbDialect
-from node.observe.memory import usage
+from node.persistence.background import PIECE_BYTES, SLICE_S, Content, Snapshot, SnapshotError, data_bytes
 from node.persistence.child import ChildProcesses, run_child
 
 INLINE_KEYS_MAX = 10_000
 INLINE_BYTES_SURE = 256 * 1024  # the time budget applies only above this size
 INLINE_BYTES_MAX = 4 << 20
 INLINE_BUDGET_S = 0.005
-PIECE_BYTES = 512 * 1024
 PIPE_BYTES = 1 << 20
 CHILD_KIND = "sync"
 
@@ -54,17 +46,13 @@ class StreamPosition(NamedTuple):
     offset: int
 
 
-class SnapshotError(Exception):
-    """The child failed; the message says how it ended."""
-
-
 class AuxData(Protocol):
     """Has data that belongs to no key."""
 
     def saved_records(
         self, writer: RdbWriter, when: int, dialect: RdbDialect, is_sync: bool
     ) -> Iterator[bytes]:
-        """Yields its RDB records.
+        """Returns its RDB records as of this call. They are read later, in slices; b"" may end a step.
 
         `when` is BEFORE_KEYS or AFTER_KEYS. `is_sync`: the snapshot goes to a replica.
         """
@@ -84,7 +72,7 @@ class Snapshots:
         *,
         forks: ChildProcesses,
         functions: Callable[[], list[bytes]],
-        usage: Callable[[], Usage | None],
+        usage: Callable[[], tuple[UseClock, int] | None],
         cpu_s: Callable[[], float] = time.thread_time,
     ) -> None:
         self._databases = context.databases
@@ -95,6 +83,15 @@ class Snapshots:
         self.functions = functions
         self.usage = usage
         self.aux_data: list[AuxData] = []
+        self._context = context
+        self._keys: KeySnapshot | None = None  # of the latest snapshot
+        self._started: list[Snapshot] = []
+        self._changed = trio.lowlevel.ParkingLot()
+        self.current: Snapshot | None = None
+        self.kind = ""  # what it is for
+        self.key_delay_us = 0
+        self.on_running: list[Callable[[bool], None]] = []
+        self.on_progress: list[Callable[[], None]] = []  # writes that wait for the snapshot may try again
 
     @property
     def key_count(self) -> int:
@@ -110,7 +107,7 @@ class Snapshots:
         """Whether no other child is running."""
         return not self._forks.kind
 
-    def pieces(
+    def rdb(
         self,
         position: StreamPosition | None = None,
         *,
@@ -121,37 +118,98 @@ class Snapshots:
         with_keys: bool = True,
         with_functions: bool = True,
         dialect: RdbDialect = RdbDialect.REDIS,
-        wrote: Callable[[int], None] = lambda _keys: None,
-    ) -> Iterator[bytes]:
-        """Yields the file in bounded pieces. The data must not change until the last piece is read.
-
-        `dialect` names the kind of server that will read it. `wrote` is called with the number of newly
-        written keys.
-        """
+    ) -> Content:
+        """An RDB file of this instant. `dialect` names the kind of server that will read it."""
         writer = RdbWriter(
             compress=compress,
-            checksum=checksum,
+            checksum=False,
             dialect=dialect,
             has_field_expiries=with_keys and self.has_field_expiries,
         )
-        replication = None if position is None else (position.db, position.replid, position.offset)
-        yield writer.begin(
+        header = writer.begin(
             created_at_s=int(time.time()),
-            used_memory_bytes=usage().used_bytes,
+            used_memory_bytes=data_bytes(),
             aof_base=aof_base,
-            replication=replication,
+            replication=position,
         )
-        for code in self.functions() if with_functions else ():
-            yield writer.function(code)
-        if with_keys:
-            for each in self.aux_data:
-                yield from each.saved_records(writer, BEFORE_KEYS, dialect, is_sync)
-            for database in self._databases:
-                if database.count:
-                    yield from _keys(database, writer, self.usage(), wrote)
-            for each in self.aux_data:
-                yield from each.saved_records(writer, AFTER_KEYS, dialect, is_sync)
-        yield writer.end()
+        functions = map(writer.function, self.functions() if with_functions else ())
+        before, after = (
+            [each.saved_records(writer, when, dialect, is_sync) for each in self.aux_data if with_keys]
+            for when in (BEFORE_KEYS, AFTER_KEYS)
+        )
+        return Content(
+            head=chain([header], functions, *before),
+            encoder=RdbEncoder(compress, dialect.reader, self.usage()),
+            tail=chain(*after),
+            slots=None if with_keys else (),
+            trailer=RdbWriter(checksum=checksum),
+        )
+
+    def at_once(self, content: Content) -> Iterator[bytes]:
+        """Yields a snapshot in bounded pieces. The data must not change until the last piece is read."""
+        pieces = chain(content.head, self._frozen_keys(content), content.tail)
+        if content.trailer is None:
+            yield from pieces
+        else:
+            yield from map(content.trailer.summed, pieces)
+            yield content.trailer.end()
+
+    def _frozen_keys(self, content: Content) -> Iterator[bytes]:
+        keys = KeySnapshot(self._databases, content.encoder, content.slots, is_frozen=True)
+        while keys.goes_on:
+            keys.step(SLICE_S, PIECE_BYTES)
+            yield keys.take()[0]
+
+    def start(self, kind: str, content: Content) -> Snapshot:
+        """Takes a snapshot, which is encoded in the background. None may be running."""
+        assert not self.kind, f"a snapshot is running already: {self.kind}"
+        while self._keys is not None and self._keys.goes_on:  # cancelled a moment ago
+            self._keys.step(SLICE_S, PIECE_BYTES)
+        self._keys = KeySnapshot(self._databases, content.encoder, content.slots)
+        snapshot = Snapshot(
+            self._context,
+            content=content,
+            keys=self._keys,
+            key_delay_us=lambda: self.key_delay_us,
+            on_progress=self._progressed,
+            on_close=lambda: self._set_current("", None),
+        )
+        self._started.append(snapshot)
+        self._set_current(kind, snapshot)
+        return snapshot
+
+    async def idle(self) -> None:
+        """Returns when a snapshot can start."""
+        while self.kind:
+            await self._changed.park()
+
+    async def run(self) -> None:
+        """The task that encodes the snapshots."""
+        while True:
+            while not self._started:
+                await self._changed.park()
+            await self._started.pop(0).run()
+
+    def _set_current(self, kind: str, snapshot: Snapshot | None) -> None:
+        self.kind, self.current = kind, snapshot
+        self._changed.unpark_all()
+        for hear in self.on_running:
+            hear(snapshot is not None)
+
+    def _progressed(self) -> None:
+        for hear in self.on_progress:
+            hear()
+
+    def pieces(
+        self,
+        position: StreamPosition | None = None,
+        *,
+        wrote: Callable[[int], None] = lambda _keys: None,
+        **options: Any,
+    ) -> Iterator[bytes]:
+        """Yields an RDB file for a child."""
+        yield from self.at_once(self.rdb(position, **options))
+        wrote(self.key_count)
 
     def aux_commands(self) -> list[list[bytes]]:
         """The commands that recreate all but the keys."""
@@ -202,14 +260,6 @@ class Snapshots:
             run_child(write_end, lambda: _send(write_end, pieces), self._log)
         os.close(write_end)
         return SnapshotChild(pid, read_end, self._forks.release)
-
-
-def _keys(
-    database: Database, writer: RdbWriter, usage: Usage | None, wrote: Callable[[int], None]
-) -> Iterator[bytes]:
-    expire_count = len(database.expiries)
-    yield writer.select(database.index, key_count=database.count, expire_count=expire_count)
-    yield from writer.tables(database.slots, usage, wrote)
 
 
 def _send(pipe: int, pieces: Iterator[bytes]) -> None:

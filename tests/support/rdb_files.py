@@ -5,9 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import TypeAlias
 
+from node.dataset.changes import Changes
+from node.dataset.database import Database, Policy
 from node.engine.keyspace.partition import Table
-from node.engine.keyspace.slots import Slots
-from node.formats.rdb.file import OP_EXPIRE_MS, OP_FREQ, OP_IDLE, RdbWriter, Usage
+from node.engine.keyspace.snapshot import KeySnapshot
+from node.engine.keyspace.use_clock import UseClock
+from node.formats.rdb.file import OP_EXPIRE_MS, OP_FREQ, OP_IDLE, OP_RESIZE_DB, OP_SELECT_DB, RdbWriter
+from node.formats.rdb.key_writer import RdbEncoder
 from node.formats.rdb.value import STRING, Value, write_value
 
 # key, value, expire_at_ms, idle_s, freq: the first five fields of a Key.
@@ -19,11 +23,24 @@ class FileWriter(RdbWriter):
 
     __slots__ = ()
 
-    def table(self, table: Table, usage: Usage | None = None) -> Iterator[bytes]:
-        """As the only one of a database."""
-        slots = Slots()
-        slots[0] = table
-        return self.tables(slots, usage)
+    def select(self, db: int, *, key_count: int, expire_count: int) -> bytes:
+        """Selects database `db` for the keys that follow, with its counts of all and of expiring keys."""
+        writer = self._writer
+        writer.out.append(OP_SELECT_DB)
+        writer.write_length(db)
+        writer.out.append(OP_RESIZE_DB)
+        writer.write_length(key_count)
+        writer.write_length(expire_count)
+        return self._take()
+
+    def table(self, table: Table, usage: tuple[UseClock, int] | None = None) -> Iterator[bytes]:
+        """As the only one of database 0, in the server's steps."""
+        database = Database(0, Changes(), Policy())
+        database.slots[0], database.count = table, len(table)
+        keys = KeySnapshot([database], RdbEncoder(self._writer.compress, self._dialect.reader, usage))
+        while keys.goes_on:
+            keys.step(60, 64 * 1024)
+            yield self.summed(keys.take()[0])
 
     def key(
         self,

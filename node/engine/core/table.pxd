@@ -1,6 +1,6 @@
 """Tables of packed records: see table.pyx."""
 
-from libc.stdint cimport int64_t, uint32_t, uint64_t
+from libc.stdint cimport int16_t, int64_t, uint16_t, uint32_t, uint64_t
 
 from node.engine.core.memory cimport Progress, prefetch
 from node.engine.core.records cimport free_record
@@ -20,6 +20,12 @@ cdef extern from *:
 
 cdef enum:
     TAG_SHIFT = 48  # an entry is a record's address, and above it the 16 highest bits of the key's hash
+    MARK = 1  # the lowest bit, which no address has: see `is_pending`
+
+    # What happens to a pending key
+    WILL_CHANGE = 0
+    WILL_BE_FREED = 1  # unchanged
+    HAS_CHANGED = 2  # without `preserve`, so the snapshot must fail
 
 
 cdef struct Bucket:
@@ -34,9 +40,15 @@ cdef struct Table:
     Bucket** directory
     Bucket* only  # what `directory` points to while there is one bucket
     Py_ssize_t count
-    int depth
+    int16_t depth
+    uint16_t mark  # 0 or MARK; new entries get it
     uint32_t positions_max  # no bucket has had more
     size_t* tally  # a sum of `table_bytes` over several tables, which this one keeps up to date; NULL: none
+    Preserver* preserver  # NULL: no key is pending
+
+
+cdef struct Preserver:  # a table's link to a running snapshot (node.engine.keyspace.snapshot)
+    void (*preserve)(Table* table, uint64_t* entry, int occasion) noexcept nogil
 
 
 cdef inline uint64_t hash_of(const char* key, size_t size) noexcept nogil:
@@ -45,12 +57,27 @@ cdef inline uint64_t hash_of(const char* key, size_t size) noexcept nogil:
 
 
 cdef inline char* record_at(const uint64_t* entry) noexcept nogil:
-    return <char*> (entry[0] & ((<uint64_t> 1 << TAG_SHIFT) - 1))
+    return <char*> (entry[0] & ((<uint64_t> 1 << TAG_SHIFT) - 1 - MARK))
+
+
+cdef inline bint is_pending(const Table* table, const uint64_t* entry) noexcept nogil:
+    """Whether a snapshot has yet to encode the key."""
+    return entry[0] & MARK != table.mark
+
+
+cdef inline void preserve_for(Table* table, uint64_t* entry, int occasion) noexcept nogil:
+    if entry != NULL and is_pending(table, entry):
+        table.preserver.preserve(table, entry, occasion)
+
+
+cdef inline void preserve(Table* table, uint64_t* entry) noexcept nogil:
+    """Call before a key's value or expiry time changes, or it is removed. `entry` may be NULL, and stays valid."""
+    preserve_for(table, entry, WILL_CHANGE)
 
 
 cdef inline void put_back(uint64_t* entry, char* record) noexcept nogil:
     """The record at the entry has become this one."""
-    entry[0] = <uint64_t> record | (entry[0] >> TAG_SHIFT << TAG_SHIFT)
+    entry[0] = <uint64_t> record | (entry[0] ^ <uint64_t> record_at(entry))
 
 
 cdef inline void replace(uint64_t* entry, char* record) noexcept nogil:

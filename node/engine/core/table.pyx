@@ -103,7 +103,7 @@ cdef inline uint32_t _capacity_for(uint32_t count) noexcept nogil:
 
 cdef void open_table(Table* table) noexcept nogil:
     """Makes an empty one. It must stay where it is."""
-    table.tally = NULL
+    table.tally, table.preserver, table.mark = NULL, NULL, 0
     table.only = _new_bucket(table, FIRST_POSITIONS, 0)
     table.directory = &table.only
     table.depth = 0
@@ -202,7 +202,7 @@ cdef uint64_t* insert(Table* table, char* record, uint64_t hashed) noexcept nogi
         _resize(table, index, _capacity_for(bucket.count + 1))
         bucket = table.directory[index]
     table.count += 1
-    return _put(bucket, <uint64_t> record | (hashed >> TAG_SHIFT << TAG_SHIFT))
+    return _put(bucket, <uint64_t> record | (hashed >> TAG_SHIFT << TAG_SHIFT) | table.mark)
 
 
 cdef bint store_at(
@@ -218,28 +218,33 @@ cdef bint store_at(
     if entry == NULL:
         insert(table, new_record(key, key_size, kind, value, value_size, 0, NULL), hashed)
         return 1
+    preserve(table, entry)
     old = record_at(entry)
     lru = lru_of(old)
     if is_big(old):
         record = new_record(key, key_size, kind, value, value_size, 0, NULL)
-        entry[0] = <uint64_t> record | (hashed >> TAG_SHIFT << TAG_SHIFT)
+        put_back(entry, record)
         free_record(old)
     else:
         record = new_record(key, key_size, kind, value, value_size, 0, old)
-        entry[0] = <uint64_t> record | (hashed >> TAG_SHIFT << TAG_SHIFT)
+        put_back(entry, record)
     if kind & HAS_LRU:
         write_lru(record, lru)
     return 0
 
 
 cdef char* take(Table* table, const char* key, size_t size, uint64_t hashed) noexcept nogil:
-    """Takes a key's record out, which is the caller's to free; NULL when there is none."""
+    """Takes a key's record out, which is the caller's to free; NULL when there is none.
+
+    A snapshot may keep a reference to its value. To use the value elsewhere, `preserve` the key first.
+    """
     cdef uint64_t* entry = find(table, key, size, hashed)
     cdef size_t index
     cdef Bucket* bucket
     cdef char* record
     if entry == NULL:
         return NULL
+    preserve_for(table, entry, WILL_BE_FREED)
     record = record_at(entry)
     index = hashed & ((<uint64_t> 1 << table.depth) - 1)
     bucket = table.directory[index]
@@ -302,6 +307,7 @@ cdef void absorb(Table* table, Table* other) noexcept nogil:
         if index >> bucket.depth == 0:
             for at in range(bucket.capacity):
                 if bucket.entries[at]:
+                    preserve(other, &bucket.entries[at])
                     record = record_at(&bucket.entries[at])
                     insert(table, record, hash_of(key_of(record), key_bytes(record)))
                     bucket.entries[at] = 0

@@ -3,7 +3,9 @@
 cdef enum:
     OP_IDLE = 248
     OP_FREQ = 249
+    OP_RESIZE_DB = 251
     OP_EXPIRE_MS = 252
+    OP_SELECT_DB = 254
 
     LENGTH_32 = 0x80
     LENGTH_64 = 0x81

@@ -18,8 +18,8 @@ from node.engine.core.records cimport (
     lru_of, record_bytes, share_value, timed_record, value_bytes, value_object, value_of,
 )
 from node.engine.core.table cimport (
-    TAG_SHIFT, Bucket, absorb, close_some, close_table, find, hash_of, open_table, put_back, record_at, set_lru_at, store_at,
-    table_bytes, take,
+    TAG_SHIFT, Bucket, absorb, close_some, close_table, find, hash_of, is_pending, open_table, preserve, put_back, record_at,
+    set_lru_at, store_at, table_bytes, take,
 )
 from node.engine.core.values cimport Held, held, notify_stored, type_of
 from node.engine.strings.big cimport new_string
@@ -169,8 +169,14 @@ cdef class Table:
             return self.store(text, size, hashed, VALUE, <const char*> &string, sizeof(string))
         raise TypeError(f"{type(value).__name__} is not a value")
 
+    def preserve(self, bytes key not None):
+        """Call before editing the key's big value in place: see node.engine.keyspace.snapshot."""
+        preserve(self.data, find(self.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), <uint64_t> <Py_hash_t> hash(key)))
+
     def pop(self, bytes key not None, default=None):
-        cdef char* record = take(self.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), <uint64_t> <Py_hash_t> hash(key))
+        cdef char* record
+        self.preserve(key)
+        record = take(self.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), <uint64_t> <Py_hash_t> hash(key))
         if record == NULL:
             return default
         value = _own_value(record)
@@ -265,6 +271,7 @@ cdef class Table:
         cdef uint64_t hashed = <uint64_t> <Py_hash_t> hash(key)
         cdef uint64_t* entry = find(self.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), hashed)
         if entry != NULL:
+            preserve(self.data, entry)
             record = timed_record(record_at(entry), expire_at_ms or 0)
             put_back(entry, record)
 
@@ -325,6 +332,7 @@ cdef class Table:
                 if not bucket.entries[at]:
                     continue
                 keys += 1
+                assert self.data.preserver != NULL or not is_pending(self.data, &bucket.entries[at])
                 record = record_at(&bucket.entries[at])
                 hashed = hash_of(key_of(record), key_bytes(record))
                 assert hashed >> TAG_SHIFT == bucket.entries[at] >> TAG_SHIFT

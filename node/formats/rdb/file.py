@@ -17,12 +17,10 @@ from gossip.slots import SLOT_COUNT
 from node.base.integers import parse_integer
 from node.base.size_limits import DEFAULT, Limits
 from node.base.version import REDIS_VERSION
-from node.engine.keyspace.slots import Slots
 from node.formats.rdb import foreign, templates
 from node.formats.rdb.crc64 import crc64
 from node.formats.rdb.errors import RdbEmptyError, RdbError, RdbTruncatedError, RdbUnsupportedError
 from node.formats.rdb.foreign import ModuleAux
-from node.formats.rdb.key_writer import TableWriter
 from node.formats.rdb.long_string import LongString
 from node.formats.rdb.primitives import INT8, LZF, STRING_BYTES_MAX, RdbDialect, Reader, Writer
 from node.formats.rdb.value import (
@@ -71,7 +69,6 @@ _FAST_LENGTH = 63
 # Strings that begin with a greater byte are not integers.
 _NINE = ord("9")
 # The size of a piece of a table; a single key may exceed it.
-_PIECE_BYTES = 64 * 1024
 # The consumer handles a batch in one step, which must stay short.
 _BATCH_KEYS = 4096
 _LONG_BYTES = 1 << 20  # a server streams a string of which so much has not arrived yet
@@ -170,8 +167,6 @@ Item: TypeAlias = (
     | End
     | ModuleAux
 )
-Usage: TypeAlias = Callable[[int], tuple[int | None, int | None]]
-"""Decodes a key's access statistics into (idle_s, freq)."""
 StoreKeys: TypeAlias = Callable[[int, bytes, int], tuple[int, int, int]]
 """Takes a database index, data, and the offset of a key in the data. Stores any number of keys from there on.
 Returns the offset where it stopped, the number of keys, and the missing bytes if the data ran out.
@@ -276,28 +271,6 @@ class RdbWriter:
         foreign.write_module_aux(self._writer, name, version, when, items)
         return self._take()
 
-    def select(self, db: int, *, key_count: int, expire_count: int) -> bytes:
-        """Selects database `db` for the keys that follow, with its counts of all and of expiring keys."""
-        writer = self._writer
-        writer.out.append(OP_SELECT_DB)
-        writer.write_length(db)
-        writer.out.append(OP_RESIZE_DB)
-        writer.write_length(key_count)
-        writer.write_length(expire_count)
-        return self._take()
-
-    def tables(
-        self, slots: Slots, usage: Usage | None = None, wrote: Callable[[int], None] = lambda _keys: None
-    ) -> Iterator[bytes]:
-        """Yields a database's keys and values in bounded pieces. The data must not change until the last one.
-
-        `usage` decodes the keys' access statistics. `wrote` is called with the number of newly written keys.
-        """
-        writer = TableWriter(slots, self._writer.compress, self._dialect.reader, usage)
-        while writer.goes_on:
-            yield self._summed(writer.step(_PIECE_BYTES))
-            wrote(writer.keys)
-
     def end(self) -> bytes:
         """The end record and the checksum of all that was returned."""
         self._writer.out.append(OP_END)
@@ -312,9 +285,10 @@ class RdbWriter:
     def _take(self) -> bytes:
         piece = bytes(self._writer.out)
         self._writer.out.clear()
-        return self._summed(piece)
+        return self.summed(piece)
 
-    def _summed(self, piece: bytes) -> bytes:
+    def summed(self, piece: bytes) -> bytes:
+        """Adds records that were encoded elsewhere to the checksum, and returns them."""
         if self._checksum:
             self._crc = crc64(piece, self._crc)
         return piece

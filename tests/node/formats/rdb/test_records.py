@@ -23,6 +23,7 @@ from node.dataset.database import Database, Policy
 from node.engine.core.doubles import text as double_text
 from node.engine.hashes.object import Hash
 from node.engine.keyspace.partition import Table
+from node.engine.keyspace.use_clock import FREQUENCIES, NOTHING, TIMES, UseClock
 from node.engine.lists.object import List
 from node.engine.sets.object import Set
 from node.engine.zsets.object import Zset
@@ -126,20 +127,21 @@ def test_a_table_is_written_as_its_keys_one_by_one(compress: bool) -> None:
         expiries = {key: rng.choice([1, NOW_MS, -5, 1 << 60]) for key in table if rng.random() < 0.3}
         for key, expire_at_ms in expiries.items():
             table.set_expiry(key, expire_at_ms)
-        for key in table:
-            table.set_lru(key, len(key))
-
-        def usage(lru: int) -> tuple[int | None, int | None]:
-            return [(None, None), (lru * 1000, None), (None, lru % 256)][lru % 3]
-
-        for known in (None, usage):
+        uses = UseClock(rng)
+        for observed in (NOTHING, TIMES, FREQUENCIES):
+            uses.observe(observed, NOW_MS)
+            expected = {}
             one, other = FileWriter(compress=compress), FileWriter(compress=compress)
-            pieces = [*one.table(table, known), one.end()]
-            entries = (
-                (key, value, expiries.get(key), *(known(len(key)) if known else (None, None)))
-                for key, value in table.items()
-            )
-            assert b"".join(pieces) == other.keys(entries) + other.end()
+            for key, value in table.items():
+                idle_s, freq = len(key) * 100, len(key) % 256
+                table.set_lru(key, uses.made(NOW_MS, idle_s, freq))
+                usage = idle_s if observed == TIMES else None, freq if observed == FREQUENCIES else None
+                expected[key] = other.key(key, value, expiries.get(key), *usage)
+            pieces = list(one.table(table, (uses, NOW_MS)))
+            in_scan_order = sorted(range(8), key=lambda bits: f"{bits:03b}"[::-1])
+            keys = dict.fromkeys(key for bits in in_scan_order for key in table.bucket(bits)[0])
+            selection = other.select(0, key_count=len(table), expire_count=0)
+            assert b"".join(pieces) == selection + b"".join(map(expected.get, keys))
             assert max(map(len, pieces)) < 64 * 1024 + 400_000
             assert len(pieces) > 10
 

@@ -1,0 +1,420 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""Encodes the keys as they were at one instant, while commands go on changing them.
+
+The snapshot starts by flipping the mark of each table, which makes all its keys *pending* (table.pxd). A walk then
+encodes the pending keys and flips their marks. Code that is about to change a key calls `preserve`, which does the
+same out of turn. So each key is encoded once, and no data is copied.
+
+The walk writes a big value in steps. The key stays pending until the last one, so that `preserve` can finish it.
+Nothing may interrupt a value in the output, so keys that are preserved meanwhile are *set aside*, to follow it.
+
+The snapshot owns a reference to each table that it has yet to walk, so it is not affected when a database is
+flushed or swapped, or loses a slot.
+
+The walk runs while the workers are stopped. `preserve` and `must_wait` run in any thread that holds the key's slot.
+"""
+
+cimport cython
+from cpython.bytes cimport PyBytes_FromStringAndSize
+from libc.stdint cimport int64_t
+from libc.string cimport memmove
+
+from node.base.clock cimport now_ns
+from node.base.parallel cimport Mutex, lock, pthread_mutex_init, unlock
+from node.engine.core.buffer cimport append, close
+from node.engine.core.memory cimport allocate, free, prefetch
+from node.engine.core.records cimport (
+    KIND, TYPE, big_value, changed_record, free_record, is_big, key_bytes, key_of, record_bytes, share_value, value_bytes, value_of,
+)
+from node.engine.core.table cimport (
+    HAS_CHANGED, MARK, WILL_BE_FREED, Bucket, Preserver, bucket_of, find, find_hashed, hash_of, is_pending, record_at,
+)
+from node.engine.core.values cimport big_bytes
+from node.engine.files.value cimport close_saving
+from node.engine.keyspace.database cimport Keyspace
+from node.engine.keyspace.partition cimport release_table, share_table
+from node.engine.keyspace.slots cimport SLOTS, table_at
+
+cdef enum:
+    LARGE_BYTES = 256 * 1024  # of a value that takes too long to encode within a command
+    KEPT_BYTES = 2 << 20  # of an empty buffer
+    BATCH_KEYS = 16  # that are prefetched together
+    LINE_BYTES = 64
+    FETCHED_LINES = 4  # of a record
+
+
+cdef struct Source:  # a database at the start
+    Preserver preserver
+    void* snapshot
+    int index
+    size_t key_count, expire_count  # 0 once the database has been selected
+
+
+cdef struct SourceTable:
+    Table* table
+    Source* source
+
+
+cdef struct OwnedKey:  # with a big value
+    char* record  # a copy, which has a reference to the value; NULL: no key
+    Source* source
+    Table* table  # in which the key is pending, or NULL
+
+
+cdef struct WantedKey:  # a write waits for it
+    Table* table
+    uint64_t hashed
+
+
+cdef Mutex _mutex
+pthread_mutex_init(&_mutex, NULL)
+
+
+cdef class Encoder:
+    """The format of a snapshot's keys. Its methods run in any thread, but in one at a time."""
+
+    cdef void select(self, Buffer* out, int db, size_t key_count, size_t expire_count) noexcept nogil:
+        """Selects the database of the keys that follow. The counts are 0 if it has been selected before."""
+
+    cdef void write(self, const char* record, Saving* to) noexcept nogil:
+        """Begins a key, or continues it if `to.goes_on`. Sets `to.goes_on` while there is more.
+
+        Between two steps the output may be taken, commands may read the value, and other keys may be written to
+        another `Saving`.
+        """
+
+
+@cython.final
+@cython.no_gc
+cdef class KeySnapshot:
+    """A snapshot of the keys in `slots` (None: all). Call `step` and `take` while it `goes_on`.
+
+    A table can be in one snapshot at a time. The exception is a snapshot that `is_frozen`: its caller lets nothing
+    change, so it needs no marks.
+
+    Writes to pending keys should wait while more than `room_bytes` have not been taken.
+    """
+
+    cdef Encoder _encoder
+    cdef Source* _sources
+    cdef Source* _selected
+    cdef Buffer _tables  # of SourceTable
+    cdef size_t _table_count, _next_table
+    cdef size_t _cursor, _position  # the walk's bucket, as low bits of a hash, and its cell
+    cdef Saving _main, _aside
+    cdef OwnedKey _current  # half-written
+    cdef Buffer _removed  # of OwnedKey: large values whose keys are gone
+    cdef Buffer _wanted  # of WantedKey
+    cdef bint _is_aside_taken  # some of what follows the current value
+    cdef Py_ssize_t _value_end
+    cdef bint _is_cancelled, _has_missed_change
+    cdef readonly bint is_frozen
+    cdef readonly size_t key_count, keys_done
+    cdef public Py_ssize_t room_bytes
+
+    def __init__(self, databases, Encoder encoder not None, slots=None, bint is_frozen=False):
+        cdef list filled = [each for each in databases if each.count]
+        cdef list chosen = None if slots is None else list(slots)
+        cdef Keyspace database
+        cdef Py_ssize_t number, at
+        self._encoder, self.is_frozen, self._value_end, self.room_bytes = encoder, is_frozen, -1, KEPT_BYTES
+        self._main.compresses, self._main.reader, self._main.in_steps = encoder.compresses, encoder.reader, True
+        self._aside = self._main
+        self._sources = <Source*> allocate((len(filled) + 1) * sizeof(Source))
+        for number, database in enumerate(filled):
+            self._sources[number] = Source(Preserver(_preserve), <void*> self, database.index, database.count, len(database.expiries))
+            for at in range(SLOTS if chosen is None else len(chosen)):
+                self._include(table_at(database.slots, <int> at if chosen is None else <int> chosen[at]), &self._sources[number])
+
+    cdef int _include(self, Table* table, Source* source) except -1:
+        cdef SourceTable included = SourceTable(table, source)
+        if table == NULL or not table.count:
+            return 0
+        if not self.is_frozen:
+            if table.preserver != NULL:
+                raise RuntimeError("the table is in another snapshot")
+            table.preserver = &source.preserver
+            table.mark ^= MARK
+        share_table(table)
+        append(&self._tables, &included, sizeof(included))
+        self._table_count += 1
+        self.key_count += table.count
+        return 0
+
+    def __dealloc__(self):
+        self._cancel()
+        while self._next_table < self._table_count:
+            self._skip_bucket()
+        close(&self._tables)
+        free(self._sources)
+
+    @property
+    def goes_on(self):
+        """Whether more steps are needed."""
+        return self._next_table < self._table_count or self._current.record != NULL or self._removed.size != 0
+
+    @property
+    def is_urgent(self):
+        """Whether there are large values that writes wait for, or that only the snapshot keeps in memory."""
+        return self._wanted.size != 0 or self._removed.size != 0
+
+    @property
+    def is_exact(self):
+        """At the end: False if a key was seen to change or disappear without `preserve`."""
+        return self.keys_done == self.key_count and not self._has_missed_change
+
+    def step(self, double seconds, size_t bytes_max, Py_ssize_t keys_max=-1):
+        """Works for about so long, or until it has added about so many bytes.
+
+        The walk begins at most `keys_max` keys (-1: any number). With 0, only urgent work is done.
+        """
+        cdef int64_t end_ns = now_ns() + <int64_t> (seconds * 1e9)
+        cdef size_t end_bytes = self._main.out.size + bytes_max, keys_left = <size_t> keys_max
+        if not self.is_frozen:
+            self._position = 0  # entries may have moved within the bucket
+        while keys_max or self._wanted.size or self._removed.size:
+            if self._current.record != NULL:
+                self._continue_value()
+            elif self._wanted.size:
+                self._begin_wanted()
+            elif self._removed.size:
+                self._removed.size -= sizeof(OwnedKey)
+                self._begin_value((<OwnedKey*> (self._removed.start + self._removed.size))[0])
+            elif self._next_table == self._table_count or not keys_left:
+                break
+            elif self._is_cancelled:
+                self._skip_bucket()
+            else:
+                keys_left -= self._walk(min(keys_left, <size_t> BATCH_KEYS), end_bytes)
+            if self._main.out.size >= end_bytes or now_ns() >= end_ns:
+                break
+
+    def take(self):
+        """Returns the new output, an offset in it, and the keys that were newly set aside.
+
+        Unless the offset is -1, the keys set aside that earlier calls have returned belong there.
+        """
+        cdef Py_ssize_t value_end = self._value_end
+        self._value_end = -1
+        self._is_aside_taken |= self._aside.out.size != 0
+        return _take(&self._main.out), value_end, _take(&self._aside.out)
+
+    def cancel(self):
+        """Stops encoding. The remaining steps only reset marks; dropping the snapshot does that at once."""
+        self._cancel()
+
+    cdef void _cancel(self) noexcept:
+        cdef size_t at
+        if self._is_cancelled:
+            return
+        self._is_cancelled = True
+        close_saving(&self._main)
+        close_saving(&self._aside)
+        if self._current.record != NULL:
+            free_record(self._current.record)
+            self._current.record = NULL
+        for at in range(self._removed.size // sizeof(OwnedKey)):
+            free_record((<OwnedKey*> self._removed.start)[at].record)
+        close(&self._removed)
+        close(&self._wanted)
+
+    # The walk
+
+    cdef inline SourceTable* _table_at(self, size_t number) noexcept nogil:
+        return &(<SourceTable*> self._tables.start)[number]
+
+    cdef size_t _walk(self, size_t keys_max, size_t end_bytes) noexcept nogil:
+        """Writes the bucket's next keys, up to the beginning of a big value. Returns how many."""
+        cdef SourceTable* walked = self._table_at(self._next_table)
+        cdef Bucket* bucket = bucket_of(walked.table, self._cursor)
+        cdef uint64_t* batch[BATCH_KEYS]
+        cdef size_t count = 0, at = self._position
+        while at < bucket.capacity and count < keys_max:
+            batch[count] = &bucket.entries[at]
+            count += (bucket.entries[at] != 0) & (self.is_frozen | is_pending(walked.table, &bucket.entries[at]))
+            at += 1
+        if not count:
+            self._next_bucket(bucket)
+            return 0
+        _prefetch_keys(batch, count)
+        for at in range(count):
+            if at and self._main.out.size >= end_bytes:
+                return at
+            self._position = batch[at] - bucket.entries + 1
+            if is_big(record_at(batch[at])):
+                self._begin_value(_own(record_at(batch[at]), walked.source, NULL if self.is_frozen else walked.table))
+                return at + 1
+            self._write_whole(record_at(batch[at]), walked.source)
+            if not self.is_frozen:
+                batch[at][0] ^= MARK
+        return count
+
+    cdef void _skip_bucket(self) noexcept nogil:
+        cdef Table* table = self._table_at(self._next_table).table
+        cdef Bucket* bucket = bucket_of(table, self._cursor)
+        cdef size_t at
+        for at in range(0 if self.is_frozen else bucket.capacity):
+            bucket.entries[at] ^= (bucket.entries[at] != 0) & is_pending(table, &bucket.entries[at])
+        self._next_bucket(bucket)
+
+    cdef void _next_bucket(self, const Bucket* done) noexcept nogil:
+        """Counts up from the highest bit, as SCAN does, so that no key is skipped when buckets split or join."""
+        cdef Table* table = self._table_at(self._next_table).table
+        cdef size_t bit = <size_t> 1 << done.depth >> 1
+        self._position = 0
+        while self._cursor & bit:
+            bit >>= 1
+        if bit:
+            self._cursor = self._cursor & (bit - 1) | bit
+            return
+        if not self.is_frozen:
+            table.preserver = NULL
+        release_table(table)
+        self._cursor = 0
+        self._next_table += 1
+        if self._next_table + 2 < self._table_count:
+            prefetch(self._table_at(self._next_table + 2).table)
+            prefetch(self._table_at(self._next_table + 1).table.directory[0])
+
+    # Writing
+
+    cdef inline void _select(self, Source* source, Saving* to) noexcept nogil:
+        if source != self._selected:
+            self._encoder.select(&to.out, source.index, source.key_count, source.expire_count)
+            self._selected, source.key_count, source.expire_count = source, 0, 0
+
+    cdef void _write_whole(self, const char* record, Source* source) noexcept nogil:
+        cdef Saving* to = &self._main if self._current.record == NULL else &self._aside
+        self._select(source, to)
+        self._encoder.write(record, to)
+        while to.goes_on:
+            self._encoder.write(record, to)
+        self.keys_done += 1
+
+    cdef void _begin_value(self, OwnedKey key) noexcept nogil:
+        self._current = key
+        self._select(key.source, &self._main)
+        self._continue_value()
+
+    cdef void _continue_value(self) noexcept nogil:
+        cdef char* record = self._current.record
+        self._encoder.write(record, &self._main)
+        if self._main.goes_on:
+            return
+        if (entry := _pending_entry(self._current.table, record)) != NULL:
+            entry[0] ^= MARK
+        free_record(record)
+        self._current.record = NULL
+        self.keys_done += 1
+        if self._is_aside_taken:
+            self._value_end, self._is_aside_taken = self._main.out.size, False
+        if self._aside.out.size:
+            append(&self._main.out, self._aside.out.start, self._aside.out.size)
+            self._aside.out.size = 0
+
+    cdef void _begin_wanted(self) noexcept nogil:
+        """Begins the first wanted value. It leaves the queue only when it is complete."""
+        cdef WantedKey wanted = (<WantedKey*> self._wanted.start)[0]
+        cdef const char* record = find_hashed(wanted.table, wanted.hashed)
+        if _pending_entry(wanted.table, record) != NULL:
+            self._begin_value(_own(record, <Source*> wanted.table.preserver, wanted.table))
+        else:
+            self._wanted.size -= sizeof(WantedKey)
+            memmove(self._wanted.start, self._wanted.start + sizeof(WantedKey), self._wanted.size)
+
+    # For commands
+
+    cdef void _preserve(self, Table* table, uint64_t* entry, int occasion) noexcept nogil:
+        cdef const char* record = record_at(entry)
+        cdef OwnedKey removed
+        entry[0] ^= MARK
+        if self._is_cancelled:
+            return
+        self._has_missed_change |= occasion == HAS_CHANGED
+        if self._is_current(record):
+            self._current.table = NULL
+            while self._current.record != NULL and occasion != WILL_BE_FREED:
+                self._continue_value()
+        elif occasion == WILL_BE_FREED and _is_large(record):
+            removed = _own(record, <Source*> table.preserver, NULL)
+            append(&self._removed, &removed, sizeof(removed))
+        else:
+            self._write_whole(record, <Source*> table.preserver)
+
+    cdef inline bint _is_current(self, const char* record) noexcept nogil:
+        return self._current.record != NULL and is_big(record) and big_value(record) == big_value(self._current.record)
+
+    cdef bint _must_wait(self, Table* table, const char* record) noexcept nogil:
+        cdef WantedKey* queue = <WantedKey*> self._wanted.start
+        cdef WantedKey wanted
+        cdef size_t at
+        if self._is_cancelled:
+            return False
+        if not _is_large(record):
+            return <Py_ssize_t> (self._main.out.size + self._aside.out.size) > self.room_bytes
+        wanted = WantedKey(table, hash_of(key_of(record), key_bytes(record)))
+        for at in range(self._wanted.size // sizeof(WantedKey)):
+            if queue[at].table == table and queue[at].hashed == wanted.hashed:
+                return True
+        append(&self._wanted, &wanted, sizeof(wanted))
+        return True
+
+
+cdef void _preserve(Table* table, uint64_t* entry, int occasion) noexcept nogil:
+    lock(&_mutex)
+    (<KeySnapshot> (<Source*> table.preserver).snapshot)._preserve(table, entry, occasion)
+    unlock(&_mutex)
+
+
+cdef bint must_wait(Table* table, const uint64_t* entry) noexcept nogil:
+    """Whether a write to this key should wait for the snapshot: its buffer is full, or the value is large.
+
+    In the second case, the snapshot turns to that value next.
+    """
+    cdef bint waits
+    if not is_pending(table, entry):
+        return False
+    lock(&_mutex)
+    waits = (<KeySnapshot> (<Source*> table.preserver).snapshot)._must_wait(table, record_at(entry))
+    unlock(&_mutex)
+    return waits
+
+
+cdef inline bint _is_large(const char* record) noexcept nogil:
+    return big_bytes(record) > LARGE_BYTES
+
+
+cdef OwnedKey _own(const char* record, Source* source, Table* table) noexcept nogil:
+    share_value(record)
+    return OwnedKey(changed_record(record, record[0] & (KIND | TYPE), value_of(record), value_bytes(record)), source, table)
+
+
+cdef uint64_t* _pending_entry(Table* table, const char* record) noexcept nogil:
+    """The entry of the record's key if that is pending, else NULL. Both arguments may be NULL."""
+    cdef uint64_t* entry
+    if table == NULL or record == NULL:
+        return NULL
+    entry = find(table, key_of(record), key_bytes(record), hash_of(key_of(record), key_bytes(record)))
+    return entry if entry != NULL and is_pending(table, entry) else NULL
+
+
+cdef void _prefetch_keys(uint64_t** entries, size_t count) noexcept nogil:
+    """Records are scattered in memory, and fetching several together costs one wait."""
+    cdef size_t at, line
+    cdef const char* record
+    for at in range(count):
+        prefetch(record_at(entries[at]))
+    for at in range(count):
+        record = record_at(entries[at])
+        if is_big(record):
+            prefetch(big_value(record))
+        for line in range(1, min((<size_t> record % LINE_BYTES + record_bytes(record)) // LINE_BYTES + 1, <size_t> FETCHED_LINES)):
+            prefetch(record + line * LINE_BYTES)
+
+
+cdef bytes _take(Buffer* buffer):
+    cdef bytes taken = PyBytes_FromStringAndSize(buffer.start, buffer.size)
+    buffer.size = 0
+    if buffer.capacity > KEPT_BYTES:
+        close(buffer)
+    return taken

@@ -1,0 +1,242 @@
+"""Encodes a snapshot in time slices between the clients' turns, at the pace of its reader.
+
+Writes force keys out however slow the reader is. That output goes to a spool, and from there to disk. Only if
+the disk is too slow as well do writes to pending keys wait.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterable, Iterator
+from typing import NamedTuple, Protocol
+
+import trio
+
+from node.config.table import DIR
+from node.context import NodeContext
+from node.engine.core.memory import heap_bytes, in_use
+from node.engine.keyspace.snapshot import Encoder, KeySnapshot
+from node.persistence.spool import Spool
+
+PIECE_BYTES = 512 * 1024
+SLICE_S = 0.001
+POLL_S = 0.005  # for keys that writes have forced out, while the walk stands still
+READ_AHEAD_BYTES = 1 << 20
+SPILL_BYTES = 3 << 20
+# Writes wait while the buffers exceed both
+FULL_BYTES = 8 << 20
+FULL_SHARE = 0.02  # of the data
+FULL_TIMEOUT_S = 10
+
+_KEYS, _ASIDE = 1, 2  # lanes of the spool
+
+
+def data_bytes() -> int:
+    """The engine's memory, by its running totals."""
+    return in_use()[0] + heap_bytes()
+
+
+class SnapshotError(Exception):
+    """The snapshot is incomplete; the message says why."""
+
+
+class Trailer(Protocol):
+    """Sees all bytes in their final order, and adds the last ones."""
+
+    def summed(self, piece: bytes) -> bytes: ...
+    def end(self) -> bytes: ...
+
+
+class Content(NamedTuple):
+    """What a snapshot consists of. It must be started before any command runs.
+
+    `head` and `tail` come before and after the keys of `slots` (None: all). They are read later, and must
+    still give the state of now.
+    """
+
+    head: Iterator[bytes]
+    encoder: Encoder
+    tail: Iterator[bytes]
+    slots: Iterable[int] | None = None
+    trailer: Trailer | None = None
+
+
+class Snapshot:
+    """A running snapshot. Its creator reads it, and must `close` it."""
+
+    def __init__(
+        self,
+        context: NodeContext,
+        *,
+        content: Content,
+        keys: KeySnapshot,
+        key_delay_us: Callable[[], int],
+        on_progress: Callable[[], None],
+        on_close: Callable[[], None],
+    ) -> None:
+        self._stats = context.stats
+        self._errors = context.errors
+        self._head: Iterator[bytes] | None = content.head
+        self._tail: Iterator[bytes] | None = content.tail
+        self._trailer = content.trailer
+        self._keys = keys
+        self._key_delay_us = key_delay_us
+        self._on_progress = on_progress
+        self._on_close = on_close
+        self._directory = context.config[DIR]
+        self._spool = Spool(self._directory, SPILL_BYTES)
+        self._full_bytes = keys.room_bytes = max(FULL_BYTES, int(FULL_SHARE * data_bytes()))
+        self._scope = trio.CancelScope()
+        self._reader = trio.lowlevel.ParkingLot()
+        self._writer = trio.lowlevel.ParkingLot()
+        self._failure = ""
+        self._is_closed = False
+        self._keys_due = 0.0
+        self.started_s = self._delayed_s = time.monotonic()
+        self.key_count = keys.key_count
+        self.peak_bytes = 0
+
+    @property
+    def keys_done(self) -> int:
+        return self._keys.keys_done
+
+    @property
+    def buffered_bytes(self) -> int:
+        """The output that waits in memory; `peak_bytes` is the most so far."""
+        return self._spool.memory_bytes
+
+    async def read(self) -> bytes:
+        """The next bytes, or b"" at the end. Raises SnapshotError, also after `close`."""
+        await trio.lowlevel.checkpoint_if_cancelled()
+        while not self._spool.readable_bytes and self._tail is not None:
+            await self._reader.park()
+        piece = b""
+        try:
+            if self._spool.readable_bytes:
+                piece = await self._spool.read()
+        except OSError as failed:
+            self._stop(f"cannot read the snapshot's temporary file: {failed.strerror or failed}")
+        if self._failure:
+            raise SnapshotError(self._failure)
+        self._writer.unpark()
+        if self._trailer is None:
+            return piece
+        if piece:
+            return self._trailer.summed(piece)
+        trailer, self._trailer = self._trailer, None
+        return trailer.end()
+
+    def close(self) -> None:
+        """Cancels what is left, and lets the next snapshot start."""
+        if not self._is_closed:
+            self._is_closed = True
+            self._stop("the snapshot was cancelled")
+            self._on_close()
+
+    def _stop(self, reason: str) -> None:
+        self._failure = self._failure or reason
+        self._head = self._tail = None
+        self._scope.cancel()
+        self._keys.cancel()
+        self._spool.close()
+        self._reader.unpark()
+        self._on_progress()
+
+    async def run(self) -> None:
+        """Encodes the snapshot. Returns when it is closed or has failed, and no key is pending."""
+        with self._scope:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._spill)
+                try:
+                    await self._encode()
+                except (SnapshotError, OSError) as failed:
+                    self._stop(str(failed))
+                except Exception as failed:  # noqa: BLE001  a bug costs only this snapshot
+                    self._errors.report(failed)
+                    self._stop("internal error")
+        while self._keys.goes_on:
+            self._keys.step(SLICE_S, PIECE_BYTES)
+            await trio.lowlevel.checkpoint()
+
+    async def _spill(self) -> None:
+        try:
+            await self._spool.spill()
+        except OSError as failed:
+            self._stop(f"cannot buffer the snapshot in {self._directory}: {failed.strerror}")
+
+    async def _encode(self) -> None:
+        had_room_s = trio.current_time()
+        while self._tail is not None:
+            has_worked = False
+            if self._spool.memory_bytes < self._full_bytes:
+                has_worked = self._step()
+                had_room_s = trio.current_time()
+            elif trio.current_time() > had_room_s + FULL_TIMEOUT_S:
+                raise SnapshotError(
+                    f"the disk has taken nothing of the snapshot for {FULL_TIMEOUT_S} seconds"
+                )
+            self._collect_keys()
+            if has_worked:
+                await self._serve_clients()
+            else:
+                with trio.move_on_after(POLL_S):
+                    await self._writer.park()
+
+    async def _serve_clients(self) -> None:
+        await trio.lowlevel.checkpoint()
+
+    def _step(self) -> bool:
+        """Works for one slice; False if there is nothing to do now."""
+        keys, keys_max = self._keys, self._keys_allowed()
+        if keys.is_urgent:
+            keys.step(SLICE_S, PIECE_BYTES, 0)
+        elif self._spool.readable_bytes >= READ_AHEAD_BYTES:
+            return False
+        elif self._head is not None:
+            self._head = self._copy_some(self._head)
+        elif not keys_max:
+            return False
+        elif keys.goes_on:
+            keys.step(SLICE_S, PIECE_BYTES, keys_max)
+        elif not keys.is_exact:
+            raise SnapshotError("internal error: a key changed before the snapshot had saved it")
+        elif self._tail is not None:
+            self._tail = self._copy_some(self._tail)
+        return True
+
+    def _keys_allowed(self) -> int:
+        """How many keys rdb-key-save-delay lets the walk write now; -1: any number."""
+        delay_us, now_s = self._key_delay_us(), time.monotonic()
+        passed_us, self._delayed_s = (now_s - self._delayed_s) * 1e6, now_s
+        if not delay_us:
+            self._keys_due = self.keys_done
+            return -1
+        self._keys_due += passed_us / delay_us if delay_us > 0 else passed_us * -delay_us
+        return -1 if self._keys_due >= self.key_count else max(int(self._keys_due) - self.keys_done, 0)
+
+    def _copy_some(self, records: Iterator[bytes]) -> Iterator[bytes] | None:
+        """Spools records for one slice. Returns the rest, or None at their end."""
+        end_s = time.monotonic() + SLICE_S
+        for piece in records:
+            self._spool.append(piece)
+            if self._spool.readable_bytes >= READ_AHEAD_BYTES or time.monotonic() >= end_s:
+                return records
+        return None
+
+    def _collect_keys(self) -> None:
+        """Spools what the walk and the writes have encoded."""
+        spool = self._spool
+        data, value_end, aside = self._keys.take()
+        if value_end >= 0:
+            spool.append(data[:value_end], _KEYS)
+            spool.promote(_ASIDE)
+            data = data[value_end:]
+        spool.append(data, _KEYS)
+        spool.append(aside, _ASIDE)
+        if self._head is None:
+            spool.promote(_KEYS)
+        self.peak_bytes = max(self.peak_bytes, spool.memory_bytes)
+        self._keys.room_bytes = self._full_bytes - spool.memory_bytes
+        if spool.readable_bytes or self._tail is None:
+            self._reader.unpark()
+        self._on_progress()
