@@ -22,6 +22,7 @@ cdef class Counters:
     cdef public int64_t prefetched_batches, prefetched_keys
     cdef public int64_t turns, serving_turns, turns_ns
     cdef public int64_t connections_received, connections_rejected, error_replies
+    cdef public int64_t evicted_keys
     cdef ErrorCount[ERROR_CODES_MAX] _errors
     cdef int _error_codes
     cdef int64_t _batches_then  # `batches` at the end of the last turn

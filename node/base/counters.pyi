@@ -4,6 +4,7 @@ class Counters:
     connections_received: int
     connections_rejected: int
     error_replies: int
+    evicted_keys: int
     errors: dict[bytes, int]
     commands_processed: int
     commands_ns: int

@@ -25,6 +25,7 @@ cdef class Dispatcher(CallStack):
     cdef LockSet lock_set
     cdef Effects effects
     cdef Retries retries
+    cdef object _eviction  # a worker's `WorkerEviction`; None in the main thread
     cdef readonly PropagationLog log
     cdef ClientTable clients
     cdef Clock _clock

@@ -45,6 +45,7 @@ cdef class LockSet:
     cdef bint _try(self, const int* slots, size_t count) noexcept nogil
     cdef bint try_keys(self, Call call) except -1 nogil
     cdef bint acquire_in_script(self, Call call) except -1 nogil
+    cdef int publish(self) except -1 nogil
     cdef int release(self) except -1 nogil
     cdef int flush_and_unlock(self, bint in_unit) except -1 nogil
 

@@ -80,7 +80,7 @@ cdef class LockSet:
         call.client.now_ms = call.now_ms = peek_int64(&self._clock.now_ms)  # not earlier than the slots' last command
         if call.command.server_handler != NULL:
             ensure_node_lock()
-            self._effects.log.drain()  # the checks may sleep without the lock
+            self.publish()  # the checks may sleep without the lock
         elif self.thread.holds_node_lock:
             self.flush_and_unlock(False)
         return GRANTED
@@ -182,11 +182,15 @@ cdef class LockSet:
                 return False
         return not (self.locks.has_token and _may_reach_other_slots(self))
 
+    cdef int publish(self) except -1 nogil:
+        """Between two requests: logs the worker's changes, before any client can learn of them."""
+        return self._effects.log.drain()
+
     cdef int release(self) except -1 nogil:
         """Unlocks all slots."""
         self._has_batch = False
         try:
-            self._effects.log.drain()
+            self.publish()
         finally:
             unlock_slots(self.locks)
             if self.locks.has_token:

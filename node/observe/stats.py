@@ -53,7 +53,6 @@ class Stats(Counters):
         "defrag_key_misses",
         "defrag_misses",
         "evicted_clients",
-        "evicted_keys",
         "expire_cycles_cut",
         "expire_cycles_ns",
         "expired_actively",

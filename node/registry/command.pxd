@@ -45,6 +45,8 @@ cdef enum Identity:  # the commands that the dispatcher treats specially
     SELECT
     CLIENT  # any subcommand
     MOVE_OR_COPY
+    SCAN
+    DBSIZE
     SCRIPTING  # any command of that group
 
 
@@ -82,7 +84,7 @@ cdef class Command:
     cdef public int flags
     cdef public bint has_keys
     cdef readonly bint has_one_key, runs_script, reads_keys, touches_keys, is_quiet, is_queued, serves_subscribers, always_touches
-    cdef readonly bint runs_in_parallel  # it touches no data but the keys that `ranges` find
+    cdef readonly bint runs_in_parallel  # a worker can lock all that it touches
     cdef readonly bint names_keys  # not just arguments that are routed like keys, such as shard channels
     cdef readonly bint uses_database  # it may touch keys of the selected database without naming any
     cdef readonly int route  # for clients of a proxy port

@@ -19,6 +19,8 @@ cdef class Slots:
     cdef readonly size_t tables_bytes
 
     cdef Table* create(self, int slot) noexcept nogil
+    cdef void trim(self, int slot) noexcept nogil
+    cdef int next_with_table(self, int slot, int end) noexcept nogil
     cdef void _put(self, int slot, Table* table) noexcept nogil
 
 
@@ -33,4 +35,9 @@ cdef inline void assert_slot_locked(int slot) noexcept nogil:
 cdef inline Table* table_at(Slots slots, int slot) noexcept nogil:
     """The table of a slot, NULL while it has none."""
     assert_slot_locked(slot)
-    return (<Table**> peek_pointer(&slots.pages[slot >> PAGE_BITS]))[slot & (PAGE_SLOTS - 1)]
+    return table_address(slots, slot)[0]
+
+
+cdef inline Table** table_address(Slots slots, int slot) noexcept nogil:
+    """Where the pointer to a slot's table is kept. Without the slot's lock, a thread may peek at it but not follow it."""
+    return &(<Table**> peek_pointer(&slots.pages[slot >> PAGE_BITS]))[slot & (PAGE_SLOTS - 1)]

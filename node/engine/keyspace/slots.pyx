@@ -9,7 +9,7 @@ from cpython.object cimport PyObject
 from libc.string cimport memset
 
 from node.base.atomics cimport poke_pointer
-from node.base.parallel cimport Mutex, add_count, lock, pthread_mutex_init, unlock
+from node.base.parallel cimport Mutex, add_count, is_parallel, lock, pthread_mutex_init, unlock
 from node.engine.keyspace.partition cimport Table as Partition, handle_of, new_table, release_table, share_table
 from node.engine.core.memory cimport allocate, free
 from node.engine.core.table cimport Table, table_bytes
@@ -26,6 +26,13 @@ cdef bint _is_empty(Table** page) noexcept nogil:
         if page[at] != NULL:
             return False
     return True
+
+
+cdef void _add_page(Table*** page) noexcept nogil:
+    lock(&_mutex)
+    if page[0] == _nothing:
+        poke_pointer(page, memset(allocate(sizeof(_nothing)), 0, sizeof(_nothing)))
+    unlock(&_mutex)
 
 
 cdef void _count_in(Table* table, size_t* tally) noexcept nogil:
@@ -73,27 +80,40 @@ cdef class Slots:
     cdef Table* create(self, int slot) noexcept nogil:
         """Gives a slot its table."""
         cdef Table* table = new_table()
-        lock(&_mutex)
         self._put(slot, table)
-        unlock(&_mutex)
         return table
+
+    cdef void trim(self, int slot) noexcept nogil:
+        """Releases a slot's table if it has no keys left."""
+        cdef Table* table = table_at(self, slot)
+        if table != NULL and not table.count:
+            self._put(slot, NULL)
+
+    cdef int next_with_table(self, int slot, int end) noexcept nogil:
+        """The first slot from `slot` on that has a table; `end` if there is none before it. It needs no lock."""
+        cdef Table** page
+        while slot < end:
+            page = <Table**> peek_pointer(&self.pages[slot >> PAGE_BITS])
+            if peek_pointer(&page[slot & (PAGE_SLOTS - 1)]) != NULL:
+                return slot
+            slot = (slot | (PAGE_SLOTS - 1) if page == _nothing else slot) + 1
+        return end
 
     cdef void _put(self, int slot, Table* table) noexcept nogil:
         """Sets the table of a slot, and takes over a reference to it; NULL removes the table."""
-        cdef Table** page = self.pages[slot >> PAGE_BITS]
+        cdef Table** page = <Table**> peek_pointer(&self.pages[slot >> PAGE_BITS])
         cdef Table* before = table_at(self, slot)
         if before != NULL:
             if before.tally == &self.tables_bytes:  # else another database has taken it over
                 _count_in(before, NULL)
             release_table(before)
-            page[slot & (PAGE_SLOTS - 1)] = NULL
+            poke_pointer(table_address(self, slot), NULL)
         if table != NULL:
             if page == _nothing:
-                page = <Table**> memset(allocate(sizeof(_nothing)), 0, sizeof(_nothing))
-                poke_pointer(&self.pages[slot >> PAGE_BITS], page)
+                _add_page(&self.pages[slot >> PAGE_BITS])
             _count_in(table, &self.tables_bytes)
-            page[slot & (PAGE_SLOTS - 1)] = table
-        elif page != _nothing and _is_empty(page):
+            poke_pointer(table_address(self, slot), table)
+        elif page != _nothing and not is_parallel and _is_empty(page):  # other workers may be reading it
             self.pages[slot >> PAGE_BITS] = _nothing
             free(page)
 
