@@ -23,10 +23,9 @@ from random_commands.generator import Step
 from random_commands.histories import Operation, record, steps_of, violation
 from random_commands.moving_slot import IN_CLUSTER
 from random_commands.nodes import Node, Servers
-from random_commands.scripts import unwrapped
 from random_commands.seeds import seeds
 from random_commands.settings import directives
-from random_commands.table import commands
+from random_commands.valkey import steps_for, without_redis_fields
 from shoal import testing
 
 pytestmark = pytest.mark.extended
@@ -130,36 +129,12 @@ def test_valkey_as_a_replica_has_the_data_of_the_workers(
     peer = servers.enter_context(testing.Node(server=program("valkey-9/valkey-server"), config=config))
     valkey = servers.control("Valkey", peer)
     primary = servers.node("primary", {**WORKERS, "rdb-field-expiry": "valkey"})
-    known = {name.upper() for name in valkey.call(b"COMMAND", b"LIST")}
-    unknown = {command.name[0] for command in commands(False).values()} - known
-
-    def is_wanted(step: Step) -> bool:
-        """A script may fill an array. Unlike Redis, Valkey refuses hexadecimal scores. The order of equal
-        weights in SORT ALPHA is undefined.
-        """
-        arguments = [argument for request in step for argument in request]
-        is_refused = any(argument == b"0x10" or b"'ARSET'" in argument for argument in arguments)
-        is_undefined = {b"ALPHA", b"BY", b"STORE"} <= {argument.upper() for argument in arguments}
-        return not (is_refused or is_undefined) and not any(
-            unwrapped(request)[0] in unknown for request in step
-        )
-
+    is_wanted = steps_for(valkey)
     for seed in seeds(9 * STEPS_PER_SEED, STEPS_PER_SEED, share=0.1):
         with naming(seed, primary):
             report_count(run_crowd(primary, valkey, seed, is_wanted))
             compare(without_redis_fields(read_data_set(primary)), without_redis_fields(data_of(valkey)))
             assert valkey.info(b"stats")["unexpected_error_replies"] == "0", valkey.log_end()
-
-
-def without_redis_fields(data_set: DataSet) -> DataSet:
-    """Valkey's streams have no idempotent producers and no released entries. It estimates a lag otherwise."""
-    for stream in (key.content for key in data_set.values() if key.kind == b"stream"):
-        for name in (b"idmp-duration", b"idmp-maxsize", b"pids-tracked", b"iids-tracked"):
-            stream.pop(name, None)
-        for group in stream[b"groups"]:
-            group.pop(b"nacked-count", None)
-            del group[b"lag"]
-    return data_set
 
 
 def test_histories_are_linearizable(servers: Servers, report_count: Callable[[int], None]) -> None:

@@ -68,6 +68,7 @@ NODE_RUN = [
 LOCK_ASSERTIONS = "tests/node/workers/test_assertions.py"
 THREAD_RUN = [
     "tests/random/test_workers.py",
+    "tests/random/test_snapshots.py::test_workers_that_write_at_the_same_time",
     "tests/integration/test_worker_threads.py",
     "tests/integration/proxy/test_requests.py",
     "tests/integration/proxy/test_messages.py",

@@ -89,7 +89,7 @@ def turns(seed: int, request_count: int, *, prefix: bytes = b"") -> list[Turn]:
     count = 0
     while count < request_count:
         end = min(count + rng.choice(_ROUND_REQUESTS), request_count)
-        for turn in _round(rng, generator, steps, prefix):
+        for turn in round_of(rng, generator, steps, prefix):
             found.append(turn)
             count += len(turn.requests)
             if count >= end:
@@ -114,7 +114,10 @@ def filling(rng: random.Random, prefix: bytes) -> Request:
     return [b"EVAL", _FILLING % command, b"1", prefix + key, *sizes]
 
 
-def _round(rng: random.Random, generator: Generator, steps: Iterator[Step], prefix: bytes) -> Iterator[Turn]:
+def round_of(
+    rng: random.Random, generator: Generator, steps: Iterator[Step], prefix: bytes
+) -> Iterator[Turn]:
+    """Hands the steps to a random choice of clients, without end."""
     actors = [WRITER] * 4 + [f"{WRITER} 2", PATIENT, LEAVER]
     actors += [actor for actor in (READER, SLOW, TRACKER) if rng.random() < 0.25]
     blocking = [title for title, each in commands(False).items() if each.is_blocking and each.group != SERVER]

@@ -14,7 +14,7 @@ from gossip.slots import database_slot, key_slot
 from random_commands.clients import Turn, turns
 from random_commands.copies import WITH_AOF, Check, Nodes, compare, compare_replayed, compare_rewritten
 from random_commands.data_set import DataSet, read_data_set
-from random_commands.generator import Request
+from random_commands.generator import Request, Step
 from random_commands.nodes import Node, Servers
 from shoal.testing.options import Config
 
@@ -31,11 +31,15 @@ _ENDS = (b"success", b"failed", b"cancelled")
 _FLUSHES = frozenset((b"FLUSHALL", b"FLUSHDB", b"SWAPDB"))
 
 
+def flushes(step: Step) -> bool:
+    return any(map(_FLUSHES.intersection, step))
+
+
 def turns_with_migration(seed: int, request_count: int, prefix: bytes = TAG) -> list[Turn]:
     """The slot starts to move at a random point. No flush follows, since that would end the migration."""
     every = turns(seed, request_count, prefix=prefix)
     start = random.Random(seed).randrange(len(every))
-    rest = [turn for turn in every[start:] if not any(map(_FLUSHES.intersection, turn.requests))]
+    rest = [turn for turn in every[start:] if not flushes(turn.requests)]
     return [*every[:start], Turn(MIGRATION, []), *rest]
 
 
@@ -85,22 +89,22 @@ class Cluster(Nodes):
 
     def _start_moving(self, source: Node, target: Node) -> None:
         source.call(b"DEBUG", b"SLOTMIGRATION", b"PREVENT-PAUSE", b"1")
-        before, slots = _last_migration(source).get(b"name"), [b"%d" % self.slot] * 2
+        before, slots = last_migration(source).get(b"name"), [b"%d" % self.slot] * 2
         if self._is_pulled:
             target.call(b"CLUSTER", b"MIGRATION", b"IMPORT", *slots)
         else:
             source.call(
                 b"CLUSTER", b"MIGRATESLOTS", b"SLOTSRANGE", *slots, b"NODE", target.call(b"CLUSTER", b"MYID")
             )
-        source.wait_until(lambda: _last_migration(source).get(b"name") != before, "it exports the slot")
+        source.wait_until(lambda: last_migration(source).get(b"name") != before, "it exports the slot")
         self._is_moving = True
 
     def _hand_over(self, source: Node, target: Node) -> None:
         if not self._is_moving:
             self._start_moving(source, target)
         source.call(b"DEBUG", b"SLOTMIGRATION", b"PREVENT-PAUSE", b"0")
-        source.wait_until(lambda: _last_migration(source)[b"state"] in _ENDS, "the migration has ended")
-        job = _last_migration(source)
+        source.wait_until(lambda: last_migration(source)[b"state"] in _ENDS, "the migration has ended")
+        job = last_migration(source)
         assert job[b"state"] == b"success", f"{job[b'message']!r}\n{target.log_end()}"
         self._is_moving, self._owner = False, target
         for node in self.all:
@@ -123,6 +127,6 @@ def _knows_owner(node: Node, slot: int, owner: Node) -> bool:
     return any(first <= slot <= last and primary[1] == owner.port for first, last, primary, *_ in ranges)
 
 
-def _last_migration(node: Node) -> dict[bytes, bytes]:
+def last_migration(node: Node) -> dict[bytes, bytes]:
     pairs = next(iter(node.call(b"CLUSTER", b"GETSLOTMIGRATIONS")), [])
     return dict(zip(pairs[::2], pairs[1::2], strict=True))

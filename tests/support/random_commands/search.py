@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import time
 from collections.abc import Callable, Sequence
 
@@ -12,7 +13,7 @@ from random_commands.settings import directives
 from random_commands.shrinking import shown, shrink
 from shoal.testing.options import Config
 
-_SHRINKING_S = 180
+_SHRINKING_S = float(os.environ.get("SHOAL_SHRINK_S", "180"))
 _SHOWN_REQUESTS = 60
 
 

@@ -1,0 +1,146 @@
+"""Under random commands, each snapshot equals the data at its start: see random_commands/snapshots.py.
+
+The slow tests share SHOAL_RANDOM_COMMANDS among them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from contextlib import closing
+from functools import partial
+from typing import Any
+
+import pytest
+
+from programs import program
+from random_commands.clients import CHECKPOINT, Turn
+from random_commands.copies import compare
+from random_commands.crowd import TEAMS, Crowd
+from random_commands.data_set import read_data_set
+from random_commands.generator import Step
+from random_commands.mixture import Mixture
+from random_commands.moving_slot import TAG, flushes
+from random_commands.nodes import Servers
+from random_commands.search import Search
+from random_commands.seeds import seeds
+from random_commands.snapshot_kinds import KINDS, SYNC
+from random_commands.snapshots import (
+    HELD_US,
+    PLANS,
+    PRIMARY,
+    SNAPSHOT,
+    Migrating,
+    Snapshotting,
+    load,
+    read_functions,
+    starts_no_snapshot,
+    turns_with_snapshots,
+)
+from random_commands.valkey import steps_for, without_redis_fields
+from shoal import testing
+from shoal.testing.options import Config
+
+WORKERS = {"worker-threads": 3}
+LONG_ROUNDS = (1000, 100, 300, 3000, 600) * 3
+Count = Callable[[int], None]
+
+slow = partial(pytest.param, marks=pytest.mark.slow)
+extended = partial(pytest.param, marks=pytest.mark.extended)
+
+
+def long_run(share: float, commands_per_seed: int = sum(LONG_ROUNDS)) -> range:
+    return seeds(int(500_000 * share), commands_per_seed, share)
+
+
+def run(search: Search, numbers: Iterable[int], turns_of: Callable[[int], list[Turn]], count: Count) -> None:
+    with closing(search):
+        for seed in numbers:
+            sent = turns_of(seed)
+            if failure := search.failure(seed, sent):
+                pytest.fail(search.report(seed, sent, failure), pytrace=False)
+            count(sum(len(turn.requests) for turn in sent if turn.actor != SNAPSHOT))
+
+
+@pytest.mark.parametrize(
+    ("config", "numbers", "rounds"),
+    [
+        pytest.param({}, [1], [300] * len(PLANS), id="short"),
+        extended(WORKERS, [4], [300] * len(PLANS), id="short with workers"),
+        slow({}, long_run(0.5), LONG_ROUNDS, id="long"),
+        slow(WORKERS, long_run(0.25), LONG_ROUNDS, id="long with workers"),
+    ],
+)
+def test_saves_rewrites_and_syncs(
+    report_count: Count, config: Config, numbers: Iterable[int], rounds: list[int]
+) -> None:
+    def turns_of(seed: int) -> list[Turn]:
+        return turns_with_snapshots(seed, Mixture(seed), rounds)
+
+    run(Search(Snapshotting, config), numbers, turns_of, report_count)
+
+
+@pytest.mark.parametrize(
+    ("config", "numbers", "rounds"),
+    [
+        extended({}, [1, 2], [1000, 200, 200], id="short"),
+        slow({}, long_run(0.03), LONG_ROUNDS, id="long"),
+        slow(WORKERS, long_run(0.02), LONG_ROUNDS, id="long with workers"),
+    ],
+)
+def test_slot_migrations(
+    report_count: Count, config: Config, numbers: Iterable[int], rounds: list[int]
+) -> None:
+    def turns_of(seed: int) -> list[Turn]:
+        turns = turns_with_snapshots(seed, Mixture(seed, tag=TAG), rounds)
+        return [turn for turn in turns if not flushes(turn.requests)]
+
+    run(Search(Migrating, config), numbers, turns_of, report_count)
+
+
+@pytest.mark.parametrize("numbers", [extended([4, 5], id="short"), slow(long_run(0.1, 12_000), id="long")])
+def test_workers_that_write_at_the_same_time(
+    servers: Servers, report_count: Count, numbers: Iterable[int]
+) -> None:
+    """`make sanitize` also runs it under ThreadSanitizer."""
+    nodes = Snapshotting(servers, {"worker-threads": 8, "min-replicas-acknowledge-timeout": 3_600_000})
+    for seed in numbers:
+        print(f"SHOAL_SEED={seed}")
+        crowd = Crowd(seed, 2400, lambda step: starts_no_snapshot(step) and not flushes(step), TEAMS)
+        nodes.reset(seed)
+        crowd.run(nodes.primary)
+        for number, kind in enumerate(KINDS, seed):
+            nodes.take_turn(SNAPSHOT, [[PRIMARY, kind, HELD_US if number % 2 else b"100"]])
+            crowd.run(nodes.primary)
+        nodes.take_turn(CHECKPOINT, [])
+        report_count(crowd.count * (1 + len(KINDS)))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("server", ["redis-8/redis-server", "valkey-9/valkey-server"])
+def test_a_peer_loads_the_files(servers: Servers, report_count: Count, server: str) -> None:
+    dialect = server.partition("-")[0]
+    is_valkey = dialect == "valkey"
+    config = {"appendonly": "yes", "auto-aof-rewrite-percentage": 0}
+    config |= {} if is_valkey else {"stream-idmp-duration": 86_400}
+    peer = servers.control(
+        dialect, servers.enter_context(testing.Node(server=program(server), config=config))
+    )
+    is_wanted = steps_for(peer) if is_valkey else lambda _: True
+
+    def compare_loaded(snapshot: bytes, contents: dict[str, Any]) -> None:
+        load(peer, snapshot)
+        compare(without_redis_fields(contents["keys"]), without_redis_fields(read_data_set(peer)))
+        assert read_functions(peer) == contents["functions"]
+
+    def turns_of(seed: int) -> list[Turn]:
+        """Without the scripts that set short times to live: Redis cannot be frozen."""
+        plans = [(PRIMARY, kind) for kind in KINDS if not (is_valkey and kind == SYNC)]
+        turns = turns_with_snapshots(seed, Mixture(seed, for_redis=True), LONG_ROUNDS, plans)
+        return [turn for turn in turns if is_wanted(turn.requests) and not expires_soon(turn.requests)]
+
+    create = partial(Snapshotting, on_compared=compare_loaded)
+    run(Search(create, {"rdb-field-expiry": dialect}), long_run(0.05), turns_of, report_count)
+
+
+def expires_soon(step: Step) -> bool:
+    return any(request[0] == b"EVAL" and b"'PX'" in request[1] for request in step)
