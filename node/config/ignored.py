@@ -14,7 +14,7 @@ from typing import Any
 from node.config.checks import only
 from node.config.declare import choice, integer, memory, optional, text, yes_no
 from node.config.directive import Directive
-from node.config.kinds import INT_MAX, LONG_MAX, UINT_MAX
+from node.config.kinds import LONG_MAX, UINT_MAX
 
 MB = 1 << 20
 
@@ -128,9 +128,6 @@ RDB_DEL_SYNC_FILES = yes_no(
     False,
     "Delete snapshots written for a full sync.",
     ignored="a full sync leaves no file",
-)
-RDB_KEY_SAVE_DELAY = integer(
-    "rdb-key-save-delay", 0, "Slow saves down.", low=-INT_MAX - 1, hidden=True, ignored=_TESTING
 )
 LOADING_PROCESS_EVENTS_INTERVAL_BYTES = integer(
     "loading-process-events-interval-bytes",

@@ -521,6 +521,13 @@ RDB_FIELD_EXPIRY = choice(
     " own).",
 )
 RDB_SAVE_INCREMENTAL_FSYNC = yes_no("rdb-save-incremental-fsync", True, "Sync a snapshot as it is written.")
+RDB_KEY_SAVE_DELAY = integer(
+    "rdb-key-save-delay",
+    0,
+    "For tests: microseconds that a background snapshot waits per key; -N is one microsecond per N keys.",
+    low=-INT_MAX - 1,
+    hidden=True,
+)
 KEY_LOAD_DELAY = integer(
     "key-load-delay",
     0,

@@ -14,12 +14,14 @@ import os
 import signal
 import time
 from collections.abc import Callable, Iterator
+from functools import partial
 from itertools import chain
 from typing import Any, NamedTuple, Protocol
 
 import trio
 
 from node.base.platform import enlarge_pipe, nonblocking_pipe
+from node.config.table import RDB_KEY_SAVE_DELAY
 from node.context import NodeContext
 from node.engine.keyspace.snapshot import KeySnapshot
 from node.engine.keyspace.use_clock import UseClock
@@ -89,7 +91,8 @@ class Snapshots:
         self._changed = trio.lowlevel.ParkingLot()
         self.current: Snapshot | None = None
         self.kind = ""  # what it is for
-        self.key_delay_us = 0
+        self.key_delay_us = context.config[RDB_KEY_SAVE_DELAY]
+        context.config.on_change(RDB_KEY_SAVE_DELAY, partial(setattr, self, "key_delay_us"))
         self.on_running: list[Callable[[bool], None]] = []
         self.on_progress: list[Callable[[], None]] = []  # writes that wait for the snapshot may try again
 
