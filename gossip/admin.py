@@ -9,8 +9,9 @@ Source: the pages of the CLUSTER subcommands.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from enum import Enum
 
+from gossip.admin_options import FailoverMode as FailoverMode
+from gossip.admin_options import SlotAction as SlotAction
 from gossip.context import Context, TimedTask
 from gossip.effects import FlushAll, LogLevel, OldKeysFound
 from gossip.election import Candidate
@@ -31,23 +32,6 @@ CONCLUDE_LATEST_MS = 100
 routing once per batch. A batch ends after a pause four times as long as the longer of its last two intervals.
 So the next tool that compares the nodes' views finds that they agree.
 """
-
-
-class SlotAction(Enum):
-    """What CLUSTER SETSLOT does to a slot."""
-
-    MIGRATING = "MIGRATING"
-    IMPORTING = "IMPORTING"
-    STABLE = "STABLE"
-    NODE = "NODE"
-
-
-class FailoverMode(Enum):
-    """The variants of CLUSTER FAILOVER; see `gossip.failover`."""
-
-    NORMAL = "NORMAL"
-    FORCE = "FORCE"
-    TAKEOVER = "TAKEOVER"
 
 
 class Admin:

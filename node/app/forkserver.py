@@ -22,6 +22,7 @@ import sys
 from collections.abc import Callable, Sequence
 from importlib import import_module
 
+from node.base.installation import load_packages
 from node.base.platform import show_command
 from node.commands import load_all, load_for_sentinels
 from node.observe.sections import build_id
@@ -58,7 +59,7 @@ def run_forkserver(args: Sequence[str], start: Callable[[list[str]], int]) -> in
 def preload() -> None:
     """Imports and computes once what each node would otherwise do itself."""
     load_all()
-    import_module("node.slot_migration.service")
+    load_packages("node.cluster", "node.slot_migration")
     build_id()
     for spec in DECLARED:
         _ = spec.derived

@@ -6,6 +6,7 @@ import socket
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 from mmap import MAP_ANONYMOUS, MAP_PRIVATE, mmap
+from typing import TYPE_CHECKING
 
 import trio
 
@@ -16,8 +17,6 @@ from node.app.services import Services
 from node.app.signals import shutdown_signals
 from node.app.wire_aof import load_aof
 from node.base.garbage_collection import short_pauses
-from node.cluster.service import Cluster
-from node.cluster.settings import bus_port
 from node.config import table as directives
 from node.housekeeping.shutdown import ShutdownError
 from node.net.listen import tcp_listeners
@@ -28,6 +27,9 @@ from node.persistence.files import InUseError
 from node.persistence.rdb_loader import LoadError
 from node.replication.data_loss import has_lost_data
 from node.tls.contexts import TlsError
+
+if TYPE_CHECKING:
+    from node.cluster.service import Cluster
 
 _Task = Callable[[], Awaitable[None]]
 
@@ -230,4 +232,6 @@ class NodeRunner:
         config = self._services.config
         if self._services.cluster is None:
             return []
+        from node.cluster.settings import bus_port
+
         return tcp_listeners(config[directives.BIND], bus_port(config), config[directives.TCP_BACKLOG])

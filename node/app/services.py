@@ -13,20 +13,19 @@ from collections.abc import Mapping, Sequence
 from functools import cache, partial
 from typing import TYPE_CHECKING
 
-from gossip.messages import NOTES, PROXY_NOTES, SCRIPT_NOTES, SUBSCRIBER_NOTES
 from gossip.slots import SLOT_COUNT
 from node.acl.service import Acl
 from node.app.admission import Server
 from node.app.command_table import command_table
 from node.app.containment import Containment
+from node.app.process import CannotStartError
 from node.base.clock import Clock
 from node.base.faults import Faults
+from node.base.features import PROXY_STATE, SEARCH
 from node.base.parallel import runs_in_parallel
 from node.base.state import StateFlag
 from node.client.client import Client
 from node.client.long_replies import LongReplies
-from node.cluster.host import DataHost
-from node.cluster.service import Cluster
 from node.commands.cluster_access import ClusterAccess
 from node.config import table as directives
 from node.config.config import Config
@@ -94,6 +93,8 @@ from node.tls.contexts import Tls
 if TYPE_CHECKING:
     import trio
 
+    from node.cluster.host import DataHost
+    from node.cluster.service import Cluster
     from node.proxy.service import Proxy
     from node.proxy.sessions.base import ServerDeps
     from node.proxy.shared_state import SharedState
@@ -185,6 +186,9 @@ class Services:
     def _may_change_in_pause(self) -> bool:
         is_handing_over = self.migrations is not None and self.migrations.source.is_handing_over
         return is_handing_over or self.reservations.has_writes()
+
+    def _is_loading(self) -> bool:
+        return StateFlag.LOADING in self.server_state
 
     def _has_primary(self) -> bool:
         return not self.replication.is_primary
@@ -345,21 +349,12 @@ class Services:
 
     def _make_cluster_side(self) -> None:
         """The cluster, and key and slot migration; MIGRATE also works outside a cluster."""
-        host = DataHost(
-            self.context, replication=self.replication, aof=self.aof, may_change=self._may_change_in_pause
-        )
-        self.cluster = self._make_cluster(host) if self.config[directives.CLUSTER_ENABLED] else None
-        self.acceptor = Acceptor(self.context, acl=self.acl, cluster=self.cluster)
-        if self.cluster is not None:
-            self._shared_state = shared = cache(partial(self._make_shared_state, self.cluster))
-            self.cluster.on_note[PROXY_NOTES] = lambda sender, note: shared().received(sender, note)
-            self.clients.use_unique_ids()
-            self.migrations = self._make_migrations(self.cluster)
-            self._share_scripts(self.cluster, self.migrations)
-            self.search.exchange = exchange = cache(partial(self._make_exchange, self.cluster))
-            self.cluster.on_note[NOTES] = lambda sender, note: (
-                self.acceptor.confirm(note) if note.startswith(LINKS) else exchange().received(sender, note)
-            )
+        self.cluster: Cluster | None = None
+        if self.config[directives.CLUSTER_ENABLED]:
+            self._make_cluster_services()
+        else:
+            self.acceptor = Acceptor(self.context, acl=self.acl, cluster=None)
+            self.cluster_access = ClusterAccess(self.config, None, None, None, self._is_loading)
         self.searches = VsimJobs(self.config, self.clients)
         core = None if self.cluster is None else self.cluster.core
         scheduler = QueryScheduler(
@@ -375,14 +370,40 @@ class Services:
             table=lambda: self.table,
         )
         self.moving = self._make_moving()
-        self.cluster_access = ClusterAccess(
-            self.config, self.cluster, self.migrations, host, lambda: StateFlag.LOADING in self.server_state
-        )
         for database in self.databases:
             database.readable = self.cluster.router.served_readonly if self.cluster else None
         self.served = self.cluster.router.served if self.cluster else bytearray(b"\x01" * SLOT_COUNT)
 
+    def _make_cluster_services(self) -> None:
+        """Creates the services of cluster mode; other nodes do not import them. Raises CannotStartError."""
+        from gossip.messages import NOTES, PROXY_NOTES
+        from node.cluster.host import DataHost
+        from node.cluster.nodes_file import NodesFileError
+        from node.cluster.replies import ClusterReplies
+
+        host = DataHost(
+            self.context, replication=self.replication, aof=self.aof, may_change=self._may_change_in_pause
+        )
+        try:
+            self.cluster = cluster = self._make_cluster(host)
+        except NodesFileError as failed:
+            raise CannotStartError(str(failed)) from None
+        self.acceptor = Acceptor(self.context, acl=self.acl, cluster=cluster)
+        self._shared_state = shared = cache(partial(self._make_shared_state, cluster))
+        cluster.on_note[PROXY_NOTES] = lambda sender, note: shared().received(sender, note)
+        self.clients.use_unique_ids()
+        self.migrations = self._make_migrations(cluster)
+        self._share_scripts(cluster, self.migrations)
+        self.search.exchange = exchange = cache(partial(self._make_exchange, cluster))
+        cluster.on_note[NOTES] = lambda sender, note: (
+            self.acceptor.confirm(note) if note.startswith(LINKS) else exchange().received(sender, note)
+        )
+        replies = ClusterReplies(self.config, cluster, host, self._is_loading)
+        self.cluster_access = ClusterAccess(self.config, cluster, self.migrations, replies, self._is_loading)
+
     def _make_cluster(self, host: DataHost) -> Cluster:
+        from node.cluster.service import Cluster
+
         rng = random.Random(secrets.randbits(64))
         cluster = Cluster(
             self.context,
@@ -401,7 +422,7 @@ class Services:
         return cluster
 
     def _make_migrations(self, cluster: Cluster) -> Migrations:
-        from node.slot_migration.service import Migrations  # a standalone node has no slots to move
+        from node.slot_migration.service import Migrations
 
         migrations = Migrations(
             self.context,
@@ -424,6 +445,7 @@ class Services:
         return migrations
 
     def _share_scripts(self, cluster: Cluster, migrations: Migrations) -> None:
+        from gossip.messages import SCRIPT_NOTES, SUBSCRIBER_NOTES
         from node.cluster.script_exchange import ScriptExchange
         from node.cluster.subscriber_counts import SubscriberCounts
 
@@ -442,7 +464,8 @@ class Services:
         self.cron.every_second.append(counts.every_second)
 
     def _make_exchange(self, cluster: Cluster) -> CatalogExchange:
-        from node.search.catalog.exchange import CatalogExchange  # only a cluster that uses search loads it
+        SEARCH.load()
+        from node.search.catalog.exchange import CatalogExchange
 
         return CatalogExchange(
             self.context, search=self.search, cluster=cluster, propagation=self.propagation
@@ -531,7 +554,8 @@ class Services:
         )
 
     def _make_shared_state(self, cluster: Cluster) -> SharedState:
-        from node.proxy.shared_state import SharedState  # only a cluster with proxy ports needs it
+        PROXY_STATE.load()
+        from node.proxy.shared_state import SharedState
 
         shared = SharedState(self.context, cluster=cluster)
         self.cron.every_second.append(shared.greet)

@@ -14,7 +14,6 @@ from node.app.process import CannotStartError, PidFile, daemonize
 from node.app.wire_workers import worker_count
 from node.base.garbage_collection import undisturbed
 from node.base.version import REDIS_VERSION, SHOAL_VERSION
-from node.cluster.nodes_file import NodesFileError
 from node.config.file import ConfigFileError, StartupConfig, load, parse_arguments
 from node.config.table import DAEMONIZE
 from node.net.idleness import check_trio
@@ -114,7 +113,7 @@ def serve(startup: StartupConfig, given: bool) -> int:
         log.warning(wrong.reason)
         print(wrong.report(SHOAL_VERSION), file=sys.stderr)
         return 1
-    except (ListenError, CannotStartError, NodesFileError) as failed:
+    except (ListenError, CannotStartError) as failed:
         pid_file.remove()
         log.warning(str(failed))
         return 1

@@ -8,9 +8,8 @@ from typing import TYPE_CHECKING
 from node.app.services import Services
 from node.app.wire_aof import aof_fields, running_aof_fields
 from node.app.wire_workers import add_threads_info
-from node.cluster.views import backup_info, copies_info, member_links, proxy_info, voters_info
-from node.cluster.views import info_lines as cluster_lines
 from node.config import table as directives
+from node.config.config import Config
 from node.observe.constant_fields import add_never
 from node.observe.info import Derived, Fields, If, Info, Of
 from node.observe.metrics import NodeMetrics
@@ -40,8 +39,7 @@ def wire_observers(services: Services) -> Callable[[], Iterator[str]]:
 
 def _cluster_info(services: Services) -> dict[str, str]:
     """The fields of CLUSTER INFO; empty outside a cluster."""
-    lines = cluster_lines(services.cluster) if services.cluster is not None else []
-    return dict(line.split(":", 1) for line in lines)
+    return {} if services.cluster is None else services.cluster_access.replies.info_fields()
 
 
 def _add_info(services: Services) -> None:
@@ -113,7 +111,7 @@ def _add_info(services: Services) -> None:
     info.add("cluster_info", lambda: _cluster_info(services).items())
     info.add("scriptingengines", lambda: _engines(services.scripting.memory_bytes()))
     add_threads_info(info, services)
-    info.add("cluster", lambda: proxy_info(services.config))
+    info.add("cluster", lambda: _proxy_info(services.config))
     _add_cluster_info(info, services.cluster, services.migrations)
     add_never(info)
     if services.cluster is not None:
@@ -123,6 +121,18 @@ def _add_info(services: Services) -> None:
     if (sentinels := services.sentinels) is not None:
         info.add("sentinel", sentinels.info)
         info.restrict_to("server", "clients", "stats", "cpu", "sentinel")
+
+
+def _proxy_info(config: Config) -> Iterator[tuple[str, int]]:
+    """Fields of INFO, if they are set: the proxy port's settings, and how many databases are unsharded."""
+    if port := config[directives.CLUSTER_PROXY_PORT]:
+        yield "cluster_proxy_port", port
+    if port := config[directives.CLUSTER_PROXY_TLS_PORT]:
+        yield "cluster_proxy_tls_port", port
+    if config[directives.CLUSTER_PROXY_TRANSACTIONS]:
+        yield "cluster_proxy_transactions", 1
+    if config[directives.CLUSTER_UNSHARDED_DATABASES]:
+        yield "cluster_unsharded_databases", config[directives.DATABASES] - 1
 
 
 def _engines(used_bytes: int) -> Fields:
@@ -151,6 +161,8 @@ def _add_cluster_info(info: Info, cluster: Cluster | None, migrations: Migration
         )
         info.add("persistence", {"slot_migration_fork_in_progress": 0})
         return
+    from node.cluster.views import backup_info, copies_info, member_links, voters_info
+
     info.add("clients", {"cluster_connections": lambda: len(member_links(cluster))})
     info.add(
         "memory",

@@ -5,14 +5,17 @@ nodes.
 from __future__ import annotations
 
 from functools import partial
+from typing import TYPE_CHECKING
 
 from gossip.slots import SlotSet
 from node.app.services import Services
 from node.client.client import Client
-from node.cluster.routing import Router
-from node.cluster.service import Cluster
 from node.dispatch.blocking import Blocking
 from node.registry.spec import Flag
+
+if TYPE_CHECKING:
+    from node.cluster.routing import Router
+    from node.cluster.service import Cluster
 
 
 def wire_routes(services: Services) -> None:

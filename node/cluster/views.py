@@ -13,12 +13,9 @@ from typing import NamedTuple
 from gossip.member import Link, Member
 from gossip.messages import MessageType, NodeFlag
 from gossip.nodes_conf import node_line, record_of
-from gossip.slots import SLOT_COUNT
 from gossip.voters import format_voters
 from node.cluster.endpoints import EndpointPreference
 from node.cluster.service import Cluster
-from node.config import table as directives
-from node.config.config import Config
 
 _MESSAGE_NAMES = {
     MessageType.PING: "ping",
@@ -186,18 +183,6 @@ def copies_info(cluster: Cluster) -> Iterator[tuple[str, str]]:
         )
 
 
-def proxy_info(config: Config) -> Iterator[tuple[str, int]]:
-    """Fields of INFO, if they are set: the proxy port's settings, and how many databases are unsharded."""
-    if port := config[directives.CLUSTER_PROXY_PORT]:
-        yield "cluster_proxy_port", port
-    if port := config[directives.CLUSTER_PROXY_TLS_PORT]:
-        yield "cluster_proxy_tls_port", port
-    if config[directives.CLUSTER_PROXY_TRANSACTIONS]:
-        yield "cluster_proxy_transactions", 1
-    if config[directives.CLUSTER_UNSHARDED_DATABASES]:
-        yield "cluster_unsharded_databases", config[directives.DATABASES] - 1
-
-
 def backup_info(cluster: Cluster) -> Iterator[tuple[str, int]]:
     """Fields of INFO: when the last good backup was taken, if one was reported."""
     if (last := cluster.core.state.last_backup) is not None:
@@ -231,7 +216,3 @@ def links(cluster: Cluster) -> list[LinkView]:
         created_ms = cluster.unix_ms(link.created_ms)
         found.append(LinkView(not link.inbound, member.node_id, created_ms, events, waiting))
     return sorted(found, key=lambda link: (link.node_id, not link.outbound))
-
-
-def valid_slot(number: int) -> bool:
-    return 0 <= number < SLOT_COUNT

@@ -5,20 +5,15 @@ Source: https://redis.io/commands/?group=cluster
 
 from __future__ import annotations
 
-from gossip.errors import ClusterError
-from gossip.member import Member
+from gossip.slots import SLOT_COUNT
 from node.base.errors import CommandError
 from node.client.client import Client
-from node.cluster import views
-from node.cluster.endpoints import EndpointPreference, audience
-from node.cluster.routing import copy_error
-from node.cluster.service import Cluster
 from node.commands.cluster_access import ClusterAccess
 from node.engine.core.crc16 import key_slot
 from node.registry.args import integer
 from node.registry.help import help_reply
 from node.registry.spec import ADMIN, FAST, LOADING, STALE, Route, Trait, command, container
-from node.resp.encode import OK, array, bulk, bulks
+from node.resp.encode import OK, bulk, bulks
 from node.resp.encode import integer as number
 
 ANY_TIME = LOADING | STALE
@@ -82,11 +77,7 @@ def help_(_client: Client, _argv: list[bytes]) -> bytes:
 )  # fmt: skip
 def info(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     """Returns the state of the cluster and its counters, as this node sees them."""
-    return client.reply.verbatim(_lines(views.info_lines(access.cluster)))
-
-
-def _lines(lines: list[str]) -> bytes:
-    return "".join(f"{line}\r\n" for line in lines).encode()
+    return access.replies.info(client)
 
 
 @command(
@@ -96,16 +87,7 @@ def _lines(lines: list[str]) -> bytes:
 )  # fmt: skip
 def nodes(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     """Returns a line for each known node: address, role, epoch and slots."""
-    cluster = access.cluster
-    cluster.publish_slots()
-    members, audience = cluster.core.state.members.values(), _audience(access, client)
-    key = ("nodes", audience, cluster.core.copies.original)
-    lines = cluster.cached(key, lambda: views.node_lines(cluster, members, audience))
-    return client.reply.verbatim("\n".join([*views.completed(cluster, lines), ""]).encode())
-
-
-def _audience(access: ClusterAccess, client: Client) -> EndpointPreference:
-    return audience(access.config, client.address, over_tls=client.over_tls)
+    return access.replies.nodes(client)
 
 
 @command(
@@ -133,36 +115,7 @@ def myshardid(access: ClusterAccess, _client: Client, _argv: list[bytes]) -> byt
 )  # fmt: skip
 def slots(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     """Returns each range of slots with the nodes that serve it."""
-    cluster = access.cluster
-    _check_not_copy(cluster)
-    audience, offset = _audience(access, client), access.host.offset()
-    key = ("slots", audience, client.reply.null, bool(offset))
-    return cluster.cached(key, lambda: _slots(cluster, client, audience, offset))
-
-
-def _slots(cluster: Cluster, client: Client, audience: EndpointPreference, own_offset: int) -> bytes:
-    entries = []
-    shards: dict[str, bytes] = {}  # each shard's nodes, encoded once for all of its ranges
-    for first, last, members in views.slot_ranges(cluster, own_offset):
-        primary_id = members[0].node_id
-        if primary_id not in shards:
-            shards[primary_id] = b"".join(
-                _endpoint(client, views.endpoint(each, audience)) for each in members
-            )
-        entries.append(b"*%d\r\n:%d\r\n:%d\r\n%b" % (2 + len(members), first, last, shards[primary_id]))
-    return array(entries)
-
-
-def _check_not_copy(cluster: Cluster) -> None:
-    """Raises CommandError on a copied node: its view would send clients to the original's cluster."""
-    if cluster.core.copies.original:
-        raise CommandError(copy_error(cluster.core))
-
-
-def _endpoint(client: Client, endpoint: views.Endpoint) -> bytes:
-    host = client.reply.null if endpoint.host is None else bulk(endpoint.host.encode())
-    metadata = [(bulk(name.encode()), bulk(value.encode())) for name, value in endpoint.metadata]
-    return array([host, number(endpoint.port), bulk(endpoint.node_id.encode()), client.reply.map(metadata)])
+    return access.replies.slots(client)
 
 
 @command(
@@ -172,55 +125,7 @@ def _endpoint(client: Client, endpoint: views.Endpoint) -> bytes:
 )  # fmt: skip
 def shards(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     """Returns each shard with its slots and its nodes."""
-    cluster = access.cluster
-    _check_not_copy(cluster)
-    audience, offset, is_loading = _audience(access, client), access.host.offset(), access.is_loading()
-    key = ("shards", audience, client.reply.null, is_loading)
-    members, template = cluster.cached(key, lambda: _shards(cluster, client, audience, is_loading))
-    return template % tuple([offset if member.myself else member.offset for member in members])
-
-
-def _shards(
-    cluster: Cluster, client: Client, audience: EndpointPreference, is_loading: bool
-) -> tuple[list[Member], bytes]:
-    """The members in the order of the reply, and the reply with a `%d` for each one's replication offset."""
-    entries = []
-    shards = views.shards(cluster)
-    for members in shards:
-        ranges = [number(bound) for pair in members[0].slots.ranges() for bound in pair]
-        described = [_shard_node(client, audience, member, is_loading) for member in members]
-        shard = [
-            (bulk(b"slots"), array(ranges)),
-            (bulk(b"nodes"), array(described)),
-            (bulk(b"id"), bulk(members[0].shard_id.encode())),
-        ]
-        entries.append(client.reply.map(shard))
-    template = array(entries).replace(b"%", b"%%").replace(b"\0", b"%d")
-    return [member for members in shards for member in members], template
-
-
-def _shard_node(client: Client, audience: EndpointPreference, member: Member, is_loading: bool) -> bytes:
-    host = audience.host(member)
-    plain_port, tls_port = audience.ports(member)
-    facts: list[tuple[bytes, bytes]] = [(b"id", bulk(member.node_id.encode()))]
-    if plain_port:
-        facts.append((b"port", number(plain_port)))
-    if tls_port:
-        facts.append((b"tls-port", number(tls_port)))
-    facts += [
-        (b"ip", bulk(audience.ip(member).encode())),
-        (b"endpoint", client.reply.null if host is None else bulk(host.encode())),
-    ]
-    if member.hostname:
-        facts.append((b"hostname", bulk(member.hostname.encode())))
-    facts += [
-        (b"role", bulk(b"replica" if member.is_replica else b"master")),
-        (b"replication-offset", b":\0\r\n"),  # no name contains a zero byte
-        (b"health", bulk(views.health(member, is_loading).encode())),
-    ]
-    if member.availability_zone:
-        facts.append((b"availability-zone", bulk(member.availability_zone.encode())))
-    return client.reply.map([(bulk(name), value) for name, value in facts])
+    return access.replies.shards(client)
 
 
 @command(
@@ -230,18 +135,7 @@ def _shard_node(client: Client, audience: EndpointPreference, member: Member, is
 )  # fmt: skip
 def links(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     """Returns this node's connections on the bus, with their buffers."""
-    entries = []
-    for link in views.links(access.cluster):
-        facts = [
-            (b"direction", bulk(b"to" if link.outbound else b"from")),
-            (b"node", bulk(link.node_id.encode())),
-            (b"create-time", number(link.created_ms)),
-            (b"events", bulk(link.events.encode())),
-            (b"send-buffer-allocated", number(link.send_buffer_bytes)),
-            (b"send-buffer-used", number(link.send_buffer_bytes)),
-        ]
-        entries.append(client.reply.map([(bulk(name), value) for name, value in facts]))
-    return array(entries)
+    return access.replies.links(client)
 
 
 @command(
@@ -262,7 +156,7 @@ def countkeysinslot(access: ClusterAccess, client: Client, argv: list[bytes]) ->
     """Returns the number of keys in a hash slot, of the selected database."""
     access.require()
     slot = integer(argv[2])
-    if not views.valid_slot(slot):
+    if not 0 <= slot < SLOT_COUNT:
         raise CommandError(b"ERR Invalid slot")
     return number(client.db.slot_count(slot))
 
@@ -276,19 +170,13 @@ def getkeysinslot(access: ClusterAccess, client: Client, argv: list[bytes]) -> b
     """Returns the key names in a hash slot, of the selected database."""
     access.require()
     slot, limit = integer(argv[2]), integer(argv[3])
-    if not views.valid_slot(slot) or limit < 0:
+    if not 0 <= slot < SLOT_COUNT or limit < 0:
         raise CommandError(b"ERR Invalid slot or number of keys")
     return bulks(client.db.slot_keys(slot, limit))
 
 
 def _replicas(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes:
-    cluster = access.cluster
-    try:
-        members = cluster.core.replicas(argv[2].decode("latin-1"))
-    except ClusterError as refused:
-        raise CommandError(f"{refused.code} {refused}".encode()) from None
-    lines = views.node_lines(cluster, members, _audience(access, client))
-    return bulks(line.encode() for line in views.completed(cluster, lines))
+    return access.replies.replicas(client, argv[2])
 
 
 @command(

@@ -6,12 +6,12 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from gossip.settings import Host
 from node.base.errors import CommandError
-from node.cluster.service import Cluster
 from node.config.config import Config
 
 if TYPE_CHECKING:
+    from node.cluster.replies import ClusterReplies
+    from node.cluster.service import Cluster
     from node.slot_migration.service import Migrations
 
 DISABLED = b"ERR This instance has cluster support disabled"
@@ -21,13 +21,13 @@ DISABLED = b"ERR This instance has cluster support disabled"
 class ClusterAccess:
     """Gives commands the services of cluster mode.
 
-    `installed` and `installed_migrations` are None when cluster-enabled is no.
+    The `installed` services are None when cluster-enabled is no.
     """
 
     config: Config
     installed: Cluster | None
     installed_migrations: Migrations | None
-    host: Host
+    installed_replies: ClusterReplies | None
     is_loading: Callable[[], bool]
 
     @property
@@ -43,6 +43,13 @@ class ClusterAccess:
         if self.installed_migrations is None:
             raise CommandError(DISABLED)
         return self.installed_migrations
+
+    @property
+    def replies(self) -> ClusterReplies:
+        """Returns the encoder of replies about the cluster. Raises CommandError without cluster mode."""
+        if self.installed_replies is None:
+            raise CommandError(DISABLED)
+        return self.installed_replies
 
     def require(self) -> None:
         """Checks that cluster mode is enabled. Raises CommandError."""

@@ -6,7 +6,7 @@ Source: https://redis.io/commands/?group=cluster
 
 from __future__ import annotations
 
-from gossip.admin import FailoverMode
+from gossip.admin_options import FailoverMode
 from gossip.slots import SLOT_COUNT
 from node.base.errors import CommandError
 from node.base.faults import FOR_MS_MAX, Faults

@@ -15,8 +15,7 @@ from node.registry.args import SYNTAX
 from node.registry.spec import ADMIN, NO_ASYNC_LOADING, STALE, Route, Trait, command
 from node.resp.encode import OK, array, bulk, simple
 from node.resp.encode import integer as number
-from node.slot_migration.import_tasks import source_of
-from node.slot_migration.ownership import check_can_start
+from node.slot_migration.ownership import check_can_start, source_of
 from node.slot_migration.protocol import NAME_BYTES, read_ranges
 
 _ADMINISTRATION = ADMIN | STALE | NO_ASYNC_LOADING

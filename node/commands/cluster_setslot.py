@@ -21,10 +21,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
-from gossip.admin import SlotAction
-from gossip.core import Core
+from gossip.admin_options import SlotAction
 from node.base.errors import CommandError
 from node.client.blocks import Block
 from node.client.client import Client
@@ -36,6 +35,9 @@ from node.registry.spec import ADMIN, NO_ASYNC_LOADING, STALE, Route, command
 from node.replication.replicas import Replica
 from node.replication.service import Replication
 from node.resp.encode import OK, bulks
+
+if TYPE_CHECKING:
+    from gossip.core import Core
 
 _ACTIONS = {action.value.encode(): action for action in SlotAction}
 _BAD_ACTION = b"ERR Invalid CLUSTER SETSLOT action or number of arguments. Try CLUSTER HELP"

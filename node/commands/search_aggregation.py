@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from node.base.errors import CommandError
+from node.base.features import SEARCH
 from node.base.integers import parse_integer
 from node.client.blocks import Block
 from node.client.client import Client
@@ -18,6 +19,7 @@ from node.search.service import Search
 @query_command(b"FT.AGGREGATE", arity=-3, since="1.1.0", complexity="O(N log N), N: documents that match")
 def ft_aggregate(queries: FanoutQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
     """Groups, sorts and transforms the documents that match a query."""
+    SEARCH.load()
     from node.search.aggregation.aggregating import AggregateQuery
 
     return queries.answer(client, argv, partial(AggregateQuery, search, client))
@@ -26,6 +28,7 @@ def ft_aggregate(queries: FanoutQueries, search: Search, client: Client, argv: l
 @query_command(b"FT.HYBRID", arity=-7, since="8.4.4", complexity="O(N), N: documents that match a clause")
 def ft_hybrid(queries: FanoutQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
     """Combines the results of a text query and a vector query into one ranking."""
+    SEARCH.load()
     from node.search.aggregation.hybrid import HybridQuery
 
     return queries.answer(client, argv, partial(HybridQuery, search, client))
@@ -38,6 +41,7 @@ def ft_hybrid(queries: FanoutQueries, search: Search, client: Client, argv: list
 )  # fmt: skip
 def ft_cursor(queries: FanoutQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
     """Reads the next rows of an aggregation, or discards them."""
+    SEARCH.load()
     from node.search.aggregation.aggregating import AggregateQuery
     from node.search.arguments import Arguments
 
@@ -57,6 +61,7 @@ def ft_cursor(queries: FanoutQueries, search: Search, client: Client, argv: list
 @query_command(b"FT.PROFILE", arity=-5, since="2.2.0", complexity="That of the query")
 def ft_profile(queries: FanoutQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
     """Runs a search or an aggregation, and reports its times and iterators."""
+    SEARCH.load()
     from node.search.profiling import ProfileQuery
 
     return queries.answer(client, argv, partial(ProfileQuery, search, client))

@@ -7,6 +7,7 @@ from functools import partial
 
 from node.acl.service import Acl
 from node.base.errors import CommandError
+from node.base.features import SEARCH
 from node.client.blocks import Block
 from node.client.client import Client
 from node.client.registry import Clients
@@ -31,6 +32,7 @@ def _declare_change(
         client: Client,
         argv: list[bytes],
     ) -> bytes | Block:
+        SEARCH.load()
         from node.search.catalog.changing import DefinitionChange
 
         return DefinitionChange(
@@ -74,6 +76,7 @@ def _listing(name: bytes, arity: int, since: str, *categories: str) -> Callable[
 @_listing(b"FT._LIST", 1, "2.0.0", "admin")
 def ft_list(queries: FanoutQueries, search: Search, client: Client, _argv: list[bytes]) -> bytes | Block:
     """Returns the names of all indexes."""
+    SEARCH.load()
     from node.search.glide import encoder_for
 
     return queries.when_current(
@@ -114,6 +117,7 @@ def ft_dictdump(queries: FanoutQueries, search: Search, client: Client, argv: li
 @query_command(b"FT.INFO", arity=-2, since="1.0.0", complexity="O(N), N: fields")
 def ft_info(queries: FanoutQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
     """Returns the definition of an index, and its statistics."""
+    SEARCH.load()
     from node.search.query.info import InfoQuery
 
     return queries.answer(client, argv, partial(InfoQuery, search, client))

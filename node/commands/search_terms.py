@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
+from node.base.features import SEARCH
 from node.base.steps import Steps
 from node.client.blocks import Block
 from node.client.client import Client
@@ -26,6 +27,7 @@ def ft_explaincli(queries: FanoutQueries, search: Search, client: Client, argv: 
 
 
 def _explanation(search: Search, client: Client, argv: list[bytes], *, in_lines: bool) -> Steps[bytes]:
+    SEARCH.load()
     from node.search.query.explain import explain
 
     index = search.find(client, b"FT.EXPLAINCLI" if in_lines else b"FT.EXPLAIN", argv[1])
@@ -36,6 +38,7 @@ def _explanation(search: Search, client: Client, argv: list[bytes], *, in_lines:
 @query_command(b"FT.SPELLCHECK", arity=-3, since="1.4.0", complexity="O(N) a word, N: terms of the index")
 def ft_spellcheck(queries: FanoutQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
     """Suggests corrections for the words of a query that no document has."""
+    SEARCH.load()
     from node.search.query.spelling import SpellCheckQuery
 
     return queries.answer(client, argv, partial(SpellCheckQuery, search, client))
@@ -44,6 +47,7 @@ def ft_spellcheck(queries: FanoutQueries, search: Search, client: Client, argv: 
 @query_command(b"FT.TAGVALS", "dangerous", arity=-3, since="1.0.0", complexity="O(N), N: values")
 def ft_tagvals(queries: FanoutQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
     """Returns the distinct values of a TAG field."""
+    SEARCH.load()
     from node.search.query.spelling import TagValuesQuery
 
     return queries.answer(client, argv, partial(TagValuesQuery, search, client))

@@ -14,18 +14,20 @@ Source: https://redis.io/commands/shutdown/
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import NamedTuple, Protocol
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 import trio
 
 from node.base.integers import INT64_MAX
-from node.cluster.service import Cluster
 from node.config.table import SHUTDOWN_TIMEOUT
 from node.context import NodeContext
 from node.persistence.aof.service import Aof
 from node.persistence.loading import LoadProgress
 from node.persistence.saving import SaveError, SnapshotSaver
 from node.replication.service import Replication
+
+if TYPE_CHECKING:
+    from node.cluster.service import Cluster
 
 _POLL_S = 0.02
 _REASON = "shutdown"

@@ -10,6 +10,7 @@ from __future__ import annotations
 import os
 import syslog
 import time
+from _json import encode_basestring_ascii  # the package `json` is slow to import
 from collections.abc import Callable
 
 from node.config.config import Config
@@ -117,16 +118,10 @@ class Log:
                 f'message="{message.translate(_LOGFMT_UNSAFE)}"\n'
             )
         elif self.format == "json":
-            import json  # slow to import, and seldom needed
-
-            fields = {
-                "pid": pid,
-                "role": _ROLE_NAMES[role],
-                "timestamp": stamp,
-                "level": _LEVEL_NAMES[level],
-                "message": message,
-            }
-            self._write(json.dumps(fields, separators=(",", ":")) + "\n")
+            self._write(
+                f'{{"pid":{pid},"role":"{_ROLE_NAMES[role]}","timestamp":"{stamp}",'
+                f'"level":"{_LEVEL_NAMES[level]}","message":{encode_basestring_ascii(message)}}}\n'
+            )
         else:
             self._write(f"{pid}:{role} {stamp} {_MARKS[level]} {message}\n")
         if self.to_syslog:

@@ -28,6 +28,7 @@ from node.persistence.child import ChildProcesses
 from node.scripting.debugger import Debugger
 from node.scripting.evaluation import NO_MEMORY, Evaluation
 from node.scripting.interpreter import Interpreter, ScriptMemoryError
+from node.scripting.key_analysis import keeps_to_declared_keys, may_use_result
 from node.scripting.libraries import FunctionLibraries, Library
 from node.scripting.lua.bridge import Commands
 from node.scripting.script_flags import library_header, parse_flags
@@ -101,15 +102,11 @@ class Scripting(Evaluation):
         self.runs.of_workers += [self.runs.for_worker(dispatcher) for dispatcher in dispatchers]
 
     def is_confined(self, script: Script) -> bool:
-        from node.scripting.key_analysis import keeps_to_declared_keys  # only for worker threads
-
         return keeps_to_declared_keys(script.text, self.runs.deps.table.resolve)
 
     def may_use_count(self, source: ScriptSource) -> bool:
         """Whether a script or a library may use the result of PUBLISH."""
         if source.may_use_count is None:
-            from node.scripting.key_analysis import may_use_result  # only for scripts that publish
-
             source.may_use_count = may_use_result(source.text, self.publish_name())
         return source.may_use_count
 

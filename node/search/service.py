@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from node.acl.service import Acl
 from node.acl.uses import Access
 from node.base.errors import CommandError
+from node.base.features import SEARCH
 from node.base.state import StateFlag
 from node.base.steps import Steps
 from node.base.timers import Timer
@@ -78,6 +79,7 @@ class Search:
 
     def open_catalog(self) -> Catalog:
         if self.catalog is None:
+            SEARCH.load()
             from node.search.catalog.catalog import Catalog
 
             self.catalog = Catalog(self, remembers_removals=self.exchange is not None)
@@ -121,7 +123,8 @@ class Search:
         return [[b"FT._MERGE", self.catalog.dump()]] if self.catalog else []
 
     def losses_of(self, record: Aux | ModuleAux) -> Iterator[str]:
-        """Describes what cannot be loaded from a module's record."""
+        """Describes what cannot be loaded from a module's record. Raises FeatureError."""
+        SEARCH.load()
         from node.search.catalog.files import losses_of
 
         return losses_of(record)
@@ -129,6 +132,7 @@ class Search:
     def take_records(self, records: Sequence[Aux | ModuleAux], log: Log) -> None:
         """Replaces all definitions with those of a file."""
         if records or self.catalog is not None:
+            SEARCH.load()
             from node.search.catalog.files import take_records
 
             take_records(self, records, log)

@@ -10,13 +10,13 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from gossip.member import Member
 from gossip.slots import SlotSet
 from node.base.errors import CommandError
 from node.cluster.service import Cluster
 from node.slot_migration.importing import OUT_OF_MEMORY
 from node.slot_migration.job import MigrationJob, MigrationState, new_name
 from node.slot_migration.jobs import MigrationJobs
+from node.slot_migration.ownership import source_of
 from node.slot_migration.target import MigrationTarget
 
 
@@ -26,25 +26,6 @@ class ImportTask:
 
     slots: SlotSet
     job: MigrationJob
-
-
-def source_of(cluster: Cluster, slots: SlotSet) -> Member:
-    """The owner of these slots. Raises CommandError if their migration cannot start."""
-    state = cluster.core.state
-    if not state.me.is_primary:
-        raise CommandError(b"ERR slot migration not allowed on replica.")
-    if state.importing or state.migrating:
-        raise CommandError(b"ERR all slot states must be STABLE to start a slot migration task.")
-    source: Member | None = None
-    for slot in slots:
-        owner = state.owner(slot)
-        if owner is None:
-            raise CommandError(b"ERR slot has no owner: %d" % slot)
-        if source is not None and owner is not source:
-            raise CommandError(b"ERR slots belong to different source nodes")
-        source = owner
-    assert source is not None, "there are slots"
-    return source
 
 
 class ImportTasks:

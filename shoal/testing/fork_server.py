@@ -62,11 +62,15 @@ def main(name: str) -> NoReturn:
 
 
 def _load_node() -> Program:
+    from node.base.installation import pin_modules
+
+    pin_modules()
     import trio
 
     from node.app.forkserver import preload
     from node.app.node import Node
     from node.app.start import start
+    from node.base.features import FEATURES
     from node.base.platform import show_command
     from node.commands import load_for_sentinels
     from node.config.config import Config
@@ -76,8 +80,10 @@ def _load_node() -> Program:
         return start(arguments)
 
     preload()
+    for feature in FEATURES:
+        feature.load()
     load_for_sentinels()
-    for module in ("node.app.run_sentinel", "node.proxy.service", "node.sentinel.service"):
+    for module in ("node.app.run_sentinel", "node.sentinel.service"):
         import_module(module)
     Node(Config())  # fills caches
     trio.run(trio.sleep, 0)

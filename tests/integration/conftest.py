@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 import subprocess
 import sys
 from collections.abc import Callable, Iterator, Sequence
@@ -142,6 +143,21 @@ def starter(
 def command_starter(free_port: Callable[[], int], tmp_path: Path) -> Iterator[Starter]:
     """Runs `python -m node` itself, which takes its environment from the test."""
     starter = Starter(free_port, tmp_path, None)
+    yield starter
+    starter.stop()
+
+
+@pytest.fixture
+def copy_starter(free_port: Callable[[], int], tmp_path: Path) -> Iterator[Starter]:
+    """Runs nodes from links to the server's files in `tmp_path / "installed"`, which a test may replace."""
+    shutil.copytree(ROOT / "node", tmp_path / "installed/node", copy_function=os.symlink)
+    environment = {**os.environ, "PYTHONPATH": f"{tmp_path / 'installed'}:{ROOT}"}
+
+    def run(args: Sequence[str], *, output: int, directory: Path) -> Any:
+        command = [sys.executable, "-m", "node", *args]
+        return subprocess.Popen(command, stdout=output, stderr=output, env=environment, cwd=directory)
+
+    starter = Starter(free_port, tmp_path, run)
     yield starter
     starter.stop()
 

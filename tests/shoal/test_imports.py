@@ -8,14 +8,22 @@ import sys
 import pytest
 
 REPORT = "import atexit, sys; atexit.register(lambda: print('modules:', *sys.modules))\n"
-NODE = "import node.app.start; from node.commands import load_all; load_all()"
+NODE = """
+import os
+from node.app import banner
+from node.__main__ import start
+banner.say_ready = lambda *_: (print("modules:", *sys.modules, flush=True), os._exit(0))
+sys.exit(start({!r}))
+"""
 CTL = "from ctl.cli import cli; cli({!r}, standalone_mode=False)"
 
 NODE_WITHOUT = """
     asyncio click ctl difflib email h11 http json msgpack multiprocessing prometheus_client psutil rich
     unittest gossip.sentinel gossip.testing node.persistence.aof.check node.persistence.check_rdb
-    node.sentinel node.slot_migration.service
+    node.sentinel Stemmer decimal metaphone node.fanout.parts node.net.worker_loops node.proxy.forwarding
+    node.proxy.shared_state node.search.catalog node.search.index node.search.query
 """
+CLUSTER_ONLY = "gossip.core gossip.member gossip.messages node.cluster.service node.slot_migration.target"
 HELP_WITHOUT = "asyncio crcmod gossip hiredis node rich trio"
 STATUS_WITHOUT = "asyncio msgpack node.app node.dispatch node.net node.formats"
 TESTING_WITHOUT = "asyncio click ctl gossip node pytest trio shoal.testing.supervisor"
@@ -30,7 +38,6 @@ def imported(code: str) -> set[str]:
 @pytest.mark.parametrize(
     ("code", "needed", "unneeded"),
     [
-        pytest.param(NODE, "trio node.app.node node.engine.strings.commands", NODE_WITHOUT, id="node"),
         pytest.param(CTL.format(["--help"]), "click ctl.cli", HELP_WITHOUT, id="ctl-help"),
         pytest.param(
             CTL.format(["cluster", "status", "--help"]),
@@ -46,3 +53,12 @@ def test_a_start_imports_only_what_it_uses(code: str, needed: str, unneeded: str
     found = imported(code)
     assert set(needed.split()) <= found
     assert not set(unneeded.split()) & found
+
+
+@pytest.mark.parametrize("in_cluster", ["no", "yes"])
+def test_an_empty_node_imports_only_what_it_uses(in_cluster: str, free_port, tmp_path) -> None:
+    options = f"--bind 127.0.0.1 --port {free_port()} --cluster-enabled {in_cluster} --worker-threads 1"
+    found = imported(NODE.format([*options.split(), "--dir", str(tmp_path)]))
+    assert "node.engine.strings.commands" in found
+    assert not set(NODE_WITHOUT.split()) & found
+    assert {name in found for name in CLUSTER_ONLY.split()} == {in_cluster == "yes"}

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from functools import cache
-from importlib import import_module
-from pkgutil import iter_modules
 
+from node.base.installation import load_packages
 from node.proxy.sessions.session import HANDLERS
 from node.registry.spec import DECLARED, Route
 
@@ -13,8 +12,7 @@ from node.registry.spec import DECLARED, Route
 @cache
 def load_handlers() -> None:
     """Imports every file of this package. Raises LookupError if the handlers do not match the routes."""
-    for module in iter_modules(__path__, f"{__name__}."):
-        import_module(module.name)
+    load_packages(__name__)
     if unmatched := HANDLERS.keys() ^ {spec.name for spec in DECLARED if spec.route == Route.SESSION}:
         names = b", ".join(sorted(unmatched)).decode()
         raise LookupError(f"These commands need both Route.SESSION and a handler in node.proxy: {names}")

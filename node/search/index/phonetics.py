@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 import unicodedata
 
+from metaphone import doublemetaphone
+
 MATCHERS = (b"dm:en", b"dm:fr", b"dm:pt", b"dm:es")  # one algorithm serves all four
 
 _LETTERS = re.compile(r"[a-z]{3,64}")
@@ -13,8 +15,6 @@ _ACCENTS = re.compile("[\u0300-\u036f]")
 
 def sound_of(word: bytes) -> bytes:
     """Returns the code of a folded word. It is empty unless the word is of 3 to 64 Latin letters."""
-    from metaphone import doublemetaphone  # only a node with a PHONETIC field loads it
-
     text = word[:256].decode(errors="replace").casefold().replace("ç", "s")
     text = _ACCENTS.sub("", unicodedata.normalize("NFKD", text))
     code: str = doublemetaphone(text)[0] if _LETTERS.fullmatch(text) else ""
