@@ -14,7 +14,7 @@ import trio
 
 from node.config.table import DIR
 from node.context import NodeContext
-from node.engine.core.memory import heap_bytes, in_use
+from node.engine.core.memory import counted_bytes
 from node.engine.keyspace.snapshot import Encoder, KeySnapshot
 from node.persistence.spool import Spool
 
@@ -29,11 +29,6 @@ FULL_SHARE = 0.02  # of the data
 FULL_TIMEOUT_S = 10
 
 _KEYS, _ASIDE = 1, 2  # lanes of the spool
-
-
-def data_bytes() -> int:
-    """The engine's memory, by its running totals."""
-    return in_use()[0] + heap_bytes()
 
 
 class SnapshotError(Exception):
@@ -85,7 +80,7 @@ class Snapshot:
         self._on_close = on_close
         self._directory = context.config[DIR]
         self._spool = Spool(self._directory, SPILL_BYTES)
-        self._full_bytes = keys.room_bytes = max(FULL_BYTES, int(FULL_SHARE * data_bytes()))
+        self._full_bytes = keys.room_bytes = max(FULL_BYTES, int(FULL_SHARE * counted_bytes()))
         self._scope = trio.CancelScope()
         self._reader = trio.lowlevel.ParkingLot()
         self._writer = trio.lowlevel.ParkingLot()

@@ -23,13 +23,14 @@ import trio
 from node.base.platform import enlarge_pipe, nonblocking_pipe
 from node.config.table import RDB_KEY_SAVE_DELAY
 from node.context import NodeContext
+from node.engine.core.memory import counted_bytes
 from node.engine.keyspace.snapshot import KeySnapshot
 from node.engine.keyspace.use_clock import UseClock
 from node.formats.rdb.file import RdbWriter
 from node.formats.rdb.foreign import AFTER_KEYS, BEFORE_KEYS
 from node.formats.rdb.key_writer import RdbEncoder
 from node.formats.rdb.primitives import RdbDialect
-from node.persistence.background import PIECE_BYTES, SLICE_S, Content, Snapshot, SnapshotError, data_bytes
+from node.persistence.background import PIECE_BYTES, SLICE_S, Content, Snapshot, SnapshotError
 from node.persistence.child import ChildProcesses, run_child
 
 INLINE_KEYS_MAX = 10_000
@@ -131,7 +132,7 @@ class Snapshots:
         )
         header = writer.begin(
             created_at_s=int(time.time()),
-            used_memory_bytes=data_bytes(),
+            used_memory_bytes=counted_bytes(),
             aof_base=aof_base,
             replication=position,
         )

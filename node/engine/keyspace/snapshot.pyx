@@ -253,7 +253,7 @@ cdef class KeySnapshot:
         cdef Table* table = self._table_at(self._next_table).table
         cdef Bucket* bucket = bucket_of(table, self._cursor)
         cdef size_t at
-        for at in range(0 if self.is_frozen else bucket.capacity):
+        for at in range(<size_t> (0 if self.is_frozen else bucket.capacity)):
             bucket.entries[at] ^= (bucket.entries[at] != 0) & is_pending(table, &bucket.entries[at])
         self._next_bucket(bucket)
 
