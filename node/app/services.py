@@ -281,7 +281,7 @@ class Services:
             lazyfree=self.lazyfree,
             reservations=self.reservations,
         )
-        self.defrag = Defrag(self.context, watch=self.memory, forks=self.forks)
+        self.defrag = Defrag(self.context, watch=self.memory)
         self.cron.every_round += [self.defrag.tick, self.search.tick]
         self.cron.every_second.append(self.search.every_second)
 
@@ -290,7 +290,6 @@ class Services:
         config, log = self.config, self.log
         self.loading = LoadProgress(self.server_state)
         self.accesses = AccessRecorder(config, self.clock, self.policy.uses)
-        self.forks.on_child.append(self.accesses.follow_child)
         self.snapshots = Snapshots(
             self.context, forks=self.forks, functions=self.scripting.texts, usage=self.accesses.usage
         )
@@ -298,7 +297,7 @@ class Services:
         stream = Stream()
         writer = AofWriter(
             self.context,
-            forks=self.forks,
+            snapshots=self.snapshots,
             propagation=self.propagation,
             faults=self.faults,
             stream=stream,
@@ -307,7 +306,6 @@ class Services:
         self.aof = Aof(
             self.context,
             propagation=self.propagation,
-            forks=self.forks,
             snapshots=self.snapshots,
             writer=writer,
             is_importing=self.is_importing,
@@ -316,7 +314,6 @@ class Services:
         self.cron.due_in_s.append(writer.due_in_s)
         self.saving = SnapshotSaver(
             self.context,
-            forks=self.forks,
             snapshots=self.snapshots,
             position=self._snapshot_position,
             is_replica=self._has_primary,
@@ -478,6 +475,7 @@ class Services:
             watch=self.memory,
             accesses=self.accesses,
             propagation=self.propagation,
+            snapshots=self.snapshots,
             aof_writer=self.aof.writer,
             replication=self.replication,
             migrations=self.migrations,
@@ -607,7 +605,7 @@ class Services:
             self.saving,
             self.reload,
             self.loading,
-            self.forks,
+            self.snapshots,
             self.scripting,
             self.pubsub,
             self.tracking,

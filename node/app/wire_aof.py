@@ -49,6 +49,7 @@ def reload_aof(services: Services) -> None:
     """
     aof, log = services.aof, services.log
     aof.write_all()
+    aof.hold_files()
     sinks = services.propagation.sinks.copy()
     services.propagation.sinks.clear()  # a replayed slot import would be propagated again
     try:
@@ -81,7 +82,7 @@ def aof_fields(aof: Aof) -> Sources:
         "aof_rewrites": Of(rewrites, "count"),
         "aof_rewrites_consecutive_failures": Of(aof.back_off, "failures"),
         "aof_last_write_status": If(Of(writer, "error"), "err", "ok"),
-        "aof_last_cow_size": Of(rewrites, "last_cow_bytes"),
+        "aof_last_cow_size": Of(rewrites, "last_peak_bytes"),
     }
 
 

@@ -25,7 +25,10 @@ def wire_serving(services: Services) -> None:
     services.dispatcher.containment = services.containment
     services.propagation.on_failure = services.containment.propagation_failed
     services.effects.on_failure = services.containment.observer_failed
+    cancel_save = partial(services.saving.cancel, "a full sync")  # it would keep the old data in memory
+    services.loading.on_begin += [cancel_save, services.aof.cancel_rewrite]
     services.replication.on_data_replaced += [
+        cancel_save,
         services.watches.all_replaced,
         services.tracking.invalidation.all_changed,
     ]
@@ -36,7 +39,7 @@ def wire_serving(services: Services) -> None:
     services.loop.periodic_hooks.append(services.cron.keep_up)
     services.loop.after_bus_due.append(services.cron.after_heartbeat)
     services.replication.on_role_change.append(services.cron.stir)
-    services.forks.on_child.append(lambda _: services.cron.stir())  # a scheduled save or rewrite may start
+    services.snapshots.on_running.append(lambda _: services.cron.stir())  # a scheduled one may start
     services.cron.every_second += [services.server.tend, services.replication.every_second]
     services.cron.every_round.append(services.saving.tick)
     services.cron.due_in_s.append(services.saving.due_in_s)

@@ -86,7 +86,7 @@ def _add_info(services: Services) -> None:
     info.add("memory", {"mem_aof_buffer": Of(services.aof, "writer.buffer_bytes")})
     info.add("persistence", services.loading.info())
     info.add("persistence", services.loading.status)
-    info.add("persistence", services.saving.info_child())
+    info.add("persistence", services.saving.info_current())
     info.add("persistence", services.saving.info())
     info.add("persistence", services.reload.info())
     info.add("persistence", aof_fields(services.aof))

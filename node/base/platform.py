@@ -62,6 +62,11 @@ if sys.platform == "linux" and IS_LINUX:  # the first condition is for the type 
     def sync_data(fd: int) -> None:
         os.fdatasync(fd)
 
+    def release_cache(fd: int) -> None:
+        """Drops a file's clean pages from the page cache, and starts writing the dirty ones."""
+        with suppress(OSError):  # it is only advice
+            os.posix_fadvise(fd, 0, 0, os.POSIX_FADV_DONTNEED)
+
     def processor_count() -> int:
         """How many this process may run on."""
         return len(os.sched_getaffinity(0))
@@ -193,6 +198,9 @@ else:
 
     def sync_data(fd: int) -> None:
         os.fsync(fd)
+
+    def release_cache(fd: int) -> None:
+        """Does nothing: macOS has no posix_fadvise."""
 
     def processor_count() -> int:
         return os.cpu_count() or 1

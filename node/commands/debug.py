@@ -207,6 +207,7 @@ def _reload(deps: DebugDeps, client: Client, argv: list[bytes]) -> bytes:
         if b"NOSAVE" not in options:
             deps.saving.save_now()
         if b"NOFLUSH" not in options:
+            deps.aof.restart_rewrite()
             for database in client.databases:
                 database.clear()
         deps.reload.now(merge=b"MERGE" in options)

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from node.base.errors import CommandError
 from node.client.client import Client
-from node.persistence.child import ChildProcesses
 from node.persistence.saving import SaveError, SnapshotSaver
+from node.persistence.snapshot import Snapshots
 from node.registry.args import SYNTAX
 from node.registry.spec import (
     ADMIN,
@@ -22,7 +22,7 @@ from node.registry.spec import (
 from node.resp.encode import OK, integer, simple
 
 _IN_PROGRESS = b"ERR Background save already in progress"
-_ANOTHER_CHILD = (
+_ANOTHER_SNAPSHOT = (  # Redis's text, which clients match
     b"ERR Another child process is active (AOF?): can't BGSAVE right now. Use BGSAVE SCHEDULE in order to "
     b"schedule a BGSAVE whenever possible."
 )
@@ -45,9 +45,9 @@ def save(saving: SnapshotSaver, _client: Client, _argv: list[bytes]) -> bytes:
 
 @command(
     b"BGSAVE", arity=-1, group="server", since="1.0.0", flags=ADMIN | NOSCRIPT | NO_ASYNC_LOADING,
-    complexity="O(1)", needs=(SnapshotSaver, ChildProcesses), route=Route.ONE_NODE,
+    complexity="O(1)", needs=(SnapshotSaver, Snapshots), route=Route.ONE_NODE,
 )  # fmt: skip
-def bgsave(saving: SnapshotSaver, forks: ChildProcesses, client: Client, argv: list[bytes]) -> bytes:
+def bgsave(saving: SnapshotSaver, snapshots: Snapshots, client: Client, argv: list[bytes]) -> bytes:
     """Saves the data set to disk in the background."""
     operation = argv[1].upper() if len(argv) == 2 else b""
     if len(argv) > 1 and operation not in (b"SCHEDULE", b"CANCEL"):
@@ -58,9 +58,9 @@ def bgsave(saving: SnapshotSaver, forks: ChildProcesses, client: Client, argv: l
     if saving.in_progress:
         raise CommandError(_IN_PROGRESS)
     in_unit = client.in_unit  # half of a transaction must not be saved
-    if forks.kind or in_unit:
+    if snapshots.kind or in_unit:
         if not schedule and not in_unit:
-            raise CommandError(_ANOTHER_CHILD)
+            raise CommandError(_ANOTHER_SNAPSHOT)
         saving.scheduled = True
         return simple(b"Background saving scheduled")
     try:
@@ -71,7 +71,8 @@ def bgsave(saving: SnapshotSaver, forks: ChildProcesses, client: Client, argv: l
 
 
 def _cancel(saving: SnapshotSaver) -> bytes:
-    if saving.cancel():
+    if saving.is_writing_file:
+        saving.cancel("user request")
         return simple(b"Background saving cancelled")
     if saving.scheduled:
         saving.scheduled = False

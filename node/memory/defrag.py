@@ -6,7 +6,6 @@ returns the free pages of the C library's heap (`heap_trim`). It runs in slices 
 with pauses that keep it to its share of the CPU. That share grows with the waste, as in Redis.
 
 Some waste cannot be recovered. After a cycle that gained nothing, the next waits until there is clearly more.
-A cycle also waits while a child process runs, since every page that it wrote to would be copied.
 
 Source: redis.conf of Redis 8.8 and valkey.conf of Valkey 9.1, "Active defragmentation".
 """
@@ -23,7 +22,6 @@ from node.engine.keyspace.defrag import DefragCycle
 from node.memory.heap_trim import HeapTrim
 from node.observe.info import Of, Sources
 from node.observe.memory import MemoryWatch
-from node.persistence.child import ChildProcesses
 
 _PAUSED_IN = (StateFlag.LOADING, StateFlag.ASYNC_LOADING, StateFlag.BUSY)
 _HINDERED_PAUSE_MS = 100
@@ -40,14 +38,13 @@ _CATCH_UP_S = 0.02  # pauses are shortened to make up for slices that were up to
 class Defrag:
     """Decides when active defragmentation runs, and for how long."""
 
-    def __init__(self, context: NodeContext, *, watch: MemoryWatch, forks: ChildProcesses) -> None:
+    def __init__(self, context: NodeContext, *, watch: MemoryWatch) -> None:
         self._config = context.config
         self._stats = context.stats
         self._server_state = context.server_state
         self._databases = context.databases
         self._watch = watch
         self._timers = context.timers
-        self._forks = forks
         self.cpu_percent = 0  # of the current cycle; 0: there is none
         self._walk: DefragCycle | None = None
         self._trim: HeapTrim | None = None
@@ -96,7 +93,7 @@ class Defrag:
         self._hurry()
 
     def force(self, *, is_on: bool) -> None:
-        """For tests: moves everything all the time, even while a child runs."""
+        """For tests: moves everything all the time."""
         self._is_forced = is_on
         if is_on:
             self._hurry()
@@ -155,8 +152,6 @@ class Defrag:
         return slack_bytes() >= wasted_bytes * _WALK_SHARE or now_s >= self._next_trim_s
 
     def _is_hindered(self) -> bool:
-        if self._forks.kind and not self._is_forced:
-            return True
         return any(flag in self._server_state for flag in _PAUSED_IN)
 
     # A cycle

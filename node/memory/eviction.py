@@ -19,8 +19,8 @@ loading, or while the node is paused or handing slots over, because others then 
 Nor is anything evicted for the keys of a slot import, which may yet fail. If memory is above the limit while
 a primary holds such keys, the import fails, and eviction waits until they are deleted.
 
-An eviction is propagated to replicas and the AOF as DEL, or UNLINK with lazyfree-lazy-eviction. Replica and
-AOF buffers are not counted: a burst of evictions fills them, and would otherwise cause more evictions.
+An eviction is propagated to replicas and the AOF as DEL, or UNLINK with lazyfree-lazy-eviction. Replica, AOF
+and snapshot buffers are not counted: a burst of evictions fills them, which would cause more evictions.
 Nor is the memory of search queries, which has a limit of its own (`node.search.budget`).
 
 Source: https://redis.io/docs/reference/eviction/
@@ -45,6 +45,7 @@ from node.observe.access import AccessRecorder
 from node.observe.info import Derived, If, Of, Sources
 from node.observe.memory import MemoryWatch
 from node.persistence.aof.writer import AofWriter
+from node.persistence.snapshot import Snapshots
 from node.replication.service import Replication
 
 if TYPE_CHECKING:  # a standalone node does not load it
@@ -84,6 +85,7 @@ class Eviction:
         watch: MemoryWatch,
         accesses: AccessRecorder,
         propagation: PropagationLog,
+        snapshots: Snapshots,
         aof_writer: AofWriter,
         replication: Replication,
         migrations: Migrations | None,
@@ -101,6 +103,7 @@ class Eviction:
         self._queries = queries
         self._timers = context.timers
         self._propagation = propagation
+        self._snapshots = snapshots
         self._aof_writer = aof_writer
         self._replication = replication
         self._migrations = migrations
@@ -169,8 +172,10 @@ class Eviction:
     # Measuring
 
     def not_counted_bytes(self) -> int:
-        """The memory of queries, and the replica and AOF buffers, which evicting would only grow."""
+        """The memory of queries, and the replica, AOF and snapshot buffers, which evicting would grow."""
         queued, shared = self._aof_writer.buffer_bytes, self._aof_writer.shared_bytes
+        if self._snapshots.current is not None:
+            queued += self._snapshots.current.buffered_bytes
         for each in self._replication.replicas:
             queued += each.client.output_bytes()
             shared += each.client.shared_output_bytes()

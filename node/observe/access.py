@@ -57,10 +57,6 @@ class AccessRecorder:
 
     # Snapshots
 
-    def follow_child(self, is_running: bool) -> None:
-        """Stops recording reads while a child runs, as Redis does: the kernel would copy each key's page."""
-        self.uses.ignores_reads = is_running
-
     def usage(self) -> tuple[UseClock, int] | None:
         """The clock and time by which a snapshot reads LRU/LFU data; None if the policy needs neither."""
         return (self.uses, self.now_ms) if self._config[MAXMEMORY_POLICY][-3:] in _OBSERVED else None

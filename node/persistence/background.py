@@ -90,6 +90,7 @@ class Snapshot:
         self.started_s = self._delayed_s = time.monotonic()
         self.key_count = keys.key_count
         self.peak_bytes = 0
+        self.reader_bytes = 0  # what the reader has read and still holds, if it keeps count
 
     @property
     def keys_done(self) -> int:
@@ -98,7 +99,7 @@ class Snapshot:
     @property
     def buffered_bytes(self) -> int:
         """The output that waits in memory; `peak_bytes` is the most so far."""
-        return self._spool.memory_bytes
+        return self._spool.memory_bytes + self._keys.memory_bytes + self.reader_bytes
 
     async def read(self) -> bytes:
         """The next bytes, or b"" at the end. Raises SnapshotError, also after `close`."""
@@ -230,7 +231,7 @@ class Snapshot:
         spool.append(aside, _ASIDE)
         if self._head is None:
             spool.promote(_KEYS)
-        self.peak_bytes = max(self.peak_bytes, spool.memory_bytes)
+        self.peak_bytes = max(self.peak_bytes, self.buffered_bytes)
         self._keys.room_bytes = self._full_bytes - spool.memory_bytes
         if spool.readable_bytes or self._tail is None:
             self._reader.unpark()

@@ -1,7 +1,7 @@
 """Atomic file replacement: write a temporary file, sync it, rename it, and sync the directory.
 
-A crash at any moment leaves the old version or the new one. `write` does the first half, in a child or in
-this process, and removes its file on a disk error; `publish` does the second half.
+A crash at any moment leaves the old version or the new one. `write` does the first half, and removes its
+file on a disk error; `publish` does the second half.
 
 Two processes must not overwrite each other's snapshot, so the saving process locks a file next to it.
 redis-server does not know about this lock and need not; the lock file is removed on release.
@@ -13,27 +13,35 @@ import fcntl
 import os
 import re
 import shutil
-from collections.abc import Iterable
-from contextlib import suppress
+import threading
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
 from itertools import count
 
-from node.base.platform import sync_data
+from node.base.platform import release_cache, sync_data
 
-BUFFER_BYTES = 128 * 1024
 SYNC_BYTES = 4 << 20
 """Bytes between two syncs with `rdb-save-incremental-fsync`, so that the final sync has little left to do."""
+_LARGE_BYTES = 1 << 20  # of a file whose blocks take long to free
+
+temporary_numbers = count(1)  # a cancelled job may remove its file after the next one has begun
 
 
 class InUseError(Exception):
     """Another process holds the lock; the message names the file."""
 
 
-def write(path: str, pieces: Iterable[bytes], *, incremental_fsync: bool) -> int:
+def reason_of(failed: Exception) -> str:
+    """An error's text, without the number and the file name of an OSError."""
+    return getattr(failed, "strerror", None) or str(failed) or type(failed).__name__
+
+
+def write(path: str, pieces: Iterable[bytes | memoryview], *, incremental_fsync: bool) -> int:
     """Writes and syncs a new file; returns its size in bytes. Raises OSError, and leaves no file then."""
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o644)
     try:
         try:
-            size = _write_all(descriptor, pieces, SYNC_BYTES if incremental_fsync else 0)
+            size = _write_all(descriptor, pieces, incremental_fsync)
             os.fsync(descriptor)
         finally:
             os.close(descriptor)
@@ -44,25 +52,20 @@ def write(path: str, pieces: Iterable[bytes], *, incremental_fsync: bool) -> int
     return size
 
 
-def _write_all(descriptor: int, pieces: Iterable[bytes], sync_bytes: int) -> int:
-    waiting: list[bytes] = []
-    held = size = synced = 0
+def _write_all(descriptor: int, pieces: Iterable[bytes | memoryview], incremental_fsync: bool) -> int:
+    size = synced = 0
     for piece in pieces:
-        waiting.append(piece)
-        held += len(piece)
-        if held >= BUFFER_BYTES:
-            _write(descriptor, b"".join(waiting))
-            waiting.clear()
-            size += held
-            held = 0
-            if sync_bytes and size - synced >= sync_bytes:
+        _write(descriptor, piece)
+        size += len(piece)
+        if size - synced >= SYNC_BYTES:
+            if incremental_fsync:
                 sync_data(descriptor)
-                synced = size
-    _write(descriptor, b"".join(waiting))
-    return size + held
+            release_cache(descriptor)  # the page cache counts against a container's limit
+            synced = size
+    return size
 
 
-def _write(descriptor: int, data: bytes) -> None:
+def _write(descriptor: int, data: bytes | memoryview) -> None:
     view = memoryview(data)
     while view:
         view = view[os.write(descriptor, view) :]
@@ -71,12 +74,30 @@ def _write(descriptor: int, data: bytes) -> None:
 def publish(temporary: str, path: str) -> None:
     """Renames the temporary file to `path`. If that fails, removes the file and raises OSError."""
     try:
-        os.rename(temporary, path)
+        with freed_in_background(path):
+            os.rename(temporary, path)
     except OSError:
         with suppress(OSError):
             os.unlink(temporary)
         raise
     sync_directory(os.path.dirname(path))
+
+
+@contextmanager
+def freed_in_background(path: str) -> Iterator[None]:
+    """Holds a large file open while the block removes or replaces it, so that a thread frees its blocks."""
+    descriptor = None
+    with suppress(OSError):
+        if os.path.getsize(path) >= _LARGE_BYTES:
+            descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        yield
+    finally:
+        if descriptor is not None:
+            try:
+                threading.Thread(target=os.close, args=(descriptor,), daemon=True).start()
+            except RuntimeError:  # no more threads
+                os.close(descriptor)
 
 
 def keep_aside(path: str) -> str:
@@ -108,10 +129,10 @@ def sync_directory(path: str) -> None:
         os.close(descriptor)
 
 
-def temporary_name(path: str, pid: int) -> str:
-    """The temporary file in which process `pid` writes the snapshot `path`."""
+def temporary_name(path: str) -> str:
+    """A new name under which to write the snapshot `path`."""
     directory, name = os.path.split(path)
-    return os.path.join(directory, f"temp-{name}-{pid}")
+    return os.path.join(directory, f"temp-{name}-{next(temporary_numbers)}")
 
 
 def remove_leftovers(path: str) -> None:

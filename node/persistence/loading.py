@@ -86,6 +86,7 @@ class LoadProgress:
         self._starting = False
         self.beside = False  # whether the old data is still served while the new data loads
         self.on_progress: list[Callable[[], None]] = []
+        self.on_begin: list[Callable[[], None]] = []  # not for a load `beside` the old data
         self.on_end: list[Callable[[], None]] = []
 
     @property
@@ -113,6 +114,8 @@ class LoadProgress:
         self._used_memory_bytes = 0
         self._started_s, self._started_unix_s = time.monotonic(), int(time.time())
         self._server_state.set(StateFlag.ASYNC_LOADING if beside else StateFlag.LOADING, True)
+        for callback in () if beside else self.on_begin:
+            callback()
 
     def progress(self, loaded_bytes: int, used_memory_bytes: int = 0) -> None:
         """Records the bytes read from all files so far, and the memory use that the files state, if any."""

@@ -1,9 +1,8 @@
 """Saves the data set to the file that `dbfilename` names, on request or when enough has changed.
 
-SAVE and the final save before an exit block the server. BGSAVE and the save points use a child process, at
-most one at a time. The child writes a temporary file next to the old one. The parent renames that file, and
-only once it is complete and on disk. So a failed or killed save and a full disk leave the old file unchanged,
-and a child that outlives its parent replaces nothing.
+SAVE and the final save before an exit block the server. BGSAVE and the save points write a snapshot in the
+background (`node.persistence.file_writer`). Both write a temporary file next to the old one, and rename it
+only once it is complete and on disk. So a failed save, a crash and a full disk leave the old file unchanged.
 
 A background save that failed is tried again after `RETRY_DELAY_S`. Until one succeeds, clients' writes are
 refused if save points are set and stop-writes-on-bgsave-error says so (StateFlag.SAVE_FAILED).
@@ -21,8 +20,9 @@ from __future__ import annotations
 import math
 import os
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 
 import trio
 
@@ -31,18 +31,20 @@ from node.config import table as directives
 from node.context import NodeContext
 from node.formats.rdb.primitives import RdbDialect
 from node.observe.info import Fields, If, Of, Provider, Sources
-from node.persistence.child import Child, ChildError, ChildProcesses, Reporter
+from node.persistence.background import Content, Snapshot
+from node.persistence.file_writer import FileJob, FileWriter
 from node.persistence.files import (
     InUseError,
     NameLock,
     publish,
+    reason_of,
     remove_leftovers,
     temporary_name,
     write,
 )
 from node.persistence.snapshot import Snapshots, StreamPosition
 
-CHILD_KIND = "rdb"
+SNAPSHOT_KIND = "rdb"
 RETRY_DELAY_S = 5.0
 REMINDER_PERIOD_S = 10.0
 
@@ -51,7 +53,7 @@ class SaveError(Exception):
     """The data set was not saved; the text says why."""
 
 
-_NO_CHILD = [
+_NO_SNAPSHOT = [
     ("current_cow_peak", 0),
     ("current_cow_size", 0),
     ("current_cow_size_age", 0),
@@ -73,7 +75,6 @@ class SnapshotSaver:
         self,
         context: NodeContext,
         *,
-        forks: ChildProcesses,
         snapshots: Snapshots,
         position: Callable[[], StreamPosition | None],
         is_replica: Callable[[], bool],
@@ -83,19 +84,16 @@ class SnapshotSaver:
         self._log = context.log
         self._server_state = context.server_state
         self._changes = context.changes
-        self._forks = forks
         self._snapshots = snapshots
         self._lock = NameLock()
         self._nursery: trio.Nursery | None = None
-        self._child: Child | None = None
-        self._temporary = ""
-        self._keys_total = 0
+        self._writer = FileWriter()
         self._changes_before = 0  # `Changes.total` at the last save
         self._changes_seen = 0  # `Changes.total` at the last `_mind_the_primary`
         self._reminded_s = -REMINDER_PERIOD_S
         self._tried_s = 0.0
         self._last_duration_s = -1
-        self._last_cow_bytes = 0
+        self._last_peak_bytes = 0
         self.position = position
         self.is_replica = is_replica
         self.die = die
@@ -116,8 +114,12 @@ class SnapshotSaver:
 
     @property
     def in_progress(self) -> bool:
-        """Whether a child saves, to the file or to replicas."""
-        return self._forks.kind in (CHILD_KIND, "sync")
+        """Whether a snapshot is being written to the file or to replicas."""
+        return self._snapshots.kind in (SNAPSHOT_KIND, "sync")
+
+    @property
+    def is_writing_file(self) -> bool:
+        return self._writer.current is not None
 
     @property
     def changes_since(self) -> int:
@@ -142,8 +144,8 @@ class SnapshotSaver:
         self._changes_before = self._changes.total
 
     def close(self) -> None:
-        """Kills the child and releases the lock; called at exit."""
-        self.kill_child()
+        """Cancels a background save and releases the lock; called at exit."""
+        self._writer.close()
         self._lock.release()
 
     # Saving in the foreground
@@ -156,11 +158,13 @@ class SnapshotSaver:
 
     def _save(self) -> None:
         path = self.path
-        temporary = temporary_name(path, os.getpid())
+        temporary = temporary_name(path)
         self.saves += 1
         try:
             self._lock.hold(path)
-            self._write(temporary, self._pieces())
+            self._writer.settle(os.path.dirname(path))
+            incremental = self._config[directives.RDB_SAVE_INCREMENTAL_FSYNC]
+            write(temporary, self._snapshots.at_once(self._content()), incremental_fsync=incremental)
             publish(temporary, path)
         except (OSError, InUseError) as failed:
             raise self._failed(failed) from failed
@@ -168,21 +172,17 @@ class SnapshotSaver:
         self._log.notice("DB saved on disk")
         self._succeeded()
 
-    def _pieces(self) -> Iterator[bytes]:
+    def _content(self) -> Content:
         checksum = self._config[directives.RDBCHECKSUM]
-        return self._snapshots.pieces(
+        return self._snapshots.rdb(
             self.position(),
             compress=self._config[directives.RDBCOMPRESSION],
             checksum=checksum,
             dialect=RdbDialect(self._config[directives.RDB_FIELD_EXPIRY]),
         )
 
-    def _write(self, temporary: str, pieces: Iterator[bytes]) -> int:
-        incremental = self._config[directives.RDB_SAVE_INCREMENTAL_FSYNC]
-        return write(temporary, pieces, incremental_fsync=incremental)
-
     def _failed(self, failed: OSError | InUseError) -> SaveError:
-        text = _reason(failed)
+        text = reason_of(failed)
         self._log.warning(f"Write error while saving DB to the disk({self.path}): {text}")
         return SaveError(text)
 
@@ -197,89 +197,61 @@ class SnapshotSaver:
 
         Raises SaveError.
         """
-        if self._child is not None:
-            self._log.warning("There is a child saving an .rdb. Killing it!")
-            self.kill_child()
+        self.cancel("the shutdown")
         if self._config[directives.SAVE] if wanted is None else wanted:
             self._log.notice("Saving the final RDB snapshot before exiting.")
             self._save()
 
     def flushed(self) -> None:
-        """After FLUSHALL: kills a saving child and saves again, so the file cannot bring the data back."""
-        self.kill_child()
+        """After FLUSHALL: cancels a background save and saves again, so the data cannot come back."""
+        self.cancel("a flush")
         running = self._nursery is not None and StateFlag.LOADING not in self._server_state
         if running and self._config[directives.SAVE]:
             with suppress(SaveError):  # already logged
                 self._save()
 
-    # Saving in a child
+    # Saving in the background
 
     def save_in_background(self) -> None:
-        """Starts a child that saves the data; no other child may be running. Logs and raises SaveError."""
-        assert not self._forks.kind
+        """Starts a save; no other snapshot may be running. Logs and raises SaveError."""
         assert self._nursery is not None, "the node runs"
         self._tried_s = time.monotonic()
         self.saves += 1
         path = self.path
         try:
             self._lock.hold(path)
-            child = self._start_child(path)
+            self._writer.settle(os.path.dirname(path))
         except (OSError, InUseError) as failed:
-            text = _reason(failed)
+            text = reason_of(failed)
             self._fail(f"Can't save in background: {text}")
             raise SaveError(text) from failed
-        self._log.notice(f"Background saving started by pid {child.pid}")
-        self._nursery.start_soon(self._watch, child, path, self._changes.total)
+        temporary = temporary_name(path)
+        self._writer.current = job = FileJob(
+            self._snapshots.start(SNAPSHOT_KIND, self._content()),
+            temporary,
+            partial(publish, temporary, path),
+            incremental_fsync=self._config[directives.RDB_SAVE_INCREMENTAL_FSYNC],
+        )
+        self._log.notice("Background saving started")
+        self._nursery.start_soon(self._finish, job, self._changes.total)
 
-    def _start_child(self, path: str) -> Child:
-        config = self._config
-        position = self.position()
-        compress = self._config[directives.RDBCOMPRESSION]
-        checksum = config[directives.RDBCHECKSUM]
-        dialect = RdbDialect(config[directives.RDB_FIELD_EXPIRY])
-
-        def work(reporter: Reporter) -> None:
-            pieces = self._snapshots.pieces(
-                position,
-                compress=compress,
-                checksum=checksum,
-                dialect=dialect,
-                wrote=reporter.wrote,
-            )
-            self._write(temporary_name(path, os.getpid()), pieces)
-            self._log.notice("DB saved on disk")
-
-        self._keys_total = self._snapshots.key_count
-        self._child = child = self._forks.start(CHILD_KIND, work)
-        self._temporary = temporary_name(path, child.pid)
-        return child
-
-    async def _watch(self, child: Child, path: str, changes: int) -> None:
-        temporary = self._temporary
-        try:
-            await child.wait()
-            if self._child is child:  # and was not killed by us
-                await trio.to_thread.run_sync(publish, temporary, path)
-        except (ChildError, OSError) as failed:
-            if self._child is child:
-                with suppress(OSError):
-                    os.unlink(temporary)
-                self._fail(f"Background saving error: {failed}")
-                self._child_ended(child)
+    async def _finish(self, job: FileJob, changes: int) -> None:
+        failure = await job.write()
+        if job.is_closed:
+            return
+        if failure:
+            self._fail(f"Background saving error: {failure}")
         else:
-            if self._child is child:
-                self._changes_before = changes
-                self._last_cow_bytes = child.cow_bytes
-                current, peak = child.cow_bytes >> 20, child.cow_peak_bytes >> 20
-                self._log.notice(f"Fork CoW for RDB: current {current} MB, peak {peak} MB")
-                self._log.notice("Background saving terminated with success")
-                self._succeeded()
-                self._child_ended(child)
+            self._changes_before = changes
+            self._last_peak_bytes = job.snapshot.peak_bytes
+            self._log.notice("DB saved on disk")
+            self._log.notice("Background saving terminated with success")
+            self._succeeded()
+        self._end(job)
 
-    def _child_ended(self, child: Child) -> None:
-        self._last_duration_s = int(time.monotonic() - child.started_s)
-        self._child = None
-        self._forks.release()
+    def _end(self, job: FileJob) -> None:
+        self._last_duration_s = int(time.monotonic() - job.snapshot.started_s)
+        self._writer.close_current()
 
     def _fail(self, text: str) -> None:
         self._log.warning(text)
@@ -288,24 +260,11 @@ class SnapshotSaver:
         self._reset_changes_seen()
         self._update_server_state()
 
-    def cancel(self) -> bool:
-        """Cancels a background save; False if there is none. Snapshots for replicas continue."""
-        if self._child is None:
-            return False
-        self._log.notice("Background saving will be aborted due to user request")
-        self._last_duration_s = int(time.monotonic() - self._child.started_s)
-        self.kill_child()
-        return True
-
-    def kill_child(self) -> None:
-        """Kills the child that saves to the file, if any, and removes its temporary file."""
-        child, self._child = self._child, None
-        if child is None:
-            return
-        child.kill()
-        with suppress(OSError):
-            os.unlink(self._temporary)
-        self._forks.release()
+    def cancel(self, cause: str) -> None:
+        """Cancels a background save, if there is one. Snapshots for replicas continue."""
+        if self._writer.current is not None:
+            self._log.notice(f"Background saving will be aborted due to {cause}")
+            self._end(self._writer.current)
 
     def _update_server_state(self) -> None:
         config = self._config
@@ -318,7 +277,7 @@ class SnapshotSaver:
         """Called by the cron: starts a save if one is due."""
         if StateFlag.SAVE_FAILED in self._server_state:
             self._mind_the_primary()
-        if self._forks.kind or StateFlag.LOADING in self._server_state or self._nursery is None:
+        if self._snapshots.kind or StateFlag.LOADING in self._server_state or self._nursery is None:
             return
         since_try_s = time.monotonic() - self._tried_s
         if not self.last_ok and since_try_s < RETRY_DELAY_S:
@@ -376,26 +335,23 @@ class SnapshotSaver:
             "rdb_last_bgsave_time_sec": Of(self, "_last_duration_s"),
             "rdb_saves": Of(self, "saves"),
             "rdb_saves_consecutive_failures": Of(self, "failures"),
-            "rdb_last_cow_size": Of(self, "_last_cow_bytes"),
+            "rdb_last_cow_size": Of(self, "_last_peak_bytes"),
         }
 
-    def info_child(self) -> Provider:
-        """The fields of INFO persistence about the child that is saving now."""
-        child = Of(self, "_child")
-        return If(child, lambda: self._of_child(child()), _NO_CHILD)
+    def info_current(self) -> Provider:
+        """The fields of INFO persistence about the running snapshot, whatever it is for."""
+        snapshot = Of(self._snapshots, "current")
+        return If(snapshot, lambda: self._fields_of(snapshot()), _NO_SNAPSHOT)
 
-    def _of_child(self, child: Child) -> Fields:
-        now_s, done, total = time.monotonic(), child.keys_done, self._keys_total
+    def _fields_of(self, snapshot: Snapshot) -> Fields:
+        done, total, buffered_bytes = snapshot.keys_done, snapshot.key_count, snapshot.buffered_bytes
+        running_s = int(time.monotonic() - snapshot.started_s)
         return [
-            ("current_cow_peak", child.cow_peak_bytes),
-            ("current_cow_size", child.cow_bytes),
-            ("current_cow_size_age", int(now_s - child.reported_s)),
+            ("current_cow_peak", max(snapshot.peak_bytes, buffered_bytes)),
+            ("current_cow_size", buffered_bytes),
+            ("current_cow_size_age", 0),
             ("current_fork_perc", 100 * done / max(1, total)),
             ("current_save_keys_processed", done),
             ("current_save_keys_total", total),
-            ("rdb_current_bgsave_time_sec", int(now_s - child.started_s)),
+            ("rdb_current_bgsave_time_sec", running_s if self.in_progress else -1),
         ]
-
-
-def _reason(failed: OSError | InUseError) -> str:
-    return failed.strerror or str(failed) if isinstance(failed, OSError) else str(failed)

@@ -5,7 +5,7 @@
 Each data set has a million elements of 10 bytes: in values of ten (a string is one element), or all in one
 value. The servers take turns in every measure, and medians of the rounds are printed. `load` is the part of a
 start that depends on the data, measured as DEBUG RELOAD of a fresh process; `whole start` has the process's
-own beginning too. BGSAVE and the primary's part of a synchronisation include the child.
+own beginning too. BGSAVE and the primary's part of a synchronisation include a peer's child.
 """
 
 from __future__ import annotations
@@ -144,8 +144,13 @@ class Bench:
         self.figures: dict[str, list[float]] = {measure: [] for measure in MEASURES}
 
     def save(self) -> None:
+        def saves() -> int:
+            return self.server.log.read_text().count("Background saving terminated")
+
+        before = saves()
         with self._measured("BGSAVE"):
             self.client.call("BGSAVE")
+            wait_until(lambda: saves() > before)
         assert self.client.info("persistence")["rdb_last_bgsave_status"] == "ok"
 
     def synchronise(self) -> None:
@@ -177,7 +182,7 @@ class Bench:
 
     @contextmanager
     def _measured(self, measure: str) -> Iterator[None]:
-        """Until the server's child has ended."""
+        """Until a peer's child has ended."""
         children_s, own_s = children_cpu_s(self.client), own_cpu_s(self.server)
         yield
         wait_until(lambda: is_childless(self.server))

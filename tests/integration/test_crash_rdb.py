@@ -7,7 +7,6 @@ import random
 import resource
 import signal
 import time
-from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -15,7 +14,8 @@ import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
-from waiting import wait_unlocked, wait_until
+from held_snapshots import HELD_US
+from waiting import wait_until
 
 pytestmark = pytest.mark.extended
 
@@ -69,39 +69,26 @@ def test_kill_9_at_any_moment_of_bgsave(ready_node, tmp_path: Path, rounds: int)
                 break
         node.process.kill()
         node.process.wait()
-        wait_until(lambda: writers(tmp_path) == [])
     assert generation > rounds // 2
 
 
-def writers(directory: Path) -> list[int]:
-    """Nodes and their children: processes whose output goes to a file below this directory."""
-    found = []
-    for pid in filter(str.isdigit, os.listdir("/proc")):
-        with suppress(OSError):
-            if directory in Path(os.readlink(f"/proc/{pid}/fd/1")).parents:
-                found.append(int(pid))
-    return found
-
-
-def test_an_orphan_does_not_replace_what_its_parents_successor_saved(ready_node, tmp_path: Path) -> None:
+@pytest.mark.parametrize("how", [signal.SIGKILL, signal.SIGTERM])
+def test_an_interrupted_save_leaves_nothing_behind(ready_node, tmp_path: Path, how: int) -> None:
     data = tmp_path / "data"
     data.mkdir()
-    node = ready_node("--dir", str(data))
+    node = ready_node("--dir", str(data), "--rdb-key-save-delay", HELD_US)
     client = client_of(node.port)
     write_generation(client, 1)
-    client.execute_command("BGSAVE")
-    node.process.kill()
-    node.process.wait()
-    wait_unlocked(data / ".dump.rdb.lock")
-    second = ready_node("--dir", str(data))
-    client = client_of(second.port)
-    write_generation(client, 2)
     client.execute_command("SAVE")
-    wait_until(lambda: writers(tmp_path) == [second.process.pid])
-    second.process.kill()
-    second.process.wait()
-    third = ready_node("--dir", str(data))
-    assert generation_of(client_of(third.port)) == 2
+    write_generation(client, 2)
+    client.execute_command("BGSAVE")
+    write_generation(client, 3)
+    wait_until(lambda: any(data.glob("temp-*")))
+    node.process.send_signal(how)
+    node.exit_status()
+    assert any(data.glob("temp-*")) == (how == signal.SIGKILL)
+    second = ready_node("--dir", str(data))
+    assert generation_of(client_of(second.port)) == (1 if how == signal.SIGKILL else 3)
     assert sorted(name for name in os.listdir(data) if not name.startswith(".")) == ["dump.rdb"]
 
 
@@ -136,20 +123,18 @@ def test_a_full_disk_refuses_writes_serves_reads_and_recovers(ready_node, tmp_pa
     assert sorted(name for name in os.listdir(data) if not name.startswith(".")) == ["dump.rdb"]
 
 
-def test_a_child_that_is_killed_is_a_failed_save(ready_node, tmp_path: Path) -> None:
-    node = ready_node("--loadmodule", str(Path(__file__).with_name("bugs.py")))
+def test_a_save_fails_if_its_temporary_file_is_deleted(ready_node, tmp_path: Path) -> None:
+    node = ready_node("--rdb-key-save-delay", HELD_US)
     client = client_of(node.port)
     client.set("k", "old")
-    client.execute_command("BUG.HOLDSAVES")
     client.execute_command("SAVE")
     before = os.stat(node.directory / "dump.rdb").st_mtime_ns
     client.execute_command("BGSAVE")
-    log = node.wait_for_log("Background saving started by pid")
-    child = int(log.split("Background saving started by pid ")[1].split()[0])
-    os.kill(child, signal.SIGKILL)
+    wait_until(lambda: next(node.directory.glob("temp-*"), None)).unlink()
+    client.config_set("rdb-key-save-delay", 0)
     wait_until(lambda: client.info("persistence")["rdb_last_bgsave_status"] == "err")
     assert os.stat(node.directory / "dump.rdb").st_mtime_ns == before
-    assert "terminated by signal 9" in node.wait_for_log("Background saving error")
+    assert "No such file or directory" in node.wait_for_log("Background saving error")
     with pytest.raises(redis.ResponseError, match=r"^MISCONF"):
         client.set("k", "v")
     client.config_set("stop-writes-on-bgsave-error", "no")

@@ -10,6 +10,7 @@ import signal
 from pathlib import Path
 
 import hiredis
+import psutil
 import pytest
 
 from node.base.platform import IS_LINUX
@@ -244,13 +245,12 @@ def test_a_crash_in_a_worker_thread_is_reported(node_with):
     assert "/net/worker_loops." in node.logged().partition("C stack")[2]
 
 
-def test_a_crash_in_a_saving_child_is_reported_and_the_node_continues(node_with):
-    node = node_with("--loadmodule", str(Path(__file__).with_name("bugs.py")))
+def test_a_crash_in_a_debugging_session_is_reported_and_the_node_continues(node_with):
+    node = node_with()
     client = node.connect()
-    client.call("SET", "a", 1)
-    client.call("BUG.HOLDSAVES")
-    client.call("BGSAVE")
-    child = int(re.search(r"saving started by pid (\d+)", node.wait_for_log("saving started by pid"))[1])
-    os.kill(child, signal.SIGSEGV)
-    assert f"Process: {child}, main thread" in node.wait_for_log(END)
-    wait_until(lambda: b"rdb_last_bgsave_status:err" in client.call("INFO", "persistence"))
+    client.call("SCRIPT", "DEBUG", "YES")
+    client.call("EVAL", "return 1", 0)
+    [child] = psutil.Process(node.process.pid).children()
+    child.send_signal(signal.SIGSEGV)
+    assert f"Process: {child.pid}, main thread" in node.wait_for_log(END)
+    assert node.connect().call("PING") == b"PONG"

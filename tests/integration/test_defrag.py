@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import socket
 from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any
@@ -12,6 +11,7 @@ import pytest
 import redis
 
 import every_type
+from held_snapshots import HELD_US
 from waiting import wait_until
 
 pytestmark = pytest.mark.extended
@@ -140,47 +140,29 @@ def test_a_large_value_is_moved_in_slices_while_it_changes(node: Node) -> None:
     assert node.call("ZRANGE", "k", 0, -1) == [b"0", b"1", b"2"]
 
 
-def start_child(node: Node) -> socket.socket:
-    """Returns a replica that does not read, so the child lasts until it is closed."""
-    node.run(("SET", f"large:{number}", os.urandom(MB // 2)) for number in range(60))
-    replica = socket.create_connection(("127.0.0.1", node.process.port))
-    replica.sendall(b"REPLCONF capa eof capa psync2\r\nPSYNC ? -1\r\n")
-    wait_until(lambda: node.field("rdb_bgsave_in_progress"), "the child runs")
-    return replica
+def hold_a_save(node: Node) -> None:
+    node.call("CONFIG", "SET", "rdb-key-save-delay", HELD_US)
+    node.call("BGSAVE")
 
 
 @measures_pages
-def test_nothing_is_moved_while_a_child_runs(node: Node) -> None:
+def test_keys_are_moved_during_a_save(node: Node) -> None:
     node.thin_out(20_000, 300)
-    with start_child(node):
-        node.call("MEMORY", "PURGE")
-        wait_until(lambda: node.field("current_active_defrag_time") > 200, "the cycle has waited")
-        assert node.field("active_defrag_hits") == node.field("active_defrag_misses") == 0
-    wait_until(lambda: node.field("active_defrag_hits"), "it goes on after the child")
+    digest = node.call("DEBUG", "DIGEST")
+    hold_a_save(node)
+    node.call("MEMORY", "PURGE")
+    wait_until(lambda: node.field("active_defrag_hits") > 1000, "keys are moved")
+    node.call("CONFIG", "SET", "rdb-key-save-delay", 0)
+    node.process.wait_for_log("Background saving terminated with success")
+    node.call("DEBUG", "RELOAD", "NOSAVE")
+    assert node.call("DEBUG", "DIGEST") == digest
 
 
-@measures_pages
-def test_reading_long_strings_copies_no_page_of_theirs_while_a_child_runs(node: Node) -> None:
-    def page_faults() -> int:
-        return int(Path(f"/proc/{node.process.process.pid}/stat").read_text().rpartition(")")[2].split()[7])
-
-    keys = [f"long:{number}" for number in range(4000)]
-    node.run(("SET", key, "v" * 20_000) for key in keys)
-    with start_child(node):
-        before = page_faults()
-        for key in keys:
-            node.call("GET", key)
-        assert page_faults() - before < len(keys) // 2
-
-
-def test_reads_are_not_recorded_while_a_child_runs(node: Node) -> None:
+def test_reads_during_a_save_are_recorded_and_copy_nothing(node: Node) -> None:
     node.call("CONFIG", "SET", "maxmemory-policy", "allkeys-lfu", "lfu-log-factor", 0, "lfu-decay-time", 0)
-    node.call("SET", "k", "v")
-    with start_child(node):
-        node.call("GET", "k")
-        assert node.call("OBJECT", "FREQ", "k") == 5
-        node.call("APPEND", "k", "v")
-        assert node.call("OBJECT", "FREQ", "k") == 6
-    wait_until(lambda: not node.field("rdb_bgsave_in_progress"), "the child has ended")
+    node.call("SET", "k", "v" * 20_000)
+    hold_a_save(node)
     node.call("GET", "k")
-    assert node.call("OBJECT", "FREQ", "k") == 7
+    assert (node.call("OBJECT", "FREQ", "k"), node.field("current_save_keys_processed")) == (6, 0)
+    node.call("APPEND", "k", "v")
+    assert (node.call("OBJECT", "FREQ", "k"), node.field("current_save_keys_processed")) == (7, 1)

@@ -16,11 +16,11 @@ import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
+from held_snapshots import HELD_US
 from shoal.testing.forks import Fork
 from waiting import wait_until
 
 DEADLINE_S = 20.0
-HELD_US = "2000000000"
 FIXTURES = Path(__file__).parents[1] / "fixtures" / "rdb"
 DEBUG = ("--enable-debug-command", "yes")
 
@@ -459,9 +459,9 @@ def test_the_replicas_of_a_primary_that_restarts_continue(shoal, data: Path, tmp
 
 
 def test_a_background_save_can_be_cancelled(ready_node):
-    node = ready_node("--save", "")
+    node = ready_node("--save", "", "--rdb-key-save-delay", HELD_US)
     client = node.connect()
-    client.send(b"SET k v\r\nBGSAVE\r\nBGSAVE CANCEL\r\nBGSAVE CANCEL\r\n")  # no child is awaited between
+    client.send(b"SET k v\r\nBGSAVE\r\nBGSAVE CANCEL\r\nBGSAVE CANCEL\r\n")
     assert client.reply() == b"OK"
     assert client.reply() == b"Background saving started"
     assert client.reply() == b"Background saving cancelled"
@@ -472,5 +472,6 @@ def test_a_background_save_can_be_cancelled(ready_node):
     assert "rdb_changes_since_last_save:1" in reported
     assert not list(node.directory.glob("*.rdb"))
     assert client.call("BGSAVE") == b"Background saving started"
+    client.call("CONFIG", "SET", "rdb-key-save-delay", 0)
     node.wait_for_log("Background saving terminated with success")
     assert [file.name for file in node.directory.glob("*.rdb")] == ["dump.rdb"]

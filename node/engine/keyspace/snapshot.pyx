@@ -159,6 +159,14 @@ cdef class KeySnapshot:
         return self._wanted.size != 0 or self._removed.size != 0
 
     @property
+    def memory_bytes(self):
+        """The size of its buffers."""
+        lock(&_mutex)
+        cdef size_t size = self._main.out.capacity + self._aside.out.capacity + self._tables.capacity
+        unlock(&_mutex)
+        return size
+
+    @property
     def is_exact(self):
         """At the end: False if a key was seen to change or disappear without `preserve`."""
         return self.keys_done == self.key_count and not self._has_missed_change

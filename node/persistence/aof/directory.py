@@ -18,7 +18,7 @@ from node.formats import aof_manifest as manifests
 from node.formats.aof_manifest import AofFile, FileType, Manifest, ManifestError
 from node.persistence.aof.appender import Appender
 from node.persistence.aof.errors import AofError
-from node.persistence.files import sync_directory
+from node.persistence.files import freed_in_background, reason_of, sync_directory, temporary_numbers
 
 Notice = Callable[[str], None]
 
@@ -39,7 +39,7 @@ class AofDirectory:
         self.manifest = Manifest()
         self._notice = notice
         self._lock = -1
-        self._names_synced = True
+        self._sync_failure = ""  # of the directory, after the last change of the manifest
 
     @property
     def manifest_path(self) -> str:
@@ -172,13 +172,15 @@ class AofDirectory:
             os.unlink(self._temporary_increment)
 
     def temporary_base(self) -> str:
-        """Where a rewrite may write its file."""
-        return os.path.join(self.path, f"{_TEMPORARY_BASE}{os.getpid()}.aof")
+        """A new name under which a rewrite may write its file."""
+        return os.path.join(self.path, f"{_TEMPORARY_BASE}{next(temporary_numbers)}.aof")
 
-    def install_base(self, temporary: str, suffix: str, *, first: bool, keep: int) -> None:
+    def install_base(self, temporary: str, suffix: str, *, first: bool, keep: int) -> list[str]:
         """Finishes a rewrite: the file `temporary` becomes the base, and all increments but the last `keep`
         become history. With `first`, the temporary increment becomes the only one. Raises AofError, with the
         manifest unchanged.
+
+        It may run in a thread, so it returns its log lines.
         """
         after, base = self.manifest.with_base(self.stem, suffix)
         new_path = self.path_of(base)
@@ -193,27 +195,40 @@ class AofDirectory:
                 os.unlink(new_path)
                 raise
         try:
-            self._save(after.with_rewritten(keep=keep))
+            self._save_quietly(after.with_rewritten(keep=keep))
         except AofError:
             os.unlink(new_path)
             if moved:
                 self._rename(moved, self._temporary_increment)
             raise
-        self._notice(f"Successfully renamed the temporary AOF base file {temporary} into {base.name}")
+        renamed = f"Successfully renamed the temporary AOF base file {temporary} into {base.name}"
+        return [renamed, self._sync_failure] if self._sync_failure else [renamed]
 
-    def forget_history(self) -> list[str]:
-        """Removes the history files from the manifest and returns their paths for deletion. Raises AofError.
+    def remove_history(self) -> list[str]:
+        """Unlists and deletes the history files. Returns log lines, like `install_base`.
 
-        Returns no paths while a power failure could restore an older manifest that needs those files.
+        Deletes nothing while a power failure could restore an older manifest that needs those files.
         """
-        if not self._names_synced:
+        history = self.manifest.history
+        if self._sync_failure or not history:
             return []
-        paths = [self.path_of(file) for file in self.manifest.history]
-        if paths:
-            self._save(self.manifest.without_history())
-        return paths if self._names_synced else []
+        try:
+            self._save_quietly(self.manifest.without_history())
+        except AofError as failed:
+            return [str(failed)]
+        if self._sync_failure:
+            return [self._sync_failure]
+        for path in map(self.path_of, history):
+            with suppress(OSError), freed_in_background(path):
+                os.unlink(path)
+        return [f"Removing the history file {file.name} in the background" for file in history]
 
     def _save(self, after: Manifest) -> None:
+        self._save_quietly(after)
+        if self._sync_failure:
+            self._notice(self._sync_failure)
+
+    def _save_quietly(self, after: Manifest) -> None:
         try:
             manifests.write(self.manifest_path, after)
         except ManifestError as failed:
@@ -221,10 +236,9 @@ class AofDirectory:
         self.manifest = after
         try:
             sync_directory(self.path)
-            self._names_synced = True
+            self._sync_failure = ""
         except OSError as failed:
-            self._names_synced = False
-            self._notice(f"Fail to fsync AOF directory {self.path}: {failed.strerror}")
+            self._sync_failure = f"Fail to fsync AOF directory {self.path}: {reason_of(failed)}"
 
     def _open(self, path: str, *, fresh: bool) -> Appender:
         try:

@@ -1,6 +1,6 @@
 """Rewriting: the current data set becomes a new base, and all older files can be deleted.
 
-Appending switches to a new increment. Then a child is forked, which writes the data as of the fork. When it
+Appending switches to a new increment. A snapshot of that instant is written in the background. When it
 is done, its file becomes the base and the older files become history. A failed rewrite only adds an
 increment. So after `FAILURES_FREE` failures in a row, automatic rewrites back off: one minute at first, then
 twice as long each time, up to an hour. An explicitly requested rewrite does not wait.
@@ -11,13 +11,38 @@ Source: https://redis.io/commands/bgrewriteaof/; redis.conf, auto-aof-rewrite-pe
 
 from __future__ import annotations
 
+import os
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+
+from node.persistence.aof.directory import AofDirectory
+from node.persistence.aof.states import AofState
 
 FAILURES_FREE = 3
 _MINUTE_S = 60
 _LONGEST_S = 3600
+
+
+@dataclass(slots=True)
+class NewBase:
+    """The file of a rewrite that began in `state`. A change of state cancels the rewrite."""
+
+    directory: AofDirectory
+    path: str
+    suffix: str
+    state: AofState
+    keeps_history: bool
+    size_bytes: int = 0
+    log_lines: list[str] = field(default_factory=list)
+
+    def install(self) -> None:
+        """Makes the complete file the base. Runs in a thread. Raises AofError, OSError."""
+        self.size_bytes = os.stat(self.path).st_size
+        first, keep = self.state is AofState.STARTING, int(self.state is not AofState.OFF)
+        self.log_lines += self.directory.install_base(self.path, self.suffix, first=first, keep=keep)
+        if not self.keeps_history:
+            self.log_lines += self.directory.remove_history()
 
 
 class BackOff:
@@ -64,7 +89,7 @@ class RewriteFigures:
     started_s: float | None = None
     last_s: int = -1
     last_ok: bool = True
-    last_cow_bytes: int = 0
+    last_peak_bytes: int = 0
 
     def began(self) -> None:
         self.count += 1

@@ -10,12 +10,12 @@ Source: redis.conf's chapter on append-only mode; https://redis.io/docs/manageme
 
 from __future__ import annotations
 
-import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from contextlib import suppress
 
 import trio
 
+from node.base.state import StateFlag
 from node.config import table as directives
 from node.config.directive import ConfigError
 from node.context import NodeContext
@@ -25,13 +25,14 @@ from node.persistence import files
 from node.persistence.aof.commands import data_set_commands
 from node.persistence.aof.directory import AofDirectory
 from node.persistence.aof.errors import AofError
-from node.persistence.aof.rewrites import BackOff, RewriteFigures
+from node.persistence.aof.rewrites import BackOff, NewBase, RewriteFigures
 from node.persistence.aof.states import NEXT, AofEvent, AofState
 from node.persistence.aof.writer import AofWriter
-from node.persistence.child import Child, ChildError, ChildProcesses, Reporter
+from node.persistence.background import Content
+from node.persistence.file_writer import FileJob, FileWriter
 from node.persistence.snapshot import Snapshots
 
-CHILD_KIND = "aof"
+SNAPSHOT_KIND = "aof"
 
 
 class Aof:
@@ -44,16 +45,15 @@ class Aof:
         context: NodeContext,
         *,
         propagation: PropagationLog,
-        forks: ChildProcesses,
         snapshots: Snapshots,
         writer: AofWriter,
         is_importing: Callable[[], bool],
     ) -> None:
         self._config = context.config
         self._log = context.log
-        self._forks = forks
-        self._clock = context.clock
+        self._server_state = context.server_state
         self._databases = context.databases
+        self._clock = context.clock
         self._propagation = propagation
         self._snapshots = snapshots
         self._is_importing = is_importing
@@ -65,7 +65,7 @@ class Aof:
             context.log.notice,
         )
         self.state = AofState.OFF
-        self._child: Child | None = None
+        self._bases = FileWriter()
         self._nursery: trio.Nursery | None = None
         self.rewrites = RewriteFigures()
         self.back_off = BackOff(context.log.warning)
@@ -81,14 +81,19 @@ class Aof:
         """Whether a transaction, a script or an import is half done."""
         return self._propagation.depth > 0 or self._is_importing()
 
-    def _pieces(self, as_rdb: bool, wrote: Callable[[int], None]) -> Iterator[bytes]:
-        """The data set as RDB or as commands; `wrote` gets the number of newly written keys."""
+    def _can_rewrite(self) -> bool:
+        is_busy = self._snapshots.kind or self._in_unit() or StateFlag.LOADING in self._server_state
+        return not is_busy and self._nursery is not None
+
+    def _content(self, as_rdb: bool) -> Content:
+        """The data set as RDB or as commands."""
         dialect = RdbDialect(self._config[directives.RDB_FIELD_EXPIRY])
         if as_rdb:
-            return self._snapshots.pieces(aof_base=True, dialect=dialect, wrote=wrote)
+            return self._snapshots.rdb(aof_base=True, dialect=dialect)
         stamp_s = self._clock.now_ms // 1000 if self._config[directives.AOF_TIMESTAMP_ENABLED] else None
         aux_data = self._snapshots.aux_commands()
-        return data_set_commands(self._databases, aux_data, stamp_s, wrote, dialect)
+        pieces = list(data_set_commands(self._databases, aux_data, stamp_s, lambda _keys: None, dialect))
+        return self._snapshots.rdb(with_keys=False)._replace(head=iter(pieces), trailer=None)
 
     # Queries
 
@@ -115,11 +120,11 @@ class Aof:
     @property
     def is_first_base_coming(self) -> bool:
         """Whether the first base is scheduled or in progress. False after a failure: do not wait for it."""
-        return self.state is AofState.STARTING and (self.scheduled or self._child is not None)
+        return self.state is AofState.STARTING and (self.scheduled or self.rewriting)
 
     @property
     def rewriting(self) -> bool:
-        return self._child is not None
+        return self._bases.current is not None
 
     def is_safe(self, fed: int) -> bool:
         """Whether the changes up to `fed`, an earlier `writer.fed`, would survive a power failure now."""
@@ -142,16 +147,27 @@ class Aof:
         if refusal := self.writer.write_out():
             raise AofError(f"Error writing to the AOF file: {refusal}")
 
+    def hold_files(self) -> None:
+        """Keeps a rewrite from replacing the files during this command. Raises AofError."""
+        self.restart_rewrite()
+        try:
+            self._bases.settle(self.directory.path)
+        except OSError as failed:
+            raise AofError(files.reason_of(failed)) from failed
+
     # Time
 
     def tick(self) -> None:
         """Called by the cron."""
         self.writer.tick()
+        job = self._bases.current
+        if job is not None and job.snapshot.key_count - job.snapshot.keys_done > self._snapshots.key_count:
+            self.restart_rewrite()  # after a flush: starting again is less work, and frees the old keys
         self.rewrite_if_due()
 
     def rewrite_if_due(self) -> None:
         """Starts a scheduled or automatic rewrite, if one can start now."""
-        if self._forks.kind or self._in_unit():
+        if not self._can_rewrite():
             return
         if self.scheduled or self._has_grown():
             self.scheduled = False
@@ -185,9 +201,9 @@ class Aof:
 
         Raises AofError if a rewrite is in progress, or cannot start.
         """
-        if self._child is not None:
+        if self.rewriting:
             raise AofError("Background append only file rewriting already in progress")
-        if self._forks.kind or self._in_unit() or self._nursery is None:
+        if not self._can_rewrite():
             self.scheduled = True
             self.back_off.reset()
             return False
@@ -199,7 +215,7 @@ class Aof:
         try:
             self._begin_rewrite()
         except (AofError, OSError) as failed:
-            text = str(failed) if isinstance(failed, AofError) else f"fork: {failed.strerror}"
+            text = files.reason_of(failed)
             self._log.warning(f"Can't rewrite append only file in background: {text}")
             self.rewrites.last_ok = False
             self.back_off.failed()
@@ -207,6 +223,7 @@ class Aof:
 
     def _begin_rewrite(self) -> None:
         self.directory.open()
+        self._bases.settle(self.directory.path)
         first = self.state is AofState.STARTING
         if self.state is AofState.ON:
             if refusal := self.writer.write_out():
@@ -215,78 +232,58 @@ class Aof:
         elif first:
             self.writer.attach(self.directory.temporary_increment())
         as_rdb = self._config[directives.AOF_USE_RDB_PREAMBLE]
-        incremental = self._config[directives.AOF_REWRITE_INCREMENTAL_FSYNC]
-        path = self.directory.temporary_base()
-
-        def write_base(reporter: Reporter) -> None:
-            files.write(path, self._pieces(as_rdb, reporter.wrote), incremental_fsync=incremental)
-
-        try:
-            self._child = self._forks.start(CHILD_KIND, write_base)
-        except OSError:
-            if first:
-                self._detach()
-            raise
+        base = NewBase(
+            self.directory,
+            path=self.directory.temporary_base(),
+            suffix="rdb" if as_rdb else "aof",
+            state=self.state,
+            keeps_history=self._config[directives.AOF_DISABLE_AUTO_GC],
+        )
+        self._bases.current = job = FileJob(
+            self._snapshots.start(SNAPSHOT_KIND, self._content(as_rdb)),
+            base.path,
+            base.install,
+            incremental_fsync=self._config[directives.AOF_REWRITE_INCREMENTAL_FSYNC],
+        )
         self.rewrites.began()
-        self._log.notice(f"Background append only file rewriting started by pid {self._child.pid}")
-        assert self._nursery is not None, "children are watched by the task"
-        self._nursery.start_soon(self._end_rewrite, self._child, path, "rdb" if as_rdb else "aof")
+        self._log.notice("Background append only file rewriting started")
+        assert self._nursery is not None, "the node runs"
+        self._nursery.start_soon(self._end_rewrite, job, base)
 
-    async def _end_rewrite(self, child: Child, path: str, suffix: str) -> None:
-        try:
-            await child.wait()
-            failure = ""
-        except ChildError as failed:
-            failure = str(failed)
-        self._forks.release()
-        if self._child is not child:  # the rewrite was abandoned
-            failure = failure or "cancelled"
-        else:
-            self._child = None
-            self.rewrites.last_cow_bytes = child.cow_bytes
-            if not failure:
-                failure = self._install(path, suffix)
-            self.rewrites.ended(not failure)
-            if failure:
-                self.back_off.failed()
-                if self.state is AofState.STARTING:
-                    self._detach()
-            else:
-                self.back_off.reset()
+    async def _end_rewrite(self, job: FileJob, base: NewBase) -> None:
+        failure = await job.write()
+        if job.is_closed:
+            return
+        self.rewrites.last_peak_bytes = job.snapshot.peak_bytes
+        self.rewrites.ended(not failure)
+        self._bases.close_current()
+        first = self.state is AofState.STARTING
         if failure:
             self._log.warning(f"Background AOF rewrite terminated with error: {failure}")
-            with suppress(OSError):
-                os.unlink(path)
-        else:
-            self._log.notice("Background AOF rewrite finished successfully")
-            await self._remove_history()
-
-    def _install(self, path: str, suffix: str) -> str:
-        """Makes a rewrite's file the base; returns an error message, or "" on success."""
-        first = self.state is AofState.STARTING
-        try:
-            base_bytes = os.stat(path).st_size
-            self.directory.install_base(path, suffix, first=first, keep=int(self.state is not AofState.OFF))
-        except (AofError, OSError) as failed:
-            return str(failed)
+            self.back_off.failed()
+            if first:
+                self._detach()
+            return
+        self.back_off.reset()
         self._pass(AofEvent.REWRITTEN)
         if self.state is AofState.ON:
-            self.base_bytes = self.writer.size_bytes = base_bytes + self.writer.increment_bytes
+            self.base_bytes = self.writer.size_bytes = base.size_bytes + self.writer.increment_bytes
         if first:
             self.writer.notify_synced()
-        return ""
+        for line in (*base.log_lines, "Background AOF rewrite finished successfully"):
+            self._log.notice(line)
 
-    async def _remove_history(self) -> None:
-        if self._config[directives.AOF_DISABLE_AUTO_GC]:
-            return
-        try:
-            paths = self.directory.forget_history()
-        except AofError as failed:
-            self._log.warning(str(failed))
-            return
-        for path in paths:
-            self._log.notice(f"Removing the history file {os.path.basename(path)} in the background")
-        await trio.to_thread.run_sync(_unlink_all, paths)
+    def cancel_rewrite(self) -> None:
+        """Cancels a running rewrite. A first base is tried again later."""
+        if self.rewriting:
+            self._abandon_rewrite()
+            if self.state is AofState.STARTING:
+                self._detach()
+
+    def restart_rewrite(self) -> None:
+        """Replaces a running rewrite with a scheduled one, so that it keeps no dropped keys in memory."""
+        self.scheduled |= self.rewriting
+        self.cancel_rewrite()
 
     # Starting and stopping
 
@@ -301,10 +298,11 @@ class Aof:
             path = directory.temporary_base()
             as_rdb = self._config[directives.AOF_USE_RDB_PREAMBLE]
             try:
-                files.write(path, self._pieces(as_rdb, _unheard), incremental_fsync=False)
+                files.write(path, self._snapshots.at_once(self._content(as_rdb)), incremental_fsync=True)
             except OSError as failed:
                 raise AofError(f"Write error writing append only file {path}: {failed.strerror}") from failed
-            directory.install_base(path, "rdb" if as_rdb else "aof", first=False, keep=0)
+            for line in directory.install_base(path, "rdb" if as_rdb else "aof", first=False, keep=0):
+                self._log.notice(line)
         appender = directory.last_increment()
         sizes = directory.sizes()
         self.writer.size_bytes = sum(size for _, size in sizes)
@@ -333,13 +331,13 @@ class Aof:
             raise ConfigError(f"Unable to turn on AOF: {failed}") from failed
         self._pass(AofEvent.SWITCHED_ON)
         self.back_off.reset()
-        if self._child is not None:
+        if self.rewriting:
             self._log.notice(
                 "AOF was enabled but there is already an AOF rewriting in background. "
                 "Stopping background AOF and starting a rewrite now."
             )
             self._abandon_rewrite()
-        if self._forks.kind or self._in_unit() or self._nursery is None:
+        if not self._can_rewrite():
             self.scheduled = True
             self._log.notice(
                 "AOF was enabled but there is already another background operation. "
@@ -361,15 +359,15 @@ class Aof:
         self.writer.notify_synced()
 
     def _abandon_rewrite(self) -> None:
-        child, self._child = self._child, None
-        if child is not None:
-            self._log.notice(f"Killing running AOF rewrite child: {child.pid}")
-            child.kill()
+        if self.rewriting:
+            self._log.notice("Cancelling the running AOF rewrite")
+            self._bases.close_current()
             self.rewrites.ended(self.rewrites.last_ok)
 
     def start_anew(self) -> None:
         """Starts over with a new base, because the data set was replaced and the files no longer match it."""
         if self.state is AofState.OFF:
+            self.restart_rewrite()
             return
         self._abandon_rewrite()
         self._detach()
@@ -378,17 +376,7 @@ class Aof:
 
     def close(self) -> None:
         """At exit: writes, syncs and closes all files."""
-        if self._child is not None:
-            self._abandon_rewrite()
+        self._abandon_rewrite()
+        self._bases.close()
         self.writer.close()
         self.directory.close()
-
-
-def _unheard(_keys: int) -> None:
-    """A progress callback that does nothing."""
-
-
-def _unlink_all(paths: list[str]) -> None:
-    for path in paths:
-        with suppress(OSError):
-            os.unlink(path)

@@ -4,9 +4,9 @@
 |----------|----------------------------------|----------------------------|---------------------------------|
 | OFF      | old ones, if any                 | nowhere                    | a base, on request              |
 | STARTING | nothing on disk holds the data   | to a temporary file, once  | the first base                  |
-|          |                                  | the rewrite has forked     |                                 |
+|          |                                  | the rewrite has started    |                                 |
 | ON       | base and increments hold it all  | to the last increment      | a base that replaces all that   |
-|          |                                  |                            | was written before its fork     |
+|          |                                  |                            | was written before its start    |
 
 A failed rewrite does not change the state; in STARTING it is retried.
 """

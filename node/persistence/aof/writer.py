@@ -35,7 +35,7 @@ from node.context import NodeContext
 from node.dispatch.propagation import PropagationLog, Sink
 from node.persistence.aof.appender import Appender
 from node.persistence.aof.buffer import AofBuffer
-from node.persistence.child import ChildProcesses
+from node.persistence.snapshot import Snapshots
 
 SYNC_PERIOD_S = 1.0
 POSTPONED_MAX_S = 2.0
@@ -61,7 +61,7 @@ class AofWriter(AofBuffer):
         self,
         context: NodeContext,
         *,
-        forks: ChildProcesses,
+        snapshots: Snapshots,
         propagation: PropagationLog,
         faults: Faults,
         stream: Sink,
@@ -71,7 +71,7 @@ class AofWriter(AofBuffer):
         self._config = context.config
         self._log = context.log
         self._server_state = context.server_state
-        self._forks = forks
+        self._snapshots = snapshots
         self._propagation = propagation
         self._loop = context.loop
         self._faults = faults
@@ -189,8 +189,8 @@ class AofWriter(AofBuffer):
             self._sync_soon()
 
     def _is_spared(self) -> bool:
-        """Whether no-appendfsync-on-rewrite suspends syncs because a child process is running."""
-        return self._config[directives.NO_APPENDFSYNC_ON_REWRITE] and bool(self._forks.kind)
+        """Whether no-appendfsync-on-rewrite suspends syncs because a snapshot is running."""
+        return self._config[directives.NO_APPENDFSYNC_ON_REWRITE] and bool(self._snapshots.kind)
 
     def _sync_now(self) -> None:
         assert self.appender is not None

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from held_snapshots import occupy
 from node.base.state import StateFlag
 from node.config import table as directives
 from node.persistence.saving import SaveError
@@ -25,8 +26,8 @@ class TestSave:
         assert (tmp_path / "dump.rdb").read_bytes().startswith(b"REDIS0010")
         assert client.call("LASTSAVE") == saving.last_save_s
 
-    def test_it_is_refused_while_a_child_saves(self, client, node, saving):
-        node.forks.claim("rdb")
+    def test_it_is_refused_during_a_background_save(self, client, node, saving):
+        occupy(node.snapshots, "rdb")
         assert client.error("SAVE") == "ERR Background save already in progress"
         assert client.error("BGSAVE") == "ERR Background save already in progress"
         assert client.error("BGSAVE", "SCHEDULE") == "ERR Background save already in progress"
@@ -49,8 +50,8 @@ class TestBgsave:
         assert client.call("bgsave", "schedule") == b"Background saving started"
         assert len(started) == 2
 
-    def test_it_waits_for_another_child_only_when_it_may(self, client, node, saving, started):
-        node.forks.claim("aof")
+    def test_it_waits_for_another_snapshot_only_when_it_may(self, client, node, saving, started):
+        occupy(node.snapshots, "aof")
         assert client.error("BGSAVE").startswith("ERR Another child process is active (AOF?)")
         assert not saving.scheduled
         assert client.call("BGSAVE", "SCHEDULE") == b"Background saving scheduled"
@@ -61,7 +62,7 @@ class TestBgsave:
         refused = "ERR Background saving is currently not in progress or scheduled"
         assert client.error("BGSAVE", "CANCEL") == refused
         assert client.error("BGSAVE", "CANCEL", "x") == client.error("BGSAVE", "NOSUCH") == "ERR syntax error"
-        node.forks.claim("aof")
+        occupy(node.snapshots, "aof")
         client.call("BGSAVE", "SCHEDULE")
         assert client.call("BGSAVE", "cancel") == b"Scheduled background saving cancelled"
         assert not saving.scheduled
@@ -75,7 +76,7 @@ class TestBgsave:
         assert saving.scheduled
         assert not started
 
-    def test_no_process_to_be_had(self, client, saving, monkeypatch):
+    def test_a_failure_to_start_is_reported(self, client, saving, monkeypatch):
         def fail():
             raise SaveError("Cannot allocate memory")
 

@@ -24,7 +24,7 @@ from node.persistence.files import (
 def test_what_is_written_is_there_after_publishing(tmp_path: Path) -> None:
     path = tmp_path / "dump.rdb"
     path.write_bytes(b"old")
-    temporary = temporary_name(str(path), 7)
+    temporary = temporary_name(str(path))
     pieces = [bytes([n % 256]) * 70_000 for n in range(100)]
     assert write(temporary, iter(pieces), incremental_fsync=True) == 7_000_000
     assert path.read_bytes() == b"old"
@@ -75,7 +75,7 @@ def test_a_file_that_is_kept_aside_outlives_its_successors(tmp_path: Path) -> No
 
 def test_a_name_that_cannot_be_had_leaves_no_temporary_file(tmp_path: Path) -> None:
     (tmp_path / "dump.rdb").mkdir()
-    temporary = temporary_name(str(tmp_path / "dump.rdb"), 1)
+    temporary = temporary_name(str(tmp_path / "dump.rdb"))
     write(temporary, iter([b"x"]), incremental_fsync=False)
     with pytest.raises(OSError):
         publish(temporary, str(tmp_path / "dump.rdb"))

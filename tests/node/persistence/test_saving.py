@@ -6,10 +6,10 @@ import math
 import os
 import random
 import resource
-import signal
+import threading
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -17,6 +17,7 @@ import trio
 
 from contexts import make_context
 from gossip.slots import key_slot
+from held_snapshots import HELD_US, occupy
 from info_fields import info_fields
 from node.base.state import StateFlag
 from node.config import table as directives
@@ -46,7 +47,6 @@ class Bench:
         self.snapshots = Snapshots(context, forks=self.forks, functions=list, usage=lambda: None)
         self.saving = SnapshotSaver(
             context,
-            forks=self.forks,
             snapshots=self.snapshots,
             position=lambda: None,
             is_replica=lambda: False,
@@ -70,10 +70,16 @@ class Bench:
         return sorted(name for name in os.listdir(self.directory) if not name.startswith("."))
 
     def reported(self) -> dict[str, object]:
-        return info_fields(self.saving.info(), self.saving.info_child())
+        return info_fields(self.saving.info(), self.saving.info_current())
 
-    async def child_ends(self) -> None:
-        await wait_until_async(lambda: not self.forks.kind)
+    async def hold_a_save(self) -> None:
+        self.put(b"held", b"v")
+        self.set(b"rdb-key-save-delay", HELD_US.encode())
+        self.saving.save_in_background()
+        await wait_until_async(lambda: any(self.directory.glob("temp-*")))
+
+    async def save_ends(self) -> None:
+        await wait_until_async(lambda: not self.snapshots.kind)
 
 
 @pytest.fixture
@@ -85,6 +91,7 @@ def bench(tmp_path: Path) -> Iterator[Bench]:
 
 @pytest.fixture
 async def running(bench: Bench, nursery: trio.Nursery) -> Bench:
+    nursery.start_soon(bench.snapshots.run)
     nursery.start_soon(bench.saving.run)
     await trio.testing.wait_all_tasks_blocked()
     return bench
@@ -190,7 +197,7 @@ async def test_bgsave_saves_the_moment_it_was_asked_for(running: Bench) -> None:
     assert running.reported()["rdb_bgsave_in_progress"] == 1
     assert running.reported()["current_save_keys_total"] == 5000
     running.put(b"1", b"new")
-    await running.child_ends()
+    await running.save_ends()
     assert set(running.saved().values()) == {b"old"}
     reported = running.reported()
     assert reported["rdb_last_bgsave_status"] == "ok"
@@ -207,25 +214,22 @@ async def test_strings_are_compressed_if_so_configured(running: Bench) -> None:
     for wanted in (b"yes", b"no"):
         running.set(b"rdbcompression", wanted)
         running.saving.save_in_background()
-        await running.child_ends()
+        await running.save_ends()
         sizes.append(os.path.getsize(running.saving.path))
         assert running.saved() == {b"k": b"text and text and " * 500}
     assert sizes[0] < 1000 < 9000 < sizes[1]
 
 
-async def test_a_killed_child_is_a_failure_and_leaves_the_old_file(running: Bench) -> None:
+async def test_a_failed_snapshot_is_a_failed_save_and_leaves_the_old_file(running: Bench) -> None:
     running.put(b"k", b"v")
     running.saving.save_now()
-    running.snapshots.functions = lambda: time.sleep(60) or []  # type: ignore[func-returns-value]
-    running.saving.save_in_background()
-    child = running.saving._child
-    assert child is not None
-    os.kill(child.pid, signal.SIGKILL)
-    await running.child_ends()
+    await running.hold_a_save()
+    running.snapshots.current._stop("for a test")
+    await running.save_ends()
     assert running.reported()["rdb_last_bgsave_status"] == "err"
     assert StateFlag.SAVE_FAILED in running.server_state
+    await wait_until_async(lambda: running.files() == ["dump.rdb"])
     assert running.saved() == {b"k": b"v"}
-    assert running.files() == ["dump.rdb"]
 
 
 async def test_a_full_disk_stops_writes_until_a_save_succeeds(
@@ -235,7 +239,7 @@ async def test_a_full_disk_stops_writes_until_a_save_succeeds(
     running.set(b"rdbcompression", b"no")
     with full_disk():
         running.saving.save_in_background()
-        await running.child_ends()
+        await running.save_ends()
     assert StateFlag.SAVE_FAILED in running.server_state
     assert running.files() == []
     running.set(b"stop-writes-on-bgsave-error", b"no")
@@ -247,37 +251,35 @@ async def test_a_full_disk_stops_writes_until_a_save_succeeds(
     assert StateFlag.SAVE_FAILED in running.server_state
     running.saving.scheduled = True
     running.saving.tick()
-    assert not running.forks.kind, "not again so soon"
+    assert not running.snapshots.kind, "not again so soon"
     now_s = time.monotonic() + module.RETRY_DELAY_S
     monkeypatch.setattr(module.time, "monotonic", lambda: now_s)
     running.saving.tick()
-    await running.child_ends()
+    await running.save_ends()
     assert StateFlag.SAVE_FAILED not in running.server_state
     assert running.reported()["rdb_last_bgsave_status"] == "ok"
     assert running.saved() == {b"k": NOISE}
 
 
-async def test_a_save_of_ours_kills_no_trust_in_the_disk(running: Bench) -> None:
-    """A child that is ended because it is outdated is not a failure, and its file is gone."""
-    running.snapshots.functions = lambda: time.sleep(60) or []  # type: ignore[func-returns-value]
-    running.saving.save_in_background()
-    running.snapshots.functions = list
-    running.saving.kill_child()
+async def test_a_cancelled_save_is_no_failure_and_leaves_no_file(running: Bench) -> None:
+    await running.hold_a_save()
+    running.saving.cancel("a test")
     running.saving.save_in_background()  # at once
-    await running.child_ends()
+    running.set(b"rdb-key-save-delay", b"0")
+    await running.save_ends()
     assert running.reported()["rdb_last_bgsave_status"] == "ok"
-    assert running.files() == ["dump.rdb"]
+    assert running.saved() == {b"held": b"v"}
+    await wait_until_async(lambda: running.files() == ["dump.rdb"])
 
 
-async def test_no_process_to_be_had(running: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
-    def fork() -> int:
-        raise OSError(11, "Resource temporarily unavailable")
+async def test_a_save_fails_if_no_thread_can_start(running: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
+    def start(_thread: threading.Thread) -> None:
+        raise RuntimeError("can't start new thread")
 
-    monkeypatch.setattr(running.forks, "fork", fork)
-    with pytest.raises(SaveError, match="Resource temporarily unavailable"):
-        running.saving.save_in_background()
+    monkeypatch.setattr(threading.Thread, "start", start)
+    running.saving.save_in_background()
+    await running.save_ends()
     assert running.reported()["rdb_last_bgsave_status"] == "err"
-    assert running.forks.kind == ""
 
 
 # When
@@ -308,19 +310,19 @@ async def test_save_points(
     monkeypatch.setattr(module.time, "monotonic", lambda: now_s)
     running.saving._saved_s = now_s - since_s
     running.saving.tick()
-    assert bool(running.forks.kind) == due
-    await running.child_ends()
+    assert bool(running.snapshots.kind) == due
+    await running.save_ends()
 
 
-async def test_a_scheduled_save_begins_when_the_other_child_has_ended(running: Bench) -> None:
-    running.forks.claim("aof")
+async def test_a_scheduled_save_begins_when_the_other_snapshot_has_ended(running: Bench) -> None:
+    occupy(running.snapshots, "aof")
     running.saving.scheduled = True
     running.saving.tick()
-    running.forks.release()
+    running.snapshots.current.close()
     assert running.files() == []
     running.saving.tick()
-    assert running.forks.kind == "rdb"
-    await running.child_ends()
+    assert running.snapshots.kind == "rdb"
+    await running.save_ends()
     assert running.files() == ["dump.rdb"]
 
 
@@ -339,7 +341,7 @@ async def test_nothing_is_saved_by_itself_while_data_are_loaded(running: Bench) 
     running.server_state.set(StateFlag.LOADING, True)
     running.saving.scheduled = True
     running.saving.tick()
-    assert not running.forks.kind
+    assert not running.snapshots.kind
 
 
 # At the end
@@ -361,18 +363,13 @@ def test_a_last_save_that_fails_is_reported(bench: Bench) -> None:
         bench.saving.save_last(True)
 
 
-async def test_the_last_save_ends_a_child(running: Bench) -> None:
-    running.snapshots.functions = lambda: time.sleep(60) or []  # type: ignore[func-returns-value]
-    running.saving.save_in_background()
-    child = running.saving._child
-    assert child is not None
-    running.snapshots.functions = list
-    running.put(b"k", b"v")
+async def test_the_last_save_cancels_a_background_save(running: Bench) -> None:
+    await running.hold_a_save()
+    running.put(b"held", b"new")
     running.saving.save_last(True)
-    with suppress(ProcessLookupError):
-        os.kill(child.pid, 0)
-        pytest.fail("the child lives")
-    assert running.saved() == {b"k": b"v"}
+    assert not running.snapshots.kind
+    running.saving.close()
+    assert running.saved() == {b"held": b"new"}
     assert running.files() == ["dump.rdb"]
 
 

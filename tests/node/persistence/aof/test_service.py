@@ -15,6 +15,7 @@ import pytest
 import trio
 import trio.testing
 
+from held_snapshots import occupy
 from node.app.node import Node
 from node.app.run import load_data
 from node.base.state import StateFlag
@@ -205,15 +206,15 @@ def test_a_write_waits_for_a_sync_for_two_seconds(
     assert node.aof.writer.delayed_fsync == 1
 
 
-def test_a_child_that_writes_may_have_the_disk(client: Any, disk: Disk) -> None:
+def test_a_snapshot_may_have_the_disk(client: Any, disk: Disk) -> None:
     _config(client, "appendfsync", "always")
     _config(client, "no-appendfsync-on-rewrite", "yes")
     node = client.node
-    node.forks.claim("rdb")
+    occupy(node.snapshots, "rdb")
     client.call("SET", "a", "1")
     node.loop.end_turn()
     assert disk.syncs == 0
-    node.forks.release()
+    node.snapshots.current.close()
     client.call("SET", "a", "1")
     node.loop.end_turn()
     assert disk.syncs == 1
@@ -334,11 +335,11 @@ async def test_a_sync_that_fails_refuses_writes_until_one_succeeds(
 # Rewrites
 
 
-def test_a_rewrite_waits_for_another_child(client: Any) -> None:
-    client.node.forks.claim("rdb")
+def test_a_rewrite_waits_for_another_snapshot(client: Any) -> None:
+    occupy(client.node.snapshots, "rdb")
     assert client.call("BGREWRITEAOF") == b"Background append only file rewriting scheduled"
     assert client.node.aof.scheduled
-    client.node.forks.release()
+    client.node.snapshots.current.close()
 
 
 def test_shutdown_waits_for_a_first_base_that_is_due_after_the_drain(client: Any) -> None:
@@ -365,11 +366,11 @@ def test_shutdown_waits_for_a_first_base_that_is_due_after_the_drain(client: Any
 def test_shutdown_is_refused_while_the_first_base_is_written(client: Any) -> None:
     node = client.node
     _config(client, "appendonly", "no")
-    node.forks.claim("rdb")
+    occupy(node.snapshots, "rdb")
     _config(client, "appendonly", "yes")
     with pytest.raises(ShutdownError, match="Writing initial AOF"):
         node.lifecycle.save_last(None)
-    node.forks.release()
+    node.snapshots.current.close()
 
 
 def test_automatic_rewrites_wait_longer_after_each_failure() -> None:

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from held_snapshots import occupy
 from node.persistence.aof.states import NEXT, AofEvent, AofState
 
 
@@ -24,7 +25,7 @@ def test_the_aof_stays_off_until_switched_on() -> None:
 
 def test_the_service_goes_by_the_table(client: Any) -> None:
     aof, node = client.node.aof, client.node
-    node.forks.claim("rdb")  # so that no first base is begun
+    occupy(node.snapshots, "rdb")  # so that no first base is begun
     assert aof.state is AofState.ON
     aof.start_anew()
     assert aof.state is AofState.STARTING
@@ -37,4 +38,4 @@ def test_the_service_goes_by_the_table(client: Any) -> None:
     assert aof.state is AofState.STARTING
     assert aof.synced_offset() == 0
     assert aof.scheduled
-    node.forks.release()
+    node.snapshots.current.close()

@@ -1,0 +1,196 @@
+"""Saves and rewrites in a node: a slow or stuck disk, cancellation, and data that is dropped meanwhile."""
+
+from __future__ import annotations
+
+import os
+import random
+import threading
+from collections.abc import AsyncIterator, Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+import trio
+import trio.testing
+
+from held_snapshots import HELD_US
+from node.config import table as directives
+from node.persistence import file_writer, files
+from waiting import wait_until_async
+
+MB = 1 << 20
+
+
+class Stall:
+    """Holds the threads that call a function, until `end`."""
+
+    def __init__(self, function: Callable[..., Any]) -> None:
+        self._function = function
+        self._ended = threading.Event()
+        self.end = self._ended.set
+        self.threads: list[threading.Thread] = []
+
+    def __call__(self, *args: object) -> Any:
+        if threading.current_thread().name == "snapshot file" and not self._ended.is_set():
+            self.threads.append(threading.current_thread())
+            self._ended.wait()
+        return self._function(*args)
+
+    async def finish(self) -> None:
+        self.end()
+        await wait_until_async(lambda: not any(thread.is_alive() for thread in self.threads))
+
+
+@pytest.fixture
+def stall(monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[[object, str], Stall]]:
+    made: list[Stall] = []
+
+    def make(owner: object, name: str) -> Stall:
+        made.append(Stall(getattr(owner, name)))
+        monkeypatch.setattr(owner, name, made[-1])
+        return made[-1]
+
+    yield make
+    for each in made:
+        each.end()
+
+
+@pytest.fixture
+async def running(node: Any, client: Any, nursery: trio.Nursery, tmp_path: Path) -> AsyncIterator[None]:
+    """The node has saved one key."""
+    node.config.store(directives.DIR, str(tmp_path))
+    node.config.store(directives.ENABLE_DEBUG_COMMAND, "yes")
+    node.aof.directory.path = str(tmp_path / "aof")
+    for service in (node.snapshots, node.saving, node.aof):
+        nursery.start_soon(service.run)
+    await trio.testing.wait_all_tasks_blocked()
+    client.call("SET", "k", "first")
+    client.call("SAVE")
+    yield
+    await wait_until_async(lambda: not node.aof.writer.syncing)
+    node.aof.close()
+    node.saving.close()
+
+
+def field(client: Any, name: str) -> str:
+    return client.call("INFO").decode().partition(f"\n{name}:")[2].split()[0]
+
+
+def saved_value(client: Any) -> bytes:
+    assert client.call("DEBUG", "RELOAD", "NOSAVE") == b"OK"
+    return client.call("GET", "k")
+
+
+def fill(client: Any, count: int) -> None:
+    value = random.Random(1).randbytes(50_000)
+    for number in range(count):
+        assert client.call("SET", number, value) == b"OK"
+
+
+async def test_a_stuck_disk_fails_the_save_and_keeps_the_old_file(
+    running, node, client, stall, tmp_path, monkeypatch, capfd
+):
+    disk = stall(os, "open")
+    client.call("SET", "k", "second")
+    with monkeypatch.context() as patch:
+        patch.setattr(file_writer, "STUCK_S", 0)
+        client.call("BGSAVE")
+        await node.snapshots.idle()
+    assert field(client, "rdb_last_bgsave_status") == "err"
+    assert "Background saving error: the disk has not responded" in capfd.readouterr().out
+    for request in ("BGSAVE", "SAVE"):
+        assert client.error(request) == "ERR the disk has not responded since the last attempt"
+    (tmp_path / "other").mkdir()
+    node.config.store(directives.DIR, str(tmp_path / "other"))
+    assert client.call("SAVE") == b"OK"
+    node.config.store(directives.DIR, str(tmp_path))
+    await wait_until_async(lambda: disk.threads)
+    await disk.finish()
+    assert not list(tmp_path.glob("temp-*"))
+    assert saved_value(client) == b"first"
+    assert client.call("SAVE") == b"OK"
+
+
+async def test_a_slow_disk_holds_the_walk_back_and_evicts_nothing(running, node, client, stall):
+    fill(client, 400)
+    disk = stall(files, "_write")
+    limit_bytes = node.memory.measure().used_bytes + MB
+    client.call("CONFIG", "SET", "maxmemory", limit_bytes, "maxmemory-policy", "allkeys-random")
+    client.call("BGSAVE")
+    await wait_until_async(lambda: int(field(client, "current_cow_size")) > 3 * MB)
+    await trio.testing.wait_all_tasks_blocked()
+    fill(client, 20)
+    assert int(field(client, "current_save_keys_processed")) < 200
+    assert int(field(client, "mem_not_counted_for_evict")) > 3 * MB
+    disk.end()
+    await wait_until_async(lambda: node.eviction.relieve() or not node.snapshots.kind)
+    assert (field(client, "rdb_last_bgsave_status"), field(client, "evicted_keys")) == ("ok", "0")
+
+
+@pytest.mark.parametrize("step", ["open", "fsync"])
+async def test_a_cancelled_save_does_not_replace_a_later_one(running, client, stall, tmp_path, step):
+    disk = stall(os, step)
+    client.call("BGSAVE")
+    await wait_until_async(lambda: disk.threads)
+    assert client.call("BGSAVE", "CANCEL") == b"Background saving cancelled"
+    client.call("SET", "k", "second")
+    assert client.call("SAVE") == b"OK"
+    await disk.finish()
+    assert saved_value(client) == b"second"
+    assert not list(tmp_path.glob("temp-*"))
+
+
+async def test_no_save_overtakes_a_rename_that_has_begun(running, client, stall, monkeypatch):
+    monkeypatch.setattr(file_writer, "BLOCKING_WAIT_S", 0.01)
+    disk = stall(os, "rename")
+    client.call("BGSAVE")
+    await wait_until_async(lambda: disk.threads)
+    client.call("BGSAVE", "CANCEL")
+    assert "the disk has not responded" in client.error("SAVE")
+    await disk.finish()
+    assert client.call("SAVE") == b"OK"
+
+
+@pytest.mark.parametrize("is_first", [True, False])
+@pytest.mark.parametrize("step", ["fsync", "rename"])
+async def test_a_rewrite_can_be_restarted_at_any_step(running, node, client, stall, tmp_path, step, is_first):
+    client.call("CONFIG", "SET", "appendonly", "yes")
+    if not is_first:
+        await node.snapshots.idle()
+        client.call("BGREWRITEAOF")
+    disk = stall(os, step)
+    await wait_until_async(lambda: disk.threads)
+    client.call("INCR", "n")
+    node.aof.restart_rewrite()
+    client.call("INCR", "n")
+    await disk.finish()
+    node.aof.tick()
+    client.call("INCR", "n")
+    await node.snapshots.idle()
+    assert client.call("DEBUG", "LOADAOF") == b"OK"
+    assert client.call("MGET", "k", "n") == [b"first", b"3"]
+    assert len(os.listdir(tmp_path / "aof")) == 3
+
+
+@pytest.mark.parametrize("flush", ["FLUSHALL", "FLUSHDB"])
+async def test_a_rewrite_starts_again_after_a_flush(running, node, client, flush):
+    client.call("CONFIG", "SET", "rdb-key-save-delay", HELD_US, "appendonly", "yes")
+    node.aof.tick()
+    assert field(client, "aof_rewrites") == "1"
+    client.call(flush)
+    node.aof.tick()
+    assert (field(client, "aof_rewrites"), field(client, "current_save_keys_total")) == ("2", "0")
+    await node.snapshots.idle()
+    assert node.aof.holds_all
+
+
+@pytest.mark.parametrize("start", ["BGSAVE", "BGREWRITEAOF", "CONFIG SET appendonly yes"])
+async def test_a_load_cancels_the_snapshot_and_lets_none_start(running, node, client, start):
+    client.call(*start.split())
+    assert node.snapshots.kind
+    node.loading.begin(0)
+    node.aof.scheduled = node.saving.scheduled = True
+    node.aof.tick()
+    node.saving.tick()
+    assert not node.snapshots.kind
+    assert field(client, "rdb_last_bgsave_status") == field(client, "aof_last_bgrewrite_status") == "ok"
