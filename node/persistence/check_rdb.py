@@ -67,8 +67,8 @@ class _Check:
         self._now_ms = time.time_ns() // 1_000_000
         self._types: Counter[str] = Counter()
         self.foreign: Counter[str] = Counter()
-        self._db = 0
-        self._last_key: bytes | None = None
+        self._databases: set[int] = set()
+        self._last_key: tuple[bytes, int] | None = None
         self._slots = 0
         self._expiring = 0
         self._expired = 0
@@ -98,7 +98,7 @@ class _Check:
         match item:
             case Strings(keys=keys):
                 self._types["string"] += len(keys)
-                self._last_key = keys[-1]
+                self._last_key = keys[-1], item.db
             case Key():
                 self._record_key(item)
             case Aux(name=name, value=value):
@@ -107,8 +107,8 @@ class _Check:
                 self._say(f"[offset {offset}] Data of the module type {_shown(name)}, version {version}")
                 for loss in read_definitions(item).losses:
                     self._say(f"[info] A node needs rdb-skip-module-values yes, because {loss}")
-            case SelectDb(db=db):
-                self._db = db
+            case SelectDb(db=db) if db not in self._databases:  # their keys may alternate
+                self._databases.add(db)
                 self._say(f"[offset {offset}] Selecting DB ID {db}")
             case ResizeDb(key_count=keys, expire_count=expiring):
                 self._say(f"[offset {offset}] {plural(keys, 'key')} announced, {expiring} with an expiry")
@@ -119,7 +119,7 @@ class _Check:
                 self._say(f"[offset {offset}] Unfinished import of {count}: a node drops those keys")
             case ForeignKey(key=key, kind=kind):
                 self.foreign[kind] += 1
-                self._last_key = key
+                self._last_key = key, item.db
             case Function(code=code):
                 first = code.split(b"\n", 1)[0]
                 self._say(f"[offset {offset}] Function library, {len(code)} bytes: {_shown(first)}")
@@ -130,14 +130,15 @@ class _Check:
 
     def _record_key(self, item: Key) -> None:
         self._types[type_name(cast(Value, item.value)).decode()] += 1
-        self._last_key = item.key
+        self._last_key = item.key, item.db
         if item.expire_at_ms is not None:
             self._expiring += 1
             self._expired += item.expire_at_ms < self._now_ms
 
     def say_where(self) -> None:
         if self._last_key is not None:
-            self._say(f"[info] Last key read: '{_shown(self._last_key)}' of database {self._db}")
+            key, db = self._last_key
+            self._say(f"[info] Last key read: '{_shown(key)}' of database {db}")
 
     def say_counts(self) -> None:
         types = ", ".join(f"{count} of type {name}" for name, count in sorted(self._types.items()))

@@ -68,3 +68,13 @@ class FileWriter(RdbWriter):
 
     def keys(self, entries: Iterable[Entry]) -> bytes:
         return b"".join([self.key(*entry) for entry in entries])
+
+
+def alternating_databases(key_count: int) -> bytes:
+    """A file as writes force it out: the keys `key:N` take turns in databases 2, 1 and 0, and hold N."""
+    writer = FileWriter()
+    pieces = [writer.begin(created_at_s=1, used_memory_bytes=1)]
+    for number in range(key_count):
+        pieces.append(writer.summed(bytes((OP_SELECT_DB, 2 - number % 3))))
+        pieces.append(writer.key(b"key:%d" % number, number))
+    return b"".join([*pieces, writer.end()])

@@ -9,7 +9,7 @@ import pytest
 from node.base.size_limits import DEFAULT
 from node.engine.hashes.object import Hash
 from node.persistence.check_rdb import check_file
-from rdb_files import FileWriter
+from rdb_files import FileWriter, alternating_databases
 
 RECORDED = Path(__file__).parents[2] / "fixtures" / "rdb"
 
@@ -95,3 +95,11 @@ def test_values_of_modules_are_counted_by_their_type(tmp_path: Path) -> None:
     assert status == 1
     assert "[info] 1 keys read: 1 of type string" in said
     assert any(line.startswith("[info] 2 keys of the module type testrdb__") for line in said)
+
+
+def test_databases_that_alternate_are_listed_once(tmp_path: Path) -> None:
+    (path := tmp_path / "dump.rdb").write_bytes(alternating_databases(300))
+    status, said = check(path)
+    assert status == 0
+    assert [line[-1] for line in said if "Selecting" in line] == ["2", "1", "0"]
+    assert "[info] 300 keys read: 300 of type string" in said
