@@ -293,13 +293,18 @@ class Database(Keyspace):
         return chain.from_iterable(self.partitions())
 
     def expire_due_fields(self, now_ms: int, limit: int) -> int:
-        """Removes up to `limit` expired fields from each of up to `limit` hashes; returns the hash count."""
-        visited = 0
-        for key in self.field_expiries.due(now_ms):
-            expire_fields(self, key, now_ms, limit)
-            visited += 1
-            if visited == limit:
-                break
+        """Removes up to `limit` expired fields from each of up to `limit` hashes; returns the hash count.
+
+        Hashes that a snapshot must write first stay due, and are not counted.
+        """
+        visited, skipped = 0, []
+        for key in islice(self.field_expiries.due(now_ms), limit):
+            if expire_fields(self, key, now_ms, limit, may_skip=True):
+                visited += 1
+            else:
+                skipped.append(key)
+        for key in skipped:
+            self._watch_fields(key, self.partition(self.key_slot(key))[key])
         return visited
 
     def check(self) -> None:

@@ -176,6 +176,7 @@ class Collection:
         value, home = self.value, self.home
         if home is not None:
             WRITES.demand_permission()
+            home.db.partition(home.slot).preserve(home.key)  # a big value changes in place
         limits = limits or (DEFAULT if home is None else home.db.limits)
         reply, self._value, changed = _workbench().run(value, name, arguments, limits, 0)
         if changed and home is not None:

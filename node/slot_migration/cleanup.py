@@ -14,6 +14,7 @@ import trio
 
 from gossip.slots import SlotSet
 from node.dataset.database import Database, Partition
+from node.engine.core.lazyfree import REPLACED
 
 DELETE_BATCH = 128
 
@@ -95,7 +96,7 @@ class SlotCleanup:
         batch = keys[-DELETE_BATCH:]
         del keys[-DELETE_BATCH:]
         for key in batch:
-            partition.pop(key, None)
+            partition.free(key, REPLACED)
         if batch:
             self._propagate(database.index, [b"DEL", *batch])
         self.count -= len(batch)

@@ -24,6 +24,7 @@ from node.base.plurals import plural
 from node.cluster.service import Cluster
 from node.context import NodeContext
 from node.dataset.database import Database, count_in_slots
+from node.engine.core.lazyfree import REPLACED
 from node.resp.client import Client, ReplyError
 from node.resp.stream import LinkError
 from node.slot_migration.cleanup import SlotCleanup
@@ -138,7 +139,7 @@ class OldKeys:
         for database, batch in there:
             if batch and slot in self.slots:  # nothing has happened to the data meanwhile
                 for key in batch:
-                    database.remove(key, slot)
+                    database.free(key, slot, REPLACED)
                 database.slots_replaced([slot])
                 self._propagate(database.index, [b"DEL", *batch])
                 await trio.sleep(0)

@@ -6,6 +6,8 @@ only a limited number at once, so that a million expired fields do not stall oth
 removed in the background and hidden until then. A read command gets a time, and ignores fields that expire by
 then. For a write command, all expired fields that it names are removed first, however many others remain.
 
+Reads and background expiry leave a hash alone while a write to it would have to wait for a snapshot.
+
 A replica removes nothing itself. It hides expired fields from clients, but not from its primary's commands.
 
 For each hash with field expiries, `db.field_expiries` holds the earliest one, or a slightly earlier time.
@@ -17,11 +19,13 @@ from node.base.parallel cimport add_count
 from node.engine.keyspace.changes cimport EMPTIED, FIELD, FIELDS_EXPIRED
 from node.engine.keyspace.database cimport Keyspace
 from node.engine.keyspace.field_expiry cimport put_expiry, take_expiry
+from node.engine.keyspace.snapshot cimport must_wait
 from node.engine.hashes.value cimport (
     COUNT_BYTES, SMALL_HASH, BigHash, Field, find_field, hash_length, is_hash, new_hash, next_due, remove_field,
 )
 from node.engine.core.numbers cimport write_integer
 from node.engine.core.records cimport VALUE
+from node.engine.core.table cimport preserve
 from node.engine.request cimport FOUND, MISSING, borrow_db, of_type
 
 cdef enum:
@@ -54,24 +58,35 @@ cdef inline int _live(Request request, Key* key, int arg, int64_t* hidden_ms) no
     return found
 
 
-def expire_fields(Keyspace db not None, bytes key not None, int64_t now_ms, size_t limit):
-    """Removes up to `limit` expired fields of the hash at `key`, and the key with its last field."""
+def expire_fields(Keyspace db not None, bytes key not None, int64_t now_ms, size_t limit, *, bint may_skip=False):
+    """Removes up to `limit` expired fields of the hash at `key`, and the key with its last field.
+
+    Returns False if it skipped the hash for a snapshot, which needs `may_skip`.
+    """
     cdef Key found
+    cdef bint is_done = True
     _outside.set_args([key])
     borrow_db(_outside, db)
-    _outside.now_ms = now_ms
+    _outside.now_ms, _outside.only_reads = now_ms, may_skip
     if _outside.find(&found, 0) and is_hash(found.record):
-        _remove_expired(_outside, &found, 1, limit)
+        is_done = _remove_expired(_outside, &found, 1, limit)
     _outside.drop_lists()
+    return is_done
 
 
-cdef void _remove_expired(Request request, Key* key, int first_arg, size_t limit) noexcept nogil:
-    """Removes the expired fields among the arguments from `first_arg` on, and up to `limit` others."""
+cdef bint _remove_expired(Request request, Key* key, int first_arg, size_t limit) noexcept nogil:
+    """Removes the expired fields among the arguments from `first_arg` on, and up to `limit` others.
+
+    Returns False if it skipped the hash for a snapshot.
+    """
     cdef Field field
     cdef Py_ssize_t before = hash_length(key.record)
     cdef int arg
     if not request.db.policy.expires or request.db.policy.from_primary:
-        return
+        return True
+    if request.only_reads and must_wait(key.table, key.entry):
+        return False
+    preserve(key.table, key.entry)
     for arg in range(first_arg, request.argc):
         if find_field(key.record, request.argv[arg], request.sizes[arg], &field) and 0 < field.expire_at_ms <= request.now_ms:
             _remove_field(request.db, key, request.argv[arg], request.sizes[arg])
@@ -87,6 +102,7 @@ cdef void _remove_expired(Request request, Key* key, int first_arg, size_t limit
     if not hash_length(key.record):
         request.db.changes.removed(request.db.index, key.name, key.size, key.hashed, EMPTIED)
         request.drop(key)
+    return True
 
 
 cdef void _remove_field(Keyspace db, Key* key, const char* name, size_t size) noexcept nogil:

@@ -16,7 +16,8 @@ from libc.stdint cimport INT64_MAX
 
 from node.engine.core.buffer cimport Buffer, append, close
 from node.engine.core.records cimport TIMED, expiry_of
-from node.engine.core.table cimport hash_of, record_at
+from node.engine.core.table cimport hash_of, preserve, record_at
+from node.engine.keyspace.slots cimport table_at
 from node.engine.timeseries.buckets cimport (
     COUNT, COUNT_NAN, NO_TIME, STD_P, TWA, VAR_S, Bucket, add_samples, aggregate, begin_bucket, bucket_last, bucket_start,
     has_samples, later, loses_digits,
@@ -38,6 +39,7 @@ cdef Series* stored_series(Request request, Key* key, Name name) noexcept nogil:
     """The series of that name, even if it has expired; else NULL. `key` serves only to record a change."""
     key.name, key.size = name.start, name.size
     key.slot, key.hashed = request.db.slot_for(name.start, name.size), hash_of(name.start, name.size)
+    key.table = table_at(request.db.slots, key.slot)
     key.entry = request.db.entry_of(key.name, key.size, key.slot, key.hashed)
     key.record = NULL if key.entry == NULL else record_at(key.entry)
     return series_in(key.record) if key.record != NULL and is_series(key.record) else NULL
@@ -48,7 +50,10 @@ cdef bint has_expired(Request request, const Key* key) noexcept nogil:
 
 
 cdef Series* _linked(Request request, Key* key, const Series* series, Name name, bint removes) noexcept nogil:
-    """The other series of that name, or NULL. In a cluster it must be in the same slot."""
+    """The other series of that name, or NULL. In a cluster it must be in the same slot.
+
+    A write that `removes` may also change it.
+    """
     if name.start == NULL or request.db.cluster_enabled() and (
         request.db.slot_for(name.start, name.size) != request.db.slot_for(series.name.start, series.name.size)
     ):
@@ -57,6 +62,8 @@ cdef Series* _linked(Request request, Key* key, const Series* series, Name name,
     if other == NULL or other == series:
         return NULL
     if not has_expired(request, key):
+        if removes and not request.only_reads:
+            preserve(key.table, key.entry)
         return other
     if removes:
         request.db.expire(key.record, key.slot, key.hashed)
