@@ -52,6 +52,7 @@ FILLS = {
     "arrays": [(1000, "ARINSERT y:# " + " ".join(f"e{n}" for n in range(20)))],
     "array": [(100, "ARINSERT Y " + " ".join(["?100000"] * 100))],
     "decimals": [(10, "ARINSERT D " + " ".join(["?1000.?100"] * 100))],
+    "sparse": [(30_000, "ARSET S #000 #.5")],
     "counted": [(100, "PFADD p:# " + " ".join(["m?1000000"] * 100))],
     "vectors": [(3000, f'VADD V VALUES 8{" ?100" * 8} m# EF 50 SETATTR {{"a":?100}}')],
     "": [],
@@ -127,7 +128,8 @@ array    ARRING Y 10000 ?100000
 array    ARGET Y ?10000|ARMGET Y ?10000 ?10000 ?10000 ?10000 ?10000|ARGETRANGE Y 5000 5099|ARSCAN Y 5000 5009
 array    ARDEL Y ?10000|ARDELRANGE Y ?10000 5000|ARLASTITEMS Y 10|AROP Y 0 999 SUM|AROP Y 0 999 MATCH 5
 array    ARGREP Y 0 999 MATCH 77|ARGREP Y 0 999 EXACT 77|ARGREP Y 0 999 GLOB *77|ARGREP Y 0 999 RE ^7+$
-decimals AROP D 0 999 SUM
+decimals AROP D 0 999 SUM|ARGETRANGE D 0 99|ARSET D ?1000 ?1000.?100
+sparse   AROP S 0 30000000 SUM
 stream   XADD X IDMP p ?1000000 * a 1 b {TEXT}|XADD X IDMPAUTO p * a ?1000000 b {TEXT}|XDELEX X IDS 1 ?5000-1
 stream   XADD X ACKED MAXLEN 1000 * a 1 b {TEXT}|XCFGSET X IDMP-DURATION 1?900|XTRIM X MAXLEN 4000 ACKED
 pending  XNACK X g FAIL IDS 1 ?5000-1|XACKDEL X g IDS 1 ?5000-1|XACKDEL X g ACKED IDS 1 ?5000-1
@@ -209,8 +211,8 @@ def name_of(fill: str, request: str) -> str:
     words = request.split()
     has_two = words[0] in ("OBJECT", "XINFO", "CLIENT", "CONFIG", "MEMORY", "EVALSHA")
     name = " ".join(words[: 1 + has_two]).replace("@", "")
-    if fill == "decimals":
-        return f"{name} (decimals)"
+    if fill in ("decimals", "sparse"):
+        return f"{name} ({fill})"
     return f"{name} (of 10,000)" if fill in ("hash", "list", "set", "zset", "array") else name
 
 

@@ -132,6 +132,33 @@ def test_random_histories(plain: Any) -> None:
     plain.check_sequences(_history, range(150))
 
 
+def _decimal(rng: random.Random) -> bytes:
+    """A decimal near the limits of the binary encoding, or a text that resembles one."""
+    whole = "".join(rng.choices("00123456789", k=rng.choice([0, 1, 1, 1, 2, 3, 8, 9, 10, 14, 15])))
+    places = "".join(rng.choices("000123455789", k=rng.choice([0, 1, 1, 2, 2, 3, 6, 7, 16])))
+    text = f"{rng.choice(['', '', '-'])}{whole}.{places}".encode()
+    odd = [b"%c%b" % (rng.randrange(0xF5, 0x100), text), text + b".5", whole.encode(), b"%a" % rng.random()]
+    return text if rng.random() < 0.8 else rng.choice(odd)
+
+
+def _sums(seed: int) -> list[Request]:
+    rng = random.Random(seed)
+    step = rng.choice([1, 1000, 5000])
+    indices = [b"%d" % (nth * step) for nth in range(rng.choice([5, 200]))]
+    requests = [
+        [b"ARMSET", b"a", *(arg for index in indices for arg in (index, _decimal(rng)))],
+        [b"ARSCAN", b"a", b"0", indices[-1]],
+        [b"DUMP", b"a"],
+        *([b"AROP", b"a", index, index, b"SUM"] for index in indices),
+        *([b"AROP", b"a", *rng.sample(indices, 2), name] for name in [b"SUM"] * 9 + [b"MIN", b"MAX", b"XOR"]),
+    ]
+    return [("", request) for request in requests]
+
+
+def test_decimals_keep_their_text_and_add_up_alike(plain: Any) -> None:
+    plain.check_sequences(_sums, range(20))
+
+
 def test_arinfo_reports_the_same_shape(pair: Any) -> None:
     """Of arrays to which elements were added alone."""
     pair.start(2)

@@ -9,11 +9,11 @@ Source: the page of AROP; redis-server 8.8 for which texts are numbers.
 
 from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t, uint64_t
 from libc.stdio cimport snprintf
-from libc.string cimport memcmp
+from libc.string cimport memcmp, memcpy
 
-from node.engine.arrays.cells cimport DIGITS_MAX, is_number, number_of, read_cell
+from node.engine.arrays.cells cimport DIGITS_MAX, PLACES_MAX, is_number, is_scaled, number_of, places_of, read_cell
 from node.engine.arrays.common cimport is_decimal, is_kept_as_double, read_array, read_index
-from node.engine.arrays.value cimport Walk, next_element, open_walk
+from node.engine.arrays.value cimport Walk, next_cells, next_element, open_walk
 from node.engine.command cimport engine_handler
 from node.engine.lists.runs cimport Item, read_text
 from node.engine.core.long_doubles cimport parse_long_double
@@ -40,12 +40,25 @@ cdef enum:
 cdef long double EXACT_MAX = 2.0 ** 62
 cdef long double[EXACT_DIGITS + 1] _powers
 _powers[:] = [10**power for power in range(EXACT_DIGITS + 1)]
+cdef double[PLACES_MAX + 1] _double_powers = [1, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6]
 
 
 cdef struct Number:
     long double value
     int64_t integer
     bint is_integer
+
+
+cdef inline long double _scaled_value(const Item* item) noexcept nogil:
+    """The value of a SCALED item in Redis. Its double prints back the same, unless it ends in a needless zero."""
+    cdef int64_t number = number_of(item)
+    cdef size_t places = places_of(item)
+    cdef double rounded = <double> number / _double_powers[places]
+    cdef uint64_t bits
+    memcpy(&bits, &rounded, 8)
+    if bits & 3 or (places > 1 and number % 10 == 0):
+        return <long double> number / _powers[places]
+    return rounded
 
 
 cdef bint _parse_decimal(const char* text, size_t size, long double* value) noexcept nogil:
@@ -69,11 +82,13 @@ cdef bint _parse_decimal(const char* text, size_t size, long double* value) noex
 cdef bint _read_number(Item* item, Number* number) noexcept nogil:
     """Parses an element into `number`; False if it is not a number."""
     cdef char[DIGITS_MAX] digits
-    cdef double value
     cdef unsigned char first
     number.is_integer = True
     if is_number(item):
         number.integer = number_of(item)
+        return True
+    if is_scaled(item):
+        number.value, number.is_integer = _scaled_value(item), False
         return True
     read_cell(item, digits)
     if parse_integer(item.text, item.size, &number.integer):
@@ -86,8 +101,8 @@ cdef bint _read_number(Item* item, Number* number) noexcept nogil:
         return parse_long_double(item.text, item.size, &number.value)
     if not _parse_decimal(item.text, item.size, &number.value):
         return False
-    if is_kept_as_double(item, &value):
-        number.value = value
+    if is_kept_as_double(item, <double> number.value):  # rounding twice misses only odd doubles, which are not kept
+        number.value = <double> number.value
     return True
 
 
@@ -188,6 +203,29 @@ cdef void _add_integers(Walk* walk, long double* total) noexcept nogil:
     walk.nth = size - walk.cells.run.sizes
 
 
+cdef void _add_decimals(Walk* walk, long double* total) noexcept nogil:
+    """Adds the next SCALED items of a forward walk, one at a time, because each sum is rounded."""
+    cdef const unsigned char* size
+    cdef const unsigned char* end
+    cdef const char* at
+    cdef const char* next_at
+    cdef long double sum
+    cdef Item item
+    while walk.left or next_cells(walk):
+        size, at, sum = walk.cells.run.sizes + walk.nth, walk.at, total[0]
+        end = size + walk.left
+        while size < end:
+            next_at = read_text(size[0], at, &item)
+            if not is_scaled(&item):
+                break
+            sum += _scaled_value(&item)
+            at = next_at
+            size += 1
+        walk.at, walk.left, walk.nth, total[0] = at, end - size, size - walk.cells.run.sizes, sum
+        if walk.left:
+            return
+
+
 cdef int _reply_number(Request request, Walk* walk, int operation) noexcept nogil:
     """Replies with the sum, minimum or maximum of all numbers."""
     cdef char[SHOWN_BYTES_MAX] shown
@@ -205,7 +243,11 @@ cdef int _reply_number(Request request, Walk* walk, int operation) noexcept nogi
             found, has_any = number.value, True
         elif operation == SUM:
             found += number.value
-            if not walk.is_back and -EXACT_MAX < found < EXACT_MAX and found == <int64_t> found:
+            if walk.is_back:
+                continue
+            if not number.is_integer:
+                _add_decimals(walk, &found)
+            elif -EXACT_MAX < found < EXACT_MAX and found == <int64_t> found:
                 _add_integers(walk, &found)
         elif number.value < found if operation == LEAST else number.value > found:
             found = number.value

@@ -15,8 +15,10 @@ cdef enum:
     SMALL_KEPT_MAX = 250  # the limit in a small array, which has only inline strings
     ITEM_BYTES_MAX = 256
     DIGITS_MAX = 20
+    PLACES_MAX = 6  # of a SCALED decimal; with more, a double may print with an exponent
 
     # The first byte of an item that is not plain text
+    SCALED = 0xF7  # up to 0xFC: a decimal with 1 to PLACES_MAX places, as a NUMBER without its point
     FAR = 0xFD  # a pointer to the text
     NUMBER = 0xFE  # a little-endian integer
     TEXT = 0xFF  # escapes a text that starts with one of these bytes
@@ -95,15 +97,23 @@ cdef inline size_t cells_before(const Cells* cells, uint64_t position) noexcept 
 
 cdef inline bint is_plain(const Item* item) noexcept nogil:
     """Whether the item's text is the string itself and needs no decoding."""
-    return not item.size or <unsigned char> item.text[0] < FAR
+    return not item.size or <unsigned char> item.text[0] < SCALED
 
 
 cdef inline bint is_number(const Item* item) noexcept nogil:
     return item.size != 0 and <unsigned char> item.text[0] == NUMBER
 
 
+cdef inline bint is_scaled(const Item* item) noexcept nogil:
+    return item.size != 0 and SCALED <= <unsigned char> item.text[0] < FAR
+
+
+cdef inline size_t places_of(const Item* item) noexcept nogil:
+    return <unsigned char> item.text[0] - SCALED + 1
+
+
 cdef inline int64_t number_of(const Item* item) noexcept nogil:
-    """Decodes a NUMBER item. With the header, there are always at least eight bytes before its end."""
+    """Decodes a NUMBER or SCALED item. With the header, there are always at least eight bytes before its end."""
     cdef int64_t number
     memcpy(&number, item.text + item.size - 8, 8)
     return number >> (64 - 8 * (item.size - 1))
@@ -121,12 +131,15 @@ cdef inline void read_cell(Item* item, char* digits) noexcept nogil:
     elif <unsigned char> item.text[0] == TEXT:
         item.text += 1
         item.size -= 1
+    elif is_scaled(item):
+        read_scaled(item, digits)
     else:
         memcpy(&far, item.text + 1, 8)
         memcpy(&item.size, far, 8)
         item.text = far + 8
 
 
+cdef void read_scaled(Item* item, char* digits) noexcept nogil
 cdef void begin_cells(Draft* draft, char* memory, size_t count, uint64_t first, uint64_t last) noexcept nogil
 cdef void add_cells(Draft* draft, const Cells* cells, size_t start, size_t stop, int64_t moved) noexcept nogil
 cdef void add_args(Draft* draft, uint64_t position, const Args* argv, size_t kept_max) noexcept nogil

@@ -7,8 +7,9 @@
     texts       back to back
 
 Without gaps, an element takes one byte more than its text, and lookup is as fast as in a list
-(lists/runs.pyx). An integer is stored in binary if that is shorter. A long string gets its own block, so that
-it is not copied along with its neighbours. A small array is copied as a whole and has no such blocks.
+(lists/runs.pyx). An integer is stored in binary if that is shorter, and so is a decimal of up to 15 digits.
+A long string gets its own block, so that it is not copied along with its neighbours.
+A small array is copied as a whole and has no such blocks.
 """
 
 from node.engine.lists.runs cimport read_text, text_at, write_text
@@ -22,6 +23,7 @@ cdef extern from *:
 
 cdef enum:
     SHORT_NUMBER = 3  # digits; with fewer, the binary form is never shorter
+    SCALED_DIGITS_MAX = 15  # a double holds that many
     FAR_ITEM_BYTES = 9
     FAR_HEAD_BYTES = 8
 
@@ -37,10 +39,49 @@ cdef inline size_t _number_bytes(int64_t number) noexcept nogil:
     return (72 - leading_zeros(magnitude | 1) - (not magnitude)) >> 3
 
 
+cdef inline bint _parse_scaled(const char* text, size_t size, int64_t* number, size_t* places) noexcept nogil:
+    """Parses a decimal into its digits and its number of places; False unless `read_scaled` gives the same text."""
+    cdef size_t at, first = text[0] == c"-", point = 0
+    cdef int64_t digits = 0
+    if size - first > SCALED_DIGITS_MAX + 1:
+        return False
+    for at in range(first, size):
+        if c"0" <= text[at] <= c"9":
+            digits = digits * 10 + (text[at] - c"0")
+        elif text[at] == c"." and at > first and not point:
+            point = at
+        else:
+            return False
+    if not point or (text[first] == c"0" and point > first + 1) or (first and not digits):
+        return False
+    number[0], places[0] = -digits if first else digits, size - point - 1
+    return 0 < places[0] <= PLACES_MAX
+
+
+cdef void read_scaled(Item* item, char* digits) noexcept nogil:
+    """Decodes a SCALED item into the end of `digits`, which holds DIGITS_MAX."""
+    cdef int64_t number = number_of(item)
+    cdef uint64_t rest = -number if number < 0 else number
+    cdef char* end = digits + DIGITS_MAX
+    cdef char* point = end - places_of(item) - 1
+    cdef char* at = end
+    while rest or at >= point:
+        at -= 1
+        if at == point:
+            at[0] = c"."
+        else:
+            at[0] = <char> (c"0" + rest % 10)
+            rest //= 10
+    if number < 0:
+        at -= 1
+        at[0] = c"-"
+    item.text, item.size = at, end - at
+
+
 cdef inline void _make_item(Item* item, char* memory, const char* text, size_t size, size_t kept_max) noexcept nogil:
     """Encodes a string. The item points to the text itself or into `memory`, which holds ITEM_BYTES_MAX."""
     cdef int64_t number
-    cdef size_t width
+    cdef size_t width, places = 0
     cdef char* far
     item.text, item.size = text, size
     if SHORT_NUMBER <= size <= DIGITS_MAX and parse_integer(text, size, &number):
@@ -49,6 +90,10 @@ cdef inline void _make_item(Item* item, char* memory, const char* text, size_t s
             memory[0] = <char> NUMBER
             memcpy(memory + 1, &number, 8)
             item.text, item.size = memory, width + 1
+    elif size >= SHORT_NUMBER and _parse_scaled(text, size, &number, &places):
+        memory[0] = <char> (SCALED + places - 1)
+        memcpy(memory + 1, &number, 8)
+        item.text, item.size = memory, _number_bytes(number) + 1
     elif size > kept_max:
         far = take_block(FAR_HEAD_BYTES + size)
         memcpy(far, &size, FAR_HEAD_BYTES)
@@ -56,7 +101,7 @@ cdef inline void _make_item(Item* item, char* memory, const char* text, size_t s
         memory[0] = <char> FAR
         memcpy(memory + 1, &far, 8)
         item.text, item.size = memory, FAR_ITEM_BYTES
-    elif size and <unsigned char> text[0] >= FAR:
+    elif size and <unsigned char> text[0] >= SCALED:
         memory[0] = <char> TEXT
         memcpy(memory + 1, text, size)
         item.text, item.size = memory, size + 1

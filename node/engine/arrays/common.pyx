@@ -6,7 +6,7 @@ from libc.string cimport memcmp, memcpy
 
 from node.engine.arrays.cells cimport DIGITS_MAX, HEAD_BYTES, NO_CELLS, is_number, is_plain, number_of, read_cell
 from node.engine.arrays.value cimport SMALL_ARRAY, Walk, is_array, next_element, open_walk
-from node.engine.core.doubles cimport DOUBLE_BYTES_MAX, parse_double, write_double
+from node.engine.core.doubles cimport DOUBLE_BYTES_MAX, write_double
 from node.engine.core.numbers cimport is_integral, parse_integer
 from node.engine.request cimport MISSING, of_type
 from node.engine.streams.ids cimport write_unsigned
@@ -127,17 +127,15 @@ cdef bint is_decimal(const Item* text) noexcept nogil:
     return points == 1
 
 
-cdef bint is_kept_as_double(const Item* text, double* value) noexcept nogil:
-    """Whether Redis stores this decimal as a double: its two low bits are 0 and it prints back the same."""
+cdef bint is_kept_as_double(const Item* text, double value) noexcept nogil:
+    """Whether Redis stores this decimal as the double `value`: its two low bits are 0 and it prints back the same."""
     cdef char[DOUBLE_BYTES_MAX + 2] shown
     cdef uint64_t bits
     cdef size_t size
-    if not parse_double(text.text, text.size, value):
-        return False
-    memcpy(&bits, value, 8)
+    memcpy(&bits, &value, 8)
     if bits & 3:
         return False
-    size = write_decimal(shown, value[0])
+    size = write_decimal(shown, value)
     return size == text.size and memcmp(shown, text.text, size) == 0
 
 

@@ -20,7 +20,7 @@ from node.engine.arrays.value cimport (
     put_args, small_value,
 )
 from node.engine.core.buffer cimport Buffer, append, close
-from node.engine.core.doubles cimport DOUBLE_BYTES_MAX
+from node.engine.core.doubles cimport DOUBLE_BYTES_MAX, parse_double
 from node.engine.files.reading cimport (
     Input, read_length, read_string, reply_error, skip_bytes, skip_strings,
 )
@@ -55,7 +55,7 @@ cdef void _save_element(Buffer* out, Item* item, bint compresses) noexcept nogil
     if parse_integer(item.text, item.size, &number) and -1 <= number >> NUMBER_BITS <= 0:
         write_length(out, NUMBER)
         append(out, &number, NUMBER_BYTES)
-    elif is_decimal(item) and is_kept_as_double(item, &decimal):
+    elif is_decimal(item) and parse_double(item.text, item.size, &decimal) and is_kept_as_double(item, decimal):
         write_length(out, DECIMAL)
         append(out, &decimal, NUMBER_BYTES)
     else:

@@ -9,7 +9,7 @@ from node.engine.lists.runs cimport Item, read_before, read_text
 from node.engine.core.records cimport KIND, OTHER, TYPE, big_value, is_big, value_bytes, value_of
 from node.engine.request cimport Key
 from node.engine.streams.ids cimport StreamId
-from node.engine.streams.order cimport Order
+from node.engine.streams.order cimport Order, Position
 from node.engine.core.values cimport Type, Value
 
 cdef enum:
@@ -45,6 +45,7 @@ cdef struct Walk:  # iterates over the elements between two indices, forwards or
     const char* small  # the cells of a small array, else NULL
     uint64_t low, high  # the range still to be visited
     bint is_back, is_over
+    Position slice_at  # of the current slice; only a hint, which `_seek_slice` checks
     Cells cells  # the current cells; their positions are relative to `base`
     uint64_t base
     size_t nth, left

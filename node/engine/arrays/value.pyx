@@ -531,17 +531,32 @@ cdef void open_walk(Walk* walk, const char* record, uint64_t start, uint64_t sto
 cdef void _open_big(Walk* walk, const BigArray* big, uint64_t start, uint64_t stop) noexcept nogil:
     walk.big, walk.left, walk.is_over = big, 0, False
     walk.is_back = start > stop
+    to_first(&walk.slice_at)
     walk.low, walk.high = min(start, stop), max(start, stop)
 
 
-cdef const char* _cells_from(const BigArray* big, uint64_t index, uint64_t* base, uint64_t* end) noexcept nogil:
+cdef inline void _seek_slice(const Order* slices, uint64_t number, Position* position) noexcept nogil:
+    """Like `seek`, but needs no search if `position` is at the slice with this number or the one before."""
+    cdef uint64_t current
+    if position.chunk < slices.size and position.at < slices.chunks[position.chunk].count:
+        current = <uint64_t> (<Slice*> entry_at(slices, position)).number
+        if current == number:
+            return
+        if current + 1 == number:
+            move_on(slices, position)
+            return
+    seek(slices, number, position)
+
+
+cdef inline const char* _cells_from(
+    const BigArray* big, Position* position, uint64_t index, uint64_t* base, uint64_t* end
+) noexcept nogil:
     """The first cells that may hold an element at or after `index`. They cover indices `base` to `end`."""
     cdef uint64_t first, page
-    cdef Position position
     cdef Slice* slice
-    seek(&big.slices, index >> big.bits, &position)
+    _seek_slice(&big.slices, index >> big.bits, position)
     while True:
-        slice = <Slice*> entry_at(&big.slices, &position)
+        slice = <Slice*> entry_at(&big.slices, position)
         if slice == NULL:
             return NULL
         first = <uint64_t> slice.number << big.bits
@@ -555,20 +570,21 @@ cdef const char* _cells_from(const BigArray* big, uint64_t index, uint64_t* base
                 end[0] = base[0] + PAGE_POSITIONS - 1
                 return _pages(slice)[page - slice.first]
             page += 1
-        move_on(&big.slices, &position)
+        move_on(&big.slices, position)
 
 
-cdef const char* _cells_up_to(const BigArray* big, uint64_t index, uint64_t* base, uint64_t* end) noexcept nogil:
+cdef inline const char* _cells_up_to(
+    const BigArray* big, Position* position, uint64_t index, uint64_t* base, uint64_t* end
+) noexcept nogil:
     """The last cells that may hold an element at or before `index`. They cover indices `base` to `end`."""
     cdef uint64_t first, page
-    cdef Position position
     cdef Slice* slice
-    seek(&big.slices, index >> big.bits, &position)
-    slice = <Slice*> entry_at(&big.slices, &position)
-    if (slice == NULL or slice.number > index >> big.bits) and not move_back(&big.slices, &position):
+    _seek_slice(&big.slices, index >> big.bits, position)
+    slice = <Slice*> entry_at(&big.slices, position)
+    if (slice == NULL or slice.number > index >> big.bits) and not move_back(&big.slices, position):
         return NULL
     while True:
-        slice = <Slice*> entry_at(&big.slices, &position)
+        slice = <Slice*> entry_at(&big.slices, position)
         first = <uint64_t> slice.number << big.bits
         if not slice.pages:
             base[0], end[0] = first, first + (<uint64_t> 1 << big.bits) - 1
@@ -582,7 +598,7 @@ cdef const char* _cells_up_to(const BigArray* big, uint64_t index, uint64_t* bas
             if not page:
                 break
             page -= 1
-        if not move_back(&big.slices, &position):
+        if not move_back(&big.slices, position):
             return NULL
 
 
@@ -595,9 +611,9 @@ cdef bint next_cells(Walk* walk) noexcept nogil:
         if walk.big == NULL:
             memory, walk.base, end = walk.small, 0, NO_INDEX
         elif walk.is_back:
-            memory = _cells_up_to(walk.big, walk.high, &walk.base, &end)
+            memory = _cells_up_to(walk.big, &walk.slice_at, walk.high, &walk.base, &end)
         else:
-            memory = _cells_from(walk.big, walk.low, &walk.base, &end)
+            memory = _cells_from(walk.big, &walk.slice_at, walk.low, &walk.base, &end)
         if memory == NULL or walk.base > walk.high or end < walk.low:
             break
         walk.cells = cells_at(memory)
@@ -611,7 +627,10 @@ cdef bint next_cells(Walk* walk) noexcept nogil:
             walk.low = end + 1
         if start < stop:
             walk.left, walk.nth = stop - start, stop if walk.is_back else start
-            walk.at = walk.cells.run.end if walk.nth == walk.cells.run.count else text_at(&walk.cells.run, walk.nth)
+            if walk.nth == walk.cells.run.count:
+                walk.at = walk.cells.run.end
+            else:
+                walk.at = text_at(&walk.cells.run, walk.nth) if walk.nth else walk.cells.run.start
             return True
     walk.is_over = True
     return False
