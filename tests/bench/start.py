@@ -4,7 +4,8 @@
 
 Everything is CPU time, which a busy machine changes less than the time that passes: of one node until its
 port accepts a connection; of `ctl cluster create`, and of its nodes until all is well; of each node of a
-cluster that nobody uses, with a node timeout of 3 s.
+cluster that nobody uses, with a node timeout of 3 s. It also reports the memory of an empty node, and the
+pauses in which it imports features.
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 CTL = str(Path(sys.executable).with_name("ctl"))
 REST_S = 20
+FIRST_USES = (b"TS.MGET FILTER a=b", b"FT._LIST")
 
 
 def cpu_s(pid: int) -> float:
@@ -32,20 +34,39 @@ def cpu_s(pid: int) -> float:
     return sum(int((thread / "schedstat").read_text().split()[0]) for thread in threads) / 1e9
 
 
-def until_it_listens(port: int) -> float:
+def resident_mb(pid: int) -> tuple[float, float]:
+    """All resident memory of a process, and the part that is not shared through files."""
+    _, resident, shared, *_ = map(int, Path(f"/proc/{pid}/statm").read_text().split())
+    page_mb = resource.getpagesize() / 2**20
+    return resident * page_mb, (resident - shared) * page_mb
+
+
+def one_node(port: int, in_cluster: str) -> list[float]:
+    """CPU until the port accepts; `resident_mb` of the empty node; CPU of each of `FIRST_USES`."""
     with tempfile.TemporaryDirectory() as directory:
-        options = ("--port", str(port), "--bind", "127.0.0.1", "--dir", directory, "--cluster-enabled", "yes")
-        node = subprocess.Popen([sys.executable, "-m", "node", *options], cwd=ROOT, stdout=subprocess.DEVNULL)
+        options = ("--port", str(port), "--bind", "127.0.0.1", "--dir", directory)
+        command = [sys.executable, "-m", "node", *options, "--cluster-enabled", in_cluster]
+        node = subprocess.Popen(command, cwd=ROOT, stdout=subprocess.DEVNULL)
         try:
             while node.poll() is None:
                 with socket.socket() as client:
                     if client.connect_ex(("127.0.0.1", port)) == 0:
-                        return cpu_s(node.pid)
+                        start_s = cpu_s(node.pid)
+                        request_s(node.pid, client, b"CLUSTER ADDSLOTSRANGE 0 16383")
+                        empty = resident_mb(node.pid)
+                        return [start_s, *empty, *(request_s(node.pid, client, use) for use in FIRST_USES)]
                 time.sleep(0.001)
             raise SystemExit(f"bench: no node could start on port {port}")
         finally:
             node.terminate()
             node.wait()
+
+
+def request_s(pid: int, client: socket.socket, request: bytes) -> float:
+    before_s = cpu_s(pid)
+    client.sendall(request + b"\r\n")
+    client.recv(4096)
+    return cpu_s(pid) - before_s
 
 
 def ctl(directory: str, *args: str) -> float:
@@ -80,11 +101,19 @@ def cluster(nodes: int, port: int, rest_s: float) -> tuple[float, float, float]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
     parser.add_argument("--tries", type=int, default=10)
-    parser.add_argument("--nodes", type=int, default=20, help="of the cluster at rest")
+    parser.add_argument("--nodes", type=int, default=20, help="of the cluster at rest; 0: single nodes only")
     parser.add_argument("--port", type=int, default=15000)
     asked = parser.parse_args()
-    listening = [until_it_listens(asked.port) for _ in range(asked.tries)]
-    print(f"a node until its port accepts: median {statistics.median(listening):.2f} s")
+    for mode, in_cluster in (("standalone", "no"), ("in cluster mode", "yes")):
+        tries = [one_node(asked.port, in_cluster) for _ in range(asked.tries)]
+        start_s, all_mb, private_mb, query_s, search_s = map(statistics.median, zip(*tries, strict=True))
+        print(
+            f"a node {mode}: {start_s:.2f} s until its port accepts; {all_mb:.0f} MB resident, "
+            f"{private_mb:.0f} MB private; first TS.MGET {query_s * 1000:.0f} ms, "
+            f"first use of search {search_s * 1000:.0f} ms"
+        )
+    if not asked.nodes:
+        return
     made_s, nodes_s, _ = cluster(6, asked.port, 0)
     print(f"ctl cluster create of six nodes: ctl {made_s:.2f} s, its nodes {nodes_s:.2f} s together")
     rest = cluster(asked.nodes, asked.port, REST_S)[2]

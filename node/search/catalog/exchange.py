@@ -32,16 +32,18 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
 from struct import Struct
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 import trio
 
-from gossip.member import Member
 from node.base.state import StateFlag
-from node.cluster.service import Cluster
 from node.context import NodeContext
 from node.dispatch.propagation import TO_FILES, PropagationLog
 from node.search.catalog.catalog import BUCKETS, CatalogEntry, CatalogOwner, decode, encode
+
+if TYPE_CHECKING:
+    from gossip.member import Member
+    from node.cluster.service import Cluster
 
 WAIT_S_MAX = 5.0
 RESEND_S = 0.25
