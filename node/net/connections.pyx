@@ -21,7 +21,7 @@ replicas, so their sockets are used only with the lock.
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 from libc.errno cimport EAGAIN, ECONNABORTED, ECONNRESET, EINTR, EPIPE, errno
 from libc.stdlib cimport free, malloc
-from libc.string cimport memcpy, strerror
+from libc.string cimport memcpy, memmove, strerror
 from posix.unistd cimport close
 
 from node.base.parallel cimport assert_node_locked, is_parallel, resume_node_lock, suspend_node_lock, this_thread
@@ -53,6 +53,7 @@ cdef enum:
     SHARED_BYTES = 1 << 20
     LONG_READ_BYTES = 1 << 20  # at most, in one turn
     MISSING_BYTES_MIN = 4096  # an argument that lacks so much is probably on its way: the socket is read again at once
+    AHEAD_BYTES = 4096
     PARTS_MAX = 16
     PACED_BYTES = 65536
 
@@ -281,8 +282,8 @@ cdef class Connections(ClientLoop):
         return self._check_input(client)
 
     cdef int _read_shared(self, Client client) except -1 nogil:
-        cdef size_t at = 0, end = client.input.size
-        cdef ssize_t got = self._receive(client, self._buffer + end, LINK_READ_BYTES if client.is_link else READ_BYTES)
+        cdef size_t at = 0, end = client.input.size, dropped = 0
+        cdef ssize_t got = self._receive(client, self._buffer + end, LINK_READ_BYTES if client.is_link else _read_size(client, end))
         if got <= 0:
             return 0
         if end:
@@ -293,9 +294,12 @@ cdef class Connections(ClientLoop):
             while got > 0:
                 end += got
                 at += self.dispatcher.serve(client, self._buffer + at, end - at, NULL)
-                if at == end or client.closing or not end + MISSING_BYTES_MIN <= at + client.parser.needed <= SHARED_BYTES:
+                if at == end or client.closing or not end + MISSING_BYTES_MIN <= at + client.parser.needed <= SHARED_BYTES - dropped:
                     break
-                got = self._receive(client, self._buffer + end, max(at + client.parser.needed - end, <size_t> READ_BYTES))
+                if end - at <= AHEAD_BYTES:  # the start of the buffer is in the processor's cache
+                    memmove(self._buffer, self._buffer + at, end - at)
+                    at, end, dropped = 0, end - at, dropped + at
+                got = self._receive(client, self._buffer + end, _read_size(client, end - at))
         finally:
             self._is_buffer_used = False
         return self._keep(client, self._buffer + at, end - at)
@@ -463,6 +467,13 @@ cdef class Connections(ClientLoop):
     def uncork(self, Client client not None):
         if client.socket is None:
             send_corked(client.fd)
+
+
+cdef inline size_t _read_size(Client client, size_t received) noexcept nogil:
+    """How much to read into the shared buffer: the rest of a long argument, and enough to see whether another follows."""
+    if client.parser.needed > SHARED_BYTES:
+        return READ_BYTES
+    return max(missing_bytes(&client.parser, received) + AHEAD_BYTES, <size_t> READ_BYTES)
 
 
 cdef bint _outlasts_hang_up(Client client) noexcept nogil:
