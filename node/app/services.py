@@ -163,7 +163,7 @@ class Services:
             ],
             reservations=self.reservations,
             primary=lambda: self.replication.follower.primary,
-            relieve_memory=self.eviction.relieve,
+            eviction=self.eviction,
             aof_error=lambda: self.aof.writer.error,
         )
         checks = Checks(self.server_state, deps)

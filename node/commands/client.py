@@ -110,7 +110,7 @@ def _list_in_slices(
 
 @command(
     b"CLIENT|REPLY", arity=3, group="connection", since="3.2.0", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(1)", route=Route.HERE, traits=Trait.QUIET,
+    complexity="O(1)", route=Route.HERE, traits=Trait.QUIET | Trait.RUNS_IN_WORKER,
 )  # fmt: skip
 def reply(client: Client, argv: list[bytes]) -> bytes:
     """Turns replies on or off, or skips the reply to the next command."""
@@ -128,7 +128,7 @@ def reply(client: Client, argv: list[bytes]) -> bytes:
 
 @command(
     b"CLIENT|NO-EVICT", arity=3, group="connection", since="7.0.0", flags=_ADMIN, categories=_CONNECTION,
-    complexity="O(1)", route=Route.HERE,
+    complexity="O(1)", route=Route.HERE, traits=Trait.QUIET | Trait.RUNS_IN_WORKER,
 )  # fmt: skip
 def no_evict(client: Client, argv: list[bytes]) -> bytes:
     """Protects the connection from being closed to free memory."""
@@ -138,7 +138,7 @@ def no_evict(client: Client, argv: list[bytes]) -> bytes:
 
 @command(
     b"CLIENT|NO-TOUCH", arity=3, group="connection", since="7.2.0", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(1)", route=Route.HERE, traits=Trait.QUIET,
+    complexity="O(1)", route=Route.HERE, traits=Trait.QUIET | Trait.RUNS_IN_WORKER,
 )  # fmt: skip
 def no_touch(client: Client, argv: list[bytes]) -> bytes:
     """Chooses whether this connection's commands count as uses of their keys."""
@@ -160,7 +160,7 @@ def import_source(config: Config, client: Client, argv: list[bytes]) -> bytes:
 
 @command(
     b"CLIENT|CAPA", arity=-3, group="connection", since="8.0.0", flags=_FLAGS | ALLOW_BUSY,
-    categories=_CONNECTION, complexity="O(1)", route=Route.HERE, traits=Trait.QUIET,
+    categories=_CONNECTION, complexity="O(1)", route=Route.HERE, traits=Trait.QUIET | Trait.RUNS_IN_WORKER,
 )  # fmt: skip
 def capa(client: Client, argv: list[bytes]) -> bytes:
     """Declares the client's capabilities.

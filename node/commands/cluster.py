@@ -92,7 +92,7 @@ def nodes(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
 
 @command(
     b"CLUSTER|MYID", arity=2, group="cluster", since="3.0.0", flags=ANY_TIME, complexity="O(1)",
-    needs=ClusterAccess, route=Route.CLUSTER_ONLY, traits=Trait.QUIET,
+    needs=ClusterAccess, route=Route.CLUSTER_ONLY, traits=Trait.QUIET | Trait.RUNS_IN_WORKER,
 )  # fmt: skip
 def myid(access: ClusterAccess, _client: Client, _argv: list[bytes]) -> bytes:
     """Returns this node's ID."""
@@ -111,7 +111,8 @@ def myshardid(access: ClusterAccess, _client: Client, _argv: list[bytes]) -> byt
 @command(
     b"CLUSTER|SLOTS", arity=2, group="cluster", since="3.0.0", flags=ANY_TIME,
     complexity="O(N), N: nodes",
-    tips=["nondeterministic_output"], needs=ClusterAccess, route=Route.CLUSTER_ONLY, traits=Trait.QUIET,
+    tips=["nondeterministic_output"], needs=ClusterAccess, route=Route.CLUSTER_ONLY,
+    traits=Trait.QUIET | Trait.RUNS_IN_WORKER,
 )  # fmt: skip
 def slots(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     """Returns each range of slots with the nodes that serve it."""
@@ -121,7 +122,8 @@ def slots(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
 @command(
     b"CLUSTER|SHARDS", arity=2, group="cluster", since="7.0.0", flags=ANY_TIME,
     complexity="O(N), N: nodes",
-    tips=["nondeterministic_output"], needs=ClusterAccess, route=Route.CLUSTER_ONLY, traits=Trait.QUIET,
+    tips=["nondeterministic_output"], needs=ClusterAccess, route=Route.CLUSTER_ONLY,
+    traits=Trait.QUIET | Trait.RUNS_IN_WORKER,
 )  # fmt: skip
 def shards(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     """Returns each shard with its slots and its nodes."""
@@ -213,7 +215,8 @@ def count_failure_reports(access: ClusterAccess, _client: Client, argv: list[byt
 
 @command(
     b"READONLY", arity=1, group="cluster", since="3.0.0", flags=ANY_TIME | FAST, complexity="O(1)",
-    categories=["connection"], needs=ClusterAccess, route=Route.CLUSTER_ONLY, traits=Trait.QUIET,
+    categories=["connection"], needs=ClusterAccess, route=Route.CLUSTER_ONLY,
+    traits=Trait.QUIET | Trait.RUNS_IN_WORKER,
 )  # fmt: skip
 def readonly(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     """Lets this client read from a replica instead of being redirected."""
@@ -225,7 +228,8 @@ def readonly(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes
 
 @command(
     b"READWRITE", arity=1, group="cluster", since="3.0.0", flags=ANY_TIME | FAST, complexity="O(1)",
-    categories=["connection"], needs=ClusterAccess, route=Route.CLUSTER_ONLY, traits=Trait.QUIET,
+    categories=["connection"], needs=ClusterAccess, route=Route.CLUSTER_ONLY,
+    traits=Trait.QUIET | Trait.RUNS_IN_WORKER,
 )  # fmt: skip
 def readwrite(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     """Enables read-write queries for a connection to a Redis Cluster replica node."""
@@ -242,7 +246,8 @@ def _stands_alone(access: ClusterAccess, client: Client) -> bool:
 
 @command(
     b"ASKING", arity=1, group="cluster", since="3.0.0", flags=FAST, complexity="O(1)",
-    categories=["connection"], needs=ClusterAccess, route=Route.CLUSTER_ONLY, traits=Trait.QUIET,
+    categories=["connection"], needs=ClusterAccess, route=Route.CLUSTER_ONLY,
+    traits=Trait.QUIET | Trait.RUNS_IN_WORKER,
 )  # fmt: skip
 def asking(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     """Lets the next request use a slot that this node is still importing."""

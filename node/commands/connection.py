@@ -34,7 +34,7 @@ _HELLO_NOAUTH = (
 @command(
     b"QUIT", arity=-1, group="connection", since="1.0.0", flags=_CONNECTION_FLAGS, categories=_CATEGORIES,
     complexity="O(1)", deprecated_since="7.2.0", replaced_by="just closing the connection", route=Route.HERE,
-    traits=Trait.NOT_QUEUED | Trait.FOR_SUBSCRIBERS,
+    traits=Trait.NOT_QUEUED | Trait.FOR_SUBSCRIBERS | Trait.QUIET | Trait.RUNS_IN_WORKER,
 )  # fmt: skip
 def quit_(client: Client, _argv: list[bytes]) -> bytes:
     """Ends the connection after the reply."""
@@ -73,7 +73,8 @@ def reset(
 
 @command(
     b"HELLO", arity=-1, group="connection", since="6.0.0", flags=_CONNECTION_FLAGS, categories=_CATEGORIES,
-    complexity="O(1)", needs=(Acl, Identity, Modules, Acceptor), route=Route.HERE, traits=Trait.QUIET,
+    complexity="O(1)", needs=(Acl, Identity, Modules, Acceptor), route=Route.HERE,
+    traits=Trait.QUIET | Trait.RUNS_IN_WORKER,
 )  # fmt: skip
 def hello(
     acl: Acl, identity: Identity, modules: Modules, acceptor: Acceptor, client: Client, argv: list[bytes]

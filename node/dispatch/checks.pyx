@@ -11,6 +11,7 @@ cimport cython
 from cpython.object cimport PyObject
 from libc.stdint cimport uint64_t
 
+from node.base.atomics cimport peek_size
 from node.base.borrowed cimport bytearray_data, bytes_data, bytes_len, list_item, list_len
 from node.base.parallel cimport ensure_node_lock, is_parallel
 from node.base.state cimport (
@@ -116,7 +117,7 @@ cdef class Checks:
                 call.commit(False)  # a reply buffer that has grown is freed
             self._changes_seen = call.client.changes.total
             with gil:
-                self.deps.relieve_memory(call.client.input.capacity - min(call.client.input.capacity, call.request_bytes))
+                self.deps.eviction.relieve(call.client.input.capacity - min(call.client.input.capacity, call.request_bytes))
             state = self.state.flags
         if call.from_primary:
             return ADMITTED
@@ -180,7 +181,7 @@ cdef class Checks:
     cdef bint _lacks_memory(self, Call call) noexcept nogil:
         """Whether `node.memory.eviction` has to check the memory. It cannot evict while a long script serves others."""
         cdef Py_ssize_t counted = counted_bytes()
-        if counted > self.state.memory_alarm_bytes:
+        if counted > <Py_ssize_t> peek_size(<size_t*> &self.state.memory_alarm_bytes):
             return not self.state.flags & BUSY
         if not self.state.flags & OUT_OF_MEMORY or self.state.flags & BUSY:
             return False

@@ -10,6 +10,7 @@ from node.client.client import Client
 from node.client.registry import Clients
 from node.dispatch.lock_set import ScriptReach
 from node.dispatch.reservations import Reservations
+from node.engine.keyspace.eviction import KeyEvictor
 from node.registry.command import Command
 
 Route = Callable[[Client, Command, list[bytes], int, list[bytes], bool], bytes | None]
@@ -43,6 +44,15 @@ class RemoteSubscribers(Protocol):
     def count(self, client: Client, channel: bytes) -> int: ...
 
 
+class MemoryLimit(Protocol):
+    """Likewise, of `node.memory.eviction.Eviction`."""
+
+    evictor: KeyEvictor
+
+    def relieve(self, input_bytes: int) -> None: ...
+    def worker_quota(self, input_bytes: int) -> tuple[int, int, int] | None: ...
+
+
 class CheckDeps(NamedTuple):
     acl: Permissions
     clients: Clients
@@ -56,5 +66,5 @@ class CheckDeps(NamedTuple):
     holds: Sequence[Hold]
     reservations: Reservations
     primary: Callable[[], tuple[str, int] | None]  # the one that this node follows
-    relieve_memory: Callable[[int], None]
+    eviction: MemoryLimit
     aof_error: Callable[[], str]

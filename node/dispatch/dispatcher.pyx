@@ -28,6 +28,7 @@ from node.dispatch.call cimport NOT_LOCATED, Serve, borrow_command
 from node.dispatch.checks cimport ADMITTED, BLOCKED, REJECTED, RUN_ON_MAIN, TAKEN
 from node.dispatch.lock_set cimport GRANTED, STOPPED, record_queued_slots
 from node.dispatch.observers cimport Observers
+from node.dispatch.worker_eviction cimport WorkerEviction
 from node.engine.core.blob cimport is_in_blob
 from node.engine.core.buffer cimport KEPT_BYTES, append, close
 from node.engine.core.memory cimport resized
@@ -35,7 +36,7 @@ from node.engine.core.numbers cimport parse_integer
 from node.engine.request cimport BULK_FRAME_BYTES
 from node.registry.command cimport BLOCKING, CLIENT, EXEC, MAY_REPLICATE, READONLY, SELECT, WRITE, Command
 from node.resp.request cimport COMPLETE, INCOMPLETE, parse
-from node.workers.exclusion cimport COMMAND
+from node.workers.exclusion cimport COMMAND, EVICTION
 
 from contextlib import contextmanager
 
@@ -46,6 +47,7 @@ from node.observe.redaction import WITH_SECRETS
 cdef enum:
     COMMIT_BYTES = 65536  # replies are given to the client when they reach this size, and its limit is checked
     INTERCEPTED_BYTES = 16384  # of the requests in one list for `intercept_many`
+    EVICTION_BATCHES_MAX = 64  # for one request; the main thread evicts the rest, in slices
 
 cdef tuple _HTTP = (b"POST", b"HOST:")  # from a browser that was tricked into talking to us
 cdef tuple _REDIRECTS = (b"MOVED ", b"ASK ", b"TRYAGAIN ", b"CROSSSLOT ", b"CLUSTERDOWN ", b"REDIRECT")
@@ -72,8 +74,11 @@ cdef class Dispatcher(CallStack):
 
     def for_worker(self):
         effects = self.effects.for_worker()
-        dispatcher = Dispatcher(self.table, self.stats, self.clients, self._timers, self.checks, effects, self.observers)
+        cdef Dispatcher dispatcher = Dispatcher(self.table, self.stats, self.clients, self._timers, self.checks, effects, self.observers)
         dispatcher.containment = self.containment
+        dispatcher._eviction = WorkerEviction(
+            self.checks.deps.eviction, self._clock, self.stats, dispatcher.lock_set, effects, dispatcher.retries
+        )
         return dispatcher
 
     def _follow_table(self):
@@ -129,7 +134,7 @@ cdef class Dispatcher(CallStack):
                 break
             at += call.request_bytes
             if call.argc:
-                if self._process(call, call.client) == RUN_ON_MAIN:
+                if self._process(call, call.client) == RUN_ON_MAIN and not _process_after_evicting(self, call):
                     at -= call.request_bytes
                     self._defer(call.client, call.deferral)
                     call.deferral = 0
@@ -545,6 +550,20 @@ cdef class Dispatcher(CallStack):
             return call.reply_null() if call.command.range_count > 1 else call.reply_null_array()
         ensure_node_lock()  # until the client's input and replies are where another worker, which may unblock it, expects them
         return self.effects.blocking.wait(call, &self.effects.ready)
+
+
+cdef bint _process_after_evicting(Dispatcher dispatcher, Call call) except -1 nogil:
+    """Serves a request that a worker has deferred for lack of memory; False if it stays deferred."""
+    for _ in range(EVICTION_BATCHES_MAX):
+        if call.deferral != EVICTION:
+            break
+        dispatcher._restore_locks()
+        if call.client.is_connected:
+            call.commit(False)  # a reply buffer that has grown is freed
+        call.deferral = (<WorkerEviction> dispatcher._eviction).make_room(call)
+        if call.deferral == GRANTED and dispatcher._process(call, call.client) != RUN_ON_MAIN:
+            return True
+    return False
 
 
 cdef bint _may_write(Call call) noexcept nogil:

@@ -22,7 +22,10 @@ from node.dispatch.propagation cimport Sink
 from node.dispatch.watches cimport watched_slot
 from node.engine.core.buffer cimport append, clear, close
 from node.engine.key_links cimport has_cross_slot_links
-from node.registry.command cimport ADMIN, EXEC, READONLY
+from node.engine.keys.scan cimport ScanReach, scan_reach
+from node.engine.keyspace.key_counts cimport publish_key_counts
+from node.engine.keyspace.slots cimport table_at
+from node.registry.command cimport ADMIN, DBSIZE, EXEC, READONLY, SCAN, SESSION
 from node.workers.exclusion cimport COMMAND, MODE, SCRIPT, SLOW_REPLICA, must_stop
 from node.workers.slot_locks cimport acquire_token, lock_slots, locks_of, prefetch_lock, release_token, try_slot, unlock_slots
 
@@ -59,7 +62,7 @@ cdef class LockSet:
         return GRANTED
 
     cdef int acquire(self, Call call) except -2 nogil:
-        """Locks the slots of a prepared request. One with a server handler also gets the node's lock."""
+        """Locks the slots of a prepared request. One without an engine handler also gets the node's lock."""
         cdef bint is_queued = call.client.transaction != NULL and call.command.is_queued
         cdef int state = self._state.flags, result = GRANTED
         if state & MODES:
@@ -78,7 +81,7 @@ cdef class LockSet:
         if result != GRANTED or must_stop(self.thread.number):
             return result or STOPPED
         call.client.now_ms = call.now_ms = peek_int64(&self._clock.now_ms)  # not earlier than the slots' last command
-        if call.command.server_handler != NULL:
+        if call.command.engine_handler == NULL:
             ensure_node_lock()
             self.publish()  # the checks may sleep without the lock
         elif self.thread.holds_node_lock:
@@ -86,6 +89,9 @@ cdef class LockSet:
         return GRANTED
 
     cdef int _acquire_for_keys(self, Call call, bint is_queued) except -2 nogil:
+        if call.client.proxy is not None and not call.command.has_keys and call.command.server_handler == NULL:
+            if is_queued or call.command.route >= SESSION:  # the proxy's handler for the whole cluster may touch anything
+                return COMMAND
         call.locate_keys()
         if is_queued and not (
             self._is_clustered and call.key_count and (call.is_cross_slot or bytearray_data(call.client.served)[call.slot] != SERVED)
@@ -95,6 +101,11 @@ cdef class LockSet:
             return self._acquire_for_transaction(call) or (COMMAND if _may_reach_other_slots(self) else GRANTED)
         if call.command.runs_script and not is_queued:
             return self._acquire_for_script(call) or (SCRIPT if _may_reach_other_slots(self) else GRANTED)
+        if call.command.identity == SCAN:
+            return _acquire_for_scan(self, call)
+        if call.command.identity == DBSIZE or (call.command.engine_handler == NULL and call.command.server_handler == NULL):
+            self.release()
+            return GRANTED
         if not call.key_count:
             return GRANTED if call.command.engine_handler == NULL else COMMAND
         clear(&self._wanted)
@@ -183,7 +194,8 @@ cdef class LockSet:
         return not (self.locks.has_token and _may_reach_other_slots(self))
 
     cdef int publish(self) except -1 nogil:
-        """Between two requests: logs the worker's changes, before any client can learn of them."""
+        """Between two requests: counts and logs the worker's changes, before any client can learn of them."""
+        publish_key_counts()
         return self._effects.log.drain()
 
     cdef int release(self) except -1 nogil:
@@ -204,6 +216,8 @@ cdef class LockSet:
         pushed anything keeps the lock: its changes are not complete, and no other message may come between its own.
         """
         if self.thread.holds_node_lock and not (in_unit and self.thread.has_pushed):
+            if not in_unit:
+                publish_key_counts()
             self._effects.log.drain()
             give_node_lock()
         return 0
@@ -216,6 +230,35 @@ cdef int record_queued_slots(Transaction* transaction, Call call) except -1 nogi
     else:
         transaction.runs_alone = True
     return 0
+
+
+cdef int _acquire_for_scan(LockSet lock_set, Call call) except -2 nogil:
+    """Locks the slots that SCAN reads. It repeats until it finds none to add, so SCAN sees them all at one instant."""
+    cdef ScanReach reach = scan_reach(call)
+    cdef Buffer* wanted = &lock_set._wanted
+    cdef int held
+    lock_set.release()
+    lock_set.flush_and_unlock(False)
+    while True:
+        held = lock_set.locks.count
+        if _try_scanned_slots(lock_set, call, reach):
+            if lock_set.locks.count == held:
+                return GRANTED
+        elif not lock_slots(lock_set.locks, <int*> wanted.start, wanted.size // sizeof(int)):
+            return STOPPED
+
+
+cdef bint _try_scanned_slots(LockSet lock_set, Call call, ScanReach reach) noexcept nogil:
+    """Lists and locks the slots with tables, up to the one where the next SCAN resumes; False at the first that is taken."""
+    cdef int slot = reach.first - 1
+    clear(&lock_set._wanted)
+    while reach.count >= 0 and (slot := call.db.slots.next_with_table(slot + 1, reach.end)) < reach.end:
+        append(&lock_set._wanted, &slot, sizeof(int))
+        if not try_slot(lock_set.locks, slot):
+            return False
+        if slot != reach.first and (table := table_at(call.db.slots, slot)) != NULL and table.count:  # the first may have none left
+            reach.count = max(reach.count - table.count, 0) if reach.count else -1
+    return True
 
 
 cdef inline bint _may_reach_other_slots(LockSet lock_set) noexcept nogil:

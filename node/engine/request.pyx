@@ -35,6 +35,7 @@ from node.engine.core.table cimport (
 )
 from node.engine.core.values cimport type_name
 from node.engine.keyspace.changes cimport MISSED
+from node.engine.keyspace.key_counts cimport count_keys
 from node.engine.keyspace.key_expiry cimport add_key_expiry, drop_key_expiry
 from node.engine.keyspace.slots cimport table_at
 
@@ -242,7 +243,7 @@ cdef class Request:
             key.table = self.db.slots.create(key.slot)
         key.record = new_record(key.name, key.size, kind, <const char*> value, size, 0, NULL)
         key.entry = insert(key.table, key.record, key.hashed)
-        add_count(&self.db.count, 1)
+        count_keys(&self.db.count, 1)
         while (longest := peek_int64(&self.db.longest)) < key.table.count:
             replace_int64(&self.db.longest, longest, key.table.count)
         if self.records_new:
@@ -253,7 +254,7 @@ cdef class Request:
         self.db.unindex(key.record, key.slot, key.hashed)
         free_record(take(key.table, key.name, key.size, key.hashed))
         key.entry, key.record = NULL, NULL
-        add_count(&self.db.count, -1)
+        count_keys(&self.db.count, -1)
 
     cdef void remove(self, Key* key) noexcept nogil:
         """Like `drop`, and records a `del` event."""

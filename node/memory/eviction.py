@@ -10,6 +10,9 @@ cache gets here once for a hundred writes. What has been added since the last ca
 (`maxmemory-eviction-tenacity`) between turns, so it stalls no client. These are CPU times, so that a busy
 machine evicts as much as an idle one.
 
+A worker thread evicts by itself, as `worker_quota` tells it (`node.dispatch.worker_eviction`). It leaves a
+backlog, lazy freeing and all of the following to the main thread.
+
 When the policy leaves nothing to evict, `StateFlag.OUT_OF_MEMORY` is set: the dispatcher refuses commands
 that may need memory, and calls `relieve` again once a key has changed or the total is within the limit.
 
@@ -107,7 +110,7 @@ class Eviction:
         self._aof_writer = aof_writer
         self._replication = replication
         self._migrations = migrations
-        self._victims = KeyEvictor(context.databases, context.server_state, random.getrandbits(64))
+        self.evictor = KeyEvictor(context.databases, context.server_state, random.getrandbits(64))
         self.exceeded_s = 0.0  # total time spent above the limit
         self._exceeded_since_s: float | None = None
         self._limit_bytes = self._margin_bytes = 0
@@ -158,7 +161,7 @@ class Eviction:
         policy = self._config[directives.MAXMEMORY_POLICY]
         self._evicts = policy != "noeviction" and not self._config[directives.IMPORT_MODE]
         if self._evicts:
-            self._victims.choose(policy)
+            self.evictor.choose(policy)
         self.start_afresh()
 
     def _follow_tenacity(self, tenacity: int) -> None:
@@ -226,10 +229,7 @@ class Eviction:
         not_counted_bytes = self.not_counted_bytes() + input_bytes
         over_bytes, is_full = self._over_bytes(not_counted_bytes), False
         if over_bytes > 0 and self.is_allowed():
-            if self._queries.released_bytes > _MARGIN_BYTES_MAX:  # the last figure may include their objects
-                self._queries.released_bytes = 0
-                self._watch.measure()
-            self._watch.measure(SHARE)
+            self._measure_objects()
             is_full = not self._free(not_counted_bytes)
             not_counted_bytes = self.not_counted_bytes() + input_bytes
             over_bytes = self._over_bytes(not_counted_bytes)
@@ -240,9 +240,42 @@ class Eviction:
         state.set(StateFlag.OUT_OF_MEMORY, is_full)
         state.memory_limit_bytes = counted - over_bytes
         state.memory_alarm_bytes = counted + _WAIT_BYTES if over_bytes > 0 else counted - over_bytes
-        # The alarm is too high once these buffers have been sent. A cursor may stay for minutes.
+        self._recheck_after_sending(not_counted_bytes)
+
+    def worker_quota(self, input_bytes: int) -> tuple[int, int, int] | None:
+        """Decides how a worker evicts; None if the main thread must call `relieve` instead.
+
+        Returns the limit in terms of `counted_bytes`, the margin, and the number of samples. The caller holds
+        the node's lock, but other workers are running commands.
+        """
+        if not self._evicts or self._left_bytes or not self._lazyfree.is_idle or not self.is_allowed():
+            return None
+        if self._has_imported_keys() or time.monotonic() < self._spared_until_s:
+            return None
+        self._measure_objects()
+        not_counted_bytes = self.not_counted_bytes() + input_bytes
+        self._recheck_after_sending(not_counted_bytes)
+        limit_bytes = self._limit_bytes + not_counted_bytes - self._watch.uncounted_bytes()
+        return limit_bytes, self._margin_bytes, self._config[directives.MAXMEMORY_SAMPLES]
+
+    def _measure_objects(self) -> None:
+        if self._queries.released_bytes > _MARGIN_BYTES_MAX:  # the last figure may include their objects
+            self._queries.released_bytes = 0
+            self._watch.measure()
+        self._watch.measure(SHARE)
+
+    def _recheck_after_sending(self, not_counted_bytes: int) -> None:
+        """The alarm is too high once these buffers have been sent. A cursor may stay for minutes."""
         if not_counted_bytes - self._queries.held_bytes() > _WAIT_BYTES:
             self._go_on_soon()
+
+    def _has_imported_keys(self) -> bool:
+        """Whether a slot import holds keys. A replica cannot fail its primary's, and waits for their end."""
+        if (migrations := self._migrations) is None:
+            return False
+        return (
+            migrations.target.holds_keys if self._replication.is_primary else migrations.tracking.is_staging
+        )
 
     def _free(self, not_counted_bytes: int) -> bool:
         """Frees memory. Returns False if more is needed and nothing is left to free."""
@@ -252,12 +285,9 @@ class Eviction:
         over_bytes = self._over_bytes(not_counted_bytes)
         if over_bytes <= 0:
             return True
-        migrations = self._migrations
-        if migrations is not None and (
-            migrations.target.holds_keys if self._replication.is_primary else migrations.tracking.is_staging
-        ):  # a replica cannot fail its primary's imports, and waits for their end
+        if self._migrations is not None and self._has_imported_keys():
             self._spared_until_s = time.monotonic() + _AFTER_IMPORT_S
-            migrations.target.release_memory()
+            self._migrations.target.release_memory()
         if time.monotonic() < self._spared_until_s or (self._evicts and self._evict(over_bytes)):
             return True
         if StateFlag.OUT_OF_MEMORY not in self._server_state:
@@ -270,7 +300,7 @@ class Eviction:
         samples, now_ms = self._config[directives.MAXMEMORY_SAMPLES], self._accesses.now_ms
         begin_s, freed_bytes = time.thread_time(), 0
         while True:
-            count, freed = self._victims.evict(samples, now_ms, wanted_bytes - freed_bytes, _BATCH_KEYS)
+            count, freed = self.evictor.evict(samples, now_ms, wanted_bytes - freed_bytes, _BATCH_KEYS)
             self._stats.evicted_keys += count
             freed_bytes += freed
             self._apply_removed()
@@ -280,7 +310,7 @@ class Eviction:
                 self._slice_s, GROWTH_S if freed_bytes < growth_bytes else 0
             ):
                 break
-        has_more = count + self._victims.spared > 0
+        has_more = count + self.evictor.spared > 0
         if has_more and (freed_bytes < over_bytes or not self._lazyfree.is_idle):
             self._go_on_soon()
         return has_more

@@ -43,6 +43,7 @@ class Usage(NamedTuple):
     used_bytes: int
     resident_bytes: int
     private_bytes: int = 0  # resident and not shared with other processes
+    counted_bytes: int = 0  # the allocators' running total, which workers may have changed since
 
 
 class _PythonAllocator:
@@ -97,7 +98,8 @@ def usage() -> Usage:
 
 def _usage(objects_bytes: int, pages: tuple[int, int]) -> Usage:
     private, resident = pages
-    return Usage(objects_bytes + memory.counted_bytes(), resident, private)
+    counted = memory.counted_bytes()
+    return Usage(objects_bytes + counted, resident, private, counted)
 
 
 def statistics() -> str:
@@ -163,7 +165,11 @@ class MemoryWatch:
 
     def used_bytes(self) -> int:
         """Estimates the memory in use, with Python's small objects as last measured."""
-        return self._objects_bytes + memory.counted_bytes() - self._program.used_bytes
+        return memory.counted_bytes() + self.uncounted_bytes()
+
+    def uncounted_bytes(self) -> int:
+        """What `used_bytes` adds to the allocators' running total."""
+        return self._objects_bytes - self._program.used_bytes
 
     def wasted_bytes(self) -> int:
         """Private resident memory that is not in use. Negative if much is allocated but not resident."""
@@ -208,7 +214,7 @@ class MemoryWatch:
         process = usage()
         self.cost_s = time.thread_time() - begin_s
         self._measured_s = time.monotonic()
-        self._objects_bytes = process.used_bytes - memory.counted_bytes()
+        self._objects_bytes = process.used_bytes - process.counted_bytes
         return process
 
 

@@ -59,7 +59,8 @@ cdef class Command:
             _compile_keys(self)
         self.has_fixed_keys = all([self.ranges[at].keyword == NULL and self.ranges[at].count_at < 0 for at in range(self.range_count)])
         self.runs_in_parallel = not traits & Trait.RUNS_ALONE and (
-            self.server_handler != NULL or (self.engine_handler != NULL and 0 < self.range_count == len(spec.keys))
+            traits & Trait.RUNS_IN_WORKER or self.server_handler != NULL
+            or (self.engine_handler != NULL and 0 < self.range_count == len(spec.keys))
         )
 
     def __dealloc__(self):

@@ -13,7 +13,7 @@ import re
 from collections.abc import Callable
 
 from node.registry.command import Command
-from node.registry.spec import Flag
+from node.registry.spec import Flag, Trait
 
 _TOKEN = re.compile(
     rb"""\s+ | --\[(?P<a>=*)\[.*?\](?P=a)\] | --[^\n\r]* | \A\#![^\n]*
@@ -177,6 +177,8 @@ class _Tokens:
         if not (command.runs_in_parallel and command.has_fixed_keys) or command.flags & (
             Flag.NOSCRIPT | Flag.ADMIN
         ):
+            return False
+        if command.spec.traits & Trait.RUNS_IN_WORKER:  # but not in a script
             return False
         last = self.tokens[arguments[-1][-1]]
         is_call = last in (b")", b"}") or (_is_string(last) and len(arguments[-1]) > 1)

@@ -25,6 +25,7 @@ from node.base.parallel cimport (
     announce_change, is_parallel, settle_counts, take_node_lock, this_thread, thread_at, wait_for_change, worker_count,
 )
 from node.engine.core.memory cimport return_cached_blocks
+from node.engine.keyspace.key_counts cimport publish_key_counts
 
 from contextlib import contextmanager
 
@@ -104,6 +105,8 @@ cdef void begin_exclusive(ExclusiveReason reason, bint briefly) noexcept nogil:
         _wait_for_long_commands(me, briefly, rounds <= LENIENT_ROUNDS)
     (&is_parallel)[0], is_brief, _reason = False, briefly, reason
     _count += 1
+    if not briefly:  # a script that goes on alone sees its own writes
+        publish_key_counts()
     for worker in range(1, worker_count + 1):
         settle_counts(thread_at(worker))
         return_cached_blocks(worker)

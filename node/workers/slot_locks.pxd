@@ -31,7 +31,6 @@ cdef struct SlotLocks:  # of a worker
 cdef SlotLocks* locks_of(int worker) noexcept nogil
 cdef bint lock_slots(SlotLocks* locks, const int* slots, size_t count) noexcept nogil
 cdef void unlock_slots(SlotLocks* locks) noexcept nogil
-cdef void unlock_newest(SlotLocks* locks, int kept) noexcept nogil
 cdef bint acquire_token(SlotLocks* locks) noexcept nogil
 cdef void release_token(SlotLocks* locks) noexcept nogil
 

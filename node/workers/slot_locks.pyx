@@ -11,9 +11,7 @@ takes the one *token*, and counts as having waited for longer than anybody else.
 
 from node.base.atomics cimport exchange_int, peek_int, poke_int, relax, release_byte
 from node.base.clock cimport now_ns
-from node.base.parallel cimport (
-    THREADS_MAX, announce_change, ensure_node_lock, enter_node_lock, give_node_lock, leave_node_lock, wait_for_change,
-)
+from node.base.parallel cimport THREADS_MAX, announce_change, ensure_node_lock, give_node_lock, wait_for_change
 from node.workers.exclusion cimport PAUSED, RUNNING, must_stop, set_activity
 
 cdef enum:
@@ -86,21 +84,15 @@ cdef void _wait_for(SlotLocks* locks, int rival) noexcept nogil:
 
 
 cdef void unlock_slots(SlotLocks* locks) noexcept nogil:
-    unlock_newest(locks, 0)
-
-
-cdef void unlock_newest(SlotLocks* locks, int kept) noexcept nogil:
-    """Unlocks all slots but the `kept` that were locked first."""
     cdef int at
-    if locks.count == kept:
+    if not locks.count:
         return
-    for at in range(kept, locks.count):
+    for at in range(locks.count):
         release_byte(&slot_owners[locks.slots[at]], 0)
-    locks.count = kept
+    locks.count = 0
     if exchange_int(&locks.is_awaited, False):
-        was_held = enter_node_lock()
+        ensure_node_lock()
         announce_change()
-        leave_node_lock(was_held)
 
 
 cdef bint acquire_token(SlotLocks* locks) noexcept nogil:

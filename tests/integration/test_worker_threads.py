@@ -351,7 +351,9 @@ def test_the_last_replies_are_sent(ready_node, threaded):
     assert node.exit_status() == 0
 
 
-@pytest.mark.parametrize("last", [("DBSIZE",), ("INCR", "held")], ids=["main thread", "slot"])
+@pytest.mark.parametrize(
+    "last", [("EVAL", "return redis.call('DBSIZE')", 0), ("INCR", "held")], ids=["main thread", "slot"]
+)
 def test_a_client_that_has_ended_its_input_is_served_however_long_it_waits(ready_node, threaded, last):
     node = ready_node(*threaded)
     slow, waiting = node.connect(), node.connect()

@@ -70,6 +70,7 @@ THREAD_RUN = [
     "tests/random/test_workers.py",
     "tests/random/test_snapshots.py::test_workers_that_write_at_the_same_time",
     "tests/integration/test_worker_threads.py",
+    "tests/integration/test_workers_without_stops.py",
     "tests/integration/proxy/test_requests.py",
     "tests/integration/proxy/test_messages.py",
     "tests/integration/proxy/test_links.py",

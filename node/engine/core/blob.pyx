@@ -9,33 +9,32 @@ same way. Nobody changes a blob: a string that is edited while others still own 
 from libc.stdint cimport int64_t
 from libc.string cimport memmove
 
-from node.base.atomics cimport add_int
-from node.base.parallel cimport add_count
+from node.base.atomics cimport add_int, add_int64, peek_int64
 from node.engine.core.buffer cimport append, clear
 from node.engine.core.memory cimport free, give_block, resized, take_block
 
-cdef size_t _orphan_bytes  # of the blobs that are not, or no longer, a key's value
+cdef int64_t _orphan_bytes  # of the blobs that are not, or no longer, a key's value
 
 
 def held_bytes(size_t queued, size_t shared):
     """The memory that queues of `queued` bytes hold, `shared` of them in blobs. A blob counts once, and not at
     all while it is a key's value.
     """
-    return queued - shared + min(shared, _orphan_bytes)
+    return queued - shared + min(shared, <size_t> peek_int64(&_orphan_bytes))
 
 
 cdef Blob* new_blob(char* start, size_t capacity) noexcept nogil:
     """Takes over an allocation; the caller is its one owner."""
     cdef Blob* blob = <Blob*> take_block(sizeof(Blob))
     blob[0] = Blob(start, capacity, 1, False)
-    add_count(&_orphan_bytes, capacity)
+    add_int64(&_orphan_bytes, capacity)
     return blob
 
 
 cdef void mark_blob(Blob* blob, bint is_value) noexcept nogil:
     if is_value != blob.is_value:
         blob.is_value = is_value
-        add_count(&_orphan_bytes, -<int64_t> blob.capacity if is_value else <int64_t> blob.capacity)
+        add_int64(&_orphan_bytes, -<int64_t> blob.capacity if is_value else <int64_t> blob.capacity)
 
 
 cdef void release_blob(Blob* blob) noexcept nogil:

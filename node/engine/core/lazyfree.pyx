@@ -125,7 +125,10 @@ def free_later(int reason, *, bint later):
 
 def is_idle():
     """Whether the queue is empty."""
-    return _size == 0
+    lock(&_mutex)
+    cdef bint is_empty = _size == 0
+    unlock(&_mutex)
+    return is_empty
 
 
 def pending():

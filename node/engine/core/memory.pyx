@@ -30,7 +30,7 @@ from libc.stdlib cimport abort, malloc, realloc
 from libc.stdlib cimport free as free_uncounted
 from libc.string cimport memcpy
 
-from node.base.atomics cimport add_int64, peek_int64, peek_size, poke_size
+from node.base.atomics cimport add_int64, peek_int64, poke_int64
 from node.base.parallel cimport CACHE_LINE_BYTES, THREADS_MAX, Mutex, is_parallel, lock, pthread_mutex_init, thread_number, unlock
 from node.base.platform cimport discard_pages, malloc_usable_size
 from node.engine.core.arena cimport (
@@ -53,6 +53,7 @@ cdef enum:
     SIZES = 129  # BLOCK_BYTES_MAX // FINE_STEP_BYTES, and 0
     RESERVE_BYTES = 16 << 20
     BATCH_BLOCKS = 16  # a worker takes and returns so many at a time
+    UNCOUNTED_BYTES_MAX = 2048
 
 
 cdef struct Region:
@@ -73,6 +74,7 @@ cdef struct Page:  # its blocks follow
 cdef struct Cache:  # a worker's free blocks, by size; each holds the address of the next
     (char*)[SIZES] first
     uint8_t[SIZES] counts
+    int64_t uncounted_bytes  # what the worker has yet to add to `_used_bytes`
     char[CACHE_LINE_BYTES] _apart
 
 
@@ -83,7 +85,7 @@ pthread_mutex_init(&_mutex, NULL)
 cdef size_t _system_page_bytes = os.sysconf("SC_PAGE_SIZE")  # 4 KB on most machines, 64 KB on some ARM servers
 cdef Page* _roomy[SIZES]  # for each size, the first page with free blocks
 cdef Region* _regions  # with free pages
-cdef size_t _used_bytes, _held_bytes
+cdef int64_t _used_bytes, _held_bytes
 cdef bint _moves_all
 cdef int64_t _heap_bytes  # other threads allocate too
 cdef void* _reserve = mmap(NULL, RESERVE_BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0)  # addresses alone
@@ -172,7 +174,7 @@ cdef void count_heap(Py_ssize_t change_bytes) noexcept nogil:
 
 cpdef Py_ssize_t counted_bytes() noexcept nogil:
     """The running total of all that is allocated here."""
-    return peek_size(&_used_bytes) + arena_used_bytes() + peek_int64(&_heap_bytes)
+    return peek_int64(&_used_bytes) + arena_used_bytes() + peek_int64(&_heap_bytes)
 
 
 def heap_bytes() -> int:
@@ -200,7 +202,10 @@ cdef char* take_block(size_t size) noexcept nogil:
     size = block_bytes(size)
     if size > _longest:
         return bounded(<char*> allocate_movable(size), wanted)
-    return bounded(_take_cached(size) if is_parallel else _take_from_page(size), wanted)
+    if is_parallel:
+        return bounded(_take_cached(size), wanted)
+    poke_int64(&_used_bytes, _used_bytes + size)
+    return bounded(_take_from_page(size), wanted)
 
 
 cdef void give_block(char* block, size_t size) noexcept nogil:
@@ -212,6 +217,7 @@ cdef void give_block(char* block, size_t size) noexcept nogil:
     elif is_parallel:
         _give_cached(block, size)
     else:
+        poke_int64(&_used_bytes, _used_bytes - size)
         _give_to_page(block, size)
 
 
@@ -227,7 +233,6 @@ cdef inline char* _take_from_page(size_t size) noexcept nogil:
         block = <char*> page + page.fresh
         page.fresh += <uint32_t> size
     page.count += 1
-    poke_size(&_used_bytes, _used_bytes + size)
     if _is_full(page, size):
         _unlink(page, size)
     return block
@@ -236,7 +241,6 @@ cdef inline char* _take_from_page(size_t size) noexcept nogil:
 cdef inline void _give_to_page(char* block, size_t size) noexcept nogil:
     cdef Page* page = <Page*> (<size_t> block & ~<size_t> (PAGE_BYTES - 1))
     cdef bint was_full = _is_full(page, size)
-    poke_size(&_used_bytes, _used_bytes - size)
     memcpy(block, &page.given_back, sizeof(char*))
     page.given_back = block
     page.count -= 1
@@ -271,6 +275,14 @@ cdef inline char* _pop(Cache* cache, size_t size) noexcept nogil:
     return block
 
 
+cdef inline void _count_used(Cache* cache, int64_t change) noexcept nogil:
+    """Cached blocks do not count as used, or keys would be evicted to make room for them."""
+    cache.uncounted_bytes += change
+    if not -UNCOUNTED_BYTES_MAX < cache.uncounted_bytes < UNCOUNTED_BYTES_MAX:
+        add_int64(&_used_bytes, cache.uncounted_bytes)
+        cache.uncounted_bytes = 0
+
+
 cdef char* _take_cached(size_t size) noexcept nogil:
     cdef Cache* cache = &_caches[thread_number()]
     if not cache.counts[size // FINE_STEP_BYTES]:
@@ -278,12 +290,14 @@ cdef char* _take_cached(size_t size) noexcept nogil:
         for _ in range(BATCH_BLOCKS):
             _push(cache, _take_from_page(size), size)
         unlock(&_mutex)
+    _count_used(cache, size)
     return _pop(cache, size)
 
 
 cdef void _give_cached(char* block, size_t size) noexcept nogil:
     cdef Cache* cache = &_caches[thread_number()]
     _push(cache, block, size)
+    _count_used(cache, -<int64_t> size)
     if cache.counts[size // FINE_STEP_BYTES] > 2 * BATCH_BLOCKS:
         lock(&_mutex)
         for _ in range(BATCH_BLOCKS):
@@ -294,6 +308,8 @@ cdef void _give_cached(char* block, size_t size) noexcept nogil:
 cdef void return_cached_blocks(int worker) noexcept nogil:
     """Returns a worker's cached blocks to their pages. The caller must run alone."""
     cdef int index
+    add_int64(&_used_bytes, _caches[worker].uncounted_bytes)
+    _caches[worker].uncounted_bytes = 0
     for index in range(SIZES):
         while _caches[worker].counts[index]:
             _give_to_page(_pop(&_caches[worker], index * FINE_STEP_BYTES), index * FINE_STEP_BYTES)

@@ -14,10 +14,11 @@ Source: the pages of these commands; db.c of Redis 7.2 for the order of checks; 
 
 from libc.stdint cimport int64_t, uint64_t
 from libc.string cimport memchr, memcmp, memcpy, strlen
-from libc.string cimport strlen
 from posix.strings cimport strncasecmp
 
+from node.base.atomics cimport peek_byte
 from node.base.borrowed cimport bytearray_data
+from node.base.parallel cimport is_parallel, thread_number
 from node.engine.command cimport engine_handler
 from node.engine.core.crc16 cimport slot_of, tag_of
 from node.engine.core.glob cimport matches
@@ -27,7 +28,8 @@ from node.engine.core.random cimport below, next_random
 from node.engine.core.records cimport TIMED, expiry_of, key_bytes, key_of
 from node.engine.core.table cimport Table, following, hash_of, random_record
 from node.engine.core.values cimport type_name
-from node.engine.keyspace.slots cimport table_at
+from node.engine.keyspace.key_counts cimport published_count
+from node.engine.keyspace.slots cimport slot_owners, table_at
 from node.engine.request cimport Request
 from node.engine.scan cimport (
     Records, Scan, is_wanted, pack_cursor, read_cursor, read_number, read_options_of_clusters, read_options_of_keys, reply_cursor,
@@ -60,14 +62,17 @@ cdef bint _is_gone(Request request, char* record) noexcept nogil:
     return _is_over(request, record) and request.db.expire(record, request.db.slot_for(key, size), hash_of(key, size))
 
 
+cdef inline bint _has_keys(Request request, int slot) noexcept nogil:
+    """A worker has locked all slots in its reach that had a table. It ignores tables that others have created since."""
+    if is_parallel and peek_byte(&slot_owners[slot]) != thread_number():
+        return False
+    return table_at(request.db.slots, slot) != NULL and table_at(request.db.slots, slot).count != 0
+
+
 cdef int _next_slot(Request request, int slot, int end) noexcept nogil:
     """The first slot from `slot` on that has keys; `end` if there is none before `end`."""
-    cdef const Table* table
-    while slot < end:
-        table = table_at(request.db.slots, slot)
-        if table != NULL and table.count:
-            break
-        slot += 1
+    while slot < end and not _has_keys(request, slot):
+        slot = request.db.slots.next_with_table(slot + 1, end)
     return slot
 
 
@@ -96,7 +101,7 @@ cdef uint64_t _gather(Request request, const Scan* asked, int end, Records* foun
     cdef int slot = asked.cursor & (SLOTS - 1)
     cdef uint64_t position = asked.cursor >> SLOT_BITS
     while slot < end:
-        if table_at(request.db.slots, slot) != NULL:
+        if _has_keys(request, slot):
             position = scan_table(table_at(request.db.slots, slot), position, asked.count, found)
             if position:
                 return position << SLOT_BITS | <uint64_t> slot
@@ -136,21 +141,38 @@ cdef int _reply_keys(Request request, const Scan* asked, Records* found) noexcep
     return 0
 
 
-cdef int scan(Request request) noexcept nogil:
-    cdef Scan asked
-    cdef Records found
-    cdef int only, slot_bits = SLOT_BITS if request.db.only_slot < 0 else 0
-    cdef uint64_t cursor, slot, slot_mask = (1 << slot_bits) - 1
-    if not read_cursor(request, 1, &asked) or not read_options_of_keys(request, 2, &asked):
+cdef inline int _slot_bits(Request request) noexcept nogil:
+    return SLOT_BITS if request.db.only_slot < 0 else 0
+
+
+cdef int _read_scan(Request request, Scan* asked) noexcept nogil:
+    """Parses SCAN and unpacks its cursor; returns the slot before which it ends, or 0 if the request is refused."""
+    if not read_cursor(request, 1, asked) or not read_options_of_keys(request, 2, asked):
         return 0
-    only = _slot_asked(request, &asked)
-    slot = asked.cursor & slot_mask if slot_bits else <uint64_t> only
+    cdef int only = _slot_asked(request, asked), slot_bits = _slot_bits(request)
+    cdef uint64_t slot = asked.cursor & (SLOTS - 1) if slot_bits else <uint64_t> only
     asked.cursor = unpack_cursor(request, asked.cursor >> slot_bits, slot_bits) << SLOT_BITS | slot
     if only > <int> slot:
         asked.cursor = only
-    found.records, found.size, found.capacity = NULL, 0, 0
-    cursor = _gather(request, &asked, only + 1 if only >= 0 else SLOTS, &found)
-    reply_cursor(request, pack_cursor(request, cursor >> SLOT_BITS, slot_bits) << slot_bits | cursor & slot_mask)
+    return only + 1 if only >= 0 else SLOTS
+
+
+cdef ScanReach scan_reach(Request request) noexcept nogil:
+    """The slots that a SCAN may read; none if it is malformed, which its handler will report."""
+    cdef Scan asked
+    cdef int end = _read_scan(request, &asked)
+    request.error.size = 0
+    return ScanReach(asked.cursor & (SLOTS - 1), end, asked.count) if end else ScanReach(0, 0, 0)
+
+
+cdef int scan(Request request) noexcept nogil:
+    cdef Scan asked
+    cdef Records found = Records(NULL, 0, 0)
+    cdef int end = _read_scan(request, &asked), slot_bits = _slot_bits(request)
+    if not end:
+        return 0
+    cdef uint64_t cursor = _gather(request, &asked, end, &found)
+    reply_cursor(request, pack_cursor(request, cursor >> SLOT_BITS, slot_bits) << slot_bits | cursor & ((1 << slot_bits) - 1))
     return _reply_keys(request, &asked, &found)
 
 
@@ -327,7 +349,7 @@ cdef int randomkey(Request request) noexcept nogil:
 
 
 cdef int dbsize(Request request) noexcept nogil:
-    return request.reply_integer(request.db.count)
+    return request.reply_integer(published_count(&request.db.count))
 
 
 _OF_KEYS = {"group": "generic", "categories": ["keyspace"], "flags": READONLY, "keys": []}
@@ -336,7 +358,7 @@ compiled(
     engine_handler(scan), b"SCAN", "Returns a batch of keys, and the cursor for the next call.",
     arity=-2, since="2.8.0", complexity="O(1) per call, O(N) for a full scan, N: keys",
     tips=["nondeterministic_output", "request_policy:special", "response_policy:special"], route=Route.SESSION,
-    traits=Trait.WHOLE_DATABASE, **_OF_KEYS,
+    traits=Trait.WHOLE_DATABASE | Trait.RUNS_IN_WORKER, **_OF_KEYS,
 )
 compiled(
     engine_handler(clusterscan), b"CLUSTERSCAN",
@@ -360,5 +382,6 @@ compiled(
 compiled(
     engine_handler(dbsize), b"DBSIZE", "Returns the number of keys in the selected database.",
     arity=1, group="server", since="1.0.0", flags=READONLY | FAST, keys=[], complexity="O(1)", categories=["keyspace"],
-    tips=["request_policy:all_shards", "response_policy:agg_sum"], route=Route.SESSION, traits=Trait.WHOLE_DATABASE,
+    tips=["request_policy:all_shards", "response_policy:agg_sum"], route=Route.SESSION,
+    traits=Trait.WHOLE_DATABASE | Trait.RUNS_IN_WORKER,
 )

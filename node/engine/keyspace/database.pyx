@@ -4,7 +4,8 @@
 from node.base.parallel cimport add_count
 from node.engine.core.lazyfree cimport EXPIRED, because
 from node.engine.keyspace.field_expiry cimport take_expiry
-from node.engine.keyspace.key_expiry cimport KeyExpiries, drop_key_expiry
+from node.engine.keyspace.key_counts cimport count_keys
+from node.engine.keyspace.key_expiry cimport DueSlots, KeyExpiries, drop_key_expiry
 from node.engine.keyspace.slots cimport table_at
 from node.engine.core.limits cimport limits_of
 from node.engine.core.records cimport KIND, TIMED, VALUE, expiry_of, free_record, key_bytes, key_of
@@ -60,7 +61,7 @@ cdef class Keyspace:
         self.unindex(record, slot, hashed)
         free_record(take(table_at(self.slots, slot), key_of(record), key_bytes(record), hashed))
         because(before)
-        add_count(&self.count, -1)
+        count_keys(&self.count, -1)
 
     # Expiry
 
@@ -82,10 +83,16 @@ cdef class Keyspace:
         """Removes up to `limit` expired keys; returns how many."""
         cdef KeyExpiries expiries = self.expiries
         cdef const char* record
-        cdef int removed = 0
-        while removed < limit and (record := expiries._first()) != NULL and expiry_of(record) <= now_ms:
-            self.expire(record, self.slot_for(key_of(record), key_bytes(record)), hash_of(key_of(record), key_bytes(record)))
-            removed += 1
+        cdef DueSlots due
+        cdef int slot, removed = 0
+        while removed < limit and expiries.take_earliest(now_ms, &due):
+            for slot in due.slots[:due.count]:
+                while (record := expiries.first_in(slot, due.at_ms)) != NULL and removed < limit:
+                    if expiry_of(record) > now_ms:  # the index clamps times in the far future
+                        limit = 0
+                        break
+                    self.expire(record, slot, hash_of(key_of(record), key_bytes(record)))
+                    removed += 1
         return removed
 
     def is_over(self, int64_t expire_at_ms, int64_t now_ms):

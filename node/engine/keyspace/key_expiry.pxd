@@ -31,6 +31,16 @@ cdef struct Directory:
     Page* pages[PAGES]
 
 
+cdef enum:
+    DUE_SLOTS_MAX = 16
+
+
+cdef struct DueSlots:
+    int64_t at_ms
+    int count
+    int[DUE_SLOTS_MAX] slots
+
+
 cdef struct Sample:
     int looked_at
     int over  # already expired
@@ -41,7 +51,7 @@ cdef class KeyExpiries:
     cdef Slots _slots
     cdef int _only_slot  # as in `Keyspace`
     cdef Directory* _directory  # NULL until a key gets an expiry time
-    cdef Py_ssize_t count
+    cdef int64_t count
     cdef size_t _heaps_bytes
 
     cdef void add(self, int slot, uint64_t hashed, int64_t expire_at_ms) noexcept nogil
@@ -58,7 +68,8 @@ cdef class KeyExpiries:
     cdef Heap* _take_heap(self, int slot) noexcept nogil
     cdef const Table* _table_of(self, int slot) noexcept nogil
     cdef const char* _timed(self, bytes key) noexcept
-    cdef const char* _first(self) noexcept
+    cdef int take_earliest(self, int64_t now_ms, DueSlots* due) noexcept nogil
+    cdef const char* first_in(self, int slot, int64_t until_ms) noexcept nogil
 
 
 cdef inline void add_key_expiry(object expiries, int slot, uint64_t hashed, int64_t expire_at_ms) noexcept nogil:

@@ -7,7 +7,8 @@ that are due first, a bounded number at a time. Keys that are not due are never 
 The expiry time itself is in the key's record. Each slot has a heap of 8-byte entries: a time, and enough of the
 key's hash to find the record in the slot's table. A changed or removed expiry time leaves a stale entry, which
 matches no record. It is dropped when it reaches the top, or when most entries of its heap are stale. A
-two-level index of minimum entries leads to the slot that is due first.
+two-level index of minimum entries leads to the slots that are due first. One pass over it finds many slots that are
+due in the same millisecond, and their keys are prefetched together.
 
 Source: https://redis.io/commands/expire/, "How Redis expires keys".
 """
@@ -19,9 +20,10 @@ from libc.string cimport memset
 
 from node.base.atomics cimport peek_pointer, peek_uint64, poke_pointer, replace_uint64
 from node.base.parallel cimport Mutex, add_count, lock, pthread_mutex_init, unlock
+from node.engine.keyspace.key_counts cimport count_keys
 from node.engine.keyspace.slots cimport PAGE_BITS, SLOTS, table_at
 from node.engine.core.crc16 cimport slot_in
-from node.engine.core.memory cimport allocate, allocate_movable, defragmented, free, resized
+from node.engine.core.memory cimport allocate, allocate_movable, defragmented, free, prefetch, prefetch_block, resized
 from node.engine.core.random cimport below as random_below
 from node.engine.core.records cimport TIMED, expiry_of, key_bytes, key_of
 from node.engine.core.table cimport Bucket, find, following, hash_of, home_index, record_at
@@ -33,6 +35,7 @@ cdef enum:
     STALE_MIN = 8  # fewer are not worth removing
     DENSE = 4  # if one key in this many has an expiry time, scanning the slot is the cheapest way to rebuild
     SAMPLES = 64
+    PREFETCHED_ENTRIES = 6  # a key is seldom farther from its home position
     REBUILT_MAX = 1024  # entries of a heap that one step of defragmentation may rebuild
 
 cdef uint64_t NEVER = UINT64_MAX
@@ -54,9 +57,14 @@ cdef inline uint64_t _entry_of(const char* record) noexcept nogil:
     return _entry_for(expiry_of(record), hash_of(key_of(record), key_bytes(record)))
 
 
+cdef inline uint64_t _high_bits(uint64_t entry) noexcept nogil:
+    """The highest bits of the key's hash, in their place."""
+    return entry >> LOW_BITS << (64 - HIGH_BITS)
+
+
 cdef const char* _record_for(const Table* table, uint64_t entry, size_t skipped) noexcept nogil:
     """A record that matches `entry`, after skipping `skipped` matches; NULL if there is none."""
-    cdef uint64_t high = entry >> LOW_BITS << (64 - HIGH_BITS)
+    cdef uint64_t high = _high_bits(entry)
     cdef size_t first = entry & ((1 << min(<int> LOW_BITS, table.depth)) - 1), index = first, at
     cdef Py_ssize_t homes
     cdef const Bucket* bucket
@@ -134,14 +142,11 @@ cdef void _drop_stale(Heap* heap, const Table* table) noexcept nogil:
             heap.size += 1
 
 
-cdef inline int _least(const uint64_t* entries, int count) noexcept nogil:
-    """The index of the smallest entry."""
-    cdef uint64_t least = entries[0]
-    cdef int at, found = 0
-    for at in range(1, count):
-        if entries[at] < least:
-            least, found = entries[at], at
-    return found
+cdef inline uint64_t _least(const uint64_t* entries, int count) noexcept nogil:
+    cdef uint64_t entry, least = NEVER
+    for entry in entries[:count]:
+        least = min(least, entry)
+    return least
 
 
 cdef inline void _lower(uint64_t* bound, uint64_t entry) noexcept nogil:
@@ -231,8 +236,14 @@ cdef class KeyExpiries:
 
     def next_ms(self):
         """When the next key is due, None without expiry times."""
-        cdef const char* record = self._first()
-        return None if record == NULL else min(expiry_of(record), LAST_MS) + 1
+        cdef DueSlots due
+        cdef int slot
+        cdef bint is_found = False
+        while not is_found and self.take_earliest(LAST_MS, &due):
+            for slot in due.slots[:due.count]:
+                record = self.first_in(slot, LAST_MS)
+                is_found |= record != NULL and min(expiry_of(record), LAST_MS) <= due.at_ms
+        return due.at_ms + 1 if is_found else None
 
     def memory_bytes(self):
         """Memory of the index; the expiry times themselves are in the records."""
@@ -295,7 +306,7 @@ cdef class KeyExpiries:
 
     cdef inline void _count_keys(self, Page* page, Py_ssize_t change) noexcept nogil:
         add_count(&page.keys, change)
-        add_count(&self.count, change)
+        count_keys(&self.count, change)
 
     cdef void defragment(self, int slot) noexcept nogil:
         """Offers the slot's heap to the allocator. A small one first loses its stale entries, if they are the majority."""
@@ -318,7 +329,7 @@ cdef class KeyExpiries:
         cdef size_t at
         cdef Heap* heap
         cdef const char* record
-        while slot < SLOTS and found.looked_at < min(<Py_ssize_t> SAMPLES, self.count):
+        while slot < SLOTS and found.looked_at < min(<int64_t> SAMPLES, self.count):
             if self._directory.pages[slot >> PAGE_BITS] == NULL or not self._directory.pages[slot >> PAGE_BITS].keys:
                 slot += PAGE_SLOTS
                 continue
@@ -404,25 +415,77 @@ cdef class KeyExpiries:
         cdef const uint64_t* entry = find(self._table_of(slot), name, size, hash_of(name, size))
         return record_at(entry) if entry != NULL and record_at(entry)[0] & TIMED else NULL
 
-    cdef const char* _first(self) noexcept:
-        """The record with the earliest expiry time, or NULL. Drops the stale entries before it."""
-        cdef int number, at
-        cdef Page* page
-        cdef Heap* heap
-        cdef const char* record
-        while self.count:
-            number = _least(self._directory.firsts, PAGES)
-            page = self._directory.pages[number]
-            at = _least(page.firsts, PAGE_SLOTS)
-            if page.firsts[at] != self._directory.firsts[number]:
-                self._directory.firsts[number] = page.firsts[at]
-                continue
-            heap = page.heaps[at]
-            while (record := _record_for(self._table_of(number * PAGE_SLOTS + at), heap.entries[0], 0)) == NULL:
-                _pop(heap)  # every counted key has an entry, so the heap cannot run empty
-            if heap.entries[0] == page.firsts[at]:
-                return record
-            page.firsts[at] = heap.entries[0]
-            if heap.size < heap.capacity // 4:
-                page.heaps[at] = self._fitted(heap)
-        return NULL
+    cdef int take_earliest(self, int64_t now_ms, DueSlots* due) noexcept nogil:
+        """Finds slots whose first entry has the earliest time; returns how many, or 0 if that is after `now_ms`.
+
+        The caller must then call `first_in` for each of them, which returns the slot to the index.
+        """
+        cdef uint64_t last
+        cdef int number
+        due.count = 0
+        while self.count and not due.count:
+            last = _least(self._directory.firsts, PAGES) | ((1 << TIME_SHIFT) - 1)
+            due.at_ms = last >> TIME_SHIFT
+            if due.at_ms > now_ms:
+                break
+            for number in range(PAGES):
+                if self._directory.firsts[number] <= last and due.count < DUE_SLOTS_MAX:
+                    self._directory.firsts[number] = _take_due(self._directory.pages[number], number * PAGE_SLOTS, last, due)
+        _prefetch_due(self, due)
+        return due.count
+
+    cdef const char* first_in(self, int slot, int64_t until_ms) noexcept nogil:
+        """The slot's record with the earliest expiry time; NULL if that is after `until_ms`. Drops the stale entries before it."""
+        cdef Page* page = self._directory.pages[slot >> PAGE_BITS]
+        cdef Heap* heap = page.heaps[slot % PAGE_SLOTS]
+        cdef const char* record = NULL
+        if heap == NULL:
+            return NULL
+        while <int64_t> (heap.entries[0] >> TIME_SHIFT) <= until_ms:
+            if (record := _record_for(self._table_of(slot), heap.entries[0], 0)) != NULL:
+                break
+            _pop(heap)  # every counted key has an entry, so the heap cannot run empty
+        page.firsts[slot % PAGE_SLOTS] = heap.entries[0]
+        self._directory.firsts[slot >> PAGE_BITS] = min(self._directory.firsts[slot >> PAGE_BITS], heap.entries[0])
+        if heap.size < heap.capacity // 4:
+            page.heaps[slot % PAGE_SLOTS] = self._fitted(heap)
+        return record
+
+
+cdef uint64_t _take_due(const Page* page, int first_slot, uint64_t last, DueSlots* due) noexcept nogil:
+    """Adds the page's slots with an entry up to `last`, as far as there is room; returns the smallest entry of the others."""
+    cdef uint64_t least = NEVER
+    cdef int at
+    for at in range(PAGE_SLOTS):
+        if page.firsts[at] <= last and due.count < DUE_SLOTS_MAX:
+            due.slots[due.count] = first_slot + at
+            due.count += 1
+        else:
+            least = min(least, page.firsts[at])
+    return least
+
+
+cdef void _prefetch_due(KeyExpiries expiries, DueSlots* due) noexcept nogil:
+    """Prefetches the way to each slot's first record, one step at a time for all slots."""
+    cdef const Bucket* bucket
+    cdef int slot
+    cdef size_t at, home
+    cdef uint64_t high
+    for slot in due.slots[:due.count]:
+        prefetch(expiries._table_of(slot))
+        prefetch(&expiries._table_of(slot).tally)
+        _prefetch_start(expiries._heap_of(slot))
+    for slot in due.slots[:due.count]:
+        _prefetch_start(expiries._table_of(slot).directory[0])
+    for slot in due.slots[:due.count]:
+        bucket, high = expiries._table_of(slot).directory[0], _high_bits(expiries._heap_of(slot).entries[0])
+        home = home_index(high, bucket.capacity)
+        for at in range(home, min(home + PREFETCHED_ENTRIES, <size_t> bucket.capacity)):
+            if not (bucket.entries[at] ^ high) >> (64 - HIGH_BITS):
+                prefetch_block(record_at(&bucket.entries[at]))
+
+
+cdef inline void _prefetch_start(const void* memory) noexcept nogil:
+    prefetch(memory)
+    prefetch(<const char*> memory + 64)
+    prefetch(<const char*> memory + 128)

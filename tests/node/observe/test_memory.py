@@ -37,7 +37,7 @@ from node.base.free_memory import total_bytes
 from node.observe import memory
 memory.MemoryWatch(int, int)
 data = b"x" * {30 * MB}
-print(*memory.usage(), total_bytes())
+print(*memory.usage()[:3], total_bytes())
 """
 
 
@@ -79,8 +79,9 @@ def test_the_program_is_not_counted(monkeypatch):
     watch = MemoryWatch(lambda: 4 * MB, int)
     watch.started()
     assert watch.measure() == Usage(0, 40 * MB, 27 * MB)
-    monkeypatch.setattr(memory, "usage", lambda: Usage(26 * MB, 50 * MB, 37 * MB))
-    assert watch.measure() == Usage(6 * MB, 50 * MB, 37 * MB)
+    counted = memory.memory.counted_bytes()
+    monkeypatch.setattr(memory, "usage", lambda: Usage(26 * MB, 50 * MB, 37 * MB, counted))
+    assert watch.measure() == Usage(6 * MB, 50 * MB, 37 * MB, counted)
     assert watch.beside_bytes == 31 * MB
     assert watch.used_bytes() == pytest.approx(6 * MB, abs=MB / 10)
 

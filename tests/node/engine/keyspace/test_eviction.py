@@ -104,7 +104,7 @@ def test_all_databases_give_keys_and_those_of_few_keys_too(node):
 
 def test_it_ends_as_soon_as_enough_is_free(node):
     database = node.databases[0]
-    fill(database)
+    fill(database, NAMES[1000:])  # of one length
     each = database.slots[key_slot(NAMES[-1])].record_bytes(NAMES[-1])
     assert victims_of(node, "allkeys-random").evict(5, node.accesses.now_ms, 10 * each, 100) == (
         10,
