@@ -20,6 +20,7 @@ from node.persistence.spool import Spool
 
 PIECE_BYTES = 512 * 1024
 SLICE_S = 0.001
+PAUSE_FACTOR = 4  # a round trip takes about so many times the server's work
 POLL_S = 0.005  # for keys that writes have forced out, while the walk stands still
 READ_AHEAD_BYTES = 1 << 20
 SPILL_BYTES = 3 << 20
@@ -87,6 +88,7 @@ class Snapshot:
         self._failure = ""
         self._is_closed = False
         self._keys_due = 0.0
+        self._served = context.stats.commands_processed, context.stats.turns_ns  # at the last pause
         self.started_s = self._delayed_s = time.monotonic()
         self.key_count = keys.key_count
         self.peak_bytes = 0
@@ -179,7 +181,14 @@ class Snapshot:
                     await self._writer.park()
 
     async def _serve_clients(self) -> None:
-        await trio.lowlevel.checkpoint()
+        """Pauses for up to a slice, by how busy the clients are.
+
+        Merely yielding would give a client that waits for each reply one request per slice.
+        """
+        stats, (requests, turns_ns) = self._stats, self._served
+        self._served = stats.commands_processed, stats.turns_ns
+        busy_s = (stats.turns_ns - turns_ns) / 1e9 if stats.commands_processed > requests else 0
+        await trio.sleep(min(max(PAUSE_FACTOR * busy_s, 0), SLICE_S))
 
     def _step(self) -> bool:
         """Works for one slice; False if there is nothing to do now."""

@@ -5,7 +5,7 @@ other types in standalone mode (redis-benchmark's MSET names keys of many slots)
 and memory.py's table. Server and client are pinned to a core each when there are two. The machine is
 shared and noisy, so the ratios of one run are what counts; CPU time a command is the steadier of the two.
 
-`persistence` is what keeping data costs: saving, loading, copying to a replica, and writing beside that;
+`persistence` is what keeping data costs: saving under writes, and the append-only file;
 `pauses`, what a client waits meanwhile (snapshots.py, persistence.py and pauses.py beside this file tell
 more).
 
@@ -258,22 +258,9 @@ def kept_keys(options: argparse.Namespace) -> int:
 
 
 def run_persistence(options: argparse.Namespace, results: Results) -> None:
-    """Only the servers of SET with an append-only file are pinned: children need processors too."""
-    rounds, keys = min(options.rounds, 3), kept_keys(options)
-    what = f"{keys:,} small keys"
     for name in ("shoal", "peer"):
-        figures = snapshots.measure(name, keys, rounds)
-        ratios = [beside / alone for alone, beside in map(figures.sets, (0, 2))]
-        of_one: dict[str, list[float]] = {
-            f"SAVE of {what}, s": figures.saves,
-            f"BGSAVE of {what}, s": figures.background,
-            f"load of {what}, s": figures.loads,
-            f"full sync of {what}, s": figures.syncs,
-            "SET depth 16 beside BGSAVE, of the rate without": [ratios[0]],
-            "SET depth 16 beside BGSAVE, of the CPU without": [ratios[1]],
-        }
-        for row, values in of_one.items():
-            results.setdefault(row, {})[name] = values
+        for load, figures in snapshots.measure(name, kept_keys(options), min(options.rounds, 3)):
+            results.setdefault(f"BGSAVE, s; writers: {load}", {})[name] = [figures.took_s]
     requests = persistence.SECTIONS["aof"][1] // (5 if options.quick else 1)
     rates, cpu_us = persistence.sets(options.rounds, requests, 16, CLIENTS, ("off", "everysec"))
     for row, measured in (("rate", rates), ("CPU", cpu_us)):

@@ -1,39 +1,36 @@
-"""What a snapshot of a million small keys costs: Shoal beside its peer (peer.py).
+"""What a BGSAVE costs under writes: Shoal beside its peer (peer.py).
 
-    python tests/bench/snapshots.py [--keys 1000000] [--rounds 3]
+    python tests/bench/snapshots.py [--keys 3000000] [--rounds 3]
 
-For each server: SAVE, BGSAVE on an idle server, loading, a full synchronisation of a second one, memory, and
-SET at pipeline 16 over 50 connections while one BGSAVE follows the other, against the same without.
-
-On two cores a forked child takes from server and client what it needs. What it costs the server itself is
-seen in the server's own CPU time a command: that ratio is what throughput would be with a core to spare.
+The keys have values of 100 bytes, and clients overwrite them at random. A server, with its threads and
+children, has one core, and the clients have another. Memory is the peak of the proportional set size above
+that before the save. Reading it delays the server, so it has a round of its own.
 """
 
 from __future__ import annotations
 
 import argparse
-import csv
-import io
 import os
-import shutil
 import socket
 import statistics
 import subprocess
 import sys
 import tempfile
-import threading
 import time
-from contextlib import suppress
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from itertools import chain
 from pathlib import Path
+from typing import NamedTuple
 
 import hiredis
+import psutil
 from lineup import free_port
 from peer import COMMANDS
 
 ROOT = Path(__file__).resolve().parents[2]
 DEADLINE_S = 120.0
-SETS = 1_000_000
+LOADS = {"none": (0, 0), "one": (1, 1), "50": (50, 1), "50, in pipelines of 16": (50, 16)}
 
 
 class Client:
@@ -105,150 +102,93 @@ class Server:
         self.process.wait()
 
 
-def bgsave(client: Client) -> float:
-    """Seconds until it is done."""
-    start_s = time.perf_counter()
+def memory_bytes(pid: int) -> int:
+    """The proportional set size of a process and its children."""
+    total, process = 0, psutil.Process(pid)
+    for each in (process, *process.children()):
+        with suppress(psutil.NoSuchProcess):
+            total += each.memory_full_info().pss
+    return total
+
+
+def fill(client: Client, keys: int) -> None:
+    """With the names that redis-benchmark uses."""
+    values = [os.urandom(50).hex() for _ in range(1000)]
+    for first in range(0, keys, len(values)):
+        pairs = ((f"key:{number:012d}", value) for number, value in enumerate(values, first))
+        client.call("MSET", *chain.from_iterable(pairs))
+
+
+@contextmanager
+def writing(server: Server, keys: int, clients: int, pipeline: int) -> Iterator[None]:
+    if not clients:
+        yield
+        return
+    options = f"-q -l -n 100000000 -p {server.port} -r {keys} -c {clients} -P {pipeline}".split()
+    command = [*on_cpu(-1), "redis-benchmark", *options, "SET", "key:__rand_int__", os.urandom(50).hex()]
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL) as load:
+        try:
+            time.sleep(0.3)
+            yield
+        finally:
+            load.kill()
+
+
+def bgsave(client: Client, watch: Callable[[], None] = lambda: None) -> tuple[float, float]:
+    """Its duration in seconds, and the commands a second meanwhile."""
+    before, start_s = int(client.info("stats")["total_commands_processed"]), time.perf_counter()
     client.call("BGSAVE")
-    while client.info("persistence")["rdb_bgsave_in_progress"] == "1":
-        time.sleep(0.005)
-    return time.perf_counter() - start_s
+    while (state := client.info("persistence"))["rdb_bgsave_in_progress"] == "1":
+        watch()
+        time.sleep(0.02)
+    assert state["rdb_last_bgsave_status"] == "ok"
+    took_s = time.perf_counter() - start_s
+    return took_s, (int(client.info("stats")["total_commands_processed"]) - before) / took_s
 
 
-def load_of(server: Server, keys: int) -> tuple[float, float, float]:
-    """SETs a second, the 99th percentile of latency in ms, and CPU microseconds of the server a SET."""
-    before_s = server.cpu_s()
-    run = subprocess.run(
-        ["redis-benchmark", "-p", str(server.port), "-t", "set", "-P", "16", "-c", "50", "-d", "10",
-         "-r", str(keys), "-n", str(SETS), "--csv", "--precision", "3"],
-        capture_output=True, text=True, check=True,
-    )  # fmt: skip
-    row = next(csv.DictReader(io.StringIO(run.stdout)))
-    cpu_us = (server.cpu_s() - before_s) * 1e6 / SETS
-    return float(row["rps"]), float(row["p99_latency_ms"]), cpu_us
+class Figures(NamedTuple):
+    took_s: float
+    rate: float
+    extra_memory: float  # as a share
 
 
-def full_sync(primary: Server, keys: int) -> float:
-    """Seconds from the order to follow until a second server of the same make holds everything."""
-    directory = tempfile.mkdtemp(prefix="shoal-bench-")
-    replica = Server(primary.name, directory)
-    try:
-        replica.start()
-        client = Client(replica.port)
-        Client(primary.port).call("CONFIG", "SET", "repl-diskless-sync-delay", "0")
-        start_s = time.perf_counter()
-        client.call("REPLICAOF", "127.0.0.1", primary.port)
-        while client.info("replication")["master_link_status"] != "up" or client.call("DBSIZE") != keys:
-            if time.perf_counter() - start_s > DEADLINE_S:
-                sys.exit("no replica within the deadline")
-            time.sleep(0.02)
-        return time.perf_counter() - start_s
-    finally:
-        if replica.process is not None:
-            replica.stop()
-        shutil.rmtree(directory)
-
-
-@dataclass
-class Figures:
-    """All runs of each measure; times in seconds. Of SETs: a second, p99 in ms, CPU in us each."""
-
-    size_bytes: int = 0
-    memory_bytes: int = 0
-    copied_bytes: int = 0
-    saves: list[float] = field(default_factory=list)
-    background: list[float] = field(default_factory=list)
-    background_under_load: list[float] = field(default_factory=list)
-    loads: list[float] = field(default_factory=list)
-    syncs: list[float] = field(default_factory=list)
-    alone: list[tuple[float, float, float]] = field(default_factory=list)
-    beside: list[tuple[float, float, float]] = field(default_factory=list)
-
-    def sets(self, which: int) -> tuple[float, float]:
-        """Medians, alone and beside a BGSAVE, of their rate (0), p99 (1) or CPU time (2)."""
-        middle = statistics.median
-        return middle(each[which] for each in self.alone), middle(each[which] for each in self.beside)
-
-
-def measure(name: str, keys: int, rounds: int) -> Figures:
-    directory = tempfile.mkdtemp(prefix="shoal-bench-")
-    server = Server(name, directory)
-    figures = Figures()
-    try:
-        server.start()
-        client = Client(server.port)
-        client.fill(keys)
-        for _ in range(rounds):
-            start_s = time.perf_counter()
-            if client.call("SAVE") != b"OK":
-                raise AssertionError("SAVE failed")
-            figures.saves.append(time.perf_counter() - start_s)
-        figures.size_bytes = os.path.getsize(os.path.join(directory, "dump.rdb"))
-        figures.background = [bgsave(client) for _ in range(rounds)]
-        figures.syncs = [full_sync(server, keys) for _ in range(rounds)]
-        measure_beside(server, keys, rounds, figures)
-        told, memory = client.info("persistence"), client.info("memory")
-        figures.memory_bytes = int(memory["used_memory_rss"])
-        figures.copied_bytes = int(told.get("rdb_last_cow_size", 0))
-        client.call("SAVE")
-        server.stop()
-        for _ in range(rounds):
-            figures.loads.append(server.start())
+def measure(name: str, keys: int, rounds: int) -> Iterator[tuple[str, Figures]]:
+    """Yields the figures for each of the loads."""
+    with tempfile.TemporaryDirectory(prefix="shoal-bench-") as directory:
+        server = Server(name, directory, [*on_cpu(0), *COMMANDS[name]])
+        try:
+            server.start()
+            client = Client(server.port)
+            fill(client, keys)
+            for load, shape in LOADS.items():
+                with writing(server, keys, *shape):
+                    extra = extra_memory(client)
+                    took_s, rates = zip(*(bgsave(client) for _ in range(rounds)), strict=True)
+                yield load, Figures(statistics.median(took_s), statistics.median(rates), extra)
+        finally:
             server.stop()
-        return figures
-    finally:
-        if server.process is not None:
-            with suppress(ProcessLookupError):
-                server.process.kill()
-        shutil.rmtree(directory)
 
 
-def measure_beside(server: Server, keys: int, rounds: int, figures: Figures) -> None:
-    """SETs with nothing else, and while one BGSAVE follows the other."""
-    figures.alone = [load_of(server, keys) for _ in range(rounds)]
-    stop = threading.Event()
-
-    def save_on() -> None:
-        other = Client(server.port)
-        while not stop.is_set():
-            figures.background_under_load.append(bgsave(other))
-
-    saving = threading.Thread(target=save_on)
-    saving.start()
-    figures.beside = [load_of(server, keys) for _ in range(rounds)]
-    stop.set()
-    saving.join()
+def extra_memory(client: Client) -> float:
+    pid = int(client.info("server")["process_id"])
+    sizes = [memory_bytes(pid)]
+    bgsave(client, lambda: sizes.append(memory_bytes(pid)))
+    return max(sizes) / sizes[0] - 1
 
 
-def row(name: str, figures: Figures) -> list[str]:
-    """Of the table that is printed."""
-    middle, size = statistics.median, figures.size_bytes
-    rate, rate_beside = figures.sets(0)
-    p99, p99_beside = figures.sets(1)
-    cpu, cpu_beside = figures.sets(2)
-    return [
-        name,
-        f"{middle(figures.saves):.2f} s, {size / middle(figures.saves) / 1e6:.0f} MB/s",
-        f"{middle(figures.background):.2f} s",
-        f"{middle(figures.background_under_load):.2f} s",
-        f"{rate_beside / rate:.2f} ({rate_beside:,.0f} of {rate:,.0f})",
-        f"{cpu / cpu_beside:.2f} ({cpu_beside:.2f} after {cpu:.2f} µs)",
-        f"{p99:.1f} → {p99_beside:.1f} ms",
-        f"{figures.memory_bytes >> 20} + {figures.copied_bytes >> 20} MB",
-        f"{middle(figures.loads):.2f} s, {size / middle(figures.loads) / 1e6:.0f} MB/s",
-        f"{middle(figures.syncs):.2f} s" if figures.syncs else "",
-    ]
+def on_cpu(number: int) -> list[str]:
+    return ["taskset", "-c", str(sorted(os.sched_getaffinity(0))[number])]
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
-    parser.add_argument("--keys", type=int, default=1_000_000)
+    parser.add_argument("--keys", type=int, default=3_000_000)
     parser.add_argument("--rounds", type=int, default=3)
     chosen = parser.parse_args()
-    columns = ("server", "SAVE", "BGSAVE, idle", "BGSAVE under load", "SET beside it", "by CPU", "p99")
-    print("| " + " | ".join((*columns, "memory + copied", "load", "full sync")) + " |")
-    print("|" + "---|" * 10)
+    print("| server | writers | duration | commands a second | extra memory |\n" + "|---" * 5 + "|")
     for name in COMMANDS:
-        print("| " + " | ".join(row(name, measure(name, chosen.keys, chosen.rounds))) + " |", flush=True)
+        for load, (took_s, rate, extra) in measure(name, chosen.keys, chosen.rounds):
+            print(f"| {name} | {load} | {took_s:.2f} s | {rate:,.0f} | {extra:.1%} |", flush=True)
 
 
 if __name__ == "__main__":
