@@ -20,6 +20,7 @@ from typing import NamedTuple
 import trio
 
 from node.base.errors import CommandError
+from node.base.steps import Steps
 from node.client.blocks import Block
 from node.client.client import Client
 from node.context import NodeContext
@@ -258,7 +259,7 @@ class KeyMigrator:
             value = self._peek(db, key)
             if value is None:
                 return []
-            payload = await self._payload(job, key, value)
+            payload = await in_slices(self._payload(job, key, value))
         options = b"$7\r\nREPLACE\r\n" if replace else b""
         ttl_ms = db.expiry(key) or 0
         is_absolute = ttl_ms > _FAR_MS
@@ -278,16 +279,17 @@ class KeyMigrator:
         )
         return [head, *payload, b"\r\n" + options]
 
-    async def _payload(self, job: _Job, key: bytes, value: Value) -> list[bytes] | None:
+    def _payload(self, job: _Job, key: bytes, value: Value) -> Steps[list[bytes] | None]:
         """The value's payload, or None if the value changed while the payload was being built."""
-        location = (job.db.index, key)
-        try:
-            payload = await in_slices(dump_slices(value, job.dialect))
-        except RuntimeError:
-            if location not in self.flight.changed:
-                raise
-            return None
-        return None if location in self.flight.changed else payload
+        steps = dump_slices(value, job.dialect)
+        while (job.db.index, key) not in self.flight.changed:  # a step may point into the value
+            try:
+                next(steps)
+            except StopIteration as done:
+                payload: list[bytes] = done.value
+                return payload
+            yield
+        return None
 
     # Answers
 

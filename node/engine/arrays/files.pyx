@@ -24,7 +24,8 @@ from node.engine.core.doubles cimport DOUBLE_BYTES_MAX, parse_double
 from node.engine.files.reading cimport (
     Input, read_length, read_string, reply_error, skip_bytes, skip_strings,
 )
-from node.engine.files.writing cimport write_length, write_string
+from node.engine.files.steps cimport ends_step, save_string
+from node.engine.files.writing cimport write_length
 from node.engine.core.limits cimport Limits
 from node.engine.lists.runs cimport Item
 from node.engine.core.numbers cimport parse_integer, write_integer
@@ -47,7 +48,8 @@ cdef enum:
 # Saving
 
 
-cdef void _save_element(Buffer* out, Item* item, bint compresses) noexcept nogil:
+cdef void _save_element(Saving* to, Item* item) noexcept nogil:
+    cdef Buffer* out = &to.out
     cdef char[DIGITS_MAX] digits
     cdef int64_t number
     cdef double decimal
@@ -60,7 +62,7 @@ cdef void _save_element(Buffer* out, Item* item, bint compresses) noexcept nogil
         append(out, &decimal, NUMBER_BYTES)
     else:
         write_length(out, SHORT_TEXT if item.size <= SHORT_TEXT_MAX else LONG_TEXT)
-        write_string(out, item.text, item.size, compresses)
+        save_string(to, item.text, item.size)
 
 
 cdef int _save(const char* record, Saving* to) noexcept nogil:
@@ -68,14 +70,18 @@ cdef int _save(const char* record, Saving* to) noexcept nogil:
     cdef uint64_t index, cursor = array_cursor(record)
     cdef Walk walk
     cdef Item item
-    write_length(out, array_count(record))
-    write_length(out, cursor != NO_INDEX)
-    if cursor != NO_INDEX:
-        write_length(out, cursor)
-    open_walk(&walk, record, 0, NO_INDEX)
+    if not to.goes_on:
+        write_length(out, array_count(record))
+        write_length(out, cursor != NO_INDEX)
+        if cursor != NO_INDEX:
+            write_length(out, cursor)
+    open_walk(&walk, record, to.position, NO_INDEX)
     while next_element(&walk, &index, &item):
+        if ends_step(to):
+            to.position = index
+            break
         write_length(out, index)
-        _save_element(out, &item, to.compresses)
+        _save_element(to, &item)
     return ARRAY
 
 

@@ -5,4 +5,5 @@ cdef enum:
     EXPANSION_MAX = 88  # most output bytes per compressed byte
 
 cdef size_t pack(const unsigned char* data, size_t size, unsigned char* out) noexcept nogil
+cdef size_t pack_piece(const unsigned char* data, size_t size, unsigned char* out) noexcept nogil
 cdef bint unpack(const unsigned char* data, size_t size, unsigned char* out, size_t length) noexcept nogil

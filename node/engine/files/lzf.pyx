@@ -138,6 +138,11 @@ cdef size_t pack(const unsigned char* data, size_t size, unsigned char* out) noe
     return _put_literals(out, limit, data + literals, size - literals, size - literals) - start
 
 
+cdef size_t pack_piece(const unsigned char* data, size_t size, unsigned char* out) noexcept nogil:
+    """Like `pack`, but never fails, so `out` needs twice the capacity. Packed pieces can be concatenated."""
+    return pack(data, size, out) or <size_t> (_put_literals(out, out + 2 * size - 1, data, size, size) - out)
+
+
 cdef bint unpack(const unsigned char* data, size_t size, unsigned char* out, size_t length) noexcept nogil:
     """Decompresses `data` into `out`; True if that gives exactly `length` bytes."""
     cdef const unsigned char* end = data + size

@@ -3,7 +3,7 @@
 from libc.stdint cimport uint64_t
 
 from node.engine.core.buffer cimport Buffer
-from node.engine.core.values cimport Held, Load, Type
+from node.engine.core.values cimport Held, Load, Saving, Type
 from node.engine.files.codes cimport LENGTH_32
 from node.engine.files.listpacks cimport Text
 from node.engine.files.reading cimport Input, big_endian
@@ -67,7 +67,9 @@ cdef bint skip_items(Input* data) noexcept nogil
 
 cdef void put_identifier(Buffer* out, const Type* type, int version) noexcept nogil
 cdef void put_double(Buffer* out, double number) noexcept nogil
-cdef void put_string(Buffer* out, const char* text, size_t size, bint compresses) noexcept nogil
+cdef void put_string(Saving* to, const char* text, size_t size) noexcept nogil
+cdef void put_string_head(Buffer* out, size_t size) noexcept nogil
+cdef void put_terminated(Saving* to, const char* text, size_t size) noexcept nogil
 
 cdef int register_module_type(const Type* type, int oldest, int newest, Load load) except -1
 

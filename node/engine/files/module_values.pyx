@@ -13,7 +13,7 @@ from node.engine.core.buffer cimport append
 from node.engine.core.limits cimport Limits
 from node.engine.core.values cimport Loaded, register_code
 from node.engine.files.reading cimport has, read_length, read_string, reply_error, skip_bytes, skip_strings
-from node.engine.files.writing cimport write_string
+from node.engine.files.steps cimport LONG_BYTES, save_bytes, save_string
 
 cdef enum:
     NAME_LETTERS = 9
@@ -68,9 +68,30 @@ cdef void put_double(Buffer* out, double number) noexcept nogil:
     append(out, &number, sizeof(number))  # little-endian
 
 
-cdef void put_string(Buffer* out, const char* text, size_t size, bint compresses) noexcept nogil:
+cdef void put_string(Saving* to, const char* text, size_t size) noexcept nogil:
+    """Writes a string item, as `save_string` does."""
+    write_length(&to.out, STRING_OPCODE)
+    save_string(to, text, size)
+
+
+cdef void put_string_head(Buffer* out, size_t size) noexcept nogil:
+    """Begins an uncompressed string item. The caller appends its bytes."""
     write_length(out, STRING_OPCODE)
-    write_string(out, text, size, compresses)
+    write_length(out, size)
+
+
+cdef void put_terminated(Saving* to, const char* text, size_t size) noexcept nogil:
+    """Like `put_string`, with a zero byte after the text. Uses `to.pack`."""
+    if size >= LONG_BYTES:
+        put_string_head(&to.out, size + 1)
+        save_bytes(to, text, size)
+        append(&to.out, b"\0", 1)
+        return
+    to.pack.size = 0
+    if size:
+        append(&to.pack, text, size)
+    append(&to.pack, b"\0", 1)
+    put_string(to, to.pack.start, to.pack.size)
 
 
 # Reading

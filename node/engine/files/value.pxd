@@ -20,6 +20,7 @@ cdef struct Content:  # a record's value, as `new_record` takes it
     size_t size
 
 
+cdef bint is_large(const char* record) noexcept nogil
 cdef int save_value(const char* record, Saving* to) noexcept nogil
 cdef int payload_version(int code, int reader) noexcept nogil
 cdef void append_footer(Buffer* payload, int reader) noexcept nogil

@@ -11,35 +11,71 @@ from node.engine.files.crc64 cimport sum_of
 from node.engine.files.listpacks cimport Text, put_bytes
 from node.engine.core.buffer cimport Buffer, append, clear, close, reserve
 from node.engine.files.reading cimport EMPTY, read_string
+from node.engine.files.steps cimport LONG_BYTES, begin_deferred, close_deferred, save_string, write_deferred
 from node.engine.files.writing cimport write_integer_string, write_string
 from node.engine.core.limits cimport limits_of
 from node.engine.core.memory cimport free
 from node.engine.core.numbers cimport parse_integer
 from node.engine.core.records cimport (
-    INTEGER, KIND, STRING, STRING_BYTES_MAX, VALUE, integer_of, new_record, value_bytes, value_of,
+    INTEGER, KIND, STRING, STRING_BYTES_MAX, VALUE, big_value, integer_of, is_big, new_record, value_bytes, value_of,
 )
 from node.engine.strings.big cimport big_string, is_big_string, new_string, string_of
 from node.engine.core.values cimport FOR_VALKEY, VALKEYS, VALKEYS_FIRST, Held, Value, loader_of, release, taken, type_of
 
 cdef enum:
+    LARGE_ELEMENTS = 1024
     UNKNOWN = 255
     REDIS_VERSION_MAX = 15
     VALKEYS_VERSION_MIN = 80
     VALKEYS_VERSION_MAX = 82
 
 
+cdef bint is_large(const char* record) noexcept nogil:
+    """Whether saving the value at once would delay other clients. No sample is taken: one element may be most of it."""
+    if not is_big(record):
+        return False
+    if is_big_string(record):
+        return big_string(record).size > LONG_BYTES
+    cdef const Value* value = big_value(record)
+    if value.type.length(record) > LARGE_ELEMENTS or value.type.bytes(value, 0) > LONG_BYTES:
+        return True
+    return value.type.inflated_bytes != NULL and value.type.inflated_bytes(record) > LONG_BYTES
+
+
 cdef int save_value(const char* record, Saving* to) noexcept nogil:
-    """Appends the value of a record, or with `in_steps` a part of it, and returns the code of its type."""
+    """Appends the value of a record, and returns the code of its type.
+
+    With `in_steps`, a big value takes more calls while `goes_on`. Such a step may append nothing: see `work`.
+    """
     cdef int kind = record[0] & KIND
     if kind == STRING:
-        write_string(&to.out, value_of(record), value_bytes(record), to.compresses)
-    elif kind == INTEGER:
+        to.work = value_bytes(record)
+        write_string(&to.out, value_of(record), to.work, to.compresses)
+        return STRING_CODE
+    to.work = 0
+    if kind == INTEGER:
         write_integer_string(&to.out, integer_of(record))
-    elif is_big_string(record):
-        write_string(&to.out, big_string(record).start, big_string(record).size, to.compresses)
+        return STRING_CODE
+    return _save_step(record, to) if to.deferred == NULL else write_deferred(to)
+
+
+cdef int _save_step(const char* record, Saving* to) noexcept nogil:
+    cdef int code = STRING_CODE
+    cdef bint in_steps = to.in_steps
+    if not to.goes_on:
+        to.phase = to.bucket = to.position = 0
+    to.in_steps = in_steps and is_big(record)  # a small value may move with its record
+    if is_big_string(record):
+        save_string(to, big_string(record).start, big_string(record).size)
     else:
-        return type_of(record).save(record, to) & ~VALKEYS
-    return STRING_CODE
+        code = type_of(record).save(record, to) & ~VALKEYS
+    to.in_steps = in_steps
+    if to.walk != NULL and not to.goes_on:
+        free(to.walk)
+        to.walk = NULL
+    if to.deferred != NULL:
+        begin_deferred(to, code)
+    return code
 
 
 cdef bint is_valkeys_version(uint64_t version) noexcept nogil:
@@ -74,10 +110,12 @@ cdef void append_footer(Buffer* payload, int reader) noexcept nogil:
 
 
 cdef void close_saving(Saving* to) noexcept nogil:
-    free(to.commands)
+    """Frees the buffers, and abandons a partly written value. `to` can be used again."""
     close(&to.out)
     close(&to.pack)
+    close_deferred(to)
     free(to.walk)
+    to.walk, to.goes_on = NULL, False
 
 
 cdef int code_of(int code, bint is_valkeys) noexcept nogil:

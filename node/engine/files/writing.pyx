@@ -15,7 +15,6 @@ cdef enum:
     TIME_BYTES = 8
     DIGITS_MAX = 20
     NUMBER_BYTES_MAX = 11  # the longest string that may be written as an integer
-    COMPRESS_BYTES_MAX = 1 << 20  # as in node.formats.rdb.primitives
 
 
 cdef void write_length(Buffer* out, uint64_t length) noexcept nogil:

@@ -23,6 +23,7 @@ from node.engine.files.elements cimport (
 )
 from node.engine.files.filling cimport Filling, begin_filling, end_filling, fill_in
 from node.engine.files.reading cimport TIME_BYTES, Input, read_length, read_time, reply_error, skip_lengths, skip_strings
+from node.engine.files.steps cimport ends_step, save_string
 from node.engine.files.writing cimport write_length, write_string, write_time
 from node.engine.hashes.value cimport (
     COUNT_BYTES, HAS_EXPIRIES, SMALL_HASH, BigHash, Cursor, Field, hash_length, hash_type, new_hash, next_expiry, next_field,
@@ -92,26 +93,18 @@ cdef void _save_packed_by_time(const char* record, Saving* to) noexcept nogil:
 
 
 cdef void _save_fields(const char* record, Saving* to, int code, int64_t earliest_ms) noexcept nogil:
-    """Writes fields, resuming at the position saved in `to`. A small hash has no such position and is written at once."""
-    cdef bint in_steps = to.in_steps and is_big(record)
-    cdef Py_ssize_t left = STEP_ELEMENTS if in_steps else hash_length(record)
+    """Writes fields, resuming at the position saved in `to`."""
     cdef Cursor cursor
     cdef Field field
     open_cursor(&cursor, record, 0)
     cursor.bucket, cursor.position = to.bucket, to.position
-    to.goes_on = True
-    while left:
-        if not next_field(&cursor, &field):
-            to.goes_on = False
-            break
+    while not ends_step(to) and next_field(&cursor, &field):
         if code == TIMED_HASH:
             write_length(&to.out, field.expire_at_ms - earliest_ms + 1 if field.expire_at_ms else 0)
-        write_string(&to.out, field.name, field.name_size, to.compresses)
-        write_string(&to.out, field.text, field.size, to.compresses)
+        save_string(to, field.name, field.name_size)
+        save_string(to, field.text, field.size)
         if code == VALKEY_HASH:
             write_time(&to.out, field.expire_at_ms or -1)
-        left -= 1
-    to.goes_on = to.goes_on and in_steps
     to.bucket, to.position = cursor.bucket, cursor.position
 
 
@@ -124,10 +117,9 @@ cdef int _save(const char* record, Saving* to) noexcept nogil:
             _save_packed_by_time(record, to)
         else:
             _save_packed(record, to)
-        write_string(&to.out, to.pack.start, to.pack.size, to.compresses)
+        save_string(to, to.pack.start, to.pack.size)
         return TIMED_LISTPACK if earliest_ms else HASH_LISTPACK
     if not to.goes_on:
-        to.bucket = to.position = 0
         if code == TIMED_HASH:
             write_time(&to.out, earliest_ms)
         write_length(&to.out, hash_length(record))

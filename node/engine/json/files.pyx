@@ -15,13 +15,17 @@ from libc.string cimport memcpy
 from node.base.free_memory cimport can_allocate
 from node.engine.core.buffer cimport append
 from node.engine.core.limits cimport Limits
+from node.engine.core.memory cimport allocate
 from node.engine.core.records cimport VALUE
 from node.engine.core.values cimport Loaded, Saving
 from node.engine.files.listpacks cimport Text
 from node.engine.files.module_values cimport (
-    ModuleValue, put_end, put_identifier, put_string, register_module_type, take_end, take_number, take_string,
+    MODULE_CODE, ModuleValue, put_end, put_identifier, put_string, put_string_head, register_module_type, take_end, take_number,
+    take_string,
 )
 from node.engine.files.reading cimport Input, big_endian, has, reply_error, unsigned_at
+from node.engine.files.steps cimport STEP_BYTES
+from node.engine.files.writing cimport COMPRESS_BYTES_MAX
 from node.engine.json.items cimport DEPTH_MAX, FALSE_TAG, NULL_TAG, STRING_BYTES_MAX, TRUE_TAG
 from node.engine.json.numbers cimport add_double, add_integer, add_unsigned
 from node.engine.json.parsing cimport (
@@ -30,7 +34,7 @@ from node.engine.json.parsing cimport (
 from node.engine.json.piles cimport Pile, add, close_pile
 from node.engine.json.strings cimport begin_string, end_string, letter_bytes
 from node.engine.json.value cimport SMALL_DOCUMENT, Document, document_for, json_type, root_of
-from node.engine.json.writing cimport Writer, open_writer, write_item
+from node.engine.json.writing cimport TextWalk, Writer, open_text_walk, open_writer, write_item, write_piece
 from node.engine.request cimport LARGE_BYTES
 
 from node.engine.core.values import show
@@ -39,6 +43,10 @@ cdef enum:
     OLDEST_VERSION = 2
     TEXT_VERSION = 3
     CBOR_VERSION = 4
+
+    # Phases of saving in steps
+    MEASURING = 0
+    WRITING = 1
 
     # CBOR's major types
     POSITIVE = 0
@@ -257,14 +265,39 @@ cdef bint _load(Input* data, int version, const Limits* _limits, Loaded* value) 
     return is_whole
 
 
+cdef void _save_piece(const char* record, Saving* to, Writer* writer) noexcept nogil:
+    """Takes one step. The text's length comes first, so a text that is too long to keep is generated twice."""
+    if not to.goes_on:
+        to.walk, to.pack.size = allocate(sizeof(TextWalk)), 0
+        open_text_walk(<TextWalk*> to.walk, root_of(record))
+    to.goes_on = write_piece(writer, <TextWalk*> to.walk, STEP_BYTES)
+    to.work += writer.text.size
+    if to.phase == WRITING:
+        append(&to.out, writer.text.start, writer.text.size)
+        return
+    to.position += writer.text.size
+    if to.position <= COMPRESS_BYTES_MAX:
+        append(&to.pack, writer.text.start, writer.text.size)
+        if not to.goes_on:
+            put_string(to, to.pack.start, to.pack.size)
+    elif not to.goes_on:
+        put_string_head(&to.out, to.position)
+        open_text_walk(<TextWalk*> to.walk, root_of(record))
+        to.phase, to.goes_on = WRITING, True
+
+
 cdef int _save(const char* record, Saving* to) noexcept nogil:
     cdef Writer writer
     open_writer(&writer, 0)
-    write_item(&writer, root_of(record))
-    put_identifier(&to.out, &json_type, TEXT_VERSION)
-    put_string(&to.out, writer.text.start, writer.text.size, to.compresses)
+    if not to.goes_on:
+        put_identifier(&to.out, &json_type, TEXT_VERSION)
+    if to.in_steps:
+        _save_piece(record, to, &writer)
+    else:
+        write_item(&writer, root_of(record))
+        put_string(to, writer.text.start, writer.text.size)
     close_pile(&writer.text)
-    return put_end(&to.out)
+    return MODULE_CODE if to.goes_on else put_end(&to.out)
 
 
 json_type.save = _save

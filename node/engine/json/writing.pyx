@@ -4,8 +4,8 @@
 from libc.string cimport memcpy, strchr
 
 from node.engine.json.items cimport (
-    ARRAY, BIG_ARRAY, FALSE_TAG, LONG_STRING, RUN_CHILDREN_MAX, SHORT_STRING, TRUE_TAG, WIDTH, Children, next_child, open_children,
-    text_in,
+    ARRAY, BIG_ARRAY, FALSE_TAG, LONG_STRING, RUN_CHILDREN_MAX, SHORT_STRING, TRUE_TAG, WIDTH, Children, is_big_tag, next_child,
+    open_children, text_in,
 )
 from node.engine.json.numbers cimport NUMBER_BYTES_MAX, NUMBER_ROOM_BYTES, write_number, write_packed
 from node.engine.json.piles cimport Pile, grow_pile, try_to_grow
@@ -37,12 +37,11 @@ cdef inline void _write(Writer* writer, const char* text, size_t size) noexcept 
         memcpy(writer.text.start + writer.text.size - size, text, size)
 
 
-cdef void _write_string(Writer* writer, Span text) noexcept nogil:
+cdef inline void _write_escaped(Writer* writer, Span text) noexcept nogil:
     cdef const char* at = text.start
     cdef const char* end = at + text.size
     cdef const char* special
     cdef char[6] escape
-    _write(writer, b'"', 1)
     while not writer.has_failed:
         special = behind_plain(at, end, False)
         _write(writer, at, special - at)
@@ -54,6 +53,11 @@ cdef void _write_string(Writer* writer, Span text) noexcept nogil:
             escape[1] = ESCAPES[at - ESCAPED_LETTERS]
         _write(writer, escape, 6 if escape[1] == c"u" else 2)
         at = special + 1
+
+
+cdef void _write_string(Writer* writer, Span text) noexcept nogil:
+    _write(writer, b'"', 1)
+    _write_escaped(writer, text)
     _write(writer, b'"', 1)
 
 
@@ -163,3 +167,63 @@ cdef void write_item(Writer* writer, Item item) noexcept nogil:
         _write_string(writer, text_in(item))
     else:
         _write_container(writer, item)
+
+
+# In pieces
+
+
+cdef bint write_piece(Writer* writer, TextWalk* walk, size_t size) noexcept nogil:
+    """Writes compact text until the writer has at least `size` bytes; False if the item has ended first."""
+    while writer.text.size < size:
+        if walk.string.start != NULL:
+            _continue_string(writer, walk, min(walk.string.size, size))
+        elif walk.has_item:
+            _begin_item(writer, walk)
+        elif walk.depth:
+            _continue_container(writer, walk)
+        else:
+            return False
+    return True
+
+
+cdef inline void _begin_string(Writer* writer, TextWalk* walk, Item string) noexcept nogil:
+    _write(writer, b'"', 1)
+    walk.string = text_in(string)
+
+
+cdef inline void _continue_string(Writer* writer, TextWalk* walk, size_t size) noexcept nogil:
+    _write_escaped(writer, Span(walk.string.start, size))
+    walk.string.start += size
+    walk.string.size -= size
+    if not walk.string.size:
+        _write(writer, b'":', 2 if walk.has_item else 1)
+        walk.string.start = NULL
+
+
+cdef inline void _begin_item(Writer* writer, TextWalk* walk) noexcept nogil:
+    walk.has_item = False
+    if is_big_tag(walk.item.tag):
+        open_children(&walk.containers[walk.depth], walk.item)
+        write_opening(writer, c"[" if walk.item.tag == BIG_ARRAY else c"{")
+        walk.depth, walk.is_first = walk.depth + 1, True
+    elif LONG_STRING <= walk.item.tag < SHORT_STRING:
+        _begin_string(writer, walk, walk.item)
+    else:
+        write_item(writer, walk.item)
+
+
+cdef inline void _continue_container(Writer* writer, TextWalk* walk) noexcept nogil:
+    cdef Children* children = &walk.containers[walk.depth - 1]
+    cdef Item name
+    if next_child(children, &name, &walk.item):
+        write_separator(writer, walk.is_first)
+        walk.has_item = not children.packing
+        if children.packing:
+            write_item(writer, walk.item)
+            _write_rest_of_run(writer, children)
+        elif children.is_object:
+            _begin_string(writer, walk, name)
+    else:
+        write_closing(writer, c"}" if children.is_object else c"]", walk.is_first)
+        walk.depth -= 1
+    walk.is_first = False

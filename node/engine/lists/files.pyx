@@ -8,12 +8,13 @@ from libc.stdint cimport int64_t, uint16_t, uint64_t
 from libc.string cimport memcpy, memmove
 
 from node.engine.files.listpacks cimport Text, begin_listpack, end_listpack, put_entry
-from node.engine.core.buffer cimport reserve
+from node.engine.core.buffer cimport append, reserve
 from node.engine.files.elements cimport LISTPACK, ZIPLIST, Elements, are_complete, next_element, open_elements
 from node.engine.files.reading cimport EMPTY, Input, read_length, read_string, reply_error, reject_empty, skip_lengths, skip_strings
-from node.engine.files.writing cimport write_length, write_string
+from node.engine.files.steps cimport ends_step, save_string
+from node.engine.files.writing cimport write_length
 from node.engine.core.limits cimport Limits
-from node.engine.lists.chunks cimport BigList, chunks_of, push_item, run_in
+from node.engine.lists.chunks cimport COMPRESSED, BigList, chunks_of, push_item, run_in
 from node.engine.lists.runs cimport Item, Run, read_text, write_text
 from node.engine.lists.value cimport (
     COUNT_BYTES, SMALL_BYTES_MAX, SMALL_LIST, big_list, finish_list, list_type, new_list, small_run,
@@ -30,6 +31,10 @@ cdef enum:
     # Kinds of nodes
     LONG_STRING = 1
     PACKED_STRINGS = 2
+
+    # Phases of saving
+    COUNTING = 0
+    WRITING = 1
 
     NODE_BYTES = 8192  # of text; a longer string or chunk gets its own node
     DIGITS_RATIO_MAX = 2  # a packed integer takes at least half of its digits
@@ -65,11 +70,11 @@ cdef size_t _pack_run(Saving* to, const Run* run) noexcept nogil:
 cdef void _end_node(Saving* to, size_t count) noexcept nogil:
     end_listpack(&to.pack, count)
     write_length(&to.out, PACKED_STRINGS)
-    write_string(&to.out, to.pack.start, to.pack.size, to.compresses)
+    save_string(to, to.pack.start, to.pack.size)
 
 
-cdef size_t _save_node(const BigList* big, Saving* to) noexcept nogil:
-    """Writes the node at the position saved in `to`; returns its number of strings."""
+cdef void _save_node(const BigList* big, Saving* to) noexcept nogil:
+    """Writes the node at the position saved in `to`."""
     cdef Py_ssize_t end = _node_end(big, to.position)
     cdef Run run
     cdef size_t count = 0
@@ -79,22 +84,23 @@ cdef size_t _save_node(const BigList* big, Saving* to) noexcept nogil:
         read_text(run.sizes[0], run.start, &item)
         if item.size > NODE_BYTES:
             write_length(&to.out, LONG_STRING)
-            write_string(&to.out, item.text, item.size, to.compresses)
+            if chunks_of(big)[to.position].state == COMPRESSED:  # the next read of any list overwrites the run
+                to.pack.size = 0
+                append(&to.pack, item.text, item.size)
+                item.text = to.pack.start
+            save_string(to, item.text, item.size)
             to.position = end
-            return 1
+            return
     begin_listpack(&to.pack)
     while <Py_ssize_t> to.position < end:
         run = run_in(chunks_of(big) + to.position)
         count += _pack_run(to, &run)
         to.position += 1
     _end_node(to, count)
-    return count
 
 
 cdef int _save(const char* record, Saving* to) noexcept nogil:
     cdef const BigList* big
-    cdef Py_ssize_t chunk = 0, nodes = 0
-    cdef size_t saved = 0
     cdef Run run
     if not is_big(record):
         run = small_run(record)
@@ -103,15 +109,15 @@ cdef int _save(const char* record, Saving* to) noexcept nogil:
         _end_node(to, _pack_run(to, &run))
         return LIST_NODES
     big = big_list(record)
-    if not to.goes_on:
-        to.position = 0
-        while chunk < big.size:
-            chunk = _node_end(big, chunk)
-            nodes += 1
-        write_length(&to.out, nodes)
-    while <Py_ssize_t> to.position < big.size and (saved < STEP_ELEMENTS or not to.in_steps):
-        saved += _save_node(big, to)
-    to.goes_on = <Py_ssize_t> to.position < big.size
+    while to.phase == COUNTING and not ends_step(to):
+        if <Py_ssize_t> to.position < big.size:
+            to.position = _node_end(big, to.position)
+            to.bucket += 1
+        else:
+            write_length(&to.out, to.bucket)
+            to.phase, to.position = WRITING, 0
+    while <Py_ssize_t> to.position < big.size and not ends_step(to):
+        _save_node(big, to)
     return LIST_NODES
 
 

@@ -14,7 +14,8 @@ from node.engine.files.elements cimport (
 )
 from node.engine.files.filling cimport Filling, begin_filling, end_filling, fill_in
 from node.engine.files.reading cimport Input, read_string, reply_error, reject_empty, signed_at, unsigned_at
-from node.engine.files.writing cimport write_length, write_string
+from node.engine.files.steps cimport ends_step, save_string
+from node.engine.files.writing cimport write_length
 from node.engine.core.limits cimport Limits
 from node.engine.core.records cimport TRUE, VALUE, is_big, key_bytes, key_of, new_record, value_of
 from node.engine.sets.value cimport (
@@ -43,21 +44,14 @@ cdef void _save_ints(const char* record, Saving* to) noexcept nogil:
     put_bytes(to.pack.start + 4, count, 4)
     to.pack.size = INTS_HEADER_BYTES
     append(&to.pack, value_of(record), width * count)
-    write_string(&to.out, to.pack.start, to.pack.size, to.compresses)
+    save_string(to, to.pack.start, to.pack.size)
 
 
 cdef void _save_members(const char* record, Saving* to) noexcept nogil:
     """Writes the members of a big set, resuming at the position saved in `to`."""
     cdef const char* member
-    cdef int left = STEP_ELEMENTS
-    to.goes_on = False
-    while left or not to.in_steps:
-        member = following(&big_set(record).table, &to.bucket, &to.position)
-        if member == NULL:
-            return
-        write_string(&to.out, key_of(member), key_bytes(member), to.compresses)
-        left -= 1
-    to.goes_on = True
+    while not ends_step(to) and (member := following(&big_set(record).table, &to.bucket, &to.position)) != NULL:
+        save_string(to, key_of(member), key_bytes(member))
 
 
 cdef int _save(const char* record, Saving* to) noexcept nogil:
@@ -67,14 +61,13 @@ cdef int _save(const char* record, Saving* to) noexcept nogil:
         _save_ints(record, to)
         return SET_INTS
     if not to.goes_on:
-        to.bucket = to.position = 0
         write_length(&to.out, set_length(record))
     if is_big(record):
         _save_members(record, to)
         return SET
     open_cursor(&cursor, record)
     while next_member(&cursor, &member):
-        write_string(&to.out, member.text, member.size, to.compresses)
+        save_string(to, member.text, member.size)
     return SET
 
 

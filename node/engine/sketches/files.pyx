@@ -6,18 +6,19 @@ Each `_save_…` function shows its layout. A loader keeps its value in `draft`,
 
 from libc.math cimport floor, isfinite
 from libc.stdint cimport uint32_t, uint64_t
-from libc.string cimport memcpy, memset
+from libc.string cimport memcpy
 
-from node.engine.core.buffer cimport Buffer, append, close, reserve
+from node.engine.core.buffer cimport Buffer, append
 from node.engine.core.limits cimport Limits
 from node.engine.core.records cimport VALUE, big_value
 from node.engine.core.values cimport Loaded, Saving
 from node.engine.files.listpacks cimport Text
 from node.engine.files.module_values cimport (
-    put_double, put_end, put_identifier, put_number, put_string, register_module_type, take_double, take_end, take_number,
-    take_string,
+    MODULE_CODE, put_double, put_end, put_identifier, put_number, put_string, put_terminated, register_module_type, take_double,
+    take_end, take_number, take_string,
 )
 from node.engine.files.reading cimport Input, has, reply_error
+from node.engine.files.steps cimport ends_step
 from node.engine.sketches.centroids cimport new_digest, sort_centroids
 from node.engine.sketches.value cimport (
     CELLS, CENTROIDS, COMPRESSION_MAX, COUNT_BITS, DEPTH_MAX, FIRST_BITS, TOP_MAX, Bloom, Cell, Centroid, CountMin, Cuckoo,
@@ -55,7 +56,7 @@ cdef bint _take_numbers(Input* data, uint64_t* numbers, int count) noexcept nogi
 
 
 cdef void _put_part(Saving* to, const Sketch* sketch, size_t index) noexcept nogil:
-    put_string(&to.out, sketch.parts[index].data, sketch.parts[index].size, to.compresses)
+    put_string(to, sketch.parts[index].data, sketch.parts[index].size)
 
 
 cdef bint _invalid(Input* data) noexcept nogil:
@@ -78,19 +79,20 @@ cdef bint _finish(Input* data, Loaded* value) noexcept nogil:
 cdef int _save_bloom(const char* record, Saving* to) noexcept nogil:
     cdef const Bloom* bloom = <const Bloom*> big_value(record)
     cdef const Layer* layer
-    cdef size_t at
-    put_identifier(&to.out, &bloom_type, FILTER_VERSION)
-    _put_numbers(&to.out, [bloom.items, layer_count(bloom), bloom.options, bloom.growth], 4)
-    for at in range(layer_count(bloom)):
-        layer = &layers_of(bloom)[at]
+    if not to.goes_on:
+        put_identifier(&to.out, &bloom_type, FILTER_VERSION)
+        _put_numbers(&to.out, [bloom.items, layer_count(bloom), bloom.options, bloom.growth], 4)
+    while to.position < layer_count(bloom) and not ends_step(to):
+        layer = &layers_of(bloom)[to.position]
         _put_numbers(&to.out, &layer.capacity, 1)
         put_double(&to.out, layer.rate)
         _put_numbers(&to.out, &layer.probes, 1)
         put_double(&to.out, layer.item_bits)
         _put_numbers(&to.out, [layer.bits, 0], 2)  # 0: the size is not rounded to a power of two
-        _put_part(to, &bloom.base, FIRST_BITS + at)
+        _put_part(to, &bloom.base, FIRST_BITS + to.position)
         _put_numbers(&to.out, &layer.items, 1)
-    return put_end(&to.out)
+        to.position += 1
+    return MODULE_CODE if to.goes_on else put_end(&to.out)
 
 
 cdef bint _load_bloom(Input* data, int _version, const Limits* _limits, Loaded* value) noexcept nogil:
@@ -118,14 +120,15 @@ cdef bint _load_bloom(Input* data, int _version, const Limits* _limits, Loaded* 
 
 cdef int _save_cuckoo(const char* record, Saving* to) noexcept nogil:
     cdef const Cuckoo* cuckoo = <const Cuckoo*> big_value(record)
-    cdef size_t at
-    put_identifier(&to.out, &cuckoo_type, FILTER_VERSION)
-    _put_numbers(&to.out, [cuckoo.base.count, cuckoo.buckets, cuckoo.items, cuckoo.deletions], 4)
-    _put_numbers(&to.out, [cuckoo.bucket_slots, cuckoo.evictions, cuckoo.growth], 3)
-    for at in range(cuckoo.base.count):
-        put_number(&to.out, cuckoo.base.parts[at].size // cuckoo.bucket_slots)
-        _put_part(to, &cuckoo.base, at)
-    return put_end(&to.out)
+    if not to.goes_on:
+        put_identifier(&to.out, &cuckoo_type, FILTER_VERSION)
+        _put_numbers(&to.out, [cuckoo.base.count, cuckoo.buckets, cuckoo.items, cuckoo.deletions], 4)
+        _put_numbers(&to.out, [cuckoo.bucket_slots, cuckoo.evictions, cuckoo.growth], 3)
+    while to.position < cuckoo.base.count and not ends_step(to):
+        put_number(&to.out, cuckoo.base.parts[to.position].size // cuckoo.bucket_slots)
+        _put_part(to, &cuckoo.base, to.position)
+        to.position += 1
+    return MODULE_CODE if to.goes_on else put_end(&to.out)
 
 
 cdef bint _load_cuckoo(Input* data, int _version, const Limits* _limits, Loaded* value) noexcept nogil:
@@ -173,28 +176,29 @@ cdef bint _load_count_min(Input* data, int _version, const Limits* _limits, Load
 
 
 cdef int _save_top_k(const char* record, Saving* to) noexcept nogil:
+    """Passes over the heap twice: its entries are one string, and their names follow."""
     cdef const TopK* top = <const TopK*> big_value(record)
-    cdef const Leader* heap = heap_of(top)
+    cdef const Leader* leader
     cdef const Part* name
-    cdef Buffer text = Buffer(NULL, 0, 0)
-    cdef SavedLeader* saved = <SavedLeader*> reserve(&text, top.k * sizeof(SavedLeader))
-    cdef size_t at
-    put_identifier(&to.out, &top_k_type, 0)
-    _put_numbers(&to.out, [top.k, top.width, top.depth], 3)
-    put_double(&to.out, top.decay)
-    _put_part(to, &top.base, CELLS)
-    for at in range(top.k):
-        saved[at] = SavedLeader(heap[at].fingerprint, top.base.parts[heap[at].name].size, 0, heap[at].count, 0)
-    saved[0].draws = top.draws
-    put_string(&to.out, text.start, top.k * sizeof(SavedLeader), to.compresses)
-    for at in range(top.k):
-        name = &top.base.parts[heap[at].name]
-        memset(reserve(&text, name.size + 1), 0, name.size + 1)
-        if name.size:
-            memcpy(text.start, name.data, name.size)
-        put_string(&to.out, text.start, name.size + 1, to.compresses)
-    close(&text)
-    return put_end(&to.out)
+    cdef SavedLeader saved
+    if not to.goes_on:
+        put_identifier(&to.out, &top_k_type, 0)
+        _put_numbers(&to.out, [top.k, top.width, top.depth], 3)
+        put_double(&to.out, top.decay)
+        _put_part(to, &top.base, CELLS)
+        to.pack.size = 0
+    while to.position < 2 * top.k and not ends_step(to):
+        leader = &heap_of(top)[to.position % top.k]
+        name = &top.base.parts[leader.name]
+        if to.position < top.k:
+            saved = SavedLeader(leader.fingerprint, name.size, 0, leader.count, 0 if to.position else top.draws)
+            append(&to.pack, &saved, sizeof(saved))
+        else:
+            put_terminated(to, name.data, name.size)
+        if to.position + 1 == top.k:
+            put_string(to, to.pack.start, to.pack.size)
+        to.position += 1
+    return MODULE_CODE if to.goes_on else put_end(&to.out)
 
 
 cdef bint _load_top_k(Input* data, int _version, const Limits* _limits, Loaded* value) noexcept nogil:
@@ -231,21 +235,23 @@ cdef bint _load_top_k(Input* data, int _version, const Limits* _limits, Loaded* 
 
 
 cdef int _save_digest(const char* record, Saving* to) noexcept nogil:
+    """Writes all means, then all weights."""
     cdef Digest* digest = <Digest*> big_value(record)
-    cdef size_t at
-    sort_centroids(digest)
-    put_identifier(&to.out, &digest_type, 0)
-    put_double(&to.out, digest.compression)
-    put_double(&to.out, digest.least)
-    put_double(&to.out, digest.greatest)
-    _put_numbers(&to.out, [digest_capacity(digest.compression), digest.count, 0, digest.compressions], 4)  # 0: none unmerged
-    put_double(&to.out, digest.weight)
-    put_double(&to.out, 0)
-    for at in range(digest.count):
-        put_double(&to.out, centroids_of(digest)[at].mean)
-    for at in range(digest.count):
-        put_double(&to.out, centroids_of(digest)[at].weight)
-    return put_end(&to.out)
+    cdef const Centroid* centroid
+    if not to.goes_on:
+        sort_centroids(digest)  # so a read between steps finds nothing to sort
+        put_identifier(&to.out, &digest_type, 0)
+        put_double(&to.out, digest.compression)
+        put_double(&to.out, digest.least)
+        put_double(&to.out, digest.greatest)
+        _put_numbers(&to.out, [digest_capacity(digest.compression), digest.count, 0, digest.compressions], 4)  # 0: none unmerged
+        put_double(&to.out, digest.weight)
+        put_double(&to.out, 0)
+    while to.position < 2 * digest.count and not ends_step(to):
+        centroid = &centroids_of(digest)[to.position % digest.count]
+        put_double(&to.out, centroid.mean if to.position < digest.count else centroid.weight)
+        to.position += 1
+    return MODULE_CODE if to.goes_on else put_end(&to.out)
 
 
 cdef bint _load_digest(Input* data, int _version, const Limits* _limits, Loaded* value) noexcept nogil:

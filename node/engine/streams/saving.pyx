@@ -11,8 +11,9 @@ entries go to a consumer with an empty name, as Redis 8.8 shows them, and can be
 from libc.stdint cimport uint32_t, uint64_t
 
 from node.engine.core.buffer cimport Buffer, reserve
-from node.engine.files.writing cimport write_length, write_string, write_time
-from node.engine.core.memory cimport allocate, free
+from node.engine.files.steps cimport ends_step, save_string
+from node.engine.files.writing cimport write_length, write_time
+from node.engine.core.memory cimport allocate
 from node.engine.streams.groups cimport Age, Consumer, Delivery, Group
 from node.engine.streams.ids cimport StreamId, ms_of, seq_of
 from node.engine.streams.loading cimport STREAM_2, STREAM_4, STREAM_5, version_of
@@ -23,8 +24,6 @@ from node.engine.streams.value cimport Node, Stream, stream_of, stream_type
 from node.engine.core.values cimport FOR_VALKEY, Saving
 
 cdef enum:
-    STEP_BYTES = 64 * 1024
-    STEP_PARTS = 2048
     ID_BYTES = 16
 
     FOR_OLDER_REDIS = 3  # a reader in addition to those in values.pxd: `node.formats.rdb.primitives.RdbDialect`
@@ -79,25 +78,27 @@ cdef void _append_id(Buffer* out, StreamId id) noexcept nogil:
 
 cdef struct Walk:  # progress of writing a stream, which must not change meanwhile
     const Stream* stream
-    int version, phase
+    int code, version, phase
     Position position
     uint32_t groups, consumers, producers  # written so far
     const Sent* sent  # the current producer's next ID
 
 
 cdef void _begin(Walk* walk, const Stream* stream, Saving* to) noexcept nogil:
-    walk.stream, walk.version, walk.phase = stream, version_of(_code_of(stream, to.reader)), NODES
+    walk.code = _code_of(stream, to.reader)
+    walk.stream, walk.version, walk.phase = stream, version_of(walk.code), NODES
     walk.groups = walk.consumers = walk.producers = 0
     walk.sent = NULL
     to_first(&walk.position)
     write_length(&to.out, stream.nodes.count)
 
 
-cdef bint _write(Walk* walk, Saving* to) noexcept nogil:
-    """Writes one step; False if it was the last."""
-    cdef size_t stop = to.out.size + STEP_BYTES
-    cdef int parts = 0
-    while walk.phase != DONE and parts < STEP_PARTS and to.out.size < stop:
+cdef int _save(const char* record, Saving* to) noexcept nogil:
+    if not to.goes_on:
+        to.walk = allocate(sizeof(Walk))
+        _begin(<Walk*> to.walk, stream_of(record), to)
+    cdef Walk* walk = <Walk*> to.walk
+    while walk.phase != DONE and not ends_step(to):
         if walk.phase == NODES:
             _write_node(walk, to)
         elif walk.phase == GROUPS:
@@ -116,27 +117,7 @@ cdef bint _write(Walk* walk, Saving* to) noexcept nogil:
             _write_producer(walk, to)
         else:
             _write_sent(walk, to)
-        parts += 1
-    return walk.phase != DONE
-
-
-cdef int _save(const char* record, Saving* to) noexcept nogil:
-    cdef const Stream* stream = stream_of(record)
-    cdef Walk whole
-    cdef Walk* walk = &whole
-    if to.in_steps:
-        if not to.goes_on:
-            to.walk = allocate(sizeof(Walk))
-        walk = <Walk*> to.walk
-    if not to.goes_on:
-        _begin(walk, stream, to)
-    to.goes_on = _write(walk, to)
-    while to.goes_on and not to.in_steps:
-        to.goes_on = _write(walk, to)
-    if to.in_steps and not to.goes_on:
-        free(to.walk)
-        to.walk = NULL
-    return _code_of(stream, to.reader)
+    return walk.code
 
 
 cdef void _write_node(Walk* walk, Saving* to) noexcept nogil:
@@ -146,8 +127,8 @@ cdef void _write_node(Walk* walk, Saving* to) noexcept nogil:
         _write_counts(walk, to)
         return
     _put_id(base, node.base)
-    write_string(&to.out, base, ID_BYTES, to.compresses)
-    write_string(&to.out, node.pack, node.size, to.compresses)
+    save_string(to, base, ID_BYTES)
+    save_string(to, node.pack, node.size)
     move_on(&walk.stream.nodes, &walk.position)
 
 
@@ -168,7 +149,7 @@ cdef void _write_group(Walk* walk, Saving* to) noexcept nogil:
         _end_groups(walk, to)
         return
     group = <const Group*> walk.stream.groups.items[walk.groups]
-    write_string(&to.out, group.name.text, group.name.size, to.compresses)
+    save_string(to, group.name.text, group.name.size)
     _write_id(&to.out, group.last_id)
     write_length(&to.out, <uint64_t> group.entries_read)  # NOT_KNOWN becomes the maximum length
     write_length(&to.out, group.pending.count)
@@ -203,7 +184,7 @@ cdef void _write_consumer(Walk* walk, Saving* to) noexcept nogil:
     cdef const Group* group = <const Group*> walk.stream.groups.items[walk.groups]
     cdef const Consumer* consumer
     if walk.consumers == group.consumers.count and _needs_nameless(walk, group):
-        write_string(&to.out, b"", 0, to.compresses)
+        save_string(to, b"", 0)
         write_time(&to.out, 0)
         write_length(&to.out, _nobodys(walk, group))
         to_first(&walk.position)
@@ -218,7 +199,7 @@ cdef void _write_consumer(Walk* walk, Saving* to) noexcept nogil:
             walk.phase = GIVEN_BACK
         return
     consumer = <const Consumer*> group.consumers.items[walk.consumers]
-    write_string(&to.out, consumer.name.text, consumer.name.size, to.compresses)
+    save_string(to, consumer.name.text, consumer.name.size)
     write_time(&to.out, consumer.seen_ms)
     if walk.version >= 3:
         write_time(&to.out, consumer.active_ms)
@@ -296,7 +277,7 @@ cdef void _write_producer(Walk* walk, Saving* to) noexcept nogil:
         walk.phase = DONE
         return
     producer = <const Producer*> producers.names.items[walk.producers]
-    write_string(&to.out, producer.name.text, producer.name.size, to.compresses)
+    save_string(to, producer.name.text, producer.name.size)
     write_length(&to.out, producer.sent.count)
     walk.phase, walk.sent = SENT, producer.first
 
@@ -306,7 +287,7 @@ cdef void _write_sent(Walk* walk, Saving* to) noexcept nogil:
         walk.producers += 1
         walk.phase = PRODUCERS
         return
-    write_string(&to.out, walk.sent.name.text, walk.sent.name.size, to.compresses)
+    save_string(to, walk.sent.name.text, walk.sent.name.size)
     _write_id(&to.out, walk.sent.id)
     walk.sent = walk.sent.following
 

@@ -27,10 +27,11 @@ from node.engine.core.table cimport (
 )
 from node.engine.core.values cimport STEP_ELEMENTS, Loaded, Saving, Type
 from node.engine.files.module_values cimport (
-    MODULE_CODE, put_double, put_end, put_identifier, put_number, put_string, register_module_type, take_double, take_end,
-    take_number, take_string,
+    MODULE_CODE, put_double, put_end, put_identifier, put_number, put_string, put_terminated, register_module_type, take_double,
+    take_end, take_number, take_string,
 )
 from node.engine.files.reading cimport EMPTY, Input, reply_error
+from node.engine.files.steps cimport ends_step
 
 from node.engine.core.values import show
 from node.engine.files.module_values import ModuleValue
@@ -183,11 +184,11 @@ cdef bint _defragment(Value* value, Progress* progress) noexcept nogil:
 # Files
 
 
-cdef void _put_terminated(Saving* to, Buffer* scratch, Text text) noexcept nogil:
-    scratch.size = 0
-    append(scratch, text.start, text.size)
-    append(scratch, b"\0", text.size != 0)
-    put_string(&to.out, scratch.start, scratch.size, to.compresses)
+cdef void _put_text(Saving* to, Text text) noexcept nogil:
+    if text.size:
+        put_terminated(to, text.start, text.size)
+    else:
+        put_string(to, b"", 0)
 
 
 cdef bint _take_terminated(Input* data, Buffer* scratch, Text* text) noexcept nogil:
@@ -204,18 +205,15 @@ cdef int _save(const char* record, Saving* to) noexcept nogil:
     if not to.goes_on:
         put_identifier(&to.out, &_type, 1)
         put_number(&to.out, ranking.count)
-        to.position = 0
-    cdef size_t count = ranking.count - to.position
-    if count:
+    if ranking.count:
         locate(ranking, to.position, &position)
-    for _ in range(min(count, <size_t> STEP_ELEMENTS) if to.in_steps else count):
+    while to.position < <size_t> ranking.count and not ends_step(to):
         suggestion = entry_in(ranking, &position).record
-        _put_terminated(to, &to.pack, text_of(suggestion))
+        _put_text(to, text_of(suggestion))
         put_double(&to.out, score_of(suggestion))
-        _put_terminated(to, &to.pack, payload_of(suggestion))
+        _put_text(to, payload_of(suggestion))
         move_on(ranking, &position)
         to.position += 1
-    to.goes_on = to.position < <size_t> ranking.count
     return MODULE_CODE if to.goes_on else put_end(&to.out)
 
 

@@ -26,10 +26,11 @@ from node.engine.core.records cimport VALUE
 from node.engine.core.values cimport Loaded, Saving, release
 from node.engine.files.listpacks cimport Text
 from node.engine.files.module_values cimport (
-    ModuleValue, put_double, put_end, put_identifier, put_number as put_inline, put_string, register_module_type, take_double,
-    take_end, take_number, take_string,
+    MODULE_CODE, ModuleValue, put_double, put_end, put_identifier, put_number as put_inline, put_string, register_module_type,
+    take_double, take_end, take_number, take_string,
 )
 from node.engine.files.reading cimport Input, reply_error
+from node.engine.files.steps cimport ends_step
 from node.engine.timeseries.buckets cimport (
     AVG, COUNT, COUNT_ALL, COUNT_NAN, FIRST, LAST, MAX, MIN, NO_TIME, RANGE, STD_P, SUM, TWA, VAR_S, Bucket, Grid, aggregate,
     bucket_last, bucket_start, has_samples, later,
@@ -63,13 +64,19 @@ cdef class TimeSeries(ModuleValue):
 # Saving
 
 
+cdef enum:  # phases
+    LABELS
+    RULES
+    CHUNKS
+
+
 cdef void put_number(Buffer* out, uint64_t number) noexcept nogil:
     """Not inline: it has dozens of callers."""
     put_inline(out, number)
 
 
 cdef void _put_name(Saving* to, Name name) noexcept nogil:
-    put_string(&to.out, name.start, name.size, to.compresses)
+    put_string(to, name.start, name.size)
 
 
 cdef void _save_line(Buffer* out, const Rule* rule) noexcept nogil:
@@ -142,15 +149,12 @@ cdef void _save_chunk(Saving* to, const Chunk* chunk) noexcept nogil:
     cdef char* padded = reserve(&to.pack, chunk.size)
     memcpy(padded, stream_of(chunk), used)
     memset(padded + used, 0, chunk.size - used)
-    put_string(out, padded, chunk.size, to.compresses)
+    put_string(to, padded, chunk.size)
 
 
-cdef int _save(const char* record, Saving* to) noexcept nogil:
-    cdef const Series* series = series_in(record)
+cdef void _save_head(Saving* to, const Series* series) noexcept nogil:
     cdef const Settings* settings = &series.settings
     cdef Buffer* out = &to.out
-    cdef Chunk empty = Chunk(Sample(0, 0), Tail(0, 0, 0, 32, 32), 0, 0, <uint32_t> settings.chunk_bytes, 0, settings.is_plain)
-    cdef size_t at
     put_identifier(out, &series_type, VERSION)
     _put_name(to, series.name)
     put_number(out, settings.retention)
@@ -166,18 +170,31 @@ cdef int _save(const char* record, Saving* to) noexcept nogil:
     put_number(out, settings.ignored_time)
     put_double(out, settings.ignored_value)
     put_number(out, series.label_count)
-    for at in range(series.label_count):
-        _put_name(to, label_name(&series.labels[at]))
-        _put_name(to, label_value(&series.labels[at]))
-    put_number(out, series.rule_count)
-    for at in range(series.rule_count):
-        _save_rule(to, &series.rules[at])
-    put_number(out, max(series.chunk_count, <size_t> 1))
-    for at in range(series.chunk_count):
-        _save_chunk(to, series.chunks[at])
-    if not series.chunk_count:
-        _save_chunk(to, &empty)
-    return put_end(out)
+
+
+cdef int _save(const char* record, Saving* to) noexcept nogil:
+    cdef const Series* series = series_in(record)
+    cdef const Settings* settings = &series.settings
+    cdef Chunk empty = Chunk(Sample(0, 0), Tail(0, 0, 0, 32, 32), 0, 0, <uint32_t> settings.chunk_bytes, 0, settings.is_plain)
+    cdef size_t at, chunk_count = max(series.chunk_count, <size_t> 1)
+    if not to.goes_on:
+        _save_head(to, series)
+    while not ends_step(to):
+        at = to.position
+        to.position += 1
+        if to.phase == LABELS and at < series.label_count:
+            _put_name(to, label_name(&series.labels[at]))
+            _put_name(to, label_value(&series.labels[at]))
+        elif to.phase == RULES and at < series.rule_count:
+            _save_rule(to, &series.rules[at])
+        elif to.phase != CHUNKS:
+            to.phase, to.position = to.phase + 1, 0
+            put_number(&to.out, series.rule_count if to.phase == RULES else chunk_count)
+        elif at < chunk_count:
+            _save_chunk(to, series.chunks[at] if series.chunk_count else &empty)
+        else:
+            return put_end(&to.out)
+    return MODULE_CODE
 
 
 # Loading. After a failure, reads yield zeros, so only loops and the end check for one.

@@ -17,11 +17,14 @@ from libc.stdint cimport uint16_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset
 
 from node.engine.files.listpacks cimport Text
-from node.engine.core.buffer cimport Buffer, append, close
+from node.engine.core.buffer cimport Buffer, append, close, reserve
 from node.engine.files.module_values cimport (
-    MODULE_CODE, put_end, put_identifier, put_number, put_string, register_module_type, take_end, take_number, take_string,
+    MODULE_CODE, put_end, put_identifier, put_number, put_string, put_string_head, register_module_type, take_end, take_number,
+    take_string,
 )
 from node.engine.files.reading cimport Input, read_length, reply_error, skip_strings
+from node.engine.files.steps cimport ends_step
+from node.engine.files.writing cimport COMPRESS_BYTES_MAX
 from node.engine.core.limits cimport Limits
 from node.engine.core.memory cimport allocate, free
 from node.engine.core.random cimport next_random
@@ -64,19 +67,24 @@ cdef inline float _scale(uint32_t given) noexcept nogil:
 # Writing
 
 
-cdef void _put_matrix(Buffer* out, const VectorSet* set, bint compresses) noexcept nogil:
-    cdef uint32_t given = set.given_dimensions, left = set.graph.dimensions, row, column
-    cdef size_t size = <size_t> given * left
-    cdef float* matrix = set.matrix
-    if matrix == NULL:
-        matrix = <float*> allocate(size * sizeof(float))
-        for row in range(left):
-            for column in range(given):
-                matrix[<size_t> row * given + column] = _sign(row, column, _scale(given))
-    put_number(out, given)
-    put_string(out, <const char*> matrix, size * sizeof(float), compresses)
-    if matrix != set.matrix:
-        free(matrix)
+cdef void _put_matrix_row(Saving* to, const VectorSet* set, uint32_t row) noexcept nogil:
+    """Writes a row of the standard matrix. The rows of one that can be compressed are collected first."""
+    cdef uint32_t given = set.given_dimensions, column
+    cdef size_t row_bytes = given * sizeof(float), size = row_bytes * set.graph.dimensions
+    cdef Buffer* rows = &to.pack if size <= COMPRESS_BYTES_MAX else &to.out
+    cdef float scale = _scale(given), number
+    if not row:
+        to.pack.size = 0
+        if rows == &to.out:
+            put_string_head(rows, size)
+    cdef char* at = reserve(rows, row_bytes)
+    for column in range(given):
+        number = _sign(row, column, scale)
+        memcpy(at + column * sizeof(float), &number, sizeof(float))
+    rows.size += row_bytes
+    to.work += row_bytes
+    if to.pack.size == size:
+        put_string(to, to.pack.start, size)
 
 
 cdef inline uint64_t _id_of(const Graph* graph, uint32_t position) noexcept nogil:
@@ -107,8 +115,9 @@ cdef void _put_node(Buffer* out, const Graph* graph, uint32_t position) noexcept
     put_number(out, bits)
 
 
-cdef void _put_head(Buffer* out, const VectorSet* set, bint compresses) noexcept nogil:
-    """Writes the header: everything before the members."""
+cdef void _put_head(Saving* to, const VectorSet* set) noexcept nogil:
+    """Writes everything before the members, except a standard matrix."""
+    cdef Buffer* out = &to.out
     cdef const Graph* graph = &set.graph
     put_identifier(out, &vectors_type, 0)
     put_number(out, graph.dimensions)
@@ -116,31 +125,37 @@ cdef void _put_head(Buffer* out, const VectorSet* set, bint compresses) noexcept
     put_number(out, graph.form | graph.links_max << 8)
     put_number(out, (HAS_MATRIX if set.given_dimensions else 0) | (HAS_ATTRIBUTES if set.attribute_count else 0))
     if set.given_dimensions:
-        _put_matrix(out, set, compresses)
+        put_number(out, set.given_dimensions)
+    if set.matrix != NULL:
+        put_string(to, <const char*> set.matrix, <size_t> set.given_dimensions * graph.dimensions * sizeof(float))
 
 
-cdef void _put_member(Buffer* out, const VectorSet* set, uint32_t position, bint compresses) noexcept nogil:
+cdef void _put_member(Saving* to, const VectorSet* set, uint32_t position) noexcept nogil:
     cdef const char* member = node_at(&set.graph, position).record
     cdef const char* attributes
     cdef size_t size
-    put_string(out, key_of(member), key_bytes(member), compresses)
+    put_string(to, key_of(member), key_bytes(member))
     if set.attribute_count:
         attributes = attributes_of(node_at(&set.graph, position), &size)
-        put_string(out, attributes if size else <const char*> b"", size, compresses)
-    put_string(out, vector_at(&set.graph, position), set.graph.vector_bytes, False)  # vectors do not compress
-    _put_node(out, &set.graph, position)
+        put_string(to, attributes if size else <const char*> b"", size)
+    cdef size_t start = to.out.size
+    put_string_head(&to.out, set.graph.vector_bytes)  # vectors do not compress
+    append(&to.out, vector_at(&set.graph, position), set.graph.vector_bytes)
+    _put_node(&to.out, &set.graph, position)
+    to.work += to.out.size - start
 
 
 cdef int _save(const char* record, Saving* to) noexcept nogil:
     cdef const VectorSet* set = vector_set(record)
-    cdef size_t stop = to.out.size + STEP_BYTES
+    cdef size_t rows = set.graph.dimensions if set.given_dimensions and set.matrix == NULL else 0
     if not to.goes_on:
-        _put_head(&to.out, set, to.compresses)
-        to.position = 0
-    while to.position < set.graph.count and (to.out.size < stop or not to.in_steps):
-        _put_member(&to.out, set, <uint32_t> to.position, to.compresses)
+        _put_head(to, set)
+    while to.position < rows + set.graph.count and not ends_step(to):
+        if to.position < rows:
+            _put_matrix_row(to, set, <uint32_t> to.position)
+        else:
+            _put_member(to, set, <uint32_t> (to.position - rows))
         to.position += 1
-    to.goes_on = to.position < set.graph.count
     return MODULE_CODE if to.goes_on else put_end(&to.out)
 
 

@@ -19,7 +19,8 @@ from node.engine.files.elements cimport (
 )
 from node.engine.files.filling cimport Filling, begin_filling, end_filling, fill_in
 from node.engine.files.reading cimport Input, has, reply_error, skip_bytes, skip_strings
-from node.engine.files.writing cimport write_length, write_string
+from node.engine.files.steps cimport ends_step, save_string
+from node.engine.files.writing cimport write_length
 from node.engine.core.items cimport item_bytes, read_item, write_item
 from node.engine.core.limits cimport Limits
 from node.engine.core.numbers cimport is_integral
@@ -60,13 +61,12 @@ cdef void _save_packed(const char* record, Saving* to) noexcept nogil:
         else:
             put_entry(&to.pack, text, write_double(text, member.score))
     end_listpack(&to.pack, 2 * zset_length(record))
-    write_string(&to.out, to.pack.start, to.pack.size, to.compresses)
+    save_string(to, to.pack.start, to.pack.size)
 
 
 cdef int _save(const char* record, Saving* to) noexcept nogil:
     """Writes a big set from the highest score down, because Redis inserts fastest at the front."""
     cdef const Ranking* ranking
-    cdef size_t left = STEP_ELEMENTS
     cdef Position position
     if not is_big(record):
         _save_packed(record, to)
@@ -77,14 +77,12 @@ cdef int _save(const char* record, Saving* to) noexcept nogil:
         write_length(&to.out, to.position)
     if to.position:
         locate(ranking, to.position - 1, &position)
-    while to.position and (left or not to.in_steps):
+    while to.position and not ends_step(to):
         entry = entry_in(ranking, &position)
-        write_string(&to.out, key_of(entry.record), key_bytes(entry.record), to.compresses)
+        save_string(to, key_of(entry.record), key_bytes(entry.record))
         append(&to.out, &entry.score, SCORE_BYTES)
         move_back(ranking, &position)
         to.position -= 1
-        left -= 1
-    to.goes_on = to.position != 0
     return ZSET
 
 
