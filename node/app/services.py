@@ -42,6 +42,7 @@ from node.dispatch.observers import Observers
 from node.dispatch.propagation import TO_FILES, PropagationLog
 from node.dispatch.pubsub import PubSub
 from node.dispatch.reservations import Reservations
+from node.dispatch.snapshot_waits import SnapshotWaits
 from node.dispatch.tracking import Tracking
 from node.dispatch.vsim_jobs import VsimJobs
 from node.dispatch.watches import Watches
@@ -162,6 +163,7 @@ class Services:
                 self.moving.flight.block_reason,
             ],
             reservations=self.reservations,
+            snapshot_waits=self.snapshot_waits,
             primary=lambda: self.replication.follower.primary,
             eviction=self.eviction,
             aof_error=lambda: self.aof.writer.error,
@@ -225,6 +227,7 @@ class Services:
         self.propagation = PropagationLog(self.changes.sinks)
         self.blocking = Blocking(self.clients)
         self.watches = Watches(self.clock, self.databases)
+        self.snapshot_waits = SnapshotWaits(self.server_state, self.clients)
         self.reservations = Reservations(self.server_state, self.clients, self.timers)
         self.pubsub = PubSub(self.clients, self.timers)
         self.tracking = Tracking(config, self.clock, self.clients, self.timers)

@@ -16,11 +16,12 @@ from node.base.borrowed cimport bytearray_data, bytes_data, bytes_len, list_item
 from node.base.parallel cimport ensure_node_lock, is_parallel
 from node.base.state cimport (
     ALL_PAUSED, AOF_FAILED, ASYNC_LOADING, BUSY, DURABLE, FEW_REPLICAS, IMPORT_MODE, LOADING as IS_LOADING, MAXMEMORY,
-    OUT_OF_MEMORY, PAUSED, REPLICA, REPLICA_BEHIND, SAVE_FAILED, SLOTS_HELD, SLOTS_RESERVED, STALE as IS_STALE,
+    OUT_OF_MEMORY, PAUSED, REPLICA, REPLICA_BEHIND, SAVE_FAILED, SLOTS_HELD, SLOTS_RESERVED, SNAPSHOTTING, STALE as IS_STALE,
 )
 from node.client.client cimport Client
 from node.client.modes cimport NO_SLOT, Transaction
 from node.dispatch.reservations cimport reserves_for_writing
+from node.dispatch.snapshot_waits cimport AwaitedKey, find_awaited_key
 from node.engine.core.buffer cimport append
 from node.engine.core.memory cimport counted_bytes
 from node.engine.core.records cimport TIMED, expiry_of
@@ -44,7 +45,7 @@ cdef extern from "Python.h":
 
 cdef enum:
     MAY_WRITE = WRITE | MAY_REPLICATE
-    HARMLESS = DURABLE | IMPORT_MODE | MAXMEMORY | REPLICA_BEHIND  # states that refuse nothing
+    HARMLESS = DURABLE | IMPORT_MODE | MAXMEMORY | REPLICA_BEHIND | SNAPSHOTTING  # states that refuse nothing
 
 cdef const char* _MISCONF = (
     b"MISCONF Shoal is configured to save RDB snapshots, but it's currently unable to persist to disk. Commands that may "
@@ -122,7 +123,7 @@ cdef class Checks:
         if call.from_primary:
             return ADMITTED
         if not (state & ~HARMLESS or call.client.follows_redirects or call.client.is_subscribed or call.client.monitors):
-            return ADMITTED
+            return _await_snapshot(self, call) if state & SNAPSHOTTING else ADMITTED
 
         flags = self.flags_of(call)
         if call.client.follows_redirects and call.db.policy.is_replica and not self.is_clustered:
@@ -148,8 +149,11 @@ cdef class Checks:
         if state & SLOTS_HELD and self._may_be_held(call) and self._hold(call) == BLOCKED:
             return BLOCKED
         if state & SLOTS_RESERVED and not state & BUSY and self.reservations.concerns(call, flags):
-            return _leave_to_main(call) if is_parallel else BLOCKED if self.reservations.postpones(call, flags) else ADMITTED
-        return ADMITTED
+            if is_parallel:
+                return _leave_to_main(call)
+            if self.reservations.postpones(call, flags):
+                return BLOCKED
+        return _await_snapshot(self, call) if state & SNAPSHOTTING else ADMITTED
 
     cdef int ask_acl(self, Call call) except -1 nogil:
         if call.client.origin_id and not call.command.is_queued:  # a link frames even an MGET as a transaction
@@ -334,6 +338,17 @@ cdef dict _keys_by_slot(Call call):
 cdef inline int _leave_to_main(Call call) noexcept nogil:
     call.deferral = MODE
     return RUN_ON_MAIN
+
+
+cdef int _await_snapshot(Checks checks, Call call) except -1 nogil:
+    cdef AwaitedKey key
+    if not (call.client.is_connected and find_awaited_key(call, &key) and checks.flags_of(call) & MAY_WRITE):
+        return ADMITTED
+    if is_parallel:
+        return _leave_to_main(call)
+    with gil:
+        checks.deps.snapshot_waits.postpone(call.client, <object> key.db, key.name[:key.size])
+    return BLOCKED
 
 
 cdef inline bint _involves_scripts(Call call) noexcept nogil:

@@ -10,6 +10,7 @@ from node.client.client import Client
 from node.client.registry import Clients
 from node.dispatch.lock_set import ScriptReach
 from node.dispatch.reservations import Reservations
+from node.dispatch.snapshot_waits import SnapshotWaits
 from node.engine.keyspace.eviction import KeyEvictor
 from node.registry.command import Command
 
@@ -65,6 +66,7 @@ class CheckDeps(NamedTuple):
     moved: list[bytes | None]  # cached replies of `route`, by `checks.moved_index`; it may be shorter
     holds: Sequence[Hold]
     reservations: Reservations
+    snapshot_waits: SnapshotWaits
     primary: Callable[[], tuple[str, int] | None]  # the one that this node follows
     eviction: MemoryLimit
     aof_error: Callable[[], str]

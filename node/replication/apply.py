@@ -2,6 +2,7 @@
 
 The event loop reads the socket, and the dispatcher runs the commands straight from the received bytes
 (`node.replication.reader`). What takes longer than a slice is finished by a task, while the socket waits.
+So is a write that has to wait for this node's snapshot.
 After each slice, exactly the applied bytes are counted and relayed to our own replicas. A transaction is
 applied and counted only when its EXEC arrives, so a replica that loses the link inside a transaction resumes
 from before it.
@@ -140,6 +141,10 @@ class Applier(StreamReader):
         """Applies all commands that `data` completes. Raises StreamError."""
         self.add(data)
         while not self.client.closing:
+            if self.key_saved is not None:
+                await self.key_saved.wait()
+                self.key_saved = None
+                continue
             try:
                 is_done = await self._restore(self.long_restore) if self.long_restore else self.run()
                 if self.is_awaited:

@@ -21,6 +21,7 @@ cdef class StreamReader(CompiledSource):
     cdef public int64_t slice_ns
     cdef public bint is_awaited, wants_sync
     cdef public list long_restore
+    cdef public object key_saved
     cdef Stream _stream
     cdef Policy _policy
     cdef Dispatcher _dispatcher
@@ -35,5 +36,6 @@ cdef class StreamReader(CompiledSource):
     cdef int _failed(self) except -1 with gil
     cdef bint _run(self) except -1 nogil
     cdef int _run_requests(self, Call call, size_t* applied) except -1 nogil
+    cdef bint _awaits_snapshot(self, Call call) except -1 nogil
     cdef int _refuse(self, Call call, int status) except -1 with gil
     cdef void _count(self, size_t size, Blob* blob) noexcept nogil

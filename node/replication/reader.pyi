@@ -1,5 +1,7 @@
 from socket import socket as Socket  # noqa: N812
 
+import trio
+
 from node.client.client import Client
 from node.dataset.database import Policy
 from node.dispatch.dispatcher import Dispatcher
@@ -16,6 +18,7 @@ class StreamReader(CompiledSource):
     is_awaited: bool
     wants_sync: bool
     long_restore: list[bytes] | None
+    key_saved: trio.Event | None
     read_offset: int
     def __init__(self, client: Client, stream: Stream, policy: Policy, dispatcher: Dispatcher) -> None: ...
     def readable(self) -> bool: ...

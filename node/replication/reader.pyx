@@ -11,10 +11,13 @@ from libc.string cimport strerror
 
 from node.base.borrowed cimport raise_pending
 from node.base.clock cimport now_ns
+from node.base.state cimport SNAPSHOTTING
+from node.dispatch.snapshot_waits cimport AwaitedKey, find_awaited_key
 from node.engine.core.blob cimport consume, expect_bytes, lend_buffer
 from node.engine.core.buffer cimport append, close, reserve
 from node.engine.core.spliced cimport append_run, clear_spliced, close_spliced, is_empty, run_at, run_count, spliced_bytes
 from node.net.system cimport receive_bytes
+from node.registry.command cimport Command
 from node.resp.request cimport COMPLETE, INCOMPLETE, INVALID, completes_long_request, missing_bytes
 
 from node.replication.apply_errors import StreamError
@@ -31,7 +34,8 @@ cdef class StreamReader(CompiledSource):
     """Reads and runs the primary's stream. `node.replication.apply.Applier` handles the unusual cases.
 
     `is_awaited`: the primary has asked for our offset, and with `wants_sync` to fsync first. `long_restore` is a
-    request that has not run yet, because it can be prepared in slices.
+    request that has not run yet, because it can be prepared in slices. `key_saved` is None, or the event that the next
+    request waits for (`node.dispatch.snapshot_waits`).
     """
 
     def __init__(self, Client client not None, Stream stream not None, Policy policy not None, Dispatcher dispatcher not None):
@@ -139,6 +143,8 @@ cdef class StreamReader(CompiledSource):
                     break
                 if status != COMPLETE or call.encoded == NULL:
                     return self._refuse(call, status)
+                if self._dispatcher.checks.state.flags & SNAPSHOTTING and self._awaits_snapshot(call):
+                    return False
                 self._run_bytes = at = at + call.request_bytes
                 if call.request_bytes > LONG_BYTES and (call.arg_is(0, b"restore") or call.arg_is(0, b"restore-asking")):
                     with gil:
@@ -157,6 +163,18 @@ cdef class StreamReader(CompiledSource):
                 end_ns = end_ns or now_ns() + self.slice_ns
                 if now_ns() > end_ns:
                     return False
+        return True
+
+    cdef bint _awaits_snapshot(self, Call call) except -1 nogil:
+        cdef PyObject* command = self._dispatcher.lookup(call) if call.argc else NULL
+        cdef AwaitedKey key
+        if command == NULL or not (<Command> command).takes(call.argc):
+            return False
+        call.prepare(<Command> command)
+        if not find_awaited_key(call, &key):
+            return False
+        with gil:
+            self.key_saved = self._dispatcher.checks.deps.snapshot_waits.event_for(<object> key.db, key.name[:key.size])
         return True
 
     cdef int _refuse(self, Call call, int status) except -1 with gil:

@@ -29,14 +29,12 @@ from node.engine.core.records cimport (
 from node.engine.core.table cimport (
     HAS_CHANGED, MARK, WILL_BE_FREED, Bucket, Preserver, bucket_of, find, find_hashed, hash_of, is_pending, record_at,
 )
-from node.engine.core.values cimport big_bytes
-from node.engine.files.value cimport close_saving
+from node.engine.files.value cimport close_saving, is_large
 from node.engine.keyspace.database cimport Keyspace
 from node.engine.keyspace.partition cimport release_table, share_table
 from node.engine.keyspace.slots cimport SLOTS, table_at
 
 cdef enum:
-    LARGE_BYTES = 256 * 1024  # of a value that takes too long to encode within a command
     KEPT_BYTES = 2 << 20  # of an empty buffer
     BATCH_KEYS = 16  # that are prefetched together
     LINE_BYTES = 64
@@ -343,7 +341,7 @@ cdef class KeySnapshot:
             self._current.table = NULL
             while self._current.record != NULL and occasion != WILL_BE_FREED:
                 self._continue_value()
-        elif occasion == WILL_BE_FREED and _is_large(record):
+        elif occasion == WILL_BE_FREED and is_large(record):
             removed = _own(record, <Source*> table.preserver, NULL)
             append(&self._removed, &removed, sizeof(removed))
         else:
@@ -358,7 +356,7 @@ cdef class KeySnapshot:
         cdef size_t at
         if self._is_cancelled:
             return False
-        if not _is_large(record):
+        if not is_large(record):
             return <Py_ssize_t> (self._main.out.size + self._aside.out.size) > self.room_bytes
         wanted = WantedKey(table, hash_of(key_of(record), key_bytes(record)))
         for at in range(self._wanted.size // sizeof(WantedKey)):
@@ -386,10 +384,6 @@ cdef bint must_wait(Table* table, const uint64_t* entry) noexcept nogil:
     waits = (<KeySnapshot> (<Source*> table.preserver).snapshot)._must_wait(table, record_at(entry))
     unlock(&_mutex)
     return waits
-
-
-cdef inline bint _is_large(const char* record) noexcept nogil:
-    return big_bytes(record) > LARGE_BYTES
 
 
 cdef OwnedKey _own(const char* record, Source* source, Table* table) noexcept nogil:
