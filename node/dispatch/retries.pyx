@@ -16,6 +16,7 @@ from node.client.topics cimport Interest, unpin
 from node.dispatch.blocking cimport make_ready, next_ready
 from node.dispatch.checks cimport ADMITTED
 from node.engine.core.buffer cimport Buffer, clear, close
+from node.registry.command cimport WRITE
 from node.workers.exclusion cimport COMMAND, is_brief, stop_for_main
 
 from functools import partial
@@ -114,7 +115,7 @@ cdef class Retries:
         waiter.load_retry(call, key)
         if is_parallel and not self._lock_set.try_keys(call):
             return self._leave_to_main(call.client, key)
-        call.tries_again = not waiter.first
+        call.tries_again, call.only_reads = not waiter.first, not call.command.flags & WRITE
         call.run(call.command.engine_handler)
         is_served = not call.waits and not call.error.size
         if not is_served:

@@ -13,7 +13,7 @@ from libc.stdint cimport int64_t
 from libc.stdlib cimport qsort
 from libc.string cimport memchr, memcpy, memset, strlen
 
-from node.engine.command cimport engine_handler, run_args
+from node.engine.command cimport called, engine_handler, run_args
 from node.engine.core.buffer cimport Buffer, append, close
 from node.engine.core.index cimport Index, add_new, close_index, is_indexed, open_index
 from node.engine.core.memory cimport allocate, free
@@ -340,6 +340,7 @@ def find_series(client, query, Shape shape, bytes names not None, size_t offset)
     _query.resumed = Name(<const char*> names + offset, len(names) - offset)
     _query.shape, _query.is_reverse, _query.with_labels = shape, query.is_reverse, query.with_labels
     _query.selected_at, _query.filters_at = len(argv), len(argv) + len(query.selected_labels)
+    called.only_reads = True
     cdef Request request = run_args(_finding, client, argv + query.selected_labels + query.filters)
     try:
         if request.error.size:

@@ -4,41 +4,19 @@
 cimport cython
 from libc.stdint cimport int64_t
 
-from node.engine.core.buffer cimport Buffer, append, reserve
-from node.engine.core.records cimport TIMED, expiry_of, is_big, key_bytes, key_of, lru_of
+from node.engine.core.buffer cimport Buffer, reserve
+from node.engine.core.records cimport TIMED, expiry_of, key_bytes, key_of, lru_of
 from node.engine.core.values cimport Saving
 from node.engine.files.codes cimport OP_EXPIRE_MS, OP_FREQ, OP_IDLE, OP_RESIZE_DB, OP_SELECT_DB
-from node.engine.files.value cimport STRING_CODE, save_value
+from node.engine.files.value cimport save_value
 from node.engine.files.writing cimport write_length, write_string, write_time
 from node.engine.keyspace.snapshot cimport Encoder
 from node.engine.keyspace.use_clock cimport FREQUENCIES, TIMES, UseClock
-from node.engine.strings.big cimport big_string, is_big_string
-
-
-cdef enum:
-    STEP_BYTES = 16384
-    LONG_BYTES = 1 << 20  # a longer string is not compressed, and is written in steps
 
 
 cdef inline void _put_byte(Buffer* out, int byte) noexcept nogil:
     reserve(out, 1)[0] = <char> byte
     out.size += 1
-
-
-cdef inline bint _is_long_string(const char* record) noexcept nogil:
-    return is_big(record) and is_big_string(record) and big_string(record).size > LONG_BYTES
-
-
-cdef void _put_more(Saving* to, const char* record) noexcept nogil:
-    """Writes the next step of a value."""
-    cdef size_t size
-    if not _is_long_string(record):
-        save_value(record, to)
-        return
-    size = min(big_string(record).size - to.position, <size_t> STEP_BYTES)
-    append(&to.out, big_string(record).start + to.position, size)
-    to.position += size
-    to.goes_on = to.position < big_string(record).size
 
 
 @cython.final
@@ -66,9 +44,9 @@ cdef class RdbEncoder(Encoder):
 
     cdef void write(self, const char* record, Saving* to) noexcept nogil:
         cdef size_t code_at
-        cdef int code = STRING_CODE
+        cdef int code
         if to.goes_on:
-            _put_more(to, record)
+            save_value(record, to)
             return
         if record[0] & TIMED:
             _put_byte(&to.out, OP_EXPIRE_MS)
@@ -78,11 +56,7 @@ cdef class RdbEncoder(Encoder):
         code_at = to.out.size  # the type code is known after the value's first step
         _put_byte(&to.out, 0)
         write_string(&to.out, key_of(record), key_bytes(record), to.compresses)
-        if _is_long_string(record):
-            write_length(&to.out, big_string(record).size)
-            to.position, to.goes_on = 0, True
-        else:
-            code = save_value(record, to)
+        code = save_value(record, to)
         to.out.start[code_at] = <char> code
 
     cdef void _put_usage(self, Buffer* out, const char* record) noexcept nogil:
