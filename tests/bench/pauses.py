@@ -1,19 +1,26 @@
 """What a client feels while a node saves, rewrites, synchronises and loads: Shoal beside its peer.
 
     python tests/bench/pauses.py [--keys 1000000] [--rounds 3] [--only latency|turns]
+    python tests/bench/pauses.py --only large [--keys 1000000] [--rounds 3] [--commands] [TYPE ...]
 
 `latency`: one connection, one request at a time, SET and GET in turns on a million keys: median, 99th
 percentile and longest time of an answer, while nothing else happens, with an append-only file, during a
 BGSAVE, the rewrite of an append-only file, a full synchronisation, and a start (whose answers are errors, but
 answers). `turns`: the longest time for which a Shoal node served nobody, during a full synchronisation under
-load at pipeline 16: any step of any of its tasks, but for the fork, and for the loop's, which serves.
+load at pipeline 16: any step of any of its tasks, but for the loop's, which serves.
 
-Nothing is pinned: server, client and child share what processors there are, as they would anywhere.
+Nothing is pinned: server and client share what processors there are, as they would anywhere.
+
+`large`: a BGSAVE (with `--commands`, an AOF rewrite without a preamble) of one value with `--keys` elements,
+to which a client keeps writing. Another client writes small keys. Its stall is the CPU time of the server's
+main thread between its request and the reply. To make that exact, both share one core, where the server has
+the lowest priority. Each figure is the worst of all rounds.
 """
 
 from __future__ import annotations
 
 import argparse
+import itertools
 import json
 import os
 import random
@@ -250,34 +257,31 @@ def show_latencies(found: dict[str, dict[str, tuple[float, float, float]]], keys
 
 
 def serve(argv: list[str]) -> int:
-    """A node that writes down every long step of its tasks: wall and processor time, less forks."""
+    """A node that writes down every long step of its tasks: wall and processor time."""
     import trio
 
     from node import __main__ as entry
-    from node.persistence.child import ChildProcesses
 
     directory = Path(argv[argv.index("--dir") + 1])
 
     class Steps(trio.abc.Instrument):
         def __init__(self) -> None:
             self.begun = (0, 0.0, 0)
-            self.forked_ns = 0
             self.scheduled = os.open("/proc/thread-self/schedstat", os.O_RDONLY)
             self.out = (directory / "steps").open("w", buffering=1)
 
         def before_task_step(self, task: trio.lowlevel.Task) -> None:
-            self.forked_ns = 0
             self.begun = (time.monotonic_ns(), time.thread_time(), self.queued_ns())
 
         def after_task_step(self, task: trio.lowlevel.Task) -> None:
             if task.name == "node.net.loop.EventLoop.run":
                 return
             start_ns, cpu_s, queued_ns = self.begun
-            wall_ms = (time.monotonic_ns() - start_ns - self.forked_ns) / 1e6
+            wall_ms = (time.monotonic_ns() - start_ns) / 1e6
             if wall_ms > LONG_MS:
-                cpu_ms = (time.thread_time() - cpu_s) * 1e3 - self.forked_ns / 1e6
+                cpu_ms = (time.thread_time() - cpu_s) * 1e3
                 own_ms = wall_ms - (self.queued_ns() - queued_ns) / 1e6
-                step = [start_ns, wall_ms, own_ms, max(cpu_ms, 0.0), task.name]
+                step = [start_ns, wall_ms, own_ms, cpu_ms, task.name]
                 self.out.write(json.dumps(step) + "\n")
 
         def queued_ns(self) -> int:
@@ -285,15 +289,6 @@ def serve(argv: list[str]) -> int:
             return int(os.pread(self.scheduled, 100, 0).split()[1])
 
     steps = Steps()
-    fork = ChildProcesses.fork
-
-    def timed(self: ChildProcesses) -> int:
-        start_ns = time.monotonic_ns()
-        pid = fork(self)
-        steps.forked_ns += time.monotonic_ns() - start_ns
-        return pid
-
-    ChildProcesses.fork = timed  # type: ignore[method-assign]
     run = trio.run
     trio.run = lambda *args, **options: run(*args, **options, instruments=[steps])  # type: ignore[assignment]
     return entry.start(argv)
@@ -310,7 +305,7 @@ def turns(keys: int, rounds: int) -> None:
             finally:
                 primary.kill()
                 replica.kill()
-    print(f"\nlongest step during a full synchronisation of {keys:,} keys under load, the fork left out")
+    print(f"\nlongest step during a full synchronisation of {keys:,} keys under load")
     for at, role in enumerate(("primary", "replica")):
         wall_ms, own_ms, cpu_ms = (max(each[at][n] for each in found) for n in range(3))
         print(
@@ -349,6 +344,105 @@ def longest_step(server: Server, window: Window) -> tuple[float, ...]:
     return tuple(max(step[at] for step in inside) for at in (1, 2, 3))
 
 
+# Beside a large value
+
+LARGE = {
+    "string": ("", "APPEND v " + "@-" * 10),
+    "hash": ("", "HSET v field:@ value:@"),
+    "expiring-hash": ("", "HSETEX v EX 9000 FIELDS 1 field:@ value:@"),
+    "list": ("", "RPUSH v element:@"),
+    "set": ("", "SADD v member:@"),
+    "zset": ("", "ZADD v @ member:@"),
+    "stream": ("XGROUP CREATE v g 0 MKSTREAM", "XADD v * field value:@"),
+    "array": ("", "ARSET v @ element:@"),
+    "json": ("JSON.SET v $ []", 'JSON.ARRAPPEND v $ {"id":@,"name":"user:@"}'),
+    "series": ("", "TS.ADD v @ 0.@"),
+    "bloom": ("", "BF.ADD v @"),
+    "cuckoo": ("CF.RESERVE v 4000000", "CF.ADD v @"),
+    "count-min": ("CMS.INITBYDIM v 1000000 4", "CMS.INCRBY v @ 1"),
+    "top-k": ("TOPK.RESERVE v 100 1000000 4 0.9", "TOPK.ADD v @"),
+    "t-digest": ("TDIGEST.CREATE v COMPRESSION 1000", "TDIGEST.ADD v @"),
+    "suggestions": ("", "FT.SUGADD v word@ 1"),
+    "vectors": ("", "VADD v VALUES 3 @ 0.@e6 1e5 @ M 4 EF 4"),
+}
+"""The request that creates each value, and the one that adds element number `@`."""
+SMALL_KEYS = 20_000
+
+
+def fill_large(client: Client, name: str, count: int) -> None:
+    create, add = LARGE[name]
+    if create:
+        client.call(*create.split())
+    for start in range(0, count, 5000):
+        batch = [add.replace("@", str(number)).split() for number in range(start, min(start + 5000, count))]
+        client.socket.sendall(b"".join(hiredis.pack_command(tuple(request)) for request in batch))
+        for _ in batch:
+            if isinstance(reply := client.reply(), hiredis.ReplyError):
+                raise SystemExit(f"bench: {reply}")
+    if name == "stream":  # makes all entries pending
+        while client.call("XREADGROUP", "GROUP", "g", "c", "COUNT", 1000, "STREAMS", "v", ">"):
+            pass
+
+
+def beside_large(server: Server, writes: Iterator[list[str]], *, as_commands: bool) -> tuple[float, ...]:
+    """One snapshot: the longest stall and the writer's longest wait in ms, and the extra memory in MB."""
+    assert server.process is not None
+    process = Path(f"/proc/{server.process.pid}")
+    other, writer, stalls, waits = server.client(), server.client(), [], []
+
+    def cpu_ms() -> float:
+        return int((process / "schedstat").read_text().split()[0]) / 1e6
+
+    def peak_mb() -> float:
+        return int((process / "status").read_text().split("VmHWM:")[1].split()[0]) / 1000
+
+    def timed(*request: object) -> str:
+        start_ms = cpu_ms()
+        reply = other.call(*request)
+        stalls.append(cpu_ms() - start_ms)
+        return str(reply)
+
+    other.info("persistence")
+    (process / "clear_refs").write_text("5")  # resets the peak
+    before_mb, sent_ms = peak_mb(), None
+    timed("BGREWRITEAOF" if as_commands else "BGSAVE")
+    while "_in_progress:1" in (info := timed("INFO", "persistence")) or sent_ms is not None:
+        if sent_ms is None:
+            sent_ms = cpu_ms()
+            writer.socket.sendall(hiredis.pack_command(tuple(next(writes))))
+        timed("SET", f"key:{random.randrange(SMALL_KEYS):06d}", "new")
+        if select.select([writer.socket], [], [], 0)[0]:
+            writer.reply()
+            waits.append(cpu_ms() - sent_ms)
+            sent_ms = None
+    if "_status:err" in info:
+        raise SystemExit("bench: the snapshot failed")
+    return max(stalls), max(waits, default=0), peak_mb() - before_mb
+
+
+def large_values(names: list[str], count: int, rounds: int, *, as_commands: bool) -> None:
+    print(f"| {count:,} elements | MB | longest stall, ms | the writer waits, ms | extra memory, MB |")
+    print("|---|---|---|---|---|")
+    os.sched_setaffinity(0, {max(os.sched_getaffinity(0))})
+    for name in names:
+        with directory() as path:
+            server = Server("shoal", path, "--aof-use-rdb-preamble", "no")
+            try:
+                server.start()
+                assert server.process is not None
+                client = server.client()
+                client.fill(SMALL_KEYS)
+                fill_large(client, name, count)
+                size_mb = client.call("MEMORY", "USAGE", "v") / 1e6
+                os.sched_setscheduler(server.process.pid, os.SCHED_IDLE, os.sched_param(0))
+                writes = (LARGE[name][1].replace("@", str(at)).split() for at in itertools.count(count))
+                found = [beside_large(server, writes, as_commands=as_commands) for _ in range(rounds)]
+            finally:
+                server.kill()
+        stall_ms, wait_ms, extra_mb = map(max, zip(*found, strict=True))
+        print(f"| {name} | {size_mb:.0f} | {stall_ms:.1f} | {wait_ms:.0f} | {extra_mb:.1f} |", flush=True)
+
+
 @contextmanager
 def directory() -> Iterator[Path]:
     made = tempfile.mkdtemp(prefix="shoal-bench-")
@@ -366,8 +460,12 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--keys", type=int, default=1_000_000)
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--only", choices=("latency", "turns"))
+    parser.add_argument("--only", choices=("latency", "turns", "large"))
+    parser.add_argument("--commands", action="store_true")
+    parser.add_argument("types", nargs="*", metavar="TYPE", help=f"of {', '.join(LARGE)}")
     options = parser.parse_args()
+    if options.only == "large":
+        large_values(options.types or list(LARGE), options.keys, options.rounds, as_commands=options.commands)
     if options.only in (None, "latency"):
         show_latencies(latencies(options.keys, options.rounds), options.keys)
     if options.only in (None, "turns"):

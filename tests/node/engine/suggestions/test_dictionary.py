@@ -101,7 +101,7 @@ def test_copies_are_equal_and_independent(client: Any) -> None:
     pieces = [writer.step()]
     while writer.goes_on:
         pieces.append(writer.step())
-    assert (len(pieces), b"".join(pieces)) == (4, dumped[1:-10])
+    assert (len(pieces), b"".join(pieces)) == (5, dumped[1:-10])
 
 
 @pytest.mark.parametrize(("version", "items"), [(1, KETTLE), (2, KETTLE + b"\x02\x07")])
