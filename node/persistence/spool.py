@@ -35,7 +35,8 @@ class _File:
 
     def write(self, offset: int, pieces: list[bytes]) -> None:
         with self._lock:
-            for rest in map(memoryview, pieces):
+            for piece in pieces:
+                rest = memoryview(piece)
                 while rest:
                     written = os.pwrite(self._file.fileno(), rest, offset)
                     rest, offset = rest[written:], offset + written
