@@ -176,7 +176,7 @@ def _add_cluster_info(info: Info, cluster: Cluster | None, migrations: Migration
         },
     )
     info.add(
-        "persistence", {"slot_migration_fork_in_progress": Of(migrations.source.snapshotter, "has_child")}
+        "persistence", {"slot_migration_fork_in_progress": Of(migrations.source.snapshotter, "is_running")}
     )
     info.add("stats", migrations.info())
     info.add("cluster", lambda: voters_info(cluster))

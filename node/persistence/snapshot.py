@@ -30,8 +30,10 @@ from node.formats.rdb.file import RdbWriter
 from node.formats.rdb.foreign import AFTER_KEYS, BEFORE_KEYS
 from node.formats.rdb.key_writer import RdbEncoder
 from node.formats.rdb.primitives import RdbDialect
+from node.persistence.aof.key_commands import CommandEncoder
 from node.persistence.background import PIECE_BYTES, SLICE_S, Content, Snapshot, SnapshotError
 from node.persistence.child import ChildProcesses, run_child
+from node.resp.encode import command
 
 INLINE_KEYS_MAX = 10_000
 INLINE_BYTES_SURE = 256 * 1024  # the time budget applies only above this size
@@ -60,8 +62,8 @@ class AuxData(Protocol):
         `when` is BEFORE_KEYS or AFTER_KEYS. `is_sync`: the snapshot goes to a replica.
         """
 
-    def saved_commands(self) -> list[list[bytes]]:
-        """Returns the commands that recreate its data, for an AOF without a snapshot."""
+    def saved_commands(self) -> Iterator[bytes]:
+        """Like `saved_records`, but returns the encoded commands that recreate its data."""
 
 
 class Snapshots:
@@ -149,6 +151,15 @@ class Snapshots:
             trailer=RdbWriter(checksum=checksum),
         )
 
+    def commands(self, *, dialect: RdbDialect = RdbDialect.REDIS, stamp_s: int | None = None) -> Content:
+        """The commands that recreate this instant, for an AOF. `stamp_s` (Unix time) adds an annotation."""
+        stamp = [] if stamp_s is None else [b"#TS:%d\r\n" % stamp_s]
+        functions = (command([b"FUNCTION", b"LOAD", code]) for code in self.functions())
+        aux_data = [each.saved_commands() for each in self.aux_data]
+        return Content(
+            head=chain(stamp, functions, *aux_data), encoder=CommandEncoder(dialect), tail=iter(())
+        )
+
     def at_once(self, content: Content) -> Iterator[bytes]:
         """Yields a snapshot in bounded pieces. The data must not change until the last piece is read."""
         pieces = chain(content.head, self._frozen_keys(content), content.tail)
@@ -214,11 +225,6 @@ class Snapshots:
         """Yields an RDB file for a child."""
         yield from self.at_once(self.rdb(position, **options))
         wrote(self.key_count)
-
-    def aux_commands(self) -> list[list[bytes]]:
-        """The commands that recreate all but the keys."""
-        libraries = [[b"FUNCTION", b"LOAD", code] for code in self.functions()]
-        return libraries + [argv for each in self.aux_data for argv in each.saved_commands()]
 
     def in_line(
         self, position: StreamPosition | None = None, dialect: RdbDialect = RdbDialect.REDIS

@@ -14,13 +14,14 @@ from node.base.state import StateFlag
 from node.base.steps import Steps
 from node.base.timers import Timer
 from node.client.client import Client
+from node.config.table import DIR
 from node.context import NodeContext
 from node.dataset.database import Database
 from node.dispatch.effects import Effects
 from node.dispatch.prefixes import add_function, remove_function
 from node.dispatch.propagation import PropagationLog
 from node.formats.rdb.file import Aux, RdbWriter
-from node.formats.rdb.foreign import ModuleAux
+from node.formats.rdb.foreign import BEFORE_KEYS, ModuleAux
 from node.formats.rdb.primitives import RdbDialect
 from node.observe.info import Fields
 from node.observe.log import Log
@@ -111,16 +112,23 @@ class Search:
     def saved_records(
         self, writer: RdbWriter, when: int, dialect: RdbDialect, is_sync: bool
     ) -> Iterator[bytes]:
-        """Yields the RDB records of the definitions and vector graphs."""
-        if self.catalog is not None:
-            from node.search.catalog.files import saved_records
+        """Returns the RDB records of the definitions or the vector graphs as of this call."""
+        if self.catalog is None:
+            return iter(())
+        from node.search.catalog.files import records_after_keys, records_before_keys
 
-            # A member of a cluster may lack Redis's search module, and would not be sent later changes.
-            is_for_redis = dialect is RdbDialect.REDIS and not (is_sync and self.exchange is not None)
-            yield from saved_records(self, writer, when, is_for_redis)
+        # A member of a cluster may lack Redis's search module, and would not be sent later changes.
+        is_for_redis = dialect is RdbDialect.REDIS and not (is_sync and self.exchange is not None)
+        if when == BEFORE_KEYS:
+            return records_before_keys(self, writer, is_for_redis)
+        return records_after_keys(self, writer, is_for_redis, self.config[DIR])
 
-    def saved_commands(self) -> list[list[bytes]]:
-        return [[b"FT._MERGE", self.catalog.dump()]] if self.catalog else []
+    def saved_commands(self) -> Iterator[bytes]:
+        if not self.catalog:
+            return iter(())
+        from node.search.catalog.files import saved_command
+
+        return saved_command(self.catalog)
 
     def losses_of(self, record: Aux | ModuleAux) -> Iterator[str]:
         """Describes what cannot be loaded from a module's record. Raises FeatureError."""

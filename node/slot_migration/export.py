@@ -4,9 +4,9 @@
     → WAITING_TO_PAUSE ⇄ PAUSED → GRANTED → SUCCESS            GRANTED → WAITING_TO_PAUSE (declined)
     any of them → FAILED, CANCELLED
 
-*Snapshot.* Between two commands, a child is forked that writes the slots' keys as commands to a pipe (a small
-number of keys is written inline). From that moment, changes to the slots are buffered; they follow the
-snapshot. Only one snapshot is made at a time.
+*Snapshot.* A node takes one snapshot at a time, so the export may have to wait, and sends keep-alives
+meanwhile. Then the slots' keys of one instant are sent as commands, as fast as the target reads. From that
+instant, changes to the slots are buffered; they follow the snapshot.
 
 *Convergence.* Writers that outrun the target are slowed down (`node.slot_migration.throttle`). The source
 puts probes between the changes, and the target echoes each once it has applied everything before it. When the
@@ -109,7 +109,7 @@ class Snapshot(Protocol):
 
     key_count: int
 
-    async def next(self) -> bytes: ...
+    async def read(self) -> bytes: ...
 
 
 class ExportDeps(Protocol):
@@ -157,6 +157,7 @@ class Export:
         self._something = trio.Event()
         self._moved = trio.Event()
         self._scope = trio.CancelScope()
+        self._sending = trio.Lock()  # held for the snapshot, or for a keep-alive before it
         self._link: TargetLink | None = None
         self._hear: Callable[[], Awaitable[list[list[bytes]]]]
         self._peer_is_ours = False
@@ -365,12 +366,13 @@ class Export:
 
     async def _send_snapshot(self, link: TargetLink) -> None:
         self._held_back = []
-        async with self._node.snapshot(self) as pieces:
+        async with self._node.snapshot(self) as snapshot:
             self._to(MigrationState.SNAPSHOTTING)
-            self.job.keys = pieces.key_count
-            while piece := await pieces.next():
-                await send_in_time(link, piece, self._node.timeout_s())
-                self._count_sent(len(piece))
+            self.job.keys = snapshot.key_count
+            async with self._sending:
+                while piece := await snapshot.read():
+                    await send_in_time(link, piece, self._node.timeout_s())
+                    self._count_sent(len(piece))
         await send_in_time(link, protocol.message(b"SNAPSHOT-EOF"), self._node.timeout_s())
         held, self._held_back = self._held_back, None
         for data in held:
@@ -417,7 +419,7 @@ class Export:
                     raise MigrationFailed(f"Protocol error from the target: {shown}")
                 self._heard(args[2].upper(), args[3:])
 
-    async def _watch_target(self, _link: TargetLink) -> None:
+    async def _watch_target(self, link: TargetLink) -> None:
         """Every second: sends our keep-alive, and checks the target for a timeout."""
         while not self.job.ended:
             await trio.sleep(1)
@@ -425,8 +427,17 @@ class Export:
                 continue
             if self._node.now_ms() - self._contact_ms > self._node.timeout_s() * 1000:
                 raise MigrationFailed("Timed out after too long with no interaction")
-            if self.job.state is not MigrationState.SNAPSHOTTING:
+            if self.job.state is MigrationState.WAITING_TO_SNAPSHOT:
+                await self._send_before_snapshot(link, protocol.message(b"ACK"))
+            elif self.job.state is not MigrationState.SNAPSHOTTING:
                 self._give_sign()
+
+    async def _send_before_snapshot(self, link: TargetLink, data: bytes) -> None:
+        self._sending.acquire_nowait()
+        try:
+            await send_in_time(link, data, self._node.timeout_s())
+        finally:
+            self._sending.release()
 
     def _record_contact(self) -> None:
         """Restarts the target's timeout. The job's own time is Unix time, which is only shown."""

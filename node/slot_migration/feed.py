@@ -13,6 +13,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple
 
+from hiredis import pack_command
+
 from gossip.slots import SlotSet
 from node.dataset.changes import SinkFunction
 from node.dataset.database import Database
@@ -22,9 +24,16 @@ from node.formats.rdb.primitives import RdbDialect
 from node.registry.command import Command
 from node.registry.registry import CommandTable
 from node.slot_migration.runs import by_receiver
-from node.slot_migration.snapshot import encode, select
 
 Take = Callable[[bytes], None]
+
+# Twice as fast as node.resp.encode.command. (Its type stub declares only one argument.)
+encode: Callable[[tuple[bytes, ...]], bytes] = pack_command  # type: ignore[assignment]
+
+
+def select(db_index: int) -> bytes:
+    """An encoded SELECT command."""
+    return encode((b"SELECT", b"%d" % db_index))
 
 
 class SupportedCommands(NamedTuple):

@@ -71,7 +71,7 @@ class MigrationJob:
     Times are Unix milliseconds. `pause_ms` is how long the source paused writes in the hand-over (None before
     that). `pauses` counts all pauses, and `longest_pause_ms` is the longest abandoned one. `keys` counts the
     snapshot's keys (for an import: the keys received), `sent_bytes` the bytes sent over the link. `cow_bytes`
-    is the snapshot child's copy-on-write memory at its end (0 for an inline snapshot, and for an import).
+    is the peak size of the snapshot's buffers, once it has ended (0 for an import).
 
     Without `source` and `target`, the job is a replica's record of its primary's import.
     """

@@ -17,7 +17,6 @@ from __future__ import annotations
 import trio
 
 from node.base.integers import parse_integer
-from node.resp.encode import command
 from node.slot_migration.channel import Channel
 from node.slot_migration.export import (
     FOREIGN_GRANT_MS,
@@ -27,6 +26,7 @@ from node.slot_migration.export import (
     TargetLink,
     send_in_time,
 )
+from node.slot_migration.feed import select
 from node.slot_migration.job import MigrationJob, MigrationState
 
 
@@ -78,15 +78,18 @@ class RedisExport(Export):
     async def _send_snapshot(self, _link: TargetLink) -> None:
         second = self._second
         assert second is not None
-        await send_in_time(second, self._functions + command([b"SELECT", b"0"]), self._node.timeout_s())
+        await send_in_time(second, self._functions + select(0), self._node.timeout_s())
         await super()._send_snapshot(second)
         self._record_contact()  # the target had nothing to send until now
         await second.aclose()
 
     async def _watch_target(self, link: TargetLink) -> None:
+        assert self._second is not None
         self._record_contact()
         while self.job.state in (MigrationState.WAITING_TO_SNAPSHOT, MigrationState.SNAPSHOTTING):
             await trio.sleep(1)  # a failure shows on the snapshot's own connection
+            if self.job.state is MigrationState.WAITING_TO_SNAPSHOT:
+                await self._send_before_snapshot(self._second, select(0))  # as a keep-alive
         await super()._watch_target(link)
 
     def _give_sign(self) -> None:

@@ -23,7 +23,7 @@ from node.replication.service import Replication
 from node.resp.encode import command
 from node.scripting.service import Scripting
 from node.slot_migration.channel import Channel
-from node.slot_migration.export import Export, MigrationFailed
+from node.slot_migration.export import Export, MigrationFailed, Snapshot
 from node.slot_migration.feed import ChangeFeed
 from node.slot_migration.flushes import FlushWatch, Watcher
 from node.slot_migration.job import REPLICA_WAIT_S, MigrationState, new_name
@@ -33,7 +33,7 @@ from node.slot_migration.peers import Peers
 from node.slot_migration.protocol import NAME_BYTES
 from node.slot_migration.redis_export import RedisExport
 from node.slot_migration.slot_pause import SlotPause
-from node.slot_migration.snapshotter import SnapshotChunks, Snapshotter
+from node.slot_migration.snapshotter import Snapshotter
 
 
 def _begin(slots: SlotSet, target: str, core: Core, now_ms: int) -> None:
@@ -242,7 +242,7 @@ class MigrationSource:
     def timeout_s(self) -> float:
         return float(self._config[directives.REPL_TIMEOUT])
 
-    def snapshot(self, export: Export) -> AbstractAsyncContextManager[SnapshotChunks]:
+    def snapshot(self, export: Export) -> AbstractAsyncContextManager[Snapshot]:
         """A snapshot of the keys as of now; later changes go to `export.feed`."""
         return self.snapshotter.snapshot(export)
 

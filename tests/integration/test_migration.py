@@ -273,14 +273,13 @@ def test_a_cancelled_migration_leaves_everything_as_it_was(make_cluster: Callabl
     wait_until(lambda: of_target.digests(keys) == before, "a second try succeeds")
 
 
-def test_cow_size_is_what_the_snapshots_child_cost(make_cluster: Callable[..., Cluster]) -> None:
-    """Nothing for few keys, which need no child."""
+def test_cow_size_is_the_peak_of_the_snapshots_buffers(make_cluster: Callable[..., Cluster]) -> None:
     source, target = primaries(make_cluster(2, 0))
     [key] = moving_keys(1)
     source.redis.set(key, "v")
     source.migrate(0, MOVED_SLOTS, target)
-    assert source.reaches("success", "failed")["cow_size"] == 0
-    target.redis.mset({f"{{{key}}}:{number}": "v" * 50 for number in range(12_000)})
+    assert source.reaches("success", "failed")["cow_size"] < 1000
+    target.redis.set(key, "v" * 100_000)
     target.migrate(0, MOVED_SLOTS, source)
     job = target.reaches("success", "failed")
     assert job["state"] == "success"

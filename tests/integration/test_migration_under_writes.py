@@ -9,7 +9,21 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import redis
 
-from slot_moves import ENDED, REDIS, SHOAL, VALKEY, Node, form, moving, outcome
+from gossip.slots import key_slot
+from held_snapshots import HELD_US
+from slot_moves import (
+    ENDED,
+    REDIS,
+    SHOAL,
+    SLOT,
+    VALKEY,
+    Node,
+    fill,
+    form,
+    moving,
+    outcome,
+    start_move,
+)
 from waiting import standing_still, wait_until
 
 pytestmark = pytest.mark.extended
@@ -64,3 +78,74 @@ def test_a_slot_moves_under_unthrottled_writes_from_four_clients(
     wait_until(target.keys, "the target has the slot")
     for name, writer in zip(names, writers, strict=True):
         assert target.client.lrange(name, 0, -1) == [str(number) for number in range(writer.result())]
+
+
+def reach(node: Node, state: str) -> None:
+    wait_until(lambda: node.job().get("state") == state, f"the migration is {state}")
+
+
+@pytest.mark.parametrize(
+    ("server", "pulled"), [(SHOAL, False), (VALKEY, False), (SHOAL, True), (REDIS, True)]
+)
+def test_writes_during_the_snapshot_interleave_its_slots_and_databases(
+    cluster_node: Callable[..., Node], server: str, pulled: bool
+) -> None:
+    """Each write is applied once: it follows the snapshot, which has the value from before it."""
+    databases = [0] if server == REDIS else [0, 1, 2]
+    config = PATIENT if server == REDIS else PATIENT | {"cluster-databases": 3}
+    source = cluster_node(config | {"rdb-key-save-delay": HELD_US})
+    target = cluster_node(config, server=server)
+    form(source, target)
+    keys = [key for key in map(str, range(200)) if key_slot(key.encode()) <= SLOT]
+
+    def on_each(node: Node, keys: list[str], name: str, *args: object) -> list[object]:
+        pipe = node.client.pipeline(transaction=False)
+        for key in keys:
+            for db in databases:
+                pipe.execute_command("SELECT", db).execute_command(name, key, *args or [db])
+        return pipe.execute()[1::2]
+
+    on_each(source, keys, "RPUSH")
+    if pulled:
+        target.order("CLUSTER MIGRATION", "IMPORT", 0, SLOT)
+    else:
+        source.order("CLUSTER MIGRATESLOTS", "SLOTSRANGE", 0, SLOT, "NODE", target.order("CLUSTER MYID"))
+    reach(source, "snapshotting")
+    on_each(source, keys[::3], "RPUSH", "later")
+    on_each(source, keys[1::3], "LPOP", 1)
+    expected = on_each(source, keys, "LRANGE", 0, -1)
+    source.client.config_set("rdb-key-save-delay", 0)
+    assert outcome(source)["state"] == "success"
+    assert on_each(target, keys, "LRANGE", 0, -1) == expected
+
+
+def test_two_nodes_export_to_each_other_while_both_save_and_have_a_new_replica(
+    cluster_node: Callable[..., Node],
+) -> None:
+    """Each sync waits for its node's import, and so for the other node's export, which must get past it."""
+    config = PATIENT | {"repl-diskless-sync-delay": 0}
+    one, other, *replicas = (cluster_node(config) for _ in range(4))
+    form(one, other)
+    for node, tag in ((one, "{b}"), (other, "{a}")):
+        fill(node, 10, tag=tag)
+        node.client.config_set("rdb-key-save-delay", HELD_US)
+        node.client.bgsave()
+    for replica, primary in zip(replicas, (one, other), strict=True):
+        primary.cluster.join(replica.server)
+    start_move(one, other, pulled=False)
+    one.order("CLUSTER MIGRATION", "IMPORT", key_slot(b"a"), key_slot(b"a"))
+    for node in (one, other):
+        wait_until(lambda node=node: "waiting for another snapshot" in node.server.log, "the export waits")
+    for replica, primary in zip(replicas, (one, other), strict=True):
+        replica.order("CLUSTER REPLICATE", primary.order("CLUSTER MYID"))
+        wait_until(lambda node=primary: node.client.info()["connected_slaves"], "the replica asks for a sync")
+    for node in (one, other):
+        node.client.config_set("rdb-key-save-delay", 0)
+    wait_until(
+        lambda: (
+            [sorted(key[:3] for key in each.client.keys("*")) for each in replicas]
+            == [["{a}"] * 10, ["{b}"] * 10]
+        ),
+        "the replicas have the swapped slots",
+        not_yet=(redis.BusyLoadingError,),
+    )

@@ -5,12 +5,12 @@ from __future__ import annotations
 import json
 from collections.abc import Callable
 from functools import partial
-from pathlib import Path
 from typing import Any, NamedTuple
 
 import pytest
 import redis
 
+from held_snapshots import HELD_US
 from slot_moves import REDIS, SLOT, Node, attach, fill, form
 from waiting import standing_still, wait_until
 
@@ -188,23 +188,17 @@ def test_changes_that_wait_for_the_snapshot_have_a_limit(pair: Pair) -> None:
 def test_a_target_that_stands_still_during_the_snapshot_is_abandoned(
     cluster_node: Callable[..., Node],
 ) -> None:
-    """Its child would keep the source from saving."""
-    source = cluster_node({"loadmodule": Path(__file__).with_name("bugs.py")})
+    """Its snapshot would keep the source from saving."""
+    source = cluster_node({"rdb-key-save-delay": HELD_US})
     target = cluster_node(server=REDIS)
     form(source, target)
     fill(source, 3000, 20_000)
-    source.order("BUG.HOLDSAVES")
-    source.client.bgsave()  # the snapshot begins after it, when the target no longer reads
-    target.client.config_resetstat()
     fetch(Pair(source, target))
-    wait_until(lambda: "cmdstat_command|list" in target.client.info("commandstats"), "the source has asked")
-    target.client.ping()  # so that the reply has left
+    wait_until(lambda: source.client.info()["slot_migration_fork_in_progress"], "the snapshot has begun")
     with standing_still(target.server.pid):
-        source.client.config_set("repl-timeout", 1)
-        source.order("BGSAVE", "CANCEL")
-        wait_until(lambda: "Started child process" in source.server.log, "a child writes")
+        source.client.config_set("repl-timeout", 1, "rdb-key-save-delay", 0)
         wait_until(lambda: "Timed out writing" in source.task()["last_error"], "the source tells of it")
-        wait_until(lambda: not source.client.info()["slot_migration_fork_in_progress"], "the child is gone")
+        assert not source.client.info()["slot_migration_fork_in_progress"]
     assert source.keys() == 3000
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -11,9 +10,10 @@ import redis
 
 from connections import redis_client
 from gossip.slots import key_slot
+from held_snapshots import HELD_US
 from programs import program
 from shoal.testing import Cluster
-from waiting import standing_still, wait_until
+from waiting import wait_until
 
 pytestmark = pytest.mark.extended
 
@@ -37,8 +37,7 @@ def pair(new_cluster: Callable[..., Cluster]) -> Pair:
     Valkey has a command that is not known here, as a newer version would.
     """
     servers, newer = [program("valkey-9/valkey-server"), None], {"rename-command": "MSET MSETNEWER"}
-    bugs = {"loadmodule": Path(__file__).with_name("bugs.py")}
-    cluster = new_cluster(2, {"cluster-node-timeout": 5000}, server=servers, node_config=[newer, bugs])
+    cluster = new_cluster(2, {"cluster-node-timeout": 5000}, server=servers, node_config=[newer, {}])
     valkey, shoal = (redis_client(node, protocol=2) for node in cluster.nodes)
     return valkey, shoal
 
@@ -93,7 +92,6 @@ def test_a_command_that_is_not_understood_here_leaves_the_slot_where_it_is(pair:
 
 
 def test_info_reports_what_migrations_take(pair: Pair) -> None:
-    """So many bytes that a child writes the snapshot."""
     valkey, shoal = pair
     with valkey.pipeline(transaction=False) as pipe:
         for number in range(3000):
@@ -103,21 +101,13 @@ def test_info_reports_what_migrations_take(pair: Pair) -> None:
     assert 30e6 < shoal.info()["total_net_cluster_slot_import_bytes"] < 31e6
     assert shoal.info("cluster_info")["cluster_known_nodes"] == 2
     wait_until(lambda: order(valkey, "COUNTKEYSINSLOT", SLOT) == 0, "the source has deleted its keys")
-    shoal.execute_command("BUG.HOLDSAVES")
-    shoal.bgsave()  # the snapshot begins after it, when the target no longer reads
-    valkey.config_resetstat()
+    shoal.config_set("rdb-key-save-delay", HELD_US)
     order(shoal, "MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", node_id(valkey))
-    wait_until(lambda: state(shoal) == "waiting-to-snapshot", "the target has agreed")
-    wait_until(lambda: "cmdstat_hello" in valkey.info("commandstats"), "the source has asked for its version")
-
-    def has_child_and_changes() -> bool:
-        shoal.incr("{b}n")
-        reported = shoal.info()
-        return bool(reported["slot_migration_fork_in_progress"] and reported["mem_cluster_slot_export"])
-
-    with standing_still(valkey.info("server")["process_id"]):
-        shoal.execute_command("BGSAVE", "CANCEL")
-        wait_until(has_child_and_changes, "changes wait behind the snapshot")
+    wait_until(lambda: state(shoal) == "snapshotting", "the snapshot has begun")
+    shoal.incr("{b}n")
+    wait_until(lambda: shoal.info()["mem_cluster_slot_export"], "the change waits behind the snapshot")
+    assert shoal.info()["slot_migration_fork_in_progress"] == 1
+    shoal.config_set("rdb-key-save-delay", 0)
     wait_until(lambda: state(shoal) == "success", "the slot has moved")
     reported = shoal.info()
     assert 30e6 < reported["total_net_cluster_slot_export_bytes"] < 31e6
@@ -142,12 +132,10 @@ def description_of(client: redis.Redis, key: str) -> object:
     return client.xrange(key), [(p["message_id"], p["consumer"], p["times_delivered"]) for p in pending]
 
 
-@pytest.mark.parametrize("others", [0, 11_000], ids=["in line", "by a child"])
-def test_valkey_gets_what_it_knows_of_newer_streams(pair: Pair, others: int) -> None:
+def test_valkey_gets_what_it_knows_of_newer_streams(pair: Pair) -> None:
     """In the snapshot, as commands and as a payload, and among the changes behind it."""
     valkey, shoal = pair
     migrate(valkey, shoal)
-    shoal.mset({f"{{b}}{number}": "v" for number in range(others + 1)})
     new_stream(shoal, "{b}whole")
     new_stream(shoal, "{b}holed")
     shoal.xdel("{b}holed", shoal.xrange("{b}holed")[1][0])

@@ -169,7 +169,7 @@ def test_what_is_lost_of_the_definitions_of_redis_is_logged(start, tmp_path):
     ]
     aux = RdbWriter().module_aux
     pieces = aux(b"ft_index0", 26, 1, items), aux(b"scdtype00", 99, 2, [1])
-    (tmp_path / "dump.rdb").write_bytes(with_records(b"REDIS0011" + bytes(9), *pieces))
+    (tmp_path / "dump.rdb").write_bytes(with_records(b"REDIS0011" + bytes(9), *map(b"".join, pieces)))
     node, call = start("--rdb-skip-module-values", "yes")
     assert sorted(call("FT._LIST")) == [b"flat", b"hnsw", b"svs"]
     for text in (

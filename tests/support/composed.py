@@ -49,19 +49,19 @@ def index_items(version: int, language: int = GERMAN) -> list[int | float | byte
 
 
 def indexes(version: int, language: int = GERMAN) -> bytes:
-    return RdbWriter().module_aux(b"ft_index0", version, 1, [1, *index_items(version, language)])
+    return b"".join(RdbWriter().module_aux(b"ft_index0", version, 1, [1, *index_items(version, language)]))
 
 
 def restoring(version: int) -> list[bytes]:
     """What a slot migration sends for that index."""
-    record = RdbWriter().module_aux(b"ft_index0", version, 1, index_items(version))
+    record = b"".join(RdbWriter().module_aux(b"ft_index0", version, 1, index_items(version)))
     return [b"_FT._RESTOREIFNX", b"SCHEMA", b"%d" % version, record[_AUX_HEAD_BYTES:-1]]
 
 
 def series(version: int) -> bytes:
     """The key `s` in the layout of version 7, without samples or a duplicate policy."""
     items: list[int | float | bytes] = [b"s", 5000, 4096, 2, 0, 0.0, 0, 0, 0, 1, b"room", b"hall", 0, 0]
-    record = RdbWriter().module_aux(b"TSDB-TYPE", version, 1, items)
+    record = b"".join(RdbWriter().module_aux(b"TSDB-TYPE", version, 1, items))
     return b"\x07\x01s" + record[1:10] + record[_AUX_HEAD_BYTES:]
 
 

@@ -115,7 +115,8 @@ cdef void close_saving(Saving* to) noexcept nogil:
     close(&to.pack)
     close_deferred(to)
     free(to.walk)
-    to.walk, to.goes_on = NULL, False
+    free(to.commands)
+    to.walk, to.commands, to.goes_on = NULL, NULL, False
 
 
 cdef int code_of(int code, bint is_valkeys) noexcept nogil:

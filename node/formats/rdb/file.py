@@ -265,11 +265,21 @@ class RdbWriter:
         self._put_aux(name, value)
         return self._take()
 
-    def module_aux(self, name: bytes, version: int, when: int, items: Iterable[int | float | bytes]) -> bytes:
-        """Encodes a module's auxiliary record. A server without that module refuses the file."""
-        self._writer.out.append(OP_MODULE_AUX)
-        foreign.write_module_aux(self._writer, name, version, when, items)
+    def begin_aux(self, name: bytes, size: int) -> bytes:
+        """Begins an aux field. The caller adds the `size` bytes of its value, which are not checksummed."""
+        self._writer.out.append(OP_AUX)
+        self._writer.write_string(name)
+        self._writer.write_length(size)
         return self._take()
+
+    def module_aux(
+        self, name: bytes, version: int, when: int, items: Iterable[int | float | bytes]
+    ) -> Iterator[bytes]:
+        """Yields a module's auxiliary record in pieces. A server without that module refuses the file."""
+        self._writer.out.append(OP_MODULE_AUX)
+        for _ in foreign.write_module_aux(self._writer, name, version, when, items):
+            yield self._take()
+        yield self._take()
 
     def end(self) -> bytes:
         """The end record and the checksum of all that was returned."""

@@ -13,8 +13,10 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterable
+from itertools import chain
 from typing import NamedTuple
 
+from node.base.steps import Steps
 from node.formats.rdb.errors import RdbUnsupportedError
 from node.formats.rdb.primitives import Reader, Writer
 
@@ -35,6 +37,7 @@ _FLOAT = 3
 _DOUBLE = 4
 _STRING = 5
 _MAY_BE_IGNORED = 1
+_STEP_ITEMS = 256
 _VERSION_BITS = 10
 BEFORE_KEYS, AFTER_KEYS = 1, 2
 SEARCH_RECORDS = CATALOG, GRAPH, INDEXES, DICTIONARIES = (
@@ -142,11 +145,13 @@ def read_module_aux(reader: Reader) -> ModuleAux:
 
 def write_module_aux(
     writer: Writer, name: bytes, version: int, when: int, items: Iterable[int | float | bytes]
-) -> None:
-    """Writes a module's auxiliary record. `when` is BEFORE_KEYS or AFTER_KEYS."""
+) -> Steps[None]:
+    """Writes a module's auxiliary record in steps. `when` is BEFORE_KEYS or AFTER_KEYS."""
     letters = sum(_NAME_LETTERS.index(chr(letter)) << 6 * at for at, letter in enumerate(reversed(name)))
     writer.write_length(letters << _VERSION_BITS | version)
-    for item in (when, *items):
+    for count, item in enumerate(chain([when], items), 1):
+        if not count % _STEP_ITEMS:
+            yield
         if isinstance(item, bytes):
             writer.write_length(_STRING)
             writer.write_string(item)

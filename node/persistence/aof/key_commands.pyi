@@ -1,9 +1,5 @@
-from node.engine.keyspace.partition import Table
+from node.engine.keyspace.snapshot import Encoder
+from node.formats.rdb.primitives import RdbDialect
 
-ITEMS_PER_COMMAND: int
-
-class KeyCommands:
-    goes_on: bool
-
-    def __init__(self, table: Table) -> None: ...
-    def step(self, bytes_max: int) -> tuple[bytes, int, bytes | None]: ...
+class CommandEncoder(Encoder):
+    def __init__(self, dialect: RdbDialect) -> None: ...

@@ -1,161 +1,304 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Encodes a table's keys as the commands that recreate them, for append-only files and slot imports.
+"""Encodes a snapshot's keys as the commands that recreate them, for append-only files and slot migration.
 
-Strings, hashes, lists, sets and sorted sets are written here; `node.persistence.aof.commands` does the rest.
+A collection is split over several commands, so that none runs for long. A type without such commands becomes a
+RESTORE. Its payload must follow its length, so one that takes several steps is encoded twice: first to measure it.
+A step may end anywhere in a command.
 """
 
-from cpython.bytes cimport PyBytes_FromStringAndSize
-from libc.stdint cimport int64_t
-from libc.string cimport memcpy, strlen
+cimport cython
+from libc.stdint cimport int64_t, uint64_t
 
-from node.engine.core.buffer cimport Buffer, append, clear, reserve
+from node.engine.arrays cimport value as arrays
+from node.engine.arrays.cells cimport DIGITS_MAX as CELL_DIGITS_MAX, read_cell
+from node.engine.core.buffer cimport Buffer, append, reserve
 from node.engine.core.doubles cimport DOUBLE_BYTES_MAX, write_double
-from node.engine.hashes cimport value as hashes
-from node.engine.lists cimport value as lists
-from node.engine.lists.runs cimport Item
+from node.engine.core.memory cimport allocate
 from node.engine.core.numbers cimport write_integer
-from node.engine.core.records cimport TIMED, expiry_of, key_bytes, key_of
+from node.engine.core.records cimport TIMED, expiry_of
+from node.engine.core.values cimport Saving
+from node.engine.files.crc64 cimport sum_of
+from node.engine.files.listpacks cimport put_bytes
+from node.engine.files.steps cimport begin_deferred, ends_step, write_deferred
+from node.engine.files.value cimport FOOTER_BYTES, payload_version, save_value
+from node.engine.hashes cimport value as hashes
+from node.engine.keyspace.snapshot cimport Encoder
+from node.engine.lists cimport value as lists
+from node.engine.lists.chunks cimport COMPRESSED, chunks_of
+from node.engine.lists.runs cimport Item
 from node.engine.sets cimport value as sets
+from node.engine.streams.value cimport is_stream
 from node.engine.strings.value cimport Text, string_at
-from node.engine.keyspace.partition cimport Table
-from node.engine.core.table cimport following
 from node.engine.zsets cimport value as zsets
+from node.persistence.aof.arguments cimport (
+    DIGITS_MAX, begin_command, put_arg, put_head, put_keyword, put_number, put_unsigned, put_whole,
+)
+from node.persistence.aof.stream_commands cimport StreamWalk, open_stream, put_stream_part
+
+from node.formats.rdb.primitives import RdbDialect
 
 cdef enum:
-    DIGITS_MAX = 20
-    FRAME_BYTES = 5  # framing of an argument, besides its length and content
-    ELEMENTS_MAX = 64  # per command, so that no command runs long
+    ELEMENTS_MAX = 64  # per command
 
-ITEMS_PER_COMMAND = ELEMENTS_MAX
-
-cdef Buffer _out
+cdef enum:  # phases
+    HASH, LIST, SET, ZSET, ARRAY, STREAM, DONE, MEASURING, RESTORING
 
 
-cdef void _put_arg(const char* text, size_t size) noexcept nogil:
-    cdef char* at = reserve(&_out, size + DIGITS_MAX + FRAME_BYTES)
-    cdef int digits
-    at[0] = c"$"
-    digits = write_integer(at + 1, <int64_t> size)
-    at += 1 + digits
-    at[0], at[1] = c"\r", c"\n"
-    memcpy(at + 2, text, size)
-    at += 2 + size
-    at[0], at[1] = c"\r", c"\n"
-    _out.size = at + 2 - _out.start
+cdef struct Payload:
+    bint goes_on  # the pass has begun
+    size_t size
+    int code
+    uint64_t checksum
 
 
-cdef void _put_number(int64_t number) noexcept nogil:
-    cdef char[DIGITS_MAX] digits
-    _put_arg(digits, write_integer(digits, number))
+cdef struct ValueWalk:  # the progress of one value
+    int phase
+    size_t left, left_in_command  # elements
+    hashes.Cursor fields
+    lists.Cursor items
+    sets.Cursor members
+    zsets.Cursor scored
+    arrays.Walk cells
+    StreamWalk stream
+    Payload payload
+    size_t expiring_count
+    hashes.Field[ELEMENTS_MAX] expiring  # the fields of this command that have an expiry time
 
 
-cdef void _begin(const char* name, const char* record, size_t arguments) noexcept nogil:
-    """Writes a command's name and key; `arguments` more arguments will follow."""
-    cdef char[DIGITS_MAX] digits
-    append(&_out, b"*", 1)
-    append(&_out, digits, write_integer(digits, 2 + arguments))
-    append(&_out, b"\r\n", 2)
-    _put_arg(name, strlen(name))
-    _put_arg(key_of(record), key_bytes(record))
+@cython.final
+cdef class CommandEncoder(Encoder):
+    """`dialect` is the kind of server that will run the commands."""
 
+    def __init__(self, dialect):
+        self.compresses = True
+        self.reader = (dialect if dialect is RdbDialect.REDIS else RdbDialect.REDIS_7).reader
 
-cdef class KeyCommands:
-    """Each `step()` returns the next commands; `goes_on` says whether there may be more.
+    cdef void select(self, Buffer* out, int db, size_t key_count, size_t expire_count) noexcept nogil:
+        cdef char[DIGITS_MAX] digits
+        put_head(out, c"*", 2)
+        put_whole(out, b"SELECT", 6)
+        put_whole(out, digits, write_integer(digits, db))
 
-    The table must not change between steps.
-    """
-
-    cdef Table _table
-    cdef size_t _index, _position  # position of the next key
-    cdef const char* _record  # the current key
-    cdef size_t _left  # its elements still to write
-    cdef hashes.Cursor _fields
-    cdef sets.Cursor _members
-    cdef zsets.Cursor _scored
-    cdef readonly bint goes_on
-
-    def __init__(self, Table table not None):
-        self._table, self.goes_on = table, True
-
-    def step(self, size_t bytes_max):
-        """Returns about `bytes_max` bytes of commands, the number of keys completed, and a key or None.
-
-        The step stops early at a key whose value cannot be written here, and returns that key.
-        """
-        cdef size_t count = 0
-        other = None
-        clear(&_out)
-        while _out.size < bytes_max:
-            if not self._left:
-                self._record = following(self._table.data, &self._index, &self._position)
-                if self._record == NULL:
-                    self.goes_on = False
-                    break
-                if not self._open():
-                    other = PyBytes_FromStringAndSize(key_of(self._record), key_bytes(self._record))
-                    break
-            if self._left:
-                self._put_elements(min(self._left, <size_t> ELEMENTS_MAX))
-            if not self._left:
-                count += 1
-                if self._record[0] & TIMED:
-                    _begin(b"PEXPIREAT", self._record, 1)
-                    _put_number(expiry_of(self._record))
-        return PyBytes_FromStringAndSize(_out.start, _out.size), count, other
-
-    cdef bint _open(self) noexcept:
-        """Starts the current key and writes it if it is a string; False if it cannot be written here."""
-        cdef const char* record = self._record
-        cdef Text text
-        if string_at(record, &text):
-            _begin(b"SET", record, 1)
-            _put_arg(text.start, text.size)
-            return True
-        if hashes.is_hash(record) and not hashes.next_expiry(record):
-            self._left = hashes.hash_length(record)
-            hashes.open_cursor(&self._fields, record, 0)
-        elif lists.is_list(record):
-            self._left = lists.list_length(record)
-        elif sets.is_set(record):
-            self._left = sets.set_length(record)
-            sets.open_cursor(&self._members, record)
-        elif zsets.is_zset(record):
-            self._left = zsets.zset_length(record)
-            zsets.open_cursor(&self._scored, record, 0, self._left)
-        return self._left != 0
-
-    cdef void _put_elements(self, size_t count) noexcept:
-        """Writes one command with the next `count` elements."""
-        cdef char[DOUBLE_BYTES_MAX] score
-        cdef hashes.Field field = hashes.Field(NULL, 0, NULL, 0, 0)
-        cdef sets.Member member = sets.Member(NULL, 0, 0, 0)
-        cdef zsets.Member scored = zsets.Member(NULL, 0, 0)
-        cdef lists.Cursor items  # not kept between steps: it may point into a buffer that all lists share
-        cdef Item item = Item(NULL, 0)
-        cdef size_t _
-        self._left -= count
-        if hashes.is_hash(self._record):
-            _begin(b"HMSET", self._record, 2 * count)
-            for _ in range(count):
-                hashes.next_field(&self._fields, &field)
-                _put_arg(field.name, field.name_size)
-                _put_arg(field.text, field.size)
-        elif lists.is_list(self._record):
-            _begin(b"RPUSH", self._record, count)
-            lists.open_cursor(&items, self._record, lists.list_length(self._record) - self._left - count, count)
-            while lists.next_item(&items, &item):
-                _put_arg(item.text, item.size)
-        elif sets.is_set(self._record):
-            _begin(b"SADD", self._record, count)
-            for _ in range(count):
-                sets.next_member(&self._members, &member)
-                if member.text == NULL:
-                    _put_number(member.number)
-                else:
-                    _put_arg(member.text, member.size)
+    cdef void write(self, const char* record, Saving* to) noexcept nogil:
+        if to.commands == NULL:
+            to.commands = allocate(sizeof(ValueWalk))
+        cdef ValueWalk* walk = <ValueWalk*> to.commands
+        cdef bint continues = to.goes_on
+        to.work = 0
+        if not continues:
+            _open(walk, record, to)
+        if walk.phase == MEASURING:
+            _measure_payload(walk, record, to)
+        elif walk.phase == RESTORING:
+            _put_payload(&walk.payload, record, to)
+        elif continues and to.deferred != NULL:
+            write_deferred(to)
         else:
-            _begin(b"ZADD", self._record, 2 * count)
-            for _ in range(count):
-                zsets.next_member(&self._scored, &scored)
-                _put_arg(score, write_double(score, scored.score))
-                _put_arg(scored.text, scored.size)
+            _put_commands(walk, record, to)
+        if not to.goes_on and record[0] & TIMED:
+            begin_command(to, b"PEXPIREAT", record, 1)
+            put_number(to, expiry_of(record))
+
+
+cdef void _open(ValueWalk* walk, const char* record, Saving* to) noexcept nogil:
+    cdef Text text
+    walk.left_in_command = walk.expiring_count = walk.payload.size = 0
+    walk.payload.goes_on = False
+    if string_at(record, &text):
+        walk.phase = DONE
+        begin_command(to, b"SET", record, 1)
+        put_arg(to, text.start, text.size)
+    elif hashes.is_hash(record):
+        walk.phase, walk.left = HASH, hashes.hash_length(record)
+        hashes.open_cursor(&walk.fields, record, 0)
+    elif lists.is_list(record):
+        walk.phase, walk.left = LIST, lists.list_length(record)
+    elif sets.is_set(record):
+        walk.phase, walk.left = SET, sets.set_length(record)
+        sets.open_cursor(&walk.members, record)
+    elif zsets.is_zset(record):
+        walk.phase, walk.left = ZSET, zsets.zset_length(record)
+        zsets.open_cursor(&walk.scored, record, 0, walk.left)
+    elif arrays.is_array(record):
+        walk.phase, walk.left = ARRAY, arrays.array_count(record)
+        arrays.open_walk(&walk.cells, record, 0, arrays.NO_INDEX)
+    elif is_stream(record):
+        walk.phase = STREAM
+        open_stream(&walk.stream)
+    else:
+        walk.phase = MEASURING
+
+
+# Collections
+
+
+cdef void _put_commands(ValueWalk* walk, const char* record, Saving* to) noexcept nogil:
+    if walk.phase == LIST:  # its cursor may point into a buffer that all lists share
+        lists.open_cursor(&walk.items, record, lists.list_length(record) - walk.left, walk.left)
+    while walk.phase < DONE and not ends_step(to):
+        if walk.phase == STREAM:
+            if not put_stream_part(&walk.stream, record, to):
+                walk.phase = MEASURING if walk.stream.needs_restore else DONE
+        elif not walk.left:
+            walk.phase = DONE
+        elif walk.phase == HASH:
+            _put_field(walk, record, to)
+        elif walk.phase == LIST:
+            _put_item(walk, record, to)
+        elif walk.phase == SET:
+            _put_member(walk, record, to)
+        elif walk.phase == ZSET:
+            _put_scored(walk, record, to)
+        else:
+            _put_cell(walk, record, to)
+    to.goes_on = walk.phase != DONE
+    if to.deferred != NULL:
+        begin_deferred(to, 0)
+
+
+cdef inline void _begin_element(ValueWalk* walk, const char* record, Saving* to, const char* command, size_t arguments) noexcept nogil:
+    """Counts an element of so many arguments, and begins a command for it if the last one is full."""
+    if not walk.left_in_command:
+        walk.left_in_command = min(walk.left, <size_t> ELEMENTS_MAX)
+        begin_command(to, command, record, arguments * walk.left_in_command)
+    walk.left -= 1
+    walk.left_in_command -= 1
+
+
+cdef void _put_field(ValueWalk* walk, const char* record, Saving* to) noexcept nogil:
+    cdef hashes.Field* field = &walk.expiring[walk.expiring_count]
+    hashes.next_field(&walk.fields, field)
+    _begin_element(walk, record, to, b"HMSET", 2)
+    put_arg(to, field.name, field.name_size)
+    put_arg(to, field.text, field.size)
+    walk.expiring_count += field.expire_at_ms != 0
+    while walk.expiring_count and not walk.left_in_command:
+        _put_field_expiry(walk, record, to)
+
+
+cdef void _put_field_expiry(ValueWalk* walk, const char* record, Saving* to) noexcept nogil:
+    """Writes the first expiry time in `expiring` for all fields that have it, and removes them."""
+    cdef int64_t expire_at_ms = walk.expiring[0].expire_at_ms
+    cdef size_t at, count = 0, kept = 0
+    for at in range(walk.expiring_count):
+        count += walk.expiring[at].expire_at_ms == expire_at_ms
+    begin_command(to, b"HPEXPIREAT", record, 3 + count)
+    put_number(to, expire_at_ms)
+    put_keyword(to, b"FIELDS")
+    put_unsigned(to, count)
+    for at in range(walk.expiring_count):
+        if walk.expiring[at].expire_at_ms == expire_at_ms:
+            put_arg(to, walk.expiring[at].name, walk.expiring[at].name_size)
+        else:
+            walk.expiring[kept] = walk.expiring[at]
+            kept += 1
+    walk.expiring_count = kept
+
+
+cdef void _put_item(ValueWalk* walk, const char* record, Saving* to) noexcept nogil:
+    cdef Item item = Item(b"", 0)
+    lists.next_item(&walk.items, &item)
+    _begin_element(walk, record, to, b"RPUSH", 1)
+    if walk.items.big != NULL and chunks_of(walk.items.big)[walk.items.chunk].state == COMPRESSED:
+        put_whole(&to.out, item.text, item.size)  # the next read of any list overwrites it
+        to.work += item.size
+    else:
+        put_arg(to, item.text, item.size)
+
+
+cdef void _put_member(ValueWalk* walk, const char* record, Saving* to) noexcept nogil:
+    cdef sets.Member member = sets.Member(NULL, 0, 0, 0)
+    sets.next_member(&walk.members, &member)
+    _begin_element(walk, record, to, b"SADD", 1)
+    if member.text == NULL:
+        put_number(to, member.number)
+    else:
+        put_arg(to, member.text, member.size)
+
+
+cdef void _put_scored(ValueWalk* walk, const char* record, Saving* to) noexcept nogil:
+    cdef char[DOUBLE_BYTES_MAX] score
+    cdef zsets.Member member = zsets.Member(b"", 0, 0)
+    zsets.next_member(&walk.scored, &member)
+    _begin_element(walk, record, to, b"ZADD", 2)
+    put_whole(&to.out, score, write_double(score, member.score))
+    put_arg(to, member.text, member.size)
+
+
+cdef void _put_cell(ValueWalk* walk, const char* record, Saving* to) noexcept nogil:
+    cdef char[CELL_DIGITS_MAX] digits
+    cdef uint64_t index = 0
+    cdef Item item = Item(b"", 0)
+    arrays.next_element(&walk.cells, &index, &item)
+    read_cell(&item, digits)
+    _begin_element(walk, record, to, b"ARMSET", 2)
+    put_unsigned(to, index)
+    put_arg(to, item.text, item.size)
+    if not walk.left and arrays.array_cursor(record) != arrays.NO_INDEX:
+        begin_command(to, b"ARSEEK", record, 1)
+        put_unsigned(to, arrays.array_cursor(record) + 1)
+
+
+# RESTORE
+
+
+cdef size_t _save_step(Payload* payload, const char* record, Saving* to) noexcept nogil:
+    """Appends a step of the value in RDB format, and returns its size."""
+    cdef size_t start = to.out.size
+    cdef bint is_first = not payload.goes_on
+    to.goes_on = payload.goes_on
+    cdef int code = save_value(record, to)
+    if is_first:
+        payload.code = code
+    payload.goes_on = to.goes_on
+    return to.out.size - start
+
+
+cdef void _measure_payload(ValueWalk* walk, const char* record, Saving* to) noexcept nogil:
+    cdef Payload* payload = &walk.payload
+    cdef size_t size = _save_step(payload, record, to)
+    to.out.size -= size
+    payload.size += size
+    if payload.goes_on:
+        return
+    if size < payload.size:
+        _begin_restore(payload, record, to)
+        walk.phase, to.goes_on = RESTORING, True
+        return
+    to.pack.size = 0
+    append(&to.pack, to.out.start + to.out.size, size)
+    _begin_restore(payload, record, to)
+    append(&to.out, to.pack.start, size)
+    _sum_last(payload, &to.out, size)
+    _end_restore(payload, to)
+
+
+cdef void _put_payload(Payload* payload, const char* record, Saving* to) noexcept nogil:
+    _sum_last(payload, &to.out, _save_step(payload, record, to))
+    if not to.goes_on:
+        _end_restore(payload, to)
+
+
+cdef void _begin_restore(Payload* payload, const char* record, Saving* to) noexcept nogil:
+    begin_command(to, b"RESTORE", record, 2)
+    put_number(to, 0)
+    put_head(&to.out, c"$", 1 + payload.size + FOOTER_BYTES)
+    payload.checksum = 0
+    _put_summed(payload, &to.out, payload.code, 1)
+
+
+cdef void _end_restore(Payload* payload, Saving* to) noexcept nogil:
+    _put_summed(payload, &to.out, payload_version(payload.code, to.reader), 2)
+    _put_summed(payload, &to.out, payload.checksum, 8)
+    append(&to.out, b"\r\n", 2)
+
+
+cdef inline void _put_summed(Payload* payload, Buffer* out, uint64_t number, int size) noexcept nogil:
+    put_bytes(reserve(out, size), number, size)
+    out.size += size
+    _sum_last(payload, out, size)
+
+
+cdef void _sum_last(Payload* payload, const Buffer* out, size_t size) noexcept nogil:
+    if size:
+        payload.checksum = sum_of(<const unsigned char*> out.start + out.size - size, size, payload.checksum)

@@ -22,7 +22,6 @@ from node.context import NodeContext
 from node.dispatch.propagation import PropagationLog
 from node.formats.rdb.primitives import RdbDialect
 from node.persistence import files
-from node.persistence.aof.commands import data_set_commands
 from node.persistence.aof.directory import AofDirectory
 from node.persistence.aof.errors import AofError
 from node.persistence.aof.rewrites import BackOff, NewBase, RewriteFigures
@@ -52,7 +51,6 @@ class Aof:
         self._config = context.config
         self._log = context.log
         self._server_state = context.server_state
-        self._databases = context.databases
         self._clock = context.clock
         self._propagation = propagation
         self._snapshots = snapshots
@@ -91,9 +89,7 @@ class Aof:
         if as_rdb:
             return self._snapshots.rdb(aof_base=True, dialect=dialect)
         stamp_s = self._clock.now_ms // 1000 if self._config[directives.AOF_TIMESTAMP_ENABLED] else None
-        aux_data = self._snapshots.aux_commands()
-        pieces = list(data_set_commands(self._databases, aux_data, stamp_s, lambda _keys: None, dialect))
-        return self._snapshots.rdb(with_keys=False)._replace(head=iter(pieces), trailer=None)
+        return self._snapshots.commands(dialect=dialect, stamp_s=stamp_s)
 
     # Queries
 

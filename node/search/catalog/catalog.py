@@ -10,9 +10,10 @@ a replica arrives at the same ones.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from hashlib import blake2b
+from itertools import chain
 from typing import Any, NamedTuple, Protocol
 
 import msgpack
@@ -27,6 +28,7 @@ _SHAPES = {INDEX: (2, None), ALIAS: (2, 2), SYNONYM: (4, 1), WORD: (3, 0)}  # le
 FORMAT = 1
 BUCKETS = 64
 ENTRIES_MAX = 100_000
+_BATCH_ENTRIES = 256
 DAY_MS = 86_400_000
 REMEMBERED_MS = 30 * DAY_MS
 
@@ -188,8 +190,17 @@ class Catalog:
 
     # Files
 
-    def dump(self) -> bytes:
-        return encode(self._entries.values(), self.clock_ms)
+    def batches(self) -> Iterator[list[CatalogEntry]]:
+        """Returns all entries as of this call, a few at a time."""
+        entries = list(self._entries.values())
+        return (entries[start : start + _BATCH_ENTRIES] for start in range(0, len(entries), _BATCH_ENTRIES))
+
+    def dump(self) -> Iterator[bytes]:
+        """Returns all entries as of this call, in the format of `encode`, in pieces."""
+        packer = msgpack.Packer()
+        head = packer.pack_array_header(3) + packer.pack(FORMAT) + packer.pack(self.clock_ms)
+        rows = (b"".join(map(packer.pack, batch)) for batch in self.batches())
+        return chain([head + packer.pack_array_header(len(self))], rows)
 
     def load(self, data: bytes) -> None:
         """Replaces all definitions with those of a `dump`. Raises ValueError before any change."""

@@ -6,17 +6,22 @@ because a server without its search module refuses a file that has them.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+import heapq
+import tempfile
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import replace
+from functools import partial
+from itertools import chain
+from typing import IO
 
 import msgpack
 
 from node.base.errors import CommandError
 from node.formats.rdb import search as layout
 from node.formats.rdb.file import Aux, RdbWriter
-from node.formats.rdb.foreign import BEFORE_KEYS, CATALOG, DICTIONARIES, GRAPH, INDEXES, ModuleAux
+from node.formats.rdb.foreign import AFTER_KEYS, BEFORE_KEYS, CATALOG, DICTIONARIES, GRAPH, INDEXES, ModuleAux
 from node.observe.log import Log
-from node.search.catalog.catalog import BUCKETS, CatalogOwner, decode
+from node.search.catalog.catalog import BUCKETS, WORD, Catalog, CatalogEntry, CatalogOwner, decode
 from node.search.catalog.definitions import arguments_of, flags_of, parse_definition
 from node.search.index.schema import Field, FieldType, Schema, VectorOptions
 from node.search.index.tokens import fold
@@ -30,18 +35,61 @@ _KIND_CODES = {FieldType(name): code for code, name in layout.KINDS.items()}
 _ELEMENT_BYTES = (4, 8, 2, 2, 1, 1)
 
 
-def saved_records(search: CatalogOwner, writer: RdbWriter, when: int, is_for_redis: bool) -> Iterator[bytes]:
-    if when == BEFORE_KEYS:
-        yield writer.aux(CATALOG, search.open_catalog().dump())
-        if is_for_redis and search.indexes:
-            schemas = [index.schema for index in search.indexes.values()]
-            yield writer.module_aux(INDEXES, layout.INDEXES_VERSION, when, _indexes(schemas))
-        return
-    if is_for_redis and search.dictionaries:
-        yield writer.module_aux(DICTIONARIES, layout.DICTIONARIES_VERSION, when, _words(search.dictionaries))
-    for name, index in search.indexes.items():
-        for field, piece in index.saved_graphs():
-            yield writer.aux(GRAPH, msgpack.packb((name, field, piece)))
+def records_before_keys(search: CatalogOwner, writer: RdbWriter, is_for_redis: bool) -> Iterator[bytes]:
+    """Returns the definitions as of this call, in pieces."""
+    pieces = _after_header(partial(writer.begin_aux, CATALOG), search.open_catalog().dump())
+    if not (is_for_redis and search.indexes):
+        return pieces
+    schemas = [index.schema for index in search.indexes.values()]
+    return chain(pieces, writer.module_aux(INDEXES, layout.INDEXES_VERSION, BEFORE_KEYS, _indexes(schemas)))
+
+
+def records_after_keys(
+    search: CatalogOwner, writer: RdbWriter, is_for_redis: bool, directory: str
+) -> Iterator[bytes]:
+    """Returns the dictionaries and graphs as of this call, in pieces. `directory` is for temporary files."""
+
+    def open_file() -> IO[bytes]:
+        return tempfile.TemporaryFile(prefix="shoal-graph-", dir=directory, buffering=0)
+
+    graphs = [
+        (name, field, graph)
+        for name, index in search.indexes.items()
+        if index.vectors
+        for field, graph in index.saved_graphs(open_file).items()
+    ]
+    pieces = _graph_records(writer, graphs, directory)
+    if not (is_for_redis and search.dictionaries):
+        return pieces
+    return chain(_dictionaries_record(writer, search.open_catalog().batches()), pieces)
+
+
+def saved_command(catalog: Catalog) -> Iterator[bytes]:
+    """Returns the command that recreates the definitions as of this call, in pieces."""
+    header = b"*2\r\n$9\r\nFT._MERGE\r\n$%d\r\n"
+    return chain(_after_header(lambda size: header % size, catalog.dump()), [b"\r\n"])
+
+
+def _after_header(header: Callable[[int], bytes], pieces: Iterator[bytes]) -> Iterator[bytes]:
+    """Collects pieces in steps, then yields the header for their total size, and the pieces."""
+    collected = []
+    for piece in pieces:
+        collected.append(piece)
+        yield b""
+    yield header(sum(map(len, collected)))
+    yield from collected
+
+
+def _graph_records(
+    writer: RdbWriter, graphs: Sequence[tuple[bytes, bytes, Iterator[bytes]]], directory: str
+) -> Iterator[bytes]:
+    try:
+        for name, field, graph in graphs:
+            for piece in graph:
+                value = msgpack.packb((name, field, piece))
+                yield writer.begin_aux(GRAPH, len(value)) + value  # vectors do not compress
+    except OSError as failed:
+        raise OSError(f"cannot buffer a vector graph in {directory}: {failed.strerror}") from None
 
 
 def losses_of(record: Aux | ModuleAux) -> Iterator[str]:
@@ -134,11 +182,24 @@ def _optional(name: bytes | None) -> Items:
     return _names([] if name is None else [name])
 
 
-def _words(dictionaries: dict[bytes, set[bytes]]) -> Items:
+def _dictionaries_record(writer: RdbWriter, batches: Iterator[list[CatalogEntry]]) -> Iterator[bytes]:
+    runs: dict[bytes, list[list[bytes]]] = {}  # of sorted words, by dictionary
+    for batch in batches:
+        words: dict[bytes, list[bytes]] = {}
+        for entry in batch:
+            if entry.key[0] == WORD and not entry.is_removed:
+                words.setdefault(entry.key[1], []).append(entry.key[2])
+        for name, run in words.items():
+            runs.setdefault(name, []).append(sorted(run))
+        yield b""
+    yield from writer.module_aux(DICTIONARIES, layout.DICTIONARIES_VERSION, AFTER_KEYS, _words(runs))
+
+
+def _words(dictionaries: dict[bytes, list[list[bytes]]]) -> Items:
     yield len(dictionaries)
-    for name, words in dictionaries.items():
-        yield from (name + b"\0", len(words))
-        for word in sorted(words):
+    for name, runs in dictionaries.items():
+        yield from (name + b"\0", sum(map(len, runs)))
+        for word in heapq.merge(*runs):
             yield from (word + b"\0", 1.0)
 
 

@@ -9,9 +9,10 @@ from __future__ import annotations
 import math
 from array import array
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import replace
 from time import monotonic_ns
+from typing import IO
 
 from gossip.slots import SLOT_COUNT, SlotSet
 from node.base.clock import Clock
@@ -22,6 +23,7 @@ from node.fanout.query import REPORTED, KeyScope
 from node.search.budget import Budget
 from node.search.index.documents import Documents, View
 from node.search.index.expansion import matching_terms, similar_terms
+from node.search.index.graph_snapshot import GraphSnapshot
 from node.search.index.indexer import Column, Indexer
 from node.search.index.iterators import Everything, Term
 from node.search.index.languages import Stems
@@ -217,14 +219,13 @@ class Index:
 
     # Files
 
-    def saved_graphs(self) -> Iterator[tuple[bytes, bytes]]:
-        """The pieces of the HNSW graphs, each with the name of its field."""
-        for field in self.schema.fields:
-            if field.vector is not None and field.vector.algorithm == b"HNSW":
-                vectors, start = self.vectors[field.name], 0
-                while start < len(vectors):
-                    piece, start = vectors.saved(start)
-                    yield field.name, piece
+    def saved_graphs(self, open_file: Callable[[], IO[bytes]]) -> dict[bytes, GraphSnapshot]:
+        """Takes a snapshot of each HNSW graph; returns them by field name."""
+        return {
+            field.name: GraphSnapshot(self.vectors[field.name], open_file)
+            for field in self.schema.fields
+            if field.vector is not None and field.vector.algorithm == b"HNSW"
+        }
 
     def load_graph(self, name: bytes, piece: bytes) -> None:
         """Loads a piece of a saved vector graph into an index that is still empty. Raises ValueError."""
@@ -249,7 +250,8 @@ class Index:
 
     def has_work(self, *, may_begin_scan: bool = True) -> bool:
         if self.is_dropped:
-            return not self.documents.has_readers
+            is_being_saved = any(each.is_being_saved for each in self.vectors.values())
+            return not self.documents.has_readers and not is_being_saved
         if self._unscanned and not self._scan:
             return may_begin_scan
         if self._scan or self._upkeep:

@@ -1,11 +1,17 @@
 """See vectors.pyx."""
 
-from libc.stdint cimport uint32_t
+from libc.stdint cimport uint32_t, uint64_t
 
 from node.engine.core.buffer cimport Buffer
 from node.engine.vectors.nodes cimport Graph
 from node.engine.vectors.search cimport Search
 from node.search.index.documents cimport Documents
+
+
+cdef struct Head:  # of a saved piece. Each node follows: its key's size, key, level and vector, and each layer's count and links
+    uint32_t form, dimensions, links_max
+    uint32_t count, start, end  # of the graph's nodes; those of this piece
+    uint64_t last_id
 
 
 cdef class Vectors:

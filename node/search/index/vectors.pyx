@@ -19,8 +19,8 @@ from node.engine.core.memory cimport allocate, free, prefetch
 from node.engine.core.records cimport STRING, free_record, key_bytes, key_of, new_record, value_of
 from node.engine.vectors.graph cimport add_node, make_mutual, move_node, remove_node
 from node.engine.vectors.nodes cimport (
-    COORDINATES, FLOATS, LEVEL_MAX, MEASURED_MAX, Node, Point, close_nodes, distances_to, free_last, give_form, graph_bytes,
-    links_in, new_node, node_at, open_graph, vector_at,
+    COORDINATES, FLOATS, LEVEL_MAX, MEASURED_MAX, Node, Point, Watcher, close_nodes, distances_to, free_last, give_form,
+    graph_bytes, links_in, new_node, node_at, open_graph, vector_at,
 )
 from node.engine.vectors.search cimport (
     Condition, Heap, begin_layer, close_search, descend, distance_in, finish, follow_copies, forget_search, keep,
@@ -37,7 +37,6 @@ cdef enum:
 cdef enum:
     COMPARED_MAX = 64  # old vectors of a document that a new one is compared with
     STEP_NODES = 1000
-    PIECE_BYTES = 1 << 20
 
 cdef dict _ELEMENTS = {
     b"FLOAT32": (FLOAT32, 4), b"FLOAT64": (FLOAT64, 8), b"BFLOAT16": (BFLOAT16, 2), b"FLOAT16": (FLOAT16, 2), b"INT8": (INT8, 1),
@@ -65,12 +64,6 @@ cdef struct Scan:
     size_t size  # of the batch of vectors that follows
     uint32_t[MEASURED_MAX] positions, docs
     bint[MEASURED_MAX] is_first  # of its document
-
-
-cdef struct Head:  # of a saved piece. Each node follows: its key's size, key, level and vector, and each layer's count and links
-    uint32_t form, dimensions, links_max
-    uint32_t count, start, end  # of the graph's nodes; those of this piece
-    uint64_t last_id
 
 
 cdef struct Input:
@@ -208,7 +201,7 @@ cdef class Vectors:
                 last.next = owner
             last = owner
         _remove_all(&self.graph, left)
-        return 0
+        return _spill_snapshots(&self.graph)
 
     # Queries
 
@@ -278,33 +271,10 @@ cdef class Vectors:
 
     # Files
 
-    def saved(self, uint32_t start):
-        """A piece of the graph, from this node on, and the node after it."""
-        cdef const Graph* graph = &self.graph
-        cdef Head head = Head(graph.form, graph.dimensions, graph.links_max, graph.count, start, start, graph.last_id)
-        cdef Buffer out = Buffer(NULL, 0, 0)
-        cdef uint32_t size
-        cdef uint32_t* links
-        cdef Node* node
-        cdef int layer
-        append(&out, &head, sizeof(head))
-        while head.end < graph.count and out.size < PIECE_BYTES:
-            node = node_at(graph, head.end)
-            size = key_bytes(node.record)
-            append(&out, &size, sizeof(size))
-            append(&out, key_of(node.record), size)
-            append(&out, &node.level, 1)
-            append(&out, vector_at(graph, head.end), graph.vector_bytes)
-            for layer in range(node.level + 1):
-                links = links_in(graph, node, layer, &size)
-                append(&out, &size, sizeof(size))
-                append(&out, links, size * sizeof(uint32_t))
-            head.end += 1
-        memcpy(out.start, &head, sizeof(head))
-        try:
-            return out.start[:out.size], head.end
-        finally:
-            close(&out)
+    @property
+    def is_being_saved(self):
+        """Whether a `GraphSnapshot` still needs the graph."""
+        return self.graph.watchers != NULL
 
     def load(self, bytes piece not None):
         """Loads a piece of a saved graph.
@@ -334,7 +304,19 @@ cdef class Vectors:
             self._unclaimed = {}
             return False
         _remove_all(&self.graph, <Owner*> <size_t> self._unclaimed.popitem()[1])
+        _spill_snapshots(&self.graph)
         return True
+
+
+cdef int _spill_snapshots(const Graph* graph) except -1:
+    cdef const Watcher* watcher = graph.watchers
+    cdef list snapshots = []  # one that fails leaves the graph's list
+    while watcher != NULL:
+        snapshots.append(<object> watcher.owner)
+        watcher = watcher.next
+    for snapshot in snapshots:
+        snapshot.spill()
+    return 0
 
 
 cdef void _measure(Vectors vectors, View view, Scan* scan, Hits hits) noexcept:

@@ -15,7 +15,7 @@ from node.resp.request import RequestParser
 from node.slot_migration.cleanup import DELETE_BATCH, SlotCleanup
 from node.slot_migration.feed import ChangeFeed
 from node.slot_migration.importing import deletions
-from node.slot_migration.snapshot import snapshot
+from node.slot_migration.snapshotter import slots_content
 from node.slot_migration.staging import Staging
 
 SLOTS = SlotSet([key_slot(b"{a}")])
@@ -40,7 +40,7 @@ def test_a_snapshot_and_what_follows_it_name_their_databases(
     fill(client, 2, b"{a}0", b"{a}2", b"{b}")
     fill(client, 5, b"{b}")
     feed = ChangeFeed(node.propagation.sinks, lambda: node.table, node.databases)
-    taken = [b"".join(snapshot(node.databases, SLOTS, RdbDialect.REDIS))]
+    taken = [b"".join(node.snapshots.at_once(slots_content(SLOTS, RdbDialect.REDIS)))]
     feed.begin(SLOTS, taken.append, RdbDialect.REDIS)
     client.call("SET", b"{b}", "not moved")
     client.call("SET", b"{a}5", "later")

@@ -31,7 +31,7 @@ class FakeSnapshot:
     def __init__(self) -> None:
         self._pieces = [encode([b"SET", b"a", b"1"]), encode([b"SET", b"b", b"2"]), b""]
 
-    async def next(self) -> bytes:
+    async def read(self) -> bytes:
         await trio.lowlevel.checkpoint()
         return self._pieces.pop(0)
 
@@ -47,6 +47,7 @@ class FakeNode:
     """What an export asks of the node, and what it did."""
 
     prevent_pause = False
+    snapshot_wait_s = 0
 
     def __init__(self) -> None:
         self.did: list[str] = []
@@ -80,6 +81,7 @@ class FakeNode:
 
     @asynccontextmanager
     async def snapshot(self, _export: Export) -> AsyncIterator[FakeSnapshot]:
+        await trio.sleep(self.snapshot_wait_s)
         yield FakeSnapshot()
 
     def stop_feeding(self, _export: Export) -> None:
@@ -232,6 +234,26 @@ async def test_a_target_of_valkeys(source: Source, autojump_clock: Any) -> None:
     assert source.job.state is MigrationState.SUCCESS
     assert source.held == ["hold writes", "hold all", "ended"]
     assert source.job.pause_ms == pytest.approx(10, abs=1)
+
+
+async def test_the_target_gets_keep_alives_while_another_snapshot_runs(
+    source: Source, autojump_clock: Any
+) -> None:
+    source.fake.snapshot_wait_s = 30
+
+    async def target(peer: Peer) -> None:
+        await peer.expect(b"ESTABLISH")
+        await peer.send(b"+OK\r\n")
+        await peer.expect(b"CAPA")
+        for _ in range(29):
+            with trio.fail_after(2):
+                await peer.expect(b"ACK")
+            await peer.say(b"ACK")
+        await peer.expect(b"SET", b"a")
+        source.export.taken_over()
+
+    await source.play(target)
+    assert source.job.state is MigrationState.SUCCESS
 
 
 async def test_a_grant_to_a_target_of_ours(source: Source, autojump_clock: Any) -> None:

@@ -17,7 +17,7 @@ from node.slot_migration.cleanup import DELETE_BATCH, SlotCleanup
 from node.slot_migration.feed import ChangeFeed
 from node.slot_migration.job import MigrationJob, MigrationState
 from node.slot_migration.slot_pause import SlotPause
-from node.slot_migration.snapshot import snapshot
+from node.slot_migration.snapshotter import slots_content
 from node.slot_migration.staging import Staging, StagingError
 from node.slot_migration.tracking import ImportTracker
 from propagated import on_propagated
@@ -305,7 +305,7 @@ def test_a_snapshot_makes_what_was_there(node: Node, client: Any, staging: Stagi
     client.call("XREADGROUP", "GROUP", "g", "c", "STREAMS", b"{a}x", ">")
     keys = sorted(client.call("KEYS", "*"))
     before = [client.call("DUMP", key) for key in keys]
-    pieces = b"".join(snapshot(node.databases, SLOTS, RdbDialect.REDIS))
+    pieces = b"".join(node.snapshots.at_once(slots_content(SLOTS, RdbDialect.REDIS)))
     node.databases[0].clear()
     for args in RequestParser().feed(pieces):
         staging.apply(client.server_side, args)

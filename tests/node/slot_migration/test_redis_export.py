@@ -58,7 +58,7 @@ class FakeSnapshot:
     def __init__(self) -> None:
         self._pieces = [b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$1\r\n1\r\n", b""]
 
-    async def next(self) -> bytes:
+    async def read(self) -> bytes:
         await trio.lowlevel.checkpoint()
         return self._pieces.pop(0)
 
@@ -67,6 +67,7 @@ class FakeNode:
     """What an export asks of the node, and what it did; `theirs` is whose slots the target says they are."""
 
     prevent_pause = False
+    snapshot_wait_s = 0.0
 
     def __init__(self) -> None:
         self.did: list[str] = []
@@ -95,6 +96,7 @@ class FakeNode:
 
     @asynccontextmanager
     async def snapshot(self, _export: object) -> AsyncIterator[FakeSnapshot]:
+        await trio.sleep(self.snapshot_wait_s)
         yield FakeSnapshot()
 
     def stop_feeding(self, _export: object) -> None:
@@ -180,6 +182,16 @@ async def test_the_way_to_the_handover(source: Source, autojump_clock: Any) -> N
         assert source.fake.did == ["hold all"]
         source.export.taken_over()
     assert source.job.state is MigrationState.SUCCESS
+
+
+async def test_the_target_gets_keep_alives_while_another_snapshot_runs(
+    source: Source, autojump_clock: Any
+) -> None:
+    source.fake.snapshot_wait_s = 12.5
+    async with trio.open_nursery() as nursery:
+        await play(source, nursery)
+        assert source.second.args()[2:-1] == [b"SELECT 0"] * 12 + [b"SET a 1"]
+        source.export.taken_over()
 
 
 async def stream_a_backlog(source: Source, nursery: trio.Nursery) -> None:

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from encoded_keys import value_commands
 from node.base.size_limits import DEFAULT
 from node.dataset.value_digest import value_digest
 from node.engine.arrays.object import Array
@@ -14,7 +15,6 @@ from node.formats.rdb.crc64 import crc64
 from node.formats.rdb.errors import RdbError
 from node.formats.rdb.file import End, Item, Key, RdbReader
 from node.formats.rdb.value import dump_payload, load_payload
-from node.persistence.aof.commands import value_commands
 from propagated import on_propagated
 
 CHANGES = {

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
+from encoded_keys import value_commands
 from node.engine.streams.object import Producers, Stream
-from node.persistence.aof.commands import value_commands
 from propagated import on_propagated
 from seeded import slow_after
 

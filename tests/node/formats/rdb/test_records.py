@@ -12,10 +12,10 @@ from itertools import chain
 from pathlib import Path
 from typing import Any
 
-import hiredis
 import pytest
 
 from contexts import make_context
+from encoded_keys import command_steps
 from gossip.slots import key_slot
 from node.base.size_limits import DEFAULT
 from node.dataset.changes import Changes
@@ -32,10 +32,10 @@ from node.formats.rdb.primitives import RdbDialect
 from node.formats.rdb.value import dump_payload
 from node.modules.strings import as_bytes
 from node.observe.log import Log
-from node.persistence.aof import commands
 from node.persistence.child import ChildProcesses
 from node.persistence.rdb_loader import RdbLoader
 from node.persistence.snapshot import Snapshots
+from node.resp.request import RequestParser
 from rdb_files import FileWriter
 
 RECORDED = Path(__file__).parents[3] / "fixtures" / "rdb"
@@ -146,6 +146,14 @@ def test_a_table_is_written_as_its_keys_one_by_one(compress: bool) -> None:
             assert len(pieces) > 10
 
 
+def _hash_commands(key: bytes, fields: list[Any]) -> Iterator[list[bytes]]:
+    for some in (fields[at : at + 64] for at in range(0, len(fields), 64)):
+        yield [b"HMSET", key, *chain(*(field[:2] for field in some))]
+        for expire_at_ms in dict.fromkeys(at_ms for _, _, at_ms in some if at_ms):
+            names = [name for name, _, at_ms in some if at_ms == expire_at_ms]
+            yield [b"HPEXPIREAT", key, b"%d" % expire_at_ms, b"FIELDS", b"%d" % len(names), *names]
+
+
 def _commands_of(key: bytes, value: Any) -> list[list[bytes]]:
     if isinstance(value, bytes | int):
         return [[b"SET", key, as_bytes(value)]]
@@ -154,7 +162,7 @@ def _commands_of(key: bytes, value: Any) -> list[list[bytes]]:
     elif isinstance(value, List | Set):
         name, items = b"RPUSH" if isinstance(value, List) else b"SADD", [(each,) for each in value]
     else:
-        return list(commands.value_commands(key, value))
+        return list(_hash_commands(key, list(value.fields())))
     return [[name, key, *chain(*items[at : at + 64])] for at in range(0, len(items), 64)]
 
 
@@ -164,16 +172,17 @@ def test_a_table_makes_the_commands_of_its_keys() -> None:
     expiries = {key: NOW_MS + len(key) for key in list(values)[::3]}
     for key, expire_at_ms in expiries.items():
         table.set_expiry(key, expire_at_ms)
-    pieces = list(commands.slot_commands(table, expiries))
-    expected = bytearray()
+    database = Database(0, Changes(), Policy())
+    database.slots[0], database.count = table, len(table)
+    expected = []
     for key, value in table.items():
         requests = _commands_of(key, value)
         if key in expiries:
             requests.append([b"PEXPIREAT", key, b"%d" % expiries[key]])
-        expected += b"".join(hiredis.pack_command(tuple(args)) for args in requests)
-    assert b"".join(piece for piece, _ in pieces) == expected
-    assert sum(keys for _, keys in pieces) == len(values)
-    assert len(pieces) > 10
+        expected += requests
+    written = RequestParser().feed(b"".join(command_steps([database])))
+    assert written[0] == [b"SELECT", b"0"]
+    assert sorted(written[1:], key=lambda args: args[1]) == sorted(expected, key=lambda args: args[1])
 
 
 def databases_of(values: dict[bytes, Any], count: int = 2) -> list[Database]:

@@ -57,7 +57,7 @@ def test_the_order_of_merging_does_not_matter(seed):
     for node in nodes:
         node.catalog.merge(rng.sample(made, len(made)))
     loaded = Shown()
-    loaded.catalog.load(nodes[0].catalog.dump())
+    loaded.catalog.load(b"".join(nodes[0].catalog.dump()))
     assert nodes[0].state() == nodes[1].state() == nodes[2].state() == loaded.state()
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import random
 import struct
+import tempfile
 from dataclasses import replace
 from itertools import product
 
@@ -322,11 +323,15 @@ def test_recall_of_a_graph_with_removals_and_filters(metric):
     assert {*ranged[0]} <= {*ranged[1]}
 
 
+def saved(indexed: Indexed, open_file=tempfile.TemporaryFile):
+    return indexed.index.saved_graphs(open_file)[b"v"]
+
+
 def small_graph() -> tuple[Indexed, bytes]:
     indexed = Indexed(vector_field("HNSW", 1).replace(" 6 ", " 8 M 2 "))
     for number in range(30):
         indexed.put(b"%d" % number, v=floats(number))
-    [(_, piece)] = indexed.index.saved_graphs()
+    [piece] = saved(indexed)
     return indexed, piece
 
 
@@ -340,12 +345,64 @@ def loaded(indexed: Indexed, piece: bytes) -> Indexed:
 
 def test_a_saved_graph_is_kept_as_far_as_it_fits_the_keys():
     indexed, piece = small_graph()
-    assert list(loaded(indexed, piece).index.saved_graphs()) == [(b"v", piece)]
+    assert list(saved(loaded(indexed, piece))) == [piece]
     indexed.remove(b"0")
     indexed.put(b"1", v=floats(99))
     other = loaded(indexed, piece)
     assert len(other.index.vectors[b"v"]) == 29
     assert other.keys("*=>[KNN 2 @v $q]", q=floats(0)) == [b"2", b"3"]
+
+
+@pytest.mark.parametrize(("keys", "dimensions"), [(3, 1), (30, 1), (1500, 2), (400, 2048)])
+def test_a_graph_is_saved_as_it_was_while_writes_change_it(keys, dimensions):
+    """Snapshots overlap, and some are abandoned. Only the longest vectors overflow into a file."""
+    indexed = Indexed(vector_field("HNSW", dimensions).replace(" 6 ", " 10 M 2 EF_CONSTRUCTION 10 "))
+    rng, running, files = random.Random(keys), [], []
+
+    def write(count):
+        for key in (b"%d" % rng.randrange(keys) for _ in range(count)):
+            if rng.random() < 0.3:
+                indexed.remove(key)
+            else:  # many vectors are equal
+                indexed.put(key, v=floats(rng.randrange(keys)) * dimensions)
+
+    def open_file():
+        files.append(tempfile.TemporaryFile())  # noqa: SIM115
+        return files[-1]
+
+    write(2 * keys)
+    for _ in range(10 + 1000 // keys):
+        running = [*running[-5:], (saved(indexed, open_file), iter(list(saved(indexed))))]
+        write(rng.choice([1, keys // 10, keys]))
+        assert all(next(pieces, None) == next(expected, None) for pieces, expected in running)
+    running.clear()
+    assert not indexed.index.vectors[b"v"].is_being_saved
+    assert bool(files) == (dimensions == 2048)
+    assert all(file.closed for file in files)
+
+
+def test_a_loaded_graph_and_the_later_writes_give_the_same_graph():
+    (primary, _), (unchanged, _) = small_graph(), small_graph()
+
+    def write(indexed):
+        for number in range(10, 40):
+            indexed.put(b"%d" % number, v=floats(number * 7 % 31))
+        indexed.remove(b"0")
+
+    pieces = saved(primary)
+    write(primary)
+    replica = loaded(unchanged, *pieces)
+    write(replica)
+    assert list(saved(replica)) == list(saved(primary))
+
+
+def test_a_dropped_index_is_freed_once_its_graph_is_saved():
+    indexed, piece = small_graph()
+    pieces, indexed.index.is_dropped = saved(indexed), True
+    indexed.settle()
+    assert list(pieces) == [piece]
+    indexed.settle()
+    assert indexed.index.is_closed
 
 
 def test_a_damaged_graph_is_refused_or_harmless():
