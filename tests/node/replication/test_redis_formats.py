@@ -15,7 +15,10 @@ from node.formats.rdb.file import Key, RdbReader, RdbWriter
 from node.resp.client import encode_command
 
 DOCUMENT = encoded(4, b"d", 1, b"t", b"Katzen")
-aux = RdbWriter().module_aux
+
+
+def aux(name: bytes, version: int, when: int, items: list) -> bytes:
+    return b"".join(RdbWriter().module_aux(name, version, when, items))
 
 
 async def sync(node: Node, primary: Any, snapshot: bytes) -> Any:
