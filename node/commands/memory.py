@@ -6,6 +6,7 @@ Source: https://redis.io/commands/?group=server
 from __future__ import annotations
 
 from node.client.client import Client
+from node.engine.core import templates
 from node.memory.defrag import Defrag
 from node.observe import memory
 from node.observe.memory_report import MemoryReport
@@ -54,6 +55,7 @@ def malloc_stats(client: Client, _argv: list[bytes]) -> bytes:
 )  # fmt: skip
 def purge(defrag: Defrag, _client: Client, _argv: list[bytes]) -> bytes:
     """Gives memory that is free back to the system."""
+    templates.purge()
     memory.purge()
     defrag.purge()
     return OK

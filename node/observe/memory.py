@@ -26,7 +26,7 @@ from functools import cache, lru_cache
 from typing import NamedTuple
 
 from node.base.platform import resident_bytes
-from node.engine.core import memory
+from node.engine.core import memory, templates
 from node.engine.core.blob import MAPPED_BYTES
 from node.observe.python_heap import count_python_heap
 
@@ -105,10 +105,12 @@ def _usage(objects_bytes: int, pages: tuple[int, int]) -> Usage:
 def statistics() -> str:
     """The text of MEMORY MALLOC-STATS."""
     python = _python_statistics()
+    count, template_bytes, users = templates.usage()
     return (
         f"{python.decode()}\nin use: {_small_objects_bytes(python)} bytes in small blocks, "
         f"{memory.in_use()[0]} in records of keys, {memory.heap_bytes()} from the C library and the arena; "
         f"{memory.slack_bytes()} free between the data\n"
+        f"hash templates: {count} in {template_bytes} bytes, used by {users} hashes\n"
     )
 
 

@@ -46,6 +46,17 @@ def _small(command: str, element: str, count: int) -> Iterator[Words]:
         yield command, f"key:{number}", *elements
 
 
+def _unique_hashes(count: int) -> Iterator[Words]:
+    for number in range(count):
+        pairs = [(f"{number:05d}{chr(97 + field)}", f"value{field:05d}") for field in range(10)]
+        yield "HSET", f"key:{number}", *(word for pair in pairs for word in pair)
+
+
+def _hashes_with_token(count: int) -> Iterator[Words]:
+    for words in _small("HSET", "field{0} value{0:05d}", count):
+        yield *words, "token", "t" * 120
+
+
 def _big(command: str, element: str, count: int) -> Iterator[Words]:
     for number in range(count):
         yield command, "key", *element.format(number, number * 7919 % 1_000_003).split()
@@ -58,6 +69,8 @@ ROWS = {
     "LFU": Row(_strings, 1_000_000, "allkeys-lfu"),
     "deadline and LRU": Row(_timed_strings, 1_000_000, "volatile-lru"),
     "hash of ten": Row(partial(_small, "HSET", "field{0} value{0:05d}"), 100_000),
+    "hash with unique names": Row(_unique_hashes, 100_000),
+    "hash with a long value": Row(_hashes_with_token, 100_000),
     "list of ten": Row(partial(_small, "RPUSH", "element{0}"), 100_000),
     "set of ten": Row(partial(_small, "SADD", "member:{0}"), 100_000),
     "sorted set of ten": Row(partial(_small, "ZADD", "{0} member:{0}"), 100_000),

@@ -1,5 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
-"""Creates and frees records, and converts their values to Python objects: see records.pxd."""
+"""Creates and frees records, and converts their values to Python objects: see records.pxd.
+
+A small hash may refer to a template. The functions here count its users, so never duplicate a record with memcpy.
+"""
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t
@@ -7,6 +10,7 @@ from libc.string cimport memcpy, memmove, memset
 
 from node.engine.core.bounds cimport bounded
 from node.engine.core.memory cimport block_bytes, give_block, take_block
+from node.engine.core.templates cimport SMALL_HASH, count_user
 from node.engine.core.values cimport release, shared
 
 
@@ -19,7 +23,7 @@ cdef size_t record_bytes(const char* record) noexcept nogil:
     return block_bytes(content_bytes(record))
 
 
-cdef char* _bare_record(
+cdef inline char* _bare_record(
     const char* key, size_t key_size, int kind, size_t value_size, int64_t expire_at_ms, char* old
 ) noexcept nogil:
     """Like `new_record`, but leaves the value unwritten."""
@@ -60,19 +64,25 @@ cdef inline void _set_value_bytes(char* record, size_t size) noexcept nogil:
         memcpy(record + 2, &short_size, 2)
 
 
+cdef inline void _write_value(char* record, int kind, const char* value, size_t size) noexcept nogil:
+    memcpy(value_of(record), value, size)
+    if kind & (KIND | TYPE) == SMALL_HASH:
+        count_user(value, 1)
+
+
 cdef char* new_record(
     const char* key, size_t key_size, int kind, const char* value, size_t value_size, int64_t expire_at_ms, char* old
 ) noexcept nogil:
     """Creates a record. `kind` includes the TYPE bits; `expire_at_ms` is 0 for no expiry time. With HAS_LRU in
     `kind`, the record gets LRU/LFU data, set to 0.
 
-    The record `old` (may be NULL) is reused if it has the right size, and freed otherwise. It must no longer
-    own a big value. `key` and `value` must not point into it, and may be NULL if empty. The record takes over a
+    The record `old` (may be NULL) is reused if it has the right size, and freed otherwise. It must not hold
+    a big value or a hash. `key` and `value` must not point into it, and may be NULL if empty. The record takes over a
     reference in `value`.
     """
     cdef char* record = _bare_record(key, key_size, kind, value_size, expire_at_ms, old)
     if value_size:
-        memcpy(value_of(record), value, value_size)
+        _write_value(record, kind, value, value_size)
     return record
 
 
@@ -88,7 +98,7 @@ cdef char* changed_record(const char* old, int kind, const char* value, size_t v
     if record[0] & HAS_LRU:
         write_lru(record, lru_of(old))
     if value != NULL:
-        memcpy(value_of(record), value, value_size)
+        _write_value(record, kind, value, value_size)
     return record
 
 
@@ -119,9 +129,8 @@ cdef char* timed_record(char* old, int64_t expire_at_ms) noexcept nogil:
     if old[0] & TIMED and expire_at_ms:
         memcpy(old + (LONG_HEAD_BYTES if old[0] & LONG else SHORT_HEAD_BYTES), &expire_at_ms, EXPIRY_BYTES)
         return old
-    record = new_record(
-        key_of(old), key_bytes(old), old[0] & (KIND | TYPE | HAS_LRU), value_of(old), value_bytes(old), expire_at_ms, NULL
-    )
+    record = _bare_record(key_of(old), key_bytes(old), old[0] & (KIND | TYPE | HAS_LRU), value_bytes(old), expire_at_ms, NULL)
+    memcpy(value_of(record), value_of(old), value_bytes(old))
     if record[0] & HAS_LRU:
         write_lru(record, lru_of(old))
     give_block(old, record_bytes(old))
@@ -150,6 +159,8 @@ cdef void free_record(char* record) noexcept nogil:
     """Frees a record and releases its big value, if any."""
     if is_big(record):
         release(big_value(record))
+    elif record[0] & (KIND | TYPE) == SMALL_HASH:
+        count_user(value_of(record), -1)
     give_block(record, record_bytes(record))
 
 

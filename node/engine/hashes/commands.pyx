@@ -6,23 +6,23 @@ HINCRBYFLOAT is propagated as an HSET of its result, everything else unchanged.
 Source: the pages of these commands; t_hash.c of Redis 7.2 for the order of checks.
 """
 
-from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t, uint32_t
-from libc.string cimport memcpy, memset
+from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t
+from libc.string cimport memset
 
 from node.engine.command cimport engine_handler
 from node.engine.core.counts cimport signed_count
 from node.engine.hashes.common cimport create_hash, drop_if_empty, find_hash, update_expiry_index, read_hash, rewrite_expiry
+from node.engine.hashes.short_strings cimport SHORT_BYTES, copy_short
 from node.engine.hashes.value cimport (
-    COUNT_BYTES, SMALL_HASH, Cursor, Field, big_hash, due_count, find_field, find_name, hash_length, make_big,
+    Cursor, Field, big_hash, due_count, find_field, hash_length, make_big,
     next_expiry, next_field, open_cursor, remove_field, set_field,
 )
-from node.engine.core.items cimport item_bytes, write_item
 from node.engine.core.long_doubles cimport LONG_DOUBLE_BYTES_MAX, is_finite, parse_long_double, write_long_double
 from node.engine.core.memory cimport allocate, free
 from node.engine.core.numbers cimport parse_integer, write_integer
 from node.engine.core.random cimport below
 from node.engine.core.records cimport TIMED, expiry_of, is_big, key_bytes, key_of, value_bytes, value_of
-from node.engine.request cimport FOUND, MISSING, FAILED, Key, Request
+from node.engine.request cimport BULK_FRAME_BYTES, FOUND, MISSING, FAILED, Key, Request
 from node.engine.scan cimport Records, Scan, begin_scan, is_wanted, read_cursor
 from node.engine.core.table cimport Table, random_record
 
@@ -39,9 +39,6 @@ cdef enum:
     BOTH = 3
     PAIRS = 7  # both, in a nested array
 
-    FEW = 64  # the most fields for which a new hash is built in one go
-    FEW_BYTES = 4096
-
     HIDDEN_MAX = 1000  # hidden fields per visible one; above that, iterating is faster than random draws
 
     REPEATS_MAX = 10000000  # repeated elements per reply: a count of -9 * 10**18 must not crash the node
@@ -54,7 +51,6 @@ cdef int _set(Request request, const char* wrong_count) noexcept nogil:
     """Stores the request's fields and values; returns how many are new, or FAILED."""
     cdef Key key
     cdef int arg, added = 0, pairs = request.argc // 2 - 1, found
-    cdef size_t longest = 0
     cdef int64_t due_ms
     if request.argc & 1:
         request.reply_error(wrong_count)
@@ -63,13 +59,10 @@ cdef int _set(Request request, const char* wrong_count) noexcept nogil:
     if found == FAILED:
         return FAILED
     if found == MISSING:
-        if _create_small(request, &key):
-            _changed(request, &key)
-            return pairs
-        for arg in range(2, request.argc):
-            longest = max(longest, request.sizes[arg])
-        create_hash(request, &key, longest, pairs)
-    elif pairs > request.db.small.hash_entries and not is_big(key.record):
+        added = create_hash(request, &key, &request.argv[2], &request.sizes[2], pairs)
+        _changed(request, &key)
+        return added
+    if pairs > request.db.small.hash_entries and not is_big(key.record):
         make_big(&key)  # more fields are coming than a small hash may hold
     due_ms = next_expiry(key.record)
     for arg in range(2, request.argc, 2):
@@ -90,29 +83,6 @@ cdef inline void _changed(Request request, Key* key) noexcept nogil:
     request.changed(key, c"h", b"hset")
 
 
-cdef bint _create_small(Request request, Key* key) noexcept nogil:
-    """Builds a new hash of few fields in one go; False, with nothing done, if that is not possible."""
-    cdef char[FEW_BYTES] value
-    cdef char* end = value + COUNT_BYTES
-    cdef size_t position, size, text_size
-    cdef int arg
-    cdef uint32_t count = request.argc // 2 - 1
-    if count > min(<int64_t> FEW, request.db.small.hash_entries):
-        return False
-    for arg in range(2, request.argc, 2):
-        size, text_size = request.sizes[arg], request.sizes[arg + 1]
-        if <int64_t> max(size, text_size) > request.db.small.hash_value:
-            return False
-        if item_bytes(size) + item_bytes(text_size) > <size_t> (value + FEW_BYTES - end):
-            return False
-        if find_name(value + COUNT_BYTES, end, request.argv[arg], size, &position) != NULL:
-            return False  # a duplicate field
-        end = write_item(write_item(end, request.argv[arg], size), request.argv[arg + 1], text_size)
-    memcpy(value, &count, COUNT_BYTES)
-    request.put(key, SMALL_HASH, value, end - value)
-    return True
-
-
 cdef int hset(Request request) noexcept nogil:
     cdef int added = _set(request, b"ERR wrong number of arguments for 'hset' command")
     return 0 if added == FAILED else request.reply_integer(added)
@@ -126,9 +96,13 @@ cdef int hmset(Request request) noexcept nogil:
 
 cdef void _store(Request request, Key* key, const char* text, size_t size) noexcept nogil:
     """Sets the value of the field in argument 2, keeping its expiry time."""
+    cdef const char* strings[2]
+    cdef size_t[2] sizes
     if key.record == NULL:
-        create_hash(request, key, max(size, request.sizes[2]), 1)
-    set_field(key, &request.db.small, request.argv[2], request.sizes[2], text, size, True)
+        strings[0], sizes[0], strings[1], sizes[1] = request.argv[2], request.sizes[2], text, size
+        create_hash(request, key, strings, sizes, 1)
+    else:
+        set_field(key, &request.db.small, request.argv[2], request.sizes[2], text, size, True)
     if request.records_parts:
         request.record_part(2)
 
@@ -228,6 +202,20 @@ cdef int hincrbyfloat(Request request) noexcept nogil:
 # Reading
 
 
+cdef inline int _reply_string(Request request, const char* text, size_t size) noexcept nogil:
+    """Like `reply_bulk`, but faster for a short string."""
+    if size > SHORT_BYTES or not request.reserve(size + BULK_FRAME_BYTES):
+        return request.reply_bulk(text, size)
+    cdef char* out = request.out + request.out_bytes
+    out[0], out[1] = c"$", c"1"
+    out += 1 + (size >= 10)
+    out[0], out[1], out[2] = <char> (48 + (size - 10 if size >= 10 else size)), c"\r", c"\n"
+    out = copy_short(out + 3, text, size)
+    out[0], out[1] = c"\r", c"\n"
+    request.out_bytes = out + 2 - request.out
+    return 0
+
+
 cdef inline bint _get(Request request, const Key* key, int arg, int64_t hidden_ms, Field* field) noexcept nogil:
     """Looks up the field in argument `arg`; False if it is missing or hidden."""
     return (
@@ -244,7 +232,7 @@ cdef int hget(Request request) noexcept nogil:
         return 0
     if not _get(request, &key, 2, hidden_ms, &field):
         return request.reply_null()
-    return request.reply_bulk(field.text, field.size)
+    return _reply_string(request, field.text, field.size)
 
 
 cdef int hmget(Request request) noexcept nogil:
@@ -257,7 +245,7 @@ cdef int hmget(Request request) noexcept nogil:
     request.reply_length(c"*", request.argc - 2)
     for arg in range(2, request.argc):
         if _get(request, &key, arg, hidden_ms, &field):
-            request.reply_bulk(field.text, field.size)
+            _reply_string(request, field.text, field.size)
         else:
             request.reply_null()
     return 0
@@ -300,9 +288,9 @@ cdef inline void _reply_field(Request request, const Field* field, int form) noe
     if form == PAIRS:
         request.reply(b"*2\r\n", 4)
     if form & NAMES:
-        request.reply_bulk(field.name, field.name_size)
+        _reply_string(request, field.name, field.name_size)
     if form & TEXTS:
-        request.reply_bulk(field.text, field.size)
+        _reply_string(request, field.text, field.size)
 
 
 cdef void _reply_fields(Request request, const Key* key, int64_t hidden_ms, int form) noexcept nogil:

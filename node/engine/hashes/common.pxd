@@ -7,7 +7,7 @@ from node.engine.request cimport Key, Request
 
 cdef int read_hash(Request request, Key* key, int arg, int64_t* hidden_ms) noexcept nogil
 cdef int find_hash(Request request, Key* key, int arg) noexcept nogil
-cdef void create_hash(Request request, Key* key, size_t longest, int64_t count) noexcept nogil
+cdef int create_hash(Request request, Key* key, const char** strings, const size_t* sizes, int count) noexcept nogil
 cdef void drop_if_empty(Request request, Key* key) noexcept nogil
 cdef void reindex_expiry(Request request, Key* key, int64_t before_ms) noexcept nogil
 cdef void rewrite_expiry(Request request, const Key* key, int64_t expire_at_ms, int count) noexcept nogil

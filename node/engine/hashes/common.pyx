@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Helpers shared by the hash commands: looking up a hash without its expired fields.
+"""Helpers shared by the hash commands: creating a hash, and looking one up without its expired fields.
 
 A primary removes expired fields when a command accesses their hash, and propagates the removal. It removes
 only a limited number at once, so that a million expired fields do not stall other clients. The rest are
@@ -20,9 +20,14 @@ from node.engine.keyspace.changes cimport EMPTIED, FIELD, FIELDS_EXPIRED
 from node.engine.keyspace.database cimport Keyspace
 from node.engine.keyspace.field_expiry cimport put_expiry, take_expiry
 from node.engine.keyspace.snapshot cimport must_wait
-from node.engine.hashes.value cimport (
-    COUNT_BYTES, SMALL_HASH, BigHash, Field, find_field, hash_length, is_hash, new_hash, next_due, remove_field,
+from node.engine.hashes.packed cimport (
+    AS_HASHTABLE, HASHTABLE_BYTES_MAX, HASHTABLE_FIELDS_MAX, LAST_TRY, PLAIN_HEAD_BYTES, Draft, add_to_draft,
+    begin_draft, choose_template, set_plain_head, write_shared,
 )
+from node.engine.hashes.value cimport BigHash, Field, find_field, hash_length, is_hash, new_hash, next_due, remove_field, set_field
+from node.engine.core.items cimport item_bytes
+from node.engine.hashes.short_strings cimport put_item
+from node.engine.core.templates cimport SMALL_HASH, Template
 from node.engine.core.numbers cimport write_integer
 from node.engine.core.records cimport VALUE
 from node.engine.core.table cimport preserve
@@ -30,6 +35,7 @@ from node.engine.request cimport FOUND, MISSING, borrow_db, of_type
 
 cdef enum:
     EXPIRED_AT_ONCE_MAX = 1000  # expired fields that one command removes
+    DRAFT_BYTES = 16384  # a longer hash is built field by field
 
 cdef const char* NO_FIELDS = b"\0\0\0\0"
 cdef Request _outside = Request()  # for expiry outside a command
@@ -123,14 +129,49 @@ cdef int _expire(Request request, Key* key, int arg, int64_t* hidden_ms) noexcep
     return FOUND
 
 
-cdef void create_hash(Request request, Key* key, size_t longest, int64_t count) noexcept nogil:
-    """Stores an empty hash at a missing key, encoded for `count` fields and strings up to `longest` bytes."""
+cdef int create_hash(Request request, Key* key, const char** strings, const size_t* sizes, int count) noexcept nogil:
+    """Stores a hash at a missing key. `strings` are `count` names, each followed by its value. Returns how many differ."""
     cdef BigHash* hash
-    if <int64_t> longest <= request.db.small.hash_value and count <= request.db.small.hash_entries:
-        request.put(key, SMALL_HASH, NO_FIELDS, COUNT_BYTES)
-    else:
+    cdef size_t longest = 0, size = PLAIN_HEAD_BYTES
+    cdef int at, added = 0, flags = 0
+    cdef bint is_small = count <= request.db.small.hash_entries
+    for at in range(2 * count):
+        longest = max(longest, sizes[at])
+        size += item_bytes(sizes[at])
+    if <int64_t> longest > request.db.small.hash_value:
+        flags, is_small = AS_HASHTABLE, is_small and count <= HASHTABLE_FIELDS_MAX and size <= HASHTABLE_BYTES_MAX
+    if not is_small:
         hash = new_hash()
         request.put(key, VALUE, &hash, 8)
+    elif size <= DRAFT_BYTES and _create_small(request, key, strings, sizes, count, flags):
+        return count
+    else:
+        request.put(key, SMALL_HASH, NO_FIELDS, PLAIN_HEAD_BYTES)
+    for at in range(0, 2 * count, 2):
+        added += set_field(key, &request.db.small, strings[at], sizes[at], strings[at + 1], sizes[at + 1], False)
+    return added
+
+
+cdef bint _create_small(Request request, Key* key, const char** strings, const size_t* sizes, int count, int flags) noexcept nogil:
+    """Builds a small hash in one go; False, with nothing done, if a name occurs twice."""
+    cdef char[DRAFT_BYTES] plain
+    cdef char[DRAFT_BYTES] short_form
+    cdef char* end = plain + PLAIN_HEAD_BYTES
+    cdef Draft draft
+    cdef int at
+    begin_draft(&draft)
+    set_plain_head(plain, count, flags | LAST_TRY)
+    for at in range(0, 2 * count, 2):
+        if not add_to_draft(&draft, plain, end, strings[at], sizes[at]):
+            return False
+        end = put_item(put_item(end, strings[at], sizes[at]), strings[at + 1], sizes[at + 1])
+    cdef const Template* shared = choose_template(plain, draft.fingerprint, key.hashed)
+    cdef size_t size = 0 if shared == NULL else write_shared(short_form, shared, plain, end - plain)
+    if size:
+        request.put(key, SMALL_HASH, short_form, size)
+    else:
+        request.put(key, SMALL_HASH, plain, end - plain)
+    return True
 
 
 cdef void drop_if_empty(Request request, Key* key) noexcept nogil:

@@ -429,7 +429,6 @@ cdef int hsetex(Request request) noexcept nogil:
     cdef Chosen chosen
     cdef int64_t due_ms
     cdef int arg
-    cdef size_t longest = 0
     cdef bint is_over = False
     if not _read_options(request, 2, b"ERR invalid expire time in 'hsetex' command", &options):
         return 0
@@ -438,10 +437,15 @@ cdef int hsetex(Request request) noexcept nogil:
     if not _may_set(request, &key, &options):
         return request.reply_integer(0)
     if key.record == NULL:
-        for arg in range(options.first, options.first + options.count):
-            longest = max(longest, request.sizes[arg])
-        create_hash(request, &key, longest, options.count // 2)
-    due_ms = next_expiry(key.record)
+        due_ms = 0
+        create_hash(request, &key, &request.argv[options.first], &request.sizes[options.first], options.count // 2)
+    else:
+        due_ms = next_expiry(key.record)
+        for arg in range(options.first, options.first + options.count, 2):
+            set_field(
+                &key, &request.db.small, request.argv[arg], request.sizes[arg], request.argv[arg + 1],
+                request.sizes[arg + 1], options.expiries == KEPT
+            )
     if request.records_parts:
         for arg in range(options.first, options.first + options.count, 2):
             request.record_part(arg)
@@ -451,11 +455,6 @@ cdef int hsetex(Request request) noexcept nogil:
     request.rewrite_arg(key.name, key.size)
     for arg in range(options.first, options.first + options.count):
         request.rewrite_arg(request.argv[arg], request.sizes[arg])
-    for arg in range(options.first, options.first + options.count, 2):
-        set_field(
-            &key, &request.db.small, request.argv[arg], request.sizes[arg], request.argv[arg + 1],
-            request.sizes[arg + 1], options.expiries == KEPT
-        )
     if options.expiries == GIVEN:
         is_over = request.is_over(options.expire_at_ms)
         _begin(&chosen, options.count // 2)

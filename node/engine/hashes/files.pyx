@@ -11,11 +11,11 @@ Redis 8.10 may write all names before all values: see `node.formats.rdb.template
 Source: rdb.c of Redis 2.4 to 8.8 and of Valkey 9.0.
 """
 
-from libc.stdint cimport int64_t, uint32_t, uint64_t
+from libc.stdint cimport int64_t, uint64_t
 from libc.stdlib cimport qsort
-from libc.string cimport memcpy, memset
+from libc.string cimport memset
 
-from node.engine.files.listpacks cimport Text, begin_listpack, end_listpack, put_entry, put_integer
+from node.engine.files.listpacks cimport FRAME_BYTES_MAX, Text, begin_listpack, end_listpack, put_entry, put_integer, write_text
 from node.engine.core.buffer cimport Buffer, append, close, reserve
 from node.engine.files.elements cimport (
     LISTPACK, UNKNOWN_COUNT, ONE_BY_ONE, ZIPLIST, ZIPMAP, Elements, are_complete, expect_elements, is_new, next_element,
@@ -25,11 +25,16 @@ from node.engine.files.filling cimport Filling, begin_filling, end_filling, fill
 from node.engine.files.reading cimport TIME_BYTES, Input, read_length, read_time, reply_error, skip_lengths, skip_strings
 from node.engine.files.steps cimport ends_step, save_string
 from node.engine.files.writing cimport write_length, write_string, write_time
-from node.engine.hashes.value cimport (
-    COUNT_BYTES, HAS_EXPIRIES, SMALL_HASH, BigHash, Cursor, Field, hash_length, hash_type, new_hash, next_expiry, next_field,
-    open_cursor, order_expiries,
+from node.engine.hashes.packed cimport (
+    AS_HASHTABLE, HAS_EXPIRIES, HASHTABLE_BYTES_MAX, HASHTABLE_FIELDS_MAX, LAST_TRY, PLAIN_HEAD_BYTES, Draft, add_to_draft,
+    begin_draft, choose_template, set_plain_head, write_shared,
 )
-from node.engine.core.items cimport item_bytes, write_item
+from node.engine.hashes.value cimport (
+    BigHash, Cursor, Field, hash_length, hash_type, is_listpack, new_hash, next_expiry, next_field, open_cursor, order_expiries,
+)
+from node.engine.core.templates cimport SMALL_HASH, Template, add_name
+from node.engine.core.items cimport item_bytes
+from node.engine.hashes.short_strings cimport put_item
 from node.engine.core.limits cimport Limits
 from node.engine.core.memory cimport allocate, free
 from node.engine.core.numbers cimport parse_integer
@@ -51,6 +56,7 @@ cdef enum:
     VALKEY_HASH = VALKEYS | 22
 
     TIME_MAX_MS = 0xFFFFFFFFFFFE
+    DRAFT_FIELDS_MAX = 48  # among more, `is_new` finds duplicates faster
 
 
 # Saving
@@ -67,11 +73,12 @@ cdef int _earlier(const void* one, const void* other) noexcept nogil:
 cdef void _save_packed(const char* record, Saving* to) noexcept nogil:
     cdef Cursor cursor
     cdef Field field
+    cdef char* at
     open_cursor(&cursor, record, 0)
     begin_listpack(&to.pack)
     while next_field(&cursor, &field):
-        put_entry(&to.pack, field.name, field.name_size)
-        put_entry(&to.pack, field.text, field.size)
+        at = reserve(&to.pack, field.name_size + field.size + 2 * FRAME_BYTES_MAX)
+        to.pack.size += write_text(write_text(at, field.name, field.name_size), field.text, field.size) - at
     end_listpack(&to.pack, 2 * hash_length(record))
 
 
@@ -111,7 +118,7 @@ cdef void _save_fields(const char* record, Saving* to, int code, int64_t earlies
 cdef int _save(const char* record, Saving* to) noexcept nogil:
     cdef int64_t earliest_ms = next_expiry(record) if to.reader != FOR_ALL else 0
     cdef int code = HASH if not earliest_ms else VALKEY_HASH if to.reader == FOR_VALKEY else TIMED_HASH
-    if not is_big(record) and code != VALKEY_HASH:
+    if is_listpack(record) and code != VALKEY_HASH:
         if earliest_ms:
             write_time(&to.out, earliest_ms)
             _save_packed_by_time(record, to)
@@ -192,31 +199,57 @@ cdef bint _read_small(Elements* fields, Input* data, int code, const Limits* lim
     """Loads a small hash. False if the hash is invalid or incomplete (see `data`), or too big for a record."""
     cdef Field field
     cdef Text name, text
-    cdef uint32_t count = 0
+    cdef Draft draft
+    cdef size_t count = 0, expected = fields.count // _width_of(code), size
+    cdef int flags = 0
+    cdef char* end
     cdef Buffer* expiries = &value.more
     expiries.size = 0
-    expect_elements(&value.seen, fields.count // _width_of(code))
-    reserve(&value.bytes, COUNT_BYTES)
-    value.bytes.size = COUNT_BYTES
+    begin_draft(&draft)
+    if expected > DRAFT_FIELDS_MAX:
+        expect_elements(&value.seen, expected)
+    reserve(&value.bytes, PLAIN_HEAD_BYTES)
+    value.bytes.size = PLAIN_HEAD_BYTES
     while _read_field(fields, data, code, value, &field, &name, &text):
-        if <int64_t> max(field.name_size, field.size) > limits.hash_value or not is_new(&value.seen, field.name, field.name_size):
+        size = item_bytes(field.name_size) + item_bytes(field.size)
+        if flags or <int64_t> max(field.name_size, field.size) > limits.hash_value:
+            flags = AS_HASHTABLE
+            if expected > HASHTABLE_FIELDS_MAX or value.bytes.size + size > HASHTABLE_BYTES_MAX:
+                return False
+        end = reserve(&value.bytes, size)
+        if expected > DRAFT_FIELDS_MAX:
+            add_name(&draft.fingerprint, field.name, field.name_size)
+            if not is_new(&value.seen, <const char*> &draft.fingerprint.last, sizeof(uint64_t)):
+                return False
+        elif not add_to_draft(&draft, value.bytes.start, end, field.name, field.name_size):
             return False
-        write_item(reserve(&value.bytes, item_bytes(field.name_size)), field.name, field.name_size)
-        value.bytes.size += item_bytes(field.name_size)
-        write_item(reserve(&value.bytes, item_bytes(field.size)), field.text, field.size)
-        value.bytes.size += item_bytes(field.size)
-        append(expiries, &field.expire_at_ms, TIME_BYTES)
-        _record_expiry(value, field.expire_at_ms)
+        put_item(put_item(end, field.name, field.name_size), field.text, field.size)
+        value.bytes.size += size
+        if code >= EARLY_TIMED_HASH:
+            append(expiries, &field.expire_at_ms, TIME_BYTES)
+            _record_expiry(value, field.expire_at_ms)
         count += 1
     if data.wrong != NULL or data.missing:
         return False
     if value.due_ms:
-        count |= HAS_EXPIRIES
+        flags |= HAS_EXPIRIES
         append(&value.bytes, expiries.start, expiries.size)
         append(&value.bytes, &value.due_ms, TIME_BYTES)
-    memcpy(value.bytes.start, &count, COUNT_BYTES)
+    set_plain_head(value.bytes.start, count, flags | LAST_TRY)
+    _share_names(value, &draft)
     value.kind = SMALL_HASH
     return True
+
+
+cdef void _share_names(Loaded* value, const Draft* draft) noexcept nogil:
+    """Gives a plain hash a template, if its names are common."""
+    cdef const Template* shared = choose_template(value.bytes.start, draft.fingerprint, 0)
+    if shared == NULL:
+        return
+    value.seen.size = 0
+    value.seen.size = write_shared(reserve(&value.seen, value.bytes.size), shared, value.bytes.start, value.bytes.size)
+    if value.seen.size:
+        value.bytes, value.seen = value.seen, value.bytes
 
 
 cdef bint _read_big(Elements* fields, Input* data, int code, Loaded* value) noexcept nogil:

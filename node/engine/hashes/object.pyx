@@ -5,8 +5,10 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes
 from libc.stdint cimport int64_t, uint64_t
 from libc.string cimport memset
 
+from node.engine.core.templates cimport SMALL_HASH
+from node.engine.hashes.packed cimport PLAIN_HEAD_BYTES
 from node.engine.hashes.value cimport (
-    COUNT_BYTES, SMALL_HASH, Cursor, Field, due_count, find_field, hash_length, is_hash, make_big,
+    Cursor, Field, due_count, find_field, hash_length, is_hash, make_big,
     next_expiry, next_field, open_cursor, set_field, set_field_expiry,
 )
 from node.engine.core.limits cimport Limits, limits_of
@@ -57,7 +59,7 @@ cdef class Hash(Held):
     def from_pairs(cls, pairs, limits):
         """A hash of these pairs, in the most compact encoding allowed. A field's last value wins."""
         cdef Hash made = Hash()
-        made.record = new_record(NULL, 0, SMALL_HASH, b"\0\0\0\0", COUNT_BYTES, 0, NULL)
+        made.record = new_record(NULL, 0, SMALL_HASH, b"\0\0\0\0", PLAIN_HEAD_BYTES, 0, NULL)
         made.set_many(pairs, limits)
         return made
 

@@ -1,15 +1,11 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """Hashes: fields with values, each of which may have an expiry time.
 
-A small hash is stored in its record:
+A small hash is stored in its record: see packed.pyx. A big hash has a table, whose records hold the expiry times, and a
+ranking of the fields that have one. As in Redis, it never becomes small again.
 
-    count       4 bytes; the highest bit says that there are expiry times
-    fields      in insertion order (items.pxd), each followed by its value
-    expiry times   only if some field has one: 8 bytes per field, 0 for none, then the earliest of them
-
-A big hash has a table, whose records hold the expiry times, and a ranking of the fields that have one. As in
-Redis, it never becomes small again. The limits are Redis's too: OBJECT ENCODING reports listpack, listpackex
-(with expiry times) or hashtable.
+OBJECT ENCODING reports listpack, listpackex (with expiry times) or hashtable, by Redis's limits. A hash of few fields
+stays small although a string is too long for a listpack, as a session's token often is. It is marked AS_HASHTABLE.
 
 An expired field stays until it is removed. Readers pass a time, and fields that expire by then are hidden:
 see common.pyx.
@@ -17,13 +13,12 @@ see common.pyx.
 Source: the pages of the hash commands; t_hash.c of Redis 7.2 for when encodings change.
 """
 
-from libc.stdint cimport int64_t, uint32_t, uint64_t
-from libc.string cimport memcpy, memset
+from libc.stdint cimport int64_t, uint64_t
+from libc.string cimport memset
 
-from node.engine.core.items cimport item_bytes, read_item, skip_item, write_item
 from node.engine.core.memory cimport Progress, allocate, free
 from node.engine.core.records cimport (
-    STRING, VALUE, changed_record, free_record, new_record, stretched_record, timed_record,
+    STRING, VALUE, changed_record, free_record, new_record, timed_record,
 )
 from node.engine.core.table cimport (
     close_some, defragment_entry, find, hash_of, insert, next_entry_to_move, open_table, put_back, record_at, records_bytes,
@@ -33,6 +28,11 @@ from node.engine.core.values cimport register_type
 from node.engine.core.ranking cimport (
     Entry, add_entry, close_chunks, defragment_ranked, defragment_ranking, fill, rank_of, ranking_bytes, sort_entries,
     take_entry,
+)
+from node.engine.core.templates cimport HAS_TEMPLATE, head_of, names_of, template_of
+from node.engine.hashes.packed cimport (
+    HASHTABLE_BYTES_MAX, HASHTABLE_FIELDS_MAX, PLAIN_HEAD_BYTES, Place, locate, remove_packed, set_head, set_packed,
+    set_packed_expiry, values_end, values_offset,
 )
 
 
@@ -46,17 +46,21 @@ cdef void open_cursor(Cursor* cursor, const char* record, int64_t hidden_ms) noe
     if is_big(record):
         cursor.table = &big_hash(record).table
         return
-    cursor.item, cursor.end = first_item(record), items_end(record)
-    if has_small_expiries(record):
-        cursor.expiries = cursor.end
+    cdef const char* value = value_of(record)
+    if head_of(value) & HAS_TEMPLATE:
+        cursor.item = names_of(template_of(value))
+        cursor.end = cursor.item + template_of(value).size
+        cursor.shared, cursor.text, cursor.index = value, value + values_offset(template_of(value).count), 0
+    else:
+        cursor.shared, cursor.item, cursor.end = NULL, value + PLAIN_HEAD_BYTES, values_end(record)
+    if head_of(value) & HAS_EXPIRIES:
+        cursor.expiries = values_end(record)
 
 
 cdef bint find_field(const char* record, const char* name, size_t size, Field* field) noexcept nogil:
     """Looks up a field's value and expiry time; False if the field is missing."""
     cdef uint64_t* entry
-    cdef const char* item
-    cdef const char* end
-    cdef size_t position
+    cdef Place place
     field.name, field.name_size, field.expire_at_ms = name, size, 0
     if is_big(record):
         entry = find(&big_hash(record).table, name, size, hash_of(name, size))
@@ -64,13 +68,11 @@ cdef bint find_field(const char* record, const char* name, size_t size, Field* f
             return False
         _read(record_at(entry), field)
         return True
-    end = items_end(record)
-    item = find_name(first_item(record), end, name, size, &position)
-    if item == NULL:
+    if not locate(record, name, size, &place):
         return False
-    read_item(skip_item(item), &field.text, &field.size)
-    if has_small_expiries(record):
-        field.expire_at_ms = expiry_at(end, position)
+    if has_flag(record, HAS_EXPIRIES):
+        field.expire_at_ms = expiry_at(values_end(record), place.position)
+    read_value(place.start, place.code, &field.text, &field.size)
     return True
 
 
@@ -86,9 +88,9 @@ cdef size_t due_count(const char* record, int64_t now_ms) noexcept nogil:
     cdef size_t position, count = 0
     if is_big(record):
         return rank_of(&big_hash(record).expiring, <double> (now_ms + 1), b"", 0)
-    if has_small_expiries(record):
-        expiries = items_end(record)
-        for position in range(small_count(record)):
+    if has_flag(record, HAS_EXPIRIES):
+        expiries = values_end(record)
+        for position in range(packed_count(value_of(record))):
             count += 0 < expiry_at(expiries, position) <= now_ms
     return count
 
@@ -108,80 +110,7 @@ cdef bint next_due(const char* record, int64_t now_ms, Field* field) noexcept no
     return False
 
 
-# Small hashes: changes
-
-
-cdef void _stretch(Key* key, const char* at, size_t gone, size_t more) noexcept nogil:
-    """Replaces `gone` bytes of the value at `at` with space for `more` bytes."""
-    key.record = stretched_record(key.record, at - value_of(key.record), gone, more)
-    put_back(key.entry, key.record)
-
-
-cdef inline void _set_count(char* record, size_t count, bint has_expiries) noexcept nogil:
-    cdef uint32_t arg = <uint32_t> count | (HAS_EXPIRIES if has_expiries else 0)
-    memcpy(value_of(record), &arg, COUNT_BYTES)
-
-
-cdef void _time_small(Key* key, size_t position, int64_t expire_at_ms) noexcept nogil:
-    """Sets a field's expiry time, 0 for none. The array of expiry times exists only while some field has one."""
-    cdef size_t count = small_count(key.record), other, end
-    cdef int64_t found, old, earliest
-    cdef char* expiries
-    if not has_small_expiries(key.record):
-        if not expire_at_ms:
-            return
-        end = value_bytes(key.record)
-        _stretch(key, value_of(key.record) + end, 0, EXPIRY_BYTES * (count + 1))
-        _set_count(key.record, count, True)
-        memset(value_of(key.record) + end, 0, EXPIRY_BYTES * (count + 1))
-    expiries = <char*> items_end(key.record)
-    old, earliest = expiry_at(expiries, position), expiry_at(expiries, count)
-    memcpy(expiries + EXPIRY_BYTES * position, &expire_at_ms, EXPIRY_BYTES)
-    if expire_at_ms and (not earliest or expire_at_ms < earliest):
-        earliest = expire_at_ms
-    elif old == earliest:
-        earliest = 0
-        for other in range(count):
-            found = expiry_at(expiries, other)
-            if found and (not earliest or found < earliest):
-                earliest = found
-    if earliest:
-        memcpy(expiries + EXPIRY_BYTES * count, &earliest, EXPIRY_BYTES)
-    else:
-        _stretch(key, expiries, EXPIRY_BYTES * (count + 1), 0)
-        _set_count(key.record, count, False)
-
-
-cdef void _add_small(Key* key, const char* name, size_t size, const char* text, size_t text_size) noexcept nogil:
-    """Appends a field that is not yet present."""
-    cdef size_t count = small_count(key.record), more = item_bytes(size) + item_bytes(text_size)
-    cdef const char* end = items_end(key.record)
-    cdef size_t position = end - value_of(key.record)
-    cdef bint has_expiries = has_small_expiries(key.record)
-    _stretch(key, end, 0, more)
-    write_item(write_item(value_of(key.record) + position, name, size), text, text_size)
-    if has_expiries:
-        end = value_of(key.record) + value_bytes(key.record) - EXPIRY_BYTES
-        position = end - value_of(key.record)
-        _stretch(key, end, 0, EXPIRY_BYTES)
-        memset(value_of(key.record) + position, 0, EXPIRY_BYTES)
-    _set_count(key.record, count + 1, has_expiries)
-
-
-cdef void _remove_small(Key* key, const char* item, size_t position) noexcept nogil:
-    """Removes the field at `item`, whose index is `position`."""
-    cdef size_t start = item - value_of(key.record), count
-    if has_small_expiries(key.record):
-        _time_small(key, position, 0)
-    if has_small_expiries(key.record):
-        _stretch(key, items_end(key.record) + EXPIRY_BYTES * position, EXPIRY_BYTES, 0)
-    count = small_count(key.record)
-    item = value_of(key.record) + start
-    _set_count(key.record, count - 1, has_small_expiries(key.record))
-    _stretch(key, item, skip_item(skip_item(item)) - item, 0)
-
-
-# Any hash: changes
+# Changes
 
 
 cdef bint set_field(
@@ -191,28 +120,20 @@ cdef bint set_field(
 
     A hash that exceeds the limits becomes a big one.
     """
-    cdef const char* item
-    cdef const char* old
-    cdef size_t position, start, gone, more
+    if not is_big(key.record) and <int64_t> max(size, text_size) > limits.hash_value:
+        if size + text_size > HASHTABLE_BYTES_MAX:
+            make_big(key)
+        else:
+            set_head(value_of(key.record), head_of(value_of(key.record)) | AS_HASHTABLE)
     if is_big(key.record):
         return _set_big(big_hash(key.record), name, size, text, text_size, keeps_expiry)
-    if <int64_t> size > limits.hash_value or <int64_t> text_size > limits.hash_value:
+    cdef bint is_new = set_packed(key, name, size, text, text_size, keeps_expiry)
+    cdef int64_t count = packed_count(value_of(key.record))
+    if count > limits.hash_entries or (
+        has_flag(key.record, AS_HASHTABLE) and (count > HASHTABLE_FIELDS_MAX or value_bytes(key.record) > HASHTABLE_BYTES_MAX)
+    ):
         make_big(key)
-        return _set_big(big_hash(key.record), name, size, text, text_size, keeps_expiry)
-    item = find_name(first_item(key.record), items_end(key.record), name, size, &position)
-    if item == NULL:
-        _add_small(key, name, size, text, text_size)
-    else:
-        old = skip_item(item)
-        start, gone, more = old - value_of(key.record), skip_item(old) - old, item_bytes(text_size)
-        if gone != more:
-            _stretch(key, old, gone, more)
-        write_item(value_of(key.record) + start, text, text_size)
-        if not keeps_expiry and has_small_expiries(key.record):
-            _time_small(key, position, 0)
-    if <int64_t> small_count(key.record) > limits.hash_entries:
-        make_big(key)
-    return item == NULL
+    return is_new
 
 
 cdef bint _set_big(
@@ -235,17 +156,11 @@ cdef bint _set_big(
 
 cdef bint remove_field(Key* key, const char* name, size_t size) noexcept nogil:
     """Removes a field; False if it is missing. `name` may point into the hash."""
-    cdef size_t position
-    cdef const char* item
     cdef uint64_t hashed
     cdef uint64_t* entry
     cdef BigHash* hash
     if not is_big(key.record):
-        item = find_name(first_item(key.record), items_end(key.record), name, size, &position)
-        if item == NULL:
-            return False
-        _remove_small(key, item, position)
-        return True
+        return remove_packed(key, name, size)
     hash, hashed = big_hash(key.record), hash_of(name, size)
     entry = find(&hash.table, name, size, hashed)
     if entry == NULL:
@@ -258,13 +173,13 @@ cdef bint remove_field(Key* key, const char* name, size_t size) noexcept nogil:
 
 cdef void set_field_expiry(Key* key, const char* name, size_t size, int64_t expire_at_ms) noexcept nogil:
     """Sets the expiry time of an existing field; 0 removes the expiry time."""
-    cdef size_t position = 0
+    cdef Place place
     cdef uint64_t* entry
     cdef char* record
     cdef BigHash* hash
     if not is_big(key.record):
-        find_name(first_item(key.record), items_end(key.record), name, size, &position)
-        _time_small(key, position, expire_at_ms)
+        if locate(key.record, name, size, &place):
+            set_packed_expiry(key, place.position, expire_at_ms)
         return
     hash = big_hash(key.record)
     entry = find(&hash.table, name, size, hash_of(name, size))
@@ -287,7 +202,7 @@ cdef void make_big(Key* key) noexcept nogil:
     open_cursor(&cursor, key.record, 0)
     while next_field(&cursor, &field):
         put_new_field(hash, &field)
-    if has_small_expiries(key.record):
+    if has_flag(key.record, HAS_EXPIRIES):
         order_expiries(hash)
     replace(key.entry, changed_record(key.record, VALUE, <const char*> &hash, 8))
     key.record = record_at(key.entry)
@@ -336,9 +251,9 @@ cdef void order_expiries(BigHash* hash) noexcept nogil:
 
 
 cdef const char* _encoding(const char* record) noexcept nogil:
-    if is_big(record):
+    if not is_listpack(record):
         return b"hashtable"
-    return b"listpackex" if has_small_expiries(record) else b"listpack"
+    return b"listpackex" if has_flag(record, HAS_EXPIRIES) else b"listpack"
 
 
 cdef size_t _length(const char* record) noexcept nogil:

@@ -22,7 +22,7 @@ from random_commands.table import (
     Command,
     commands,
 )
-from random_commands.values import BURSTS, Values, pool
+from random_commands.values import BURSTS, KEYS_PER_FAMILY, Values, pool
 
 Request = list[bytes]
 Step = list[Request]
@@ -118,6 +118,8 @@ class Generator:
             return self._step(
                 "command|getkeys", [b"COMMAND", b"GETKEYS", *self.request(self._command().title)]
             )
+        if 0.04 < kind < 0.045 and "hash" in self._families:
+            return self._similar_hashes()
         if kind < 1 - self._share_of_transactions:
             return self._anywhere(in_transaction=False)
         queued = [request for _ in range(values.below(5)) for request in self._anywhere(in_transaction=True)]
@@ -194,3 +196,15 @@ class Generator:
         request = self.request(title)
         values.start_burst(0)
         return [request]
+
+    def _similar_hashes(self) -> Step:
+        """Gives several hashes the same history, so that they come to share their field names."""
+        values = self._values
+        names = [values.element() for _ in range(2 + values.below(8))]
+        removed, step = values.pick(names), []
+        for number in reversed(range(8)):
+            key = b"%bhash:%d" % (values.prefix, number % KEYS_PER_FAMILY)
+            pairs = [each for name in names for each in (name, values.element())]
+            step += [b"DEL", key], [b"HSET", key, *pairs[2:]], [b"HSET", key, *pairs[:2]]
+            step.append([b"HDEL", key, removed])
+        return step

@@ -1,0 +1,84 @@
+"""Hashes share their field names on every node that they reach, and across worker threads."""
+
+from __future__ import annotations
+
+import re
+from concurrent.futures import ThreadPoolExecutor
+
+import hiredis
+import pytest
+import redis
+
+from gossip.slots import key_slot
+from waiting import wait_until
+
+FIELDS = {b"name": b"Ada", b"visits": b"7", b"token": b"t" * 100}
+
+
+def usage(call):
+    """The numbers of templates and of their users."""
+    found = re.search(rb"templates: (\d+) .* used by (-?\d+)", call("MEMORY", "MALLOC-STATS"))
+    return int(found[1]), int(found[2])
+
+
+def fill(call):
+    for number in range(100):
+        call("HSET", f"{{b}}{number}", *(each for pair in FIELDS.items() for each in pair))
+
+
+@pytest.mark.extended
+def test_after_a_full_sync_and_a_reload(ready_node):
+    primary = ready_node("--repl-diskless-sync-delay", "0")
+    fill(primary.connect().call)
+    call = ready_node("--enable-debug-command", "yes", "--dbfilename", "replica.rdb").connect().call
+    call("REPLICAOF", "127.0.0.1", primary.port)
+    wait_until(lambda: b"master_link_status:up" in call("INFO", "replication"))
+    assert usage(call) == (1, 97)
+    call("REPLICAOF", "NO", "ONE")
+    assert call("DEBUG", "RELOAD") == b"OK"
+    wait_until(lambda: usage(call) == (1, 100))
+    assert call("HMGET", "{b}99", *FIELDS) == list(FIELDS.values())
+
+
+@pytest.mark.extended
+def test_after_a_slot_migration(new_cluster):
+    one, other = new_cluster(2).primaries
+    with redis.Redis(one.host, one.port) as source, redis.Redis(other.host, other.port) as target:
+        fill(source.execute_command)
+        slot, target_id = key_slot(b"b"), target.execute_command("CLUSTER", "MYID")
+        source.execute_command("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", slot, slot, "NODE", target_id)
+        wait_until(lambda: usage(source.execute_command)[1] == 0)
+        assert usage(target.execute_command)[1] > 80
+
+
+@pytest.mark.parametrize(
+    "kind", ["module_starter", pytest.param("sanitized_starter", marks=pytest.mark.slow)]
+)
+def test_workers_create_use_and_release_the_same_templates(request, threaded, kind):
+    node = request.getfixturevalue(kind).start_ready(*threaded)
+    clients = [node.connect() for _ in range(4)]
+
+    def work(number):
+        client, keys = clients[number], [f"{number}:{each}" for each in range(40)]
+        for turn in range(30):
+            name = b"name%d" % turn
+            for command, *args in [
+                ("DEL",),
+                ("HSET", "first", 1, name, number),
+                ("HINCRBY", "visits", turn),
+                ("HDEL", "first"),
+                ("HGETALL",),
+            ]:
+                client.send(b"".join(hiredis.pack_command((command, key, *args)) for key in keys))
+                replies = [client.reply() for _ in keys]
+            assert replies == [[name, b"%d" % number, b"visits", b"%d" % turn]] * len(keys)
+            if turn % 8 == number:
+                client.call("MEMORY", "PURGE")
+
+    with ThreadPoolExecutor(len(clients)) as pool:
+        list(pool.map(work, range(len(clients))))
+    call = clients[0].call
+    assert 0 < usage(call)[1] <= 160
+    call("FLUSHALL", "SYNC")
+    call("MEMORY", "PURGE")
+    assert usage(call) == (0, 0)

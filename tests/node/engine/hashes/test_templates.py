@@ -1,0 +1,282 @@
+"""Hashes that share their field names: clients see no difference, and nothing leaks."""
+
+from __future__ import annotations
+
+import gc
+import random
+
+import pytest
+
+from node.engine.core import lazyfree, templates
+from node.engine.core.memory import counted_bytes
+
+NAMES = [b"shared%d" % number for number in range(10)]
+
+
+class Usage:
+    """Templates are global, so these count from the start of the test."""
+
+    def __init__(self):
+        self._before = templates.usage()
+
+    count = property(lambda self: templates.usage()[0] - self._before[0])
+    bytes = property(lambda self: templates.usage()[1] - self._before[1])
+    users = property(lambda self: templates.usage()[2] - self._before[2])
+
+
+@pytest.fixture(scope="module", autouse=True)
+def without_earlier_nodes():
+    gc.collect()
+    while lazyfree.free_for(1):
+        pass
+
+
+@pytest.fixture
+def usage(client, node):
+    node.clock.is_stopped = True
+    templates.purge()
+    usage = Usage()
+    yield usage
+    client.call("FLUSHALL", "SYNC")
+    client.call("MEMORY", "PURGE")
+    assert (usage.count, usage.bytes, usage.users) == (0, 0, 0)
+
+
+def flat(pairs):
+    return [each for pair in pairs for each in pair]
+
+
+def ones(names):
+    return flat((name, b"1") for name in names)
+
+
+def share(client, usage, names, prefix="key"):
+    """Stores hashes until one shares its names; returns its key."""
+    before = usage.users
+    for number in range(1000):
+        client.call("HSET", f"{prefix}:{number}", *ones(names))
+        if usage.users > before:
+            return f"{prefix}:{number}"
+    raise AssertionError("the names are not shared")
+
+
+WAYS = {
+    "at once": lambda key: [("HSET", key, *ones(NAMES))],
+    "in halves": lambda key: [("HMSET", key, *ones(NAMES[:5])), ("HSET", key, *ones(NAMES[5:]))],
+    "with a repeated name": lambda key: [("HSET", key, *ones(NAMES + NAMES[:1]))],
+    "HSETNX": lambda key: [("HSETNX", key, name, 1) for name in NAMES],
+    "HINCRBY": lambda key: [("HINCRBY", key, name, 1) for name in NAMES],
+    "HSETEX": lambda key: [("HSETEX", key, "EX", 1000, "FIELDS", 10, *ones(NAMES))],
+    "HDEL": lambda key: [("HSET", key, "first", 1, *ones(NAMES)), ("HDEL", key, "first")],
+    "a temporary field": lambda key: [("HSET", key, *ones(NAMES)), ("HSET", key, key, 1), ("HDEL", key, key)],
+}
+
+
+@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize("is_interleaved", [False, True])
+def test_names_are_shared_however_hashes_are_built(client, usage, way, is_interleaved):
+    histories = [WAYS[way](f"key:{number}") for number in range(200)]
+    for request in flat(zip(*histories, strict=True) if is_interleaved else histories):
+        client.call(*request)
+    assert usage.users > 150
+    assert client.call("HGETALL", "key:199") == ones(NAMES)
+    assert client.call("DUMP", "key:199") == client.call("DUMP", "key:0")
+    assert client.call("MEMORY", "USAGE", "key:199") < client.call("MEMORY", "USAGE", "key:0")
+
+
+@pytest.mark.parametrize("count", [1, 48, 49, 512])
+def test_restored_hashes_share_names(client, usage, count):
+    pairs = ones(b"%d" % number for number in range(count))
+    client.call("HSET", "source", *pairs)
+    payload = client.call("DUMP", "source")
+    for number in range(30):
+        client.call("RESTORE", number, 0, payload)
+    assert usage.users > 20
+    assert client.call("HGETALL", 29) == pairs
+
+
+def test_unique_names_get_no_template(client, usage):
+    for number in range(300):
+        for _ in range(6):
+            client.call("DEL", number)
+            client.call("HSET", number, *ones(b"%d:%b" % (number, name) for name in NAMES))
+    assert usage.count == 0
+
+
+def test_names_beyond_the_limit_get_no_template(client, usage):
+    pairs = ones(b"%060d" % number for number in range(140))
+    for number in range(20):
+        client.call("HSET", number, *pairs)
+    assert usage.count == 0
+    assert client.call("HGETALL", 19) == pairs
+
+
+def test_rare_names_neither_fill_the_registry_nor_keep_common_ones_out(client, usage):
+    for number in range(8000):
+        client.call("HSET", number, number // 8, 1)
+    assert usage.count < 100
+    share(client, usage, NAMES)
+
+
+def test_the_timer_frees_unused_templates(client, node, usage):
+    kept = share(client, usage, NAMES, "kept")
+    for group in range(25):
+        names = [b"%030d%030d" % (group, number) for number in range(120)]
+        client.call("DEL", share(client, usage, names, group))
+    before, unused_bytes = counted_bytes(), usage.bytes
+    assert templates.sweep in node.cron.every_second
+    templates.sweep()
+    assert usage.count == 26
+    templates.sweep()
+    assert usage.count == 1
+    assert before - counted_bytes() >= unused_bytes - usage.bytes > 150_000
+    assert client.call("HGETALL", kept) == ones(NAMES)
+
+
+def test_a_python_object_keeps_its_template(client, node, usage):
+    key, database = share(client, usage, NAMES).encode(), node.databases[0]
+    value = database.peek(key, database.key_slot(key), 0).copy()
+    client.call("FLUSHALL", "SYNC")
+    templates.purge()
+    assert (usage.count, usage.users) == (1, 1)
+    assert list(value) == NAMES
+
+
+def test_evicted_hashes_release_their_template(client, usage):
+    key = share(client, usage, NAMES)
+    client.call("CONFIG", "SET", "maxmemory-policy", "allkeys-lru", "maxmemory", "100gb")
+    assert client.call("HGETALL", key) == ones(NAMES)  # the record gets LRU data
+    assert usage.users == 1
+    client.call("CONFIG", "SET", "maxmemory-eviction-tenacity", 100, "maxmemory", 1)
+    assert client.call("DBSIZE") == usage.users == 0
+    client.call("CONFIG", "SET", "maxmemory", 0)
+
+
+def test_a_session_with_a_long_token_stays_small_but_is_a_hashtable(client, usage):
+    for number in range(30):
+        client.call("HSET", number, *ones(NAMES), "token", "t" * 200)
+    assert usage.users > 20
+    assert client.call("MEMORY", "USAGE", 29) < 320
+    client.call("HDEL", 29, "token")
+    for key in (0, 28, 29):
+        assert client.call("OBJECT", "ENCODING", key) == b"hashtable"
+        assert client.call("DUMP", key)[0] == 4  # RDB_TYPE_HASH
+
+
+class Model:
+    """Hashes with few different lists of names. Each maps a name to its value and its expiry time, or -1."""
+
+    def __init__(self, client, node, seed):
+        self.rng = rng = random.Random(seed)
+        self.call, self.node = client.call, node
+        self.hashes = {}
+        self.hashtables = set()
+        self.longest = rng.choice([64, 64, 100_000])
+        self.sizes = [*range(19), *[0, 14, 15] * 5, 64, *rng.choice([[], [65], [254, 255, 1500], [70_000]])]
+        names = [b"", b"a", b"ab", b"abc", b"7", b"\xff\0", b"n" * 16, b"n" * 17, b"n" * 255, *NAMES]
+        self.names = rng.sample(names, rng.choice([2, 4, 7, 12]))
+        self.call("CONFIG", "SET", "hash-max-listpack-value", self.longest)
+
+    def _forget(self, key, names=None):
+        fields = self.hashes.get(key, {})
+        for name in list(fields) if names is None else names:
+            fields.pop(name, None)
+        if not fields:
+            self.hashes.pop(key, None)
+            self.hashtables.discard(key)
+
+    def _note_encoding(self, key):
+        if any(max(len(name), len(text)) > self.longest for name, (text, _) in self.hashes[key].items()):
+            self.hashtables.add(key)
+
+    def create(self, key, _):
+        self.call(*self.rng.choice([("UNLINK", key), ("SET", key, "v" * self.rng.randrange(40))]))
+        self.call("DEL", key)
+        self._forget(key)
+        self.set(key, self.names[1:])
+
+    def set(self, key, names):
+        given = {name: self.rng.randbytes(self.rng.choice(self.sizes)) for name in names}
+        fields = self.hashes.setdefault(key, {})
+        assert self.call("HSET", key, *flat(given.items())) == len(given.keys() - fields.keys())
+        fields |= {name: (text, -1) for name, text in given.items()}
+        self._note_encoding(key)
+
+    def remove(self, key, names):
+        assert self.call("HDEL", key, *names) == len(self.hashes.get(key, {}).keys() & names)
+        self._forget(key, names)
+
+    def expire(self, key, names):
+        at, fields = self.node.clock.now_ms + self.rng.choice([5, 30]), self.hashes.get(key, {})
+        self.call("HPEXPIREAT", key, at, "FIELDS", len(names), *names)
+        fields |= {name: (fields[name][0], at) for name in names if name in fields}
+
+    def wait(self, *_):
+        self.node.clock.now_ms += 1
+        if self.rng.random() < 0.3:
+            self.node.cron.expire(1.0)
+        for key, fields in list(self.hashes.items()):
+            self._forget(key, [name for name, (_, at) in fields.items() if 0 < at <= self.node.clock.now_ms])
+
+    def move(self, key, _):
+        if key in self.hashes:
+            self.call(*self.rng.choice([("EXPIRE", key, 1000), ("PERSIST", key)]))
+            self.call("COPY", key, "other")
+            self.call("RENAME", "other", key)
+
+    def restore(self, key, _):
+        if key in self.hashes:
+            self.call("HLEN", key)  # removes expired fields
+            self.call("RESTORE", key, 0, self.call("DUMP", key), "REPLACE")
+            # A payload may have another order: by expiry time, or that of a table.
+            order = self.call("HKEYS", key)
+            self.hashes[key] = dict(sorted(self.hashes[key].items(), key=lambda pair: order.index(pair[0])))
+            self.hashtables.discard(key)
+            self._note_encoding(key)
+
+    def check(self, key):
+        fields = self.hashes.get(key, {})
+        texts, times = zip(*(fields.get(name, (None, -2)) for name in self.names), strict=True)
+        assert self.call("HMGET", key, *self.names) == list(texts)
+        assert self.call("HPEXPIRETIME", key, "FIELDS", len(self.names), *self.names) == list(times)
+        assert self.call("HLEN", key) == len(fields)
+        found, encoding = self.call("HGETALL", key), self.call("OBJECT", "ENCODING", key)
+        pairs = [(name, text) for name, (text, _) in fields.items()]
+        if key in self.hashtables:
+            assert sorted(zip(found[::2], found[1::2], strict=True)) == sorted(pairs)
+            assert encoding == b"hashtable"
+        elif fields:
+            assert found == flat(pairs)
+            assert encoding == (b"listpackex" if max(times) > 0 else b"listpack")
+
+
+def run_history(client, node, usage, seed):
+    model = Model(client, node, seed)
+    rng, most_users = model.rng, 0
+    steps = [model.create, model.set, model.remove] * 2 + [model.move, model.restore]
+    steps += [model.expire, model.wait] * (seed % 2)
+    for _ in range(60):
+        step, names = rng.choice(steps), rng.sample(model.names, rng.randint(1, 2))
+        for key in rng.sample(range(14), rng.choice([1, 14, 14])):
+            step(key, names)
+            model.check(key)
+        most_users = max(most_users, usage.users)
+        if rng.random() < 0.1:
+            templates.purge()  # a missing count would free a template that is in use
+    node.databases[0].check()
+    assert most_users
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_random_histories(client, node, usage, seed):
+    run_history(client, node, usage, seed)
+
+
+@pytest.mark.slow
+def test_many_random_histories(client, node, usage):
+    for seed in range(10, 400):
+        print("seed", seed)
+        run_history(client, node, usage, seed)
+        client.call("FLUSHALL", "SYNC")
+        assert usage.users == 0
+        templates.purge()
