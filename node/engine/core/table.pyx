@@ -25,7 +25,7 @@ cdef enum:
     SPLIT_KEYS = 1024  # a bucket with more is split
     JOIN_KEYS = 512  # two that have no more together are joined
     EXPECTED_KEYS = 900  # of buckets that get so many on average next to none is split
-    FIRST_POSITIONS = 4
+    FIRST_POSITIONS = 5  # with the headers, exactly 64 bytes
     HEAD_BYTES = 16  # of a bucket
     DEPTH_MAX = 24  # keys whose hashes share more bits than this are left together
     AHEAD = 8  # cells whose records a walk fetches from memory before it comes to them
