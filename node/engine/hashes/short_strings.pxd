@@ -1,4 +1,4 @@
-"""Comparing and copying the names and values of fields. Most are so short that a call of the C library would cost more than the work."""
+"""Comparing and copying the names and values of fields. For short ones, calling the C library costs more than the work."""
 
 from libc.string cimport memcmp, memcpy
 

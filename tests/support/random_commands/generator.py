@@ -201,6 +201,8 @@ class Generator:
         """Gives several hashes the same history, so that they come to share their field names."""
         values = self._values
         names = [values.element() for _ in range(2 + values.below(8))]
+        if values.random() < 0.6:  # the more templates a node has, the more often names must recur
+            names = b"a 1 b 0 2 c -1 ab 10".split()[: values.pick((2, 4, 9))]
         removed, step = values.pick(names), []
         for number in reversed(range(8)):
             key = b"%bhash:%d" % (values.prefix, number % KEYS_PER_FAMILY)
