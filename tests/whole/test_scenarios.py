@@ -32,12 +32,12 @@ def clients(parity: int) -> list[Client]:
 
 SCENARIOS = {
     "planned changes in the durable mode": Scenario(
-        Setup(durable=True, tls=True, restricted=True, limits=True),
+        Setup(durable=True, tls=True, restricted=True, limits=True, slow_snapshots=True),
         clients(0),
         [[Event("reshard")], [Event("failover"), Event("save")], [Event("reshard-by-key", shard=1)]],
     ),
     "faults in the durable mode": Scenario(
-        Setup(durable=True, workers=3),
+        Setup(durable=True, workers=3, slow_snapshots=True),
         [*clients(1), Client("registers")],
         [[Event("reshard"), Event("kill-replica", for_s=1)], [Event("kill-ahead")], [Event("kill-shard")]],
     ),

@@ -26,7 +26,7 @@ FIRST_SELF_HEALING_SEED = 100
 
 def scenario_of(seed: int, rounds: int = 8) -> Scenario:
     rng = Random(seed)
-    setup = _setup(rng)
+    setup = replace(_setup(rng), slow_snapshots=seed % 3 == 1)
     if seed >= FIRST_SELF_HEALING_SEED and seed % 2 == 0:
         setup = _self_healing(rng, setup)
     clients = [_client(rng, name) for name in ("mirror", "registers", *rng.sample(sorted(WORKLOADS), 6))]

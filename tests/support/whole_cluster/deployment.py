@@ -25,6 +25,7 @@ FIRST_PASSWORD = "first"
 GLANCE_S = 1.0
 """How long to wait for a node that may be paused, if another one would do."""
 
+_KEY_SAVE_DELAY_US = 2000
 _USERS = {
     "app": "~* &* +@all -@admin",
     "tenant": "~*tenant* &a &b +@all -@admin -@dangerous -function -script",
@@ -91,6 +92,8 @@ class Deployment:
         }
         if setup.restricted:
             config["requirepass"] = self.passwords["default"]
+        if setup.slow_snapshots:
+            config["rdb-key-save-delay"] = _KEY_SAVE_DELAY_US
         if setup.aof or setup.durable:
             config |= {"appendonly": "yes", "appendfsync": setup.aof or "no"}
         if setup.durable:

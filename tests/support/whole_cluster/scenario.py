@@ -35,6 +35,7 @@ class Setup:
     voters: bool = False  # named ones, if there are three nodes
     witness: bool = False  # implies `voters`
     autopilot: bool = False
+    slow_snapshots: bool = False  # saves, syncs, reshards and backups stay open while clients write
 
     __repr__ = _as_code
 
