@@ -20,6 +20,7 @@ from ctl.snapshot import Address
 from ctl.verify.execute import comparison, reading, side
 from ctl.verify.execute.run import VerifyOptions, comparing
 from every_type import FAR_MS, fill
+from rdb_files import alternating_databases
 from shoal.testing import Cluster, Node, Server
 
 STREAM = "XADD @ 1-1 f v; XADD @ 2-1 f v; XGROUP CREATE @ g 0; XCLAIM @ g c 0 1-1 TIME 5 RETRYCOUNT 1 FORCE"
@@ -318,3 +319,15 @@ async def test_no_key_escapes_while_a_source_cluster_changes(cluster: Cluster, c
         ) as both:
             report = await both.run(lambda _: None)
     assert sorted(each.name.decode() for each in report.differences) == sorted(keys)
+
+
+@pytest.mark.extended
+def test_databases_may_alternate_in_a_file(ctl: Any, verify: Verify, cluster: Cluster, tmp_path: Path) -> None:
+    (path := tmp_path / "dump.rdb").write_bytes(alternating_databases(300))
+    ctl("import", "--addr", cluster.nodes[0].address, str(path), "--yes")
+    for db in range(3):
+        with Redis(port=cluster.proxy_port, db=db) as client:
+            assert set(client.keys("key:*")) == {b"key:%d" % number for number in range(2 - db, 300, 3)}
+    verify(str(path))
+    send(cluster.proxy_port, "SELECT 1; DEL key:100")
+    assert found(verify, path) == {"key:100": "missing"}

@@ -12,6 +12,7 @@ from functools import partial
 from itertools import cycle, product
 from typing import Any, NamedTuple
 
+import held_snapshots
 from random_commands.clients import RESYNC, WRITER, Turn, round_of
 from random_commands.copies import (
     WITH_AOF,
@@ -33,7 +34,7 @@ from shoal.testing.options import Config
 SNAPSHOT = "snapshot"
 """The turn that ends one snapshot and begins the next. Its request is a plan and a delay."""
 CHECK = "the snapshot"
-HELD_US = b"1000000000"
+HELD_US = held_snapshots.HELD_US.encode()
 
 PRIMARY, REPLICA = b"primary", b"replica"
 CANCELLED = b"cancelled"  # on the primary
