@@ -479,6 +479,7 @@ class Services:
             accesses=self.accesses,
             propagation=self.propagation,
             snapshots=self.snapshots,
+            snapshot_waits=self.snapshot_waits,
             aof_writer=self.aof.writer,
             replication=self.replication,
             migrations=self.migrations,

@@ -36,6 +36,7 @@ cdef enum:
 
 cdef Block _WAITING = Block(blocks.POSTPONED, None, None, None, retry=True, may_time_out=False)
 _WAITING.is_counted = False  # so its requests still run if the client hangs up
+cdef bint _all_wait = False
 
 
 cdef bint find_awaited_key(Call call, AwaitedKey* key) except -1 nogil:
@@ -86,6 +87,8 @@ cdef bint _find_in_request(Call call, AwaitedKey* key) except -1 nogil:
 
 
 cdef inline bint _must_wait(Table* table, const char* name, size_t size, uint64_t hashed) noexcept nogil:
+    if _all_wait:
+        return True
     if table == NULL or table.preserver == NULL:
         return False
     cdef const uint64_t* entry = find(table, name, size, hashed)
@@ -104,6 +107,7 @@ cdef class SnapshotWaits:
     cdef dict _waiting  # (database, key) → a list of (ticket, client or event)
     cdef dict _resumed  # (client ID, number of its request) → ticket
     cdef int64_t _last_ticket
+    cdef bint _is_running
 
     def __init__(self, ServerState state not None, ClientTable clients not None):
         self._state, self._clients, self._waiting, self._resumed = state, clients, {}, {}
@@ -125,8 +129,20 @@ cdef class SnapshotWaits:
         return 0
 
     def set_running(self, bint is_running):
-        self._state.set(SNAPSHOTTING, is_running)
+        self._is_running = is_running
+        self._follow()
+
+    def hold_writes(self, bint holds):
+        """Makes all writes to keys wait, while a snapshot has memory that they need: see node.memory.eviction."""
+        global _all_wait
+        if holds != _all_wait:
+            _all_wait = holds
+            self._follow()
+
+    cdef int _follow(self) except -1:
+        self._state.set(SNAPSHOTTING, self._is_running or _all_wait)
         self.wake()
+        return 0
 
     def wake(self):
         """Resumes those whose keys can be written now."""

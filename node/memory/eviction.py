@@ -22,6 +22,9 @@ loading, or while the node is paused or handing slots over, because others then 
 Nor is anything evicted for the keys of a slot import, which may yet fail. If memory is above the limit while
 a primary holds such keys, the import fails, and eviction waits until they are deleted.
 
+Eviction also waits for a snapshot that has yet to free removed keys, or has no room for evicted ones.
+Meanwhile memory may pass the limit by `SNAPSHOT_EXCESS`; beyond that, writes wait too.
+
 An eviction is propagated to replicas and the AOF as DEL, or UNLINK with lazyfree-lazy-eviction. Replica, AOF
 and snapshot buffers are not counted: a burst of evictions fills them, which would cause more evictions.
 Nor is the memory of search queries, which has a limit of its own (`node.search.budget`).
@@ -41,6 +44,7 @@ from node.config import table as directives
 from node.context import NodeContext
 from node.dataset.lazyfree import LazyFree
 from node.dispatch.propagation import PropagationLog
+from node.dispatch.snapshot_waits import SnapshotWaits
 from node.engine.core.blob import held_bytes
 from node.engine.core.memory import counted_bytes
 from node.engine.keyspace.eviction import KeyEvictor
@@ -58,6 +62,7 @@ SHARE = 0.005
 LAZYFREE_S = 0.002
 GROWTH_S = 0.025
 GO_ON_MS = 2
+SNAPSHOT_EXCESS = 0.01  # of the limit
 _SLICE_S = 0.0005
 _AFTER_IMPORT_S = 1.0  # nothing is evicted for so long: a failed import frees its buffers after its keys
 _BATCH_KEYS = 128
@@ -89,6 +94,7 @@ class Eviction:
         accesses: AccessRecorder,
         propagation: PropagationLog,
         snapshots: Snapshots,
+        snapshot_waits: SnapshotWaits,
         aof_writer: AofWriter,
         replication: Replication,
         migrations: Migrations | None,
@@ -107,6 +113,7 @@ class Eviction:
         self._timers = context.timers
         self._propagation = propagation
         self._snapshots = snapshots
+        self._snapshot_waits = snapshot_waits
         self._aof_writer = aof_writer
         self._replication = replication
         self._migrations = migrations
@@ -142,6 +149,7 @@ class Eviction:
     def start_afresh(self) -> None:
         """Checks memory again, after `is_allowed` may have changed."""
         self._server_state.set(StateFlag.OUT_OF_MEMORY, False)
+        self._snapshot_waits.hold_writes(False)
         self._server_state.memory_alarm_bytes = -_LIMIT_BYTES_MAX  # so the next command calls `relieve`
         if self._limit_bytes:
             self._go_on_soon()  # there may be none for a long time
@@ -234,6 +242,8 @@ class Eviction:
             not_counted_bytes = self.not_counted_bytes() + input_bytes
             over_bytes = self._over_bytes(not_counted_bytes)
             is_full = is_full and over_bytes > 0
+        is_far_over = over_bytes > SNAPSHOT_EXCESS * self._limit_bytes
+        self._snapshot_waits.hold_writes(is_far_over and self.is_allowed() and self._waits_for_snapshot())
         self._left_bytes = max(over_bytes, 0)
         self._count_time(is_exceeded=over_bytes > 0)
         state, counted = self._server_state, counted_bytes()
@@ -250,7 +260,7 @@ class Eviction:
         """
         if not self._evicts or self._left_bytes or not self._lazyfree.is_idle or not self.is_allowed():
             return None
-        if self._has_imported_keys() or time.monotonic() < self._spared_until_s:
+        if self._has_imported_keys() or time.monotonic() < self._spared_until_s or self._waits_for_snapshot():
             return None
         self._measure_objects()
         not_counted_bytes = self.not_counted_bytes() + input_bytes
@@ -277,13 +287,20 @@ class Eviction:
             migrations.target.holds_keys if self._replication.is_primary else migrations.tracking.is_staging
         )
 
+    def _waits_for_snapshot(self) -> bool:
+        """Whether a snapshot must make progress first. If so, `relieve` is called again soon."""
+        if self._snapshots.holds_dropped_data or (self._evicts and self._snapshots.is_full):
+            self._go_on_soon()
+            return True
+        return False
+
     def _free(self, not_counted_bytes: int) -> bool:
         """Frees memory. Returns False if more is needed and nothing is left to free."""
         if not self._lazyfree.is_idle and self._lazyfree.work(LAZYFREE_S):  # this may be enough
             self._go_on_soon()
             return True
         over_bytes = self._over_bytes(not_counted_bytes)
-        if over_bytes <= 0:
+        if over_bytes <= 0 or self._waits_for_snapshot():
             return True
         if self._migrations is not None and self._has_imported_keys():
             self._spared_until_s = time.monotonic() + _AFTER_IMPORT_S

@@ -98,6 +98,18 @@ class Snapshots:
         context.config.on_change(RDB_KEY_SAVE_DELAY, partial(setattr, self, "key_delay_us"))
         self.on_running: list[Callable[[bool], None]] = []
         self.on_progress: list[Callable[[], None]] = []  # writes that wait for the snapshot may try again
+        for database in self._databases:
+            database.on_slots_replaced.append(self._tables_replaced)
+
+    @property
+    def holds_dropped_data(self) -> bool:
+        """Whether a snapshot, even a cancelled one, is about to free keys that have been removed."""
+        return self._keys is not None and self._keys.holds_dropped_data
+
+    @property
+    def is_full(self) -> bool:
+        """Whether a snapshot's buffers have no room for more keys."""
+        return self._keys is not None and self._keys.is_full
 
     @property
     def key_count(self) -> int:
@@ -210,6 +222,10 @@ class Snapshots:
         self._changed.unpark_all()
         for hear in self.on_running:
             hear(snapshot is not None)
+
+    def _tables_replaced(self, _slots: list[int] | None) -> None:
+        if self._keys is not None:
+            self._keys.tables_replaced()
 
     def _progressed(self) -> None:
         for hear in self.on_progress:

@@ -9,7 +9,7 @@ The walk writes a big value in steps. The key stays pending until the last one, 
 Nothing may interrupt a value in the output, so keys that are preserved meanwhile are *set aside*, to follow it.
 
 The snapshot owns a reference to each table that it has yet to walk, so it is not affected when a database is
-flushed or swapped, or loses a slot.
+flushed or swapped, or loses a slot. Such *dropped* tables are walked first, to free their memory.
 
 The walk runs while the workers are stopped. `preserve` and `must_wait` run in any thread that holds the key's slot.
 """
@@ -98,6 +98,8 @@ cdef class KeySnapshot:
     cdef Source* _selected
     cdef Buffer _tables  # of SourceTable
     cdef size_t _table_count, _next_table
+    cdef size_t _dropped_end  # the tables before this one are in no database
+    cdef bint _has_new_dropped
     cdef size_t _cursor, _position  # the walk's bucket, as low bits of a hash, and its cell
     cdef Saving _main, _aside
     cdef OwnedKey _current  # half-written
@@ -153,8 +155,32 @@ cdef class KeySnapshot:
 
     @property
     def is_urgent(self):
-        """Whether there are large values that writes wait for, or that only the snapshot keeps in memory."""
-        return self._wanted.size != 0 or self._removed.size != 0
+        """Whether there are large values that writes wait for, or it `holds_dropped_data`."""
+        return self._wanted.size != 0 or self._holds_dropped_data()
+
+    @property
+    def holds_dropped_data(self):
+        """Whether it keeps tables or large values in memory that the databases no longer have."""
+        lock(&_mutex)
+        cdef bint holds = self._holds_dropped_data()
+        unlock(&_mutex)
+        return holds
+
+    cdef inline bint _holds_dropped_data(self) noexcept nogil:
+        if self._current.record != NULL and self._current.table == NULL and not self.is_frozen:
+            return True
+        return self._removed.size != 0 or self._next_table < self._dropped_end or self._has_new_dropped
+
+    @property
+    def is_full(self):
+        """Whether writes to pending keys should wait for lack of room."""
+        lock(&_mutex)
+        cdef bint is_full = self._is_full() and not self._is_cancelled and self._next_table < self._table_count
+        unlock(&_mutex)
+        return is_full
+
+    cdef inline bint _is_full(self) noexcept nogil:
+        return <Py_ssize_t> (self._main.out.size + self._aside.out.size) > self.room_bytes
 
     @property
     def memory_bytes(self):
@@ -169,6 +195,10 @@ cdef class KeySnapshot:
         """At the end: False if a key was seen to change or disappear without `preserve`."""
         return self.keys_done == self.key_count and not self._has_missed_change
 
+    def tables_replaced(self):
+        """Call when a database may have dropped tables."""
+        self._has_new_dropped = self._next_table < self._table_count
+
     def step(self, double seconds, size_t bytes_max, Py_ssize_t keys_max=-1):
         """Works for about so long, or until it has added about so many bytes.
 
@@ -178,7 +208,9 @@ cdef class KeySnapshot:
         cdef size_t end_bytes = self._main.out.size + bytes_max, keys_left = <size_t> keys_max
         if not self.is_frozen:
             self._position = 0  # entries may have moved within the bucket
-        while keys_max or self._wanted.size or self._removed.size:
+        if self._has_new_dropped:
+            self._put_dropped_first()
+        while keys_max or self._wanted.size or self._holds_dropped_data():
             if self._current.record != NULL:
                 self._continue_value()
             elif self._wanted.size:
@@ -186,6 +218,8 @@ cdef class KeySnapshot:
             elif self._removed.size:
                 self._removed.size -= sizeof(OwnedKey)
                 self._begin_value((<OwnedKey*> (self._removed.start + self._removed.size))[0])
+            elif self._next_table < self._dropped_end and not self._is_cancelled:
+                self._walk(BATCH_KEYS, end_bytes)
             elif self._next_table == self._table_count or not keys_left:
                 break
             elif self._is_cancelled:
@@ -228,6 +262,19 @@ cdef class KeySnapshot:
 
     cdef inline SourceTable* _table_at(self, size_t number) noexcept nogil:
         return &(<SourceTable*> self._tables.start)[number]
+
+    cdef void _put_dropped_first(self) noexcept nogil:
+        """A table that loses its turn is walked again later; its marks say which keys are left."""
+        cdef SourceTable* tables = self._table_at(0)
+        cdef Table* walked = tables[self._next_table].table
+        cdef size_t at, end = max(self._next_table, self._dropped_end)
+        for at in range(end, self._table_count):
+            if tables[at].table.tally == NULL:  # no database counts it
+                tables[at], tables[end] = tables[end], tables[at]
+                end += 1
+        self._dropped_end, self._has_new_dropped = end, False
+        if tables[self._next_table].table != walked:
+            self._cursor = 0
 
     cdef size_t _walk(self, size_t keys_max, size_t end_bytes) noexcept nogil:
         """Writes the bucket's next keys, up to the beginning of a big value. Returns how many."""
@@ -357,7 +404,7 @@ cdef class KeySnapshot:
         if self._is_cancelled:
             return False
         if not is_large(record):
-            return <Py_ssize_t> (self._main.out.size + self._aside.out.size) > self.room_bytes
+            return self._is_full()
         wanted = WantedKey(table, hash_of(key_of(record), key_bytes(record)))
         for at in range(self._wanted.size // sizeof(WantedKey)):
             if queue[at].table == table and queue[at].hashed == wanted.hashed:

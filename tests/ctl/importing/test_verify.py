@@ -322,7 +322,9 @@ async def test_no_key_escapes_while_a_source_cluster_changes(cluster: Cluster, c
 
 
 @pytest.mark.extended
-def test_databases_may_alternate_in_a_file(ctl: Any, verify: Verify, cluster: Cluster, tmp_path: Path) -> None:
+def test_databases_may_alternate_in_a_file(
+    ctl: Any, verify: Verify, cluster: Cluster, tmp_path: Path
+) -> None:
     (path := tmp_path / "dump.rdb").write_bytes(alternating_databases(300))
     ctl("import", "--addr", cluster.nodes[0].address, str(path), "--yes")
     for db in range(3):

@@ -66,7 +66,9 @@ class Mixture:
             elif self._for_redis:
                 continue
             elif choice < 0.03:
-                yield [[b"EDITING.APPLY", *self._two_keys(), self._rng.choice(_ACTIONS), b"%d" % (number % 20)]]
+                yield [
+                    [b"EDITING.APPLY", *self._two_keys(), self._rng.choice(_ACTIONS), b"%d" % (number % 20)]
+                ]
             elif choice < 0.035:
                 yield self._compaction(number)
             elif choice < 0.036 and (step := self.large_value()):
@@ -86,7 +88,7 @@ class Mixture:
         return self._rng.choice((load, load, [b"FUNCTION", b"DELETE", b"changing"]))
 
     def _compaction(self, time: int) -> Step:
-        """A write that changes a rule's target before any request names it. The generators seldom get there."""
+        """A write that changes a rule's target before any request names it. Generators seldom get there."""
         source, target = (list(self.generators)[-1] + name for name in (b"samples", b"sums"))
         rule = [b"TS.CREATERULE", source, target, b"AGGREGATION", b"sum", b"10"]
         return [[b"TS.ADD", source, b"%d" % time, b"1"], [b"TS.CREATE", target], rule]

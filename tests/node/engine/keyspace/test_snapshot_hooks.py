@@ -190,3 +190,36 @@ def test_queries_do_not_find_a_series_that_only_the_snapshot_has(node: Node, cli
     client.call("TS.CREATE", "k", "LABELS", "age", "new")
     assert [client.call("TS.QUERYINDEX", f"age={age}") for age in ("old", "new")] == [[], [b"k"]]
     assert not snapshot.differences()
+
+
+@pytest.mark.parametrize("steps_before", [0, 1700, 3500])
+def test_dropped_tables_are_written_first(node: Node, client: Any, steps_before: int) -> None:
+    for db in (0, 1):
+        client.call("SELECT", db)
+        client.call("MSET", *(f"{{several buckets}}{number}" for number in range(6000)))
+    snapshot = Stepped(node)
+    for _ in range(steps_before):
+        snapshot.step()
+    kept_done = min(snapshot.keys.keys_done, 3000)
+    client.call("FLUSHDB")
+    snapshot.keys.tables_replaced()
+    assert snapshot.keys.holds_dropped_data
+    while snapshot.keys.is_urgent:
+        snapshot.step(keys_max=0)
+    assert snapshot.keys.keys_done == kept_done + 3000
+    assert not snapshot.differences()
+
+
+@pytest.mark.parametrize("steps_before", [0, 1])
+def test_a_dropped_value_is_urgent_until_its_end(node: Node, client: Any, steps_before: int) -> None:
+    client.call(*LARGE[0].split())
+    client.call("PEXPIRE", "k", 1)
+    snapshot = Stepped(node)
+    snapshot.step(keys_max=steps_before)
+    node.clock.now_ms += 5
+    node.cron.expire(60)
+    assert snapshot.keys.keys_done == 0
+    while snapshot.keys.holds_dropped_data:
+        snapshot.step(keys_max=0)
+    assert snapshot.keys.keys_done == 1
+    assert not snapshot.differences()
