@@ -116,7 +116,7 @@ def test_random_commands(node: Node, client: Any, new_client: Callable[[], Any],
     while some := list(islice(steps, rng.choice((5, 10, 50)))):
         if rng.random() < 0.05:
             some.append(mixture.large_value() or [filling(rng, b"")])
-        snapshot, pace = Stepped(node, as_commands=rng.random() < 0), rng.choice((0, 0, 1, 3))
+        snapshot, pace = Stepped(node, as_commands=rng.random() < 0.25), rng.choice((0, 0, 1, 3))
         for step in some:
             for _ in range(pace):
                 snapshot.step()
