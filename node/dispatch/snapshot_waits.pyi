@@ -1,3 +1,5 @@
+from collections.abc import Callable
+
 import trio
 
 from node.base.state import ServerState
@@ -6,6 +8,7 @@ from node.client.table import ClientTable
 from node.dataset.database import Database
 
 class SnapshotWaits:
+    on_wait: list[Callable[[], None]]
     def __init__(self, state: ServerState, clients: ClientTable) -> None: ...
     def postpone(self, client: Client, db: Database, key: bytes) -> None: ...
     def event_for(self, db: Database, key: bytes) -> trio.Event: ...

@@ -2,8 +2,9 @@
 """Postpones writes that would make a running snapshot encode too much at once.
 
 A snapshot encodes a key before it changes (`node.engine.keyspace.snapshot`). For a large value that would stall all
-clients, so the write waits while the value is encoded in steps. It also waits while the snapshot's buffer is full. Then it
-runs again through all checks, like a write to a key in flight or on a paused node.
+clients, so the write waits while the value is encoded in steps. It also waits while the snapshot's buffer is full, or
+for one turn if earlier writes have had many values encoded. Then it runs again through all checks,
+like a write to a key in flight or on a paused node.
 
 The snapshot is correct without any wait. Keys that a request does not declare are encoded at once.
 """
@@ -108,9 +109,10 @@ cdef class SnapshotWaits:
     cdef dict _resumed  # (client ID, number of its request) → ticket
     cdef int64_t _last_ticket
     cdef bint _is_running
+    cdef readonly list on_wait
 
     def __init__(self, ServerState state not None, ClientTable clients not None):
-        self._state, self._clients, self._waiting, self._resumed = state, clients, {}, {}
+        self._state, self._clients, self._waiting, self._resumed, self.on_wait = state, clients, {}, {}, []
 
     def postpone(self, Client client not None, db, bytes key):
         """Blocks the client until the key can be written."""
@@ -126,6 +128,8 @@ cdef class SnapshotWaits:
     cdef int _add(self, waiter, db, bytes key, ticket) except -1:
         self._last_ticket += 1
         self._waiting.setdefault((db, key), []).append((ticket or self._last_ticket, waiter))
+        for hear in self.on_wait:
+            hear()
         return 0
 
     def set_running(self, bint is_running):

@@ -124,6 +124,10 @@ class Snapshot:
         trailer, self._trailer = self._trailer, None
         return trailer.end()
 
+    def hurry(self) -> None:
+        """Takes the next step without waiting for the reader."""
+        self._writer.unpark()
+
     def close(self) -> None:
         """Cancels what is left, and lets the next snapshot start."""
         if not self._is_closed:
@@ -163,17 +167,18 @@ class Snapshot:
             self._stop(f"cannot buffer the snapshot in {self._directory}: {failed.strerror}")
 
     async def _encode(self) -> None:
-        had_room_s = trio.current_time()
+        progress_s, memory_bytes = trio.current_time(), 0
         while self._tail is not None:
-            has_worked = False
-            if self._spool.memory_bytes < self._full_bytes:
-                has_worked = self._step()
-                had_room_s = trio.current_time()
-            elif trio.current_time() > had_room_s + FULL_TIMEOUT_S:
+            has_room = self._spool.memory_bytes < self._full_bytes // 2  # the rest is for small writes
+            has_worked = has_room and self._step()
+            if has_room or self._spool.memory_bytes < memory_bytes:
+                progress_s = trio.current_time()
+            elif trio.current_time() > progress_s + FULL_TIMEOUT_S:
                 raise SnapshotError(
                     f"the disk has taken nothing of the snapshot for {FULL_TIMEOUT_S} seconds"
                 )
             self._collect_keys()
+            memory_bytes = self._spool.memory_bytes
             if has_worked:
                 await self._serve_clients()
             else:

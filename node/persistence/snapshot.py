@@ -205,6 +205,11 @@ class Snapshots:
         self._set_current(kind, snapshot)
         return snapshot
 
+    def hurry(self) -> None:
+        """Called when a write begins to wait for the snapshot."""
+        if self.current is not None:
+            self.current.hurry()
+
     async def idle(self) -> None:
         """Returns when a snapshot can start."""
         while self.kind:

@@ -364,18 +364,25 @@ LARGE = {
     "t-digest": ("TDIGEST.CREATE v COMPRESSION 1000", "TDIGEST.ADD v @"),
     "suggestions": ("", "FT.SUGADD v word@ 1"),
     "vectors": ("", "VADD v VALUES 3 @ 0.@e6 1e5 @ M 4 EF 4"),
+    "1000-hashes": ("", "HSET v# field:@ value:@"),
+    "1000-strings": ("", "APPEND v# " + "@-" * 15),
 }
-"""The request that creates each value, and the one that adds element number `@`."""
+"""The request that creates each value, and the one that adds element number `@`. With `#`, the elements are
+spread over many keys, and the writer sends pipelines."""
 SMALL_KEYS = 20_000
 
 
+def additions(name: str, numbers: range) -> bytes:
+    requests = (LARGE[name][1].replace("@", str(at)).replace("#", str(at % 1000)) for at in numbers)
+    return b"".join(hiredis.pack_command(tuple(request.split())) for request in requests)
+
+
 def fill_large(client: Client, name: str, count: int) -> None:
-    create, add = LARGE[name]
-    if create:
+    if create := LARGE[name][0]:
         client.call(*create.split())
     for start in range(0, count, 5000):
-        batch = [add.replace("@", str(number)).split() for number in range(start, min(start + 5000, count))]
-        client.socket.sendall(b"".join(hiredis.pack_command(tuple(request)) for request in batch))
+        batch = range(start, min(start + 5000, count))
+        client.socket.sendall(additions(name, batch))
         for _ in batch:
             if isinstance(reply := client.reply(), hiredis.ReplyError):
                 raise SystemExit(f"bench: {reply}")
@@ -384,7 +391,7 @@ def fill_large(client: Client, name: str, count: int) -> None:
             pass
 
 
-def beside_large(server: Server, writes: Iterator[list[str]], *, as_commands: bool) -> tuple[float, ...]:
+def beside_large(server: Server, writes: Iterator[bytes], *, as_commands: bool) -> tuple[float, ...]:
     """One snapshot: the longest stall and the writer's longest wait in ms, and the extra memory in MB."""
     assert server.process is not None
     process = Path(f"/proc/{server.process.pid}")
@@ -409,10 +416,9 @@ def beside_large(server: Server, writes: Iterator[list[str]], *, as_commands: bo
     while "_in_progress:1" in (info := timed("INFO", "persistence")) or sent_ms is not None:
         if sent_ms is None:
             sent_ms = cpu_ms()
-            writer.socket.sendall(hiredis.pack_command(tuple(next(writes))))
+            writer.socket.sendall(next(writes) + b"PING\r\n")
         timed("SET", f"key:{random.randrange(SMALL_KEYS):06d}", "new")
-        if select.select([writer.socket], [], [], 0)[0]:
-            writer.reply()
+        if select.select([writer.socket], [], [], 0)[0] and writer.socket.recv(65536).endswith(b"+PONG\r\n"):
             waits.append(cpu_ms() - sent_ms)
             sent_ms = None
     if "_status:err" in info:
@@ -433,9 +439,10 @@ def large_values(names: list[str], count: int, rounds: int, *, as_commands: bool
                 client = server.client()
                 client.fill(SMALL_KEYS)
                 fill_large(client, name, count)
-                size_mb = client.call("MEMORY", "USAGE", "v") / 1e6
+                size_mb = sum(client.call("MEMORY", "USAGE", key) for key in client.call("KEYS", "v*")) / 1e6
                 os.sched_setscheduler(server.process.pid, os.SCHED_IDLE, os.sched_param(0))
-                writes = (LARGE[name][1].replace("@", str(at)).split() for at in itertools.count(count))
+                depth = 200 if "#" in LARGE[name][1] else 1
+                writes = (additions(name, range(at, at + depth)) for at in itertools.count(count, depth))
                 found = [beside_large(server, writes, as_commands=as_commands) for _ in range(rounds)]
             finally:
                 server.kill()

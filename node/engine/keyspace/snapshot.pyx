@@ -35,6 +35,8 @@ from node.engine.keyspace.partition cimport release_table, share_table
 from node.engine.keyspace.slots cimport SLOTS, table_at
 
 cdef enum:
+    FORCED_WORK_MAX = 256 << 10  # that writes may force between two calls of `take`: see `Saving.work`
+    CHEAP_BYTES = 1024  # encoding such a record costs little more than the write itself
     KEPT_BYTES = 2 << 20  # of an empty buffer
     BATCH_KEYS = 16  # that are prefetched together
     LINE_BYTES = 64
@@ -105,6 +107,7 @@ cdef class KeySnapshot:
     cdef OwnedKey _current  # half-written
     cdef Buffer _removed  # of OwnedKey: large values whose keys are gone
     cdef Buffer _wanted  # of WantedKey
+    cdef size_t _forced_work
     cdef bint _is_aside_taken  # some of what follows the current value
     cdef Py_ssize_t _value_end
     cdef bint _is_cancelled, _has_missed_change
@@ -235,7 +238,7 @@ cdef class KeySnapshot:
         Unless the offset is -1, the keys set aside that earlier calls have returned belong there.
         """
         cdef Py_ssize_t value_end = self._value_end
-        self._value_end = -1
+        self._value_end, self._forced_work = -1, 0
         self._is_aside_taken |= self._aside.out.size != 0
         return _take(&self._main.out), value_end, _take(&self._aside.out)
 
@@ -336,13 +339,18 @@ cdef class KeySnapshot:
             self._encoder.select(&to.out, source.index, source.key_count, source.expire_count)
             self._selected, source.key_count, source.expire_count = source, 0, 0
 
-    cdef void _write_whole(self, const char* record, Source* source) noexcept nogil:
+    cdef size_t _write_whole(self, const char* record, Source* source) noexcept nogil:
+        """Returns the work that it took."""
         cdef Saving* to = &self._main if self._current.record == NULL else &self._aside
         self._select(source, to)
-        self._encoder.write(record, to)
-        while to.goes_on:
+        cdef size_t start = to.out.size, work = 0
+        while True:
+            to.work = 0
             self._encoder.write(record, to)
-        self.keys_done += 1
+            work += to.work
+            if not to.goes_on:
+                self.keys_done += 1
+                return max(work, to.out.size - start)
 
     cdef void _begin_value(self, OwnedKey key) noexcept nogil:
         self._current = key
@@ -392,7 +400,7 @@ cdef class KeySnapshot:
             removed = _own(record, <Source*> table.preserver, NULL)
             append(&self._removed, &removed, sizeof(removed))
         else:
-            self._write_whole(record, <Source*> table.preserver)
+            self._forced_work += self._write_whole(record, <Source*> table.preserver)
 
     cdef inline bint _is_current(self, const char* record) noexcept nogil:
         return self._current.record != NULL and is_big(record) and big_value(record) == big_value(self._current.record)
@@ -403,6 +411,8 @@ cdef class KeySnapshot:
         cdef size_t at
         if self._is_cancelled:
             return False
+        if self._forced_work > FORCED_WORK_MAX and (is_big(record) or record_bytes(record) > CHEAP_BYTES):
+            return True
         if not is_large(record):
             return self._is_full()
         wanted = WantedKey(table, hash_of(key_of(record), key_bytes(record)))
@@ -420,9 +430,10 @@ cdef void _preserve(Table* table, uint64_t* entry, int occasion) noexcept nogil:
 
 
 cdef bint must_wait(Table* table, const uint64_t* entry) noexcept nogil:
-    """Whether a write to this key should wait for the snapshot: its buffer is full, or the value is large.
+    """Whether a write to this key should wait for the snapshot: its buffer is full, writes have used up their share
+    of this turn, or the value is large.
 
-    In the second case, the snapshot turns to that value next.
+    In the last case, the snapshot turns to that value next.
     """
     cdef bint waits
     if not is_pending(table, entry):

@@ -149,6 +149,16 @@ def test_clients_take_turns_at_a_full_buffer(snapshot, client, new_client):
         assert (client.transport.sent.count(b":"), other.transport.sent.count(b":")) == counts
 
 
+def test_a_pipeline_that_forces_out_many_values_is_spread_over_turns(node, client, new_client):
+    for number in range(5):
+        client.call("MSET", number, b"x" * 100_000, "small", 1)
+    snapshot = Stepped(node)
+    assert client.feed(b"".join(b"DEL %d\r\n" % number for number in range(5))) == b":1\r\n" * 3
+    assert new_client().call("INCR", "small") == 2
+    snapshot.save_wanted()
+    assert client.transport.sent == b":1\r\n" * 2
+
+
 @pytest.mark.parametrize("size", [1, 2 << 20])
 @pytest.mark.parametrize("in_transaction", [False, True])
 async def test_the_stream_of_a_primary_waits(snapshot, node, client, new_client, in_transaction, size):

@@ -119,7 +119,9 @@ async def test_a_slow_disk_holds_the_walk_back_and_evicts_nothing(running, node,
     client.call("BGSAVE")
     await wait_until_async(lambda: int(field(client, "current_cow_size")) > 3 * MB)
     await trio.testing.wait_all_tasks_blocked()
-    fill(client, 20)
+    for number in range(20):
+        client.call("SET", number, random.randbytes(50_000))
+        await wait_until_async(lambda: client.server_side.blocked is None)
     assert int(field(client, "current_save_keys_processed")) < 200
     assert int(field(client, "mem_not_counted_for_evict")) > 3 * MB
     disk.end()
