@@ -191,7 +191,7 @@ cdef class KeySnapshot:
         lock(&_mutex)
         cdef size_t size = self._main.out.capacity + self._aside.out.capacity + self._tables.capacity
         unlock(&_mutex)
-        return size
+        return 0 if self._is_cancelled else size
 
     @property
     def is_exact(self):
