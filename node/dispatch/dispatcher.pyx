@@ -47,7 +47,7 @@ from node.observe.redaction import WITH_SECRETS
 cdef enum:
     COMMIT_BYTES = 65536  # replies are given to the client when they reach this size, and its limit is checked
     INTERCEPTED_BYTES = 16384  # of the requests in one list for `intercept_many`
-    EVICTION_BATCHES_MAX = 64  # for one request; the main thread evicts the rest, in slices
+    EVICTION_BATCHES_MAX = 4  # for one request: others may take the room, or still refer to the evicted values
 
 cdef tuple _HTTP = (b"POST", b"HOST:")  # from a browser that was tricked into talking to us
 cdef tuple _REDIRECTS = (b"MOVED ", b"ASK ", b"TRYAGAIN ", b"CROSSSLOT ", b"CLUSTERDOWN ", b"REDIRECT")

@@ -19,7 +19,8 @@ from node.workers.slot_locks cimport lock_slots, try_slot
 
 cdef enum:
     STEP_KEYS = 16  # their slots are unlocked together
-    BATCH_STEPS = 8
+    MARGIN_STEPS = 8  # after so many, it is enough to be within the limit
+    STEPS_MAX = 512  # the main thread evicts the rest, in slices
 
 
 @cython.final
@@ -33,9 +34,9 @@ cdef class WorkerEviction(KeyEvictor):
 
     cdef int make_room(self, Call call) except -2 nogil:
         """Evicts a batch, with the results of `LockSet.acquire`. The worker must hold the node's lock, and no slot."""
-        cdef Py_ssize_t limit_bytes, margin_bytes, wanted_bytes
+        cdef Py_ssize_t limit_bytes, margin_bytes, wanted_bytes, over_bytes
         cdef Evicted evicted
-        cdef int samples
+        cdef int samples, step
         assert_node_locked()
         with gil:
             quota = self._eviction.worker_quota(call.client.input.capacity - min(call.client.input.capacity, call.request_bytes))
@@ -47,17 +48,18 @@ cdef class WorkerEviction(KeyEvictor):
         if wanted_bytes <= margin_bytes:
             return GRANTED
         self._lock_set.flush_and_unlock(False)
-        for _ in range(BATCH_STEPS):
+        for step in range(1, STEPS_MAX + 1):
             self.evict_keys(samples, peek_int64(&self._clock.now_ms), Evicted(STEP_KEYS, wanted_bytes), &evicted)
             add_count(&self._stats.evicted_keys, evicted.keys)
             if self.is_stopped or must_stop(self._lock_set.thread.number):
                 return STOPPED
+            over_bytes = counted_bytes() - limit_bytes  # others may evict too
+            wanted_bytes = min(wanted_bytes - evicted.size, over_bytes + margin_bytes)
+            if wanted_bytes <= 0 or (over_bytes <= 0 and step >= MARGIN_STEPS):
+                return GRANTED
             if not evicted.keys:
-                return EVICTION
-            wanted_bytes = min(wanted_bytes - evicted.size, counted_bytes() - limit_bytes + margin_bytes)  # others may evict too
-            if wanted_bytes <= 0:
                 break
-        return GRANTED
+        return EVICTION
 
     cdef bint try_lock(self, int slot) noexcept nogil:
         return try_slot(self._lock_set.locks, slot)

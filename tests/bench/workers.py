@@ -89,6 +89,11 @@ LOADS = {
         lambda _: ("SET", random.randbytes(8).hex(), VALUE * 4),
         options=("--maxmemory", "4mb", "--maxmemory-policy", "allkeys-lru"),
     ),
+    "roomy-cache": Load(
+        100,
+        lambda _: ("SET", random.randbytes(8).hex(), VALUE * 4),
+        options=("--maxmemory", "1gb", "--maxmemory-policy", "allkeys-lru"),
+    ),
 }
 
 
