@@ -129,7 +129,7 @@ extended: $(VENV)/installed-for-tests
 
 # Left out: sentinels, which have no workers, tests that choose their own number of workers, and those of start-up, file
 # formats and the cluster bus, which are the main thread's work.
-UNTHREADED := sentinel $(patsubst %,test_%.py,worker_threads without_the_gil refusals nodes_conf copies crash_rdb \
+UNTHREADED := sentinel $(patsubst %,test_%.py,worker_threads workers_without_stops without_the_gil refusals nodes_conf copies crash_rdb \
   files_of_modules search_files values_travel empty_primary restarted_replica interrupted_moves mixed_cluster \
   migration_with_redis migration_with_valkey writes_that_peers_lack)
 THREADED := tests/random/test_copies.py tests/random/test_replies.py tests/integration $(UNTHREADED:%=--ignore tests/integration/%)
@@ -199,6 +199,7 @@ bench: $(VENV)/installed-for-tests
 	@$(BIN)/python tests/bench/bench.py
 	@$(BIN)/python tests/bench/states.py --cpu 0
 	@$(BIN)/python tests/bench/steady.py
+	@$(BIN)/python tests/bench/expiry.py
 	@$(BIN)/python tests/bench/workers.py
 	@$(BIN)/python tests/bench/workers.py --others
 	@$(BIN)/python tests/bench/proxy.py

@@ -22,7 +22,7 @@ from node.dispatch.propagation cimport Sink
 from node.dispatch.watches cimport watched_slot
 from node.engine.core.buffer cimport append, clear, close
 from node.engine.key_links cimport has_cross_slot_links
-from node.engine.keys.scan cimport ScanReach, scan_reach
+from node.engine.keys.scan cimport ScanReach, clusterscan_reach, scan_reach
 from node.engine.keyspace.key_counts cimport publish_key_counts
 from node.engine.keyspace.slots cimport table_at
 from node.registry.command cimport ADMIN, DBSIZE, EXEC, READONLY, SCAN, SESSION
@@ -233,8 +233,8 @@ cdef int record_queued_slots(Transaction* transaction, Call call) except -1 nogi
 
 
 cdef int _acquire_for_scan(LockSet lock_set, Call call) except -2 nogil:
-    """Locks the slots that SCAN reads. It repeats until it finds none to add, so SCAN sees them all at one instant."""
-    cdef ScanReach reach = scan_reach(call)
+    """Locks the slots that SCAN or CLUSTERSCAN reads. It repeats until it finds none to add, so they are all seen at one instant."""
+    cdef ScanReach reach = clusterscan_reach(call) if call.command.has_keys else scan_reach(call)
     cdef Buffer* wanted = &lock_set._wanted
     cdef int held
     lock_set.release()
@@ -248,10 +248,11 @@ cdef int _acquire_for_scan(LockSet lock_set, Call call) except -2 nogil:
             return STOPPED
 
 
-cdef bint _try_scanned_slots(LockSet lock_set, Call call, ScanReach reach) noexcept nogil:
-    """Lists and locks the slots with tables, up to the one where the next SCAN resumes; False at the first that is taken."""
+cdef bint _try_scanned_slots(LockSet lock_set, Call call, ScanReach reach) except -1 nogil:
+    """Locks the slots with tables and lists them in `_wanted`, up to the one where the scan will resume; False if one is taken."""
     cdef int slot = reach.first - 1
-    clear(&lock_set._wanted)
+    if not lock_set.try_keys(call):  # the checks look up CLUSTERSCAN's cursor like a key
+        return False
     while reach.count >= 0 and (slot := call.db.slots.next_with_table(slot + 1, reach.end)) < reach.end:
         append(&lock_set._wanted, &slot, sizeof(int))
         if not try_slot(lock_set.locks, slot):
@@ -273,7 +274,7 @@ cdef inline bint _is_in_batch(Call call) noexcept nogil:
 
 cdef bint _runs_in_unit(Call call) except -1 nogil:
     """Whether a request can be part of a transaction or script that runs in parallel."""
-    if not call.command.runs_in_parallel or call.command.runs_script or call.command.flags & ADMIN:
+    if not call.command.runs_in_parallel or call.command.runs_script or call.command.flags & ADMIN or call.command.identity == SCAN:
         return False
     call.locate_keys()
     return call.key_count or call.command.server_handler != NULL

@@ -18,7 +18,7 @@ from node.registry.spec import Flag, Trait
 
 cdef dict _IDENTITIES = {
     b"PING": PING, b"MULTI": MULTI, b"EXEC": EXEC, b"SELECT": SELECT, b"CLIENT": CLIENT, b"MOVE": MOVE_OR_COPY,
-    b"COPY": MOVE_OR_COPY, b"_MULTI": MULTI, b"_RESERVE": RESERVE, b"SCAN": SCAN, b"DBSIZE": DBSIZE,
+    b"COPY": MOVE_OR_COPY, b"_MULTI": MULTI, b"_RESERVE": RESERVE, b"SCAN": SCAN, b"CLUSTERSCAN": SCAN, b"DBSIZE": DBSIZE,
 }
 cdef Request _examined = Request()
 

@@ -91,7 +91,7 @@ class Trait:
     ONE_CHANNEL = 1 << 10  # ACL rules check its first argument as a channel
     CHANNELS = 1 << 11  # they check all its arguments as channels
     PATTERNS = 1 << 12  # they check all its arguments as channel patterns
-    RUNS_IN_WORKER = 1 << 13  # though it has neither keys nor a server handler: see node/workers/README.md
+    RUNS_IN_WORKER = 1 << 13  # outside transactions and scripts only: see node/workers/README.md
 
 
 class Route(IntEnum):

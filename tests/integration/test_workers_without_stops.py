@@ -90,13 +90,21 @@ def test_they_go_on_beside_an_endless_script(ready_node, threaded):
     assert client.is_closed()
 
 
-def test_a_client_of_a_cluster_connects_without_a_stop(ready_node, threaded):
+def test_a_client_of_a_cluster_connects_and_scans_without_a_stop(ready_node, threaded):
     client = ready_node(*threaded, "--cluster-enabled", "yes").connect()
     client.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
     assert client.call("CLUSTER", "SLOTS")[0][2][2] == client.call("CLUSTER", "MYID")
     assert client.call("CLUSTER", "SHARDS")[0][1] == [0, 16383]
     assert pipeline(client, ("READONLY",), ("READWRITE",), ("ASKING",), ("DBSIZE",)) == [b"OK"] * 3 + [0]
+    wait_until(lambda: client.call("SET", "k0", 1) == b"OK")
+    fill(client, "k", 100)
+    scan = ("CLUSTERSCAN", client.call("CLUSTERSCAN", 0)[0], "COUNT", 1000)
+    *_, reply = pipeline(client, *[("GET", "k0")] * 8, scan)
+    assert (reply[0], len(reply[1])) == (b"0", 100)
     assert ran_alone(client) <= {"cluster|addslotsrange"}
+    assert pipeline(client, ("MULTI",), scan, ("EXEC",))[-1] == [reply]
+    script = client.call("SCRIPT", "LOAD", "return redis.call('CLUSTERSCAN', KEYS[1], 'COUNT', 1000)")
+    assert client.call("EVALSHA", script, 1, scan[1]) == reply
 
 
 def test_no_count_or_scan_shows_half_a_transaction(node):

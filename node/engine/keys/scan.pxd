@@ -11,3 +11,4 @@ cdef struct ScanReach:  # SCAN reads the slots from `first` on until it has abou
 
 
 cdef ScanReach scan_reach(Request request) noexcept nogil
+cdef ScanReach clusterscan_reach(Request request) noexcept nogil

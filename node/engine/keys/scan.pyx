@@ -239,6 +239,16 @@ cdef int _end_of_run(Request request, int slot) noexcept nogil:
     return slot
 
 
+cdef ScanReach clusterscan_reach(Request request) noexcept nogil:
+    """Like `scan_reach`. A new scan reads no slot."""
+    cdef Scan asked
+    if not read_options_of_clusters(request, 2, &asked) or not _read_cluster_cursor(request, &asked):
+        request.error.size = 0
+        return ScanReach(0, 0, 0)
+    cdef int slot = asked.cursor & (SLOTS - 1)
+    return ScanReach(slot, slot + 1 if max(_slot_asked(request, &asked), asked.slot) >= 0 else SLOTS, asked.count)
+
+
 cdef int clusterscan(Request request) noexcept nogil:
     cdef Scan asked
     cdef Records found
@@ -366,6 +376,7 @@ compiled(
     arity=-2, group="cluster", since="9.1.0", flags=READONLY, keys=[key_at(1, KeyFlag.NOT_KEY)],
     complexity="O(1) per call, O(N) for a full scan, N: keys", categories=["keyspace"],
     tips=["nondeterministic_output", "request_policy:special", "response_policy:special"], route=Route.CLUSTER_ONLY,
+    traits=Trait.RUNS_IN_WORKER,
 )
 compiled(
     engine_handler(keys), b"KEYS", "Returns all keys that match a pattern.",
