@@ -51,7 +51,7 @@ code is several times faster.
 """
 
 RUNS: dict[Allocator, list[str]] = {
-    "malloc": ["tests/node/search/index/test_index.py"],
+    "malloc": ["tests/node/search/index/test_index.py", "tests/node/persistence/aof/test_key_commands.py"],
     "pages": ["tests/node/engine", "tests/node/dispatch", "tests/node/net"],
 }
 """These call compiled code in pytest's own process. In the other runs only the nodes are instrumented, so

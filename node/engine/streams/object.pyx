@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Streams for Python code, which reads them to report on them and to write commands that recreate them."""
+"""Streams for Python code, which reads them to report on them and to compare them."""
 
 from collections import namedtuple
 

@@ -123,6 +123,7 @@ class Catalog:
         self._search = search
         self._remembers_removals = remembers_removals
         self._entries: dict[Key, CatalogEntry] = {}
+        self._listed: list[CatalogEntry] = []  # a copy that snapshots share, until the next change
         self._hashes: dict[Key, int] = {}
         self._aliases: dict[bytes, set[bytes]] = {}  # this and the next two by identity
         self._synonyms: dict[bytes, dict[bytes, tuple[bytes, ...]]] = {}
@@ -192,7 +193,7 @@ class Catalog:
 
     def batches(self) -> Iterator[list[CatalogEntry]]:
         """Returns all entries as of this call, a few at a time."""
-        entries = list(self._entries.values())
+        entries = self._listed = self._listed or list(self._entries.values())
         return (entries[start : start + _BATCH_ENTRIES] for start in range(0, len(entries), _BATCH_ENTRIES))
 
     def dump(self) -> Iterator[bytes]:
@@ -264,7 +265,7 @@ class Catalog:
 
     def _account(self, entry: CatalogEntry, names: dict[bytes, None], *, is_added: bool) -> None:
         """Adds an entry or takes it out. `names` gets the index that this changes."""
-        key = entry.key
+        key, self._listed = entry.key, []
         if is_added:
             self._entries[key] = entry
             hashed = self._hashes[key] = int.from_bytes(_hash(entry))

@@ -54,6 +54,8 @@ def test_later_changes_are_not_in_the_records(client: Any) -> None:
     ):  # fmt: skip
         client.call(*change.split())
     assert b"".join(later) == expected
+    assert b"alias" in expected
+    assert b"alias" not in b"".join(records(client))
 
 
 def test_a_large_catalog_comes_in_short_pieces(client: Any) -> None:
