@@ -46,6 +46,7 @@ class Client:
     total_commands: int
     last_command: Command | None
     is_replica: bool
+    behind_bytes: int
     from_primary: bool
     moves_slots: bool
     is_loader: bool

@@ -389,7 +389,7 @@ cdef class Client:
         return self.input.size + (0 if self.postponed is None else <size_t> sum(map(len, self.postponed)))
 
     cdef bint is_over_output_limit(self) except -1 with gil:
-        cdef size_t size = self.unsent_bytes() if self.proxy is None else self.output_bytes()
+        cdef size_t size = self.unsent_bytes() + self.behind_bytes if self.proxy is None else self.output_bytes()
         cdef int64_t now_ms = self.main_loop.clock.steady()
         limit = self.main_loop.server.output_limit(self)
         if limit.hard_bytes and size > limit.hard_bytes:
@@ -406,7 +406,7 @@ cdef class Client:
         return self.is_connected
 
     cdef int enforce_output_limit(self) except -1 nogil:
-        cdef bint has_output = self.unsent_bytes() or self.is_holding()
+        cdef bint has_output = self.unsent_bytes() or self.behind_bytes or self.is_holding()
         if not has_output:
             self.soft_limit_since_ms = 0
         if self.is_connected and (self.has_overflowed or (has_output and not self.is_link and self.is_over_output_limit())):

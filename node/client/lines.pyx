@@ -91,7 +91,7 @@ cdef int _put_flags(Client client) except -1:
 cdef int _put_line(Client client, int64_t now_ms, list argv) except -1:
     cdef object tracked = client.tracked
     cdef int64_t query_bytes = client.pending_bytes()
-    cdef int64_t output_bytes = client.output_bytes() if client.is_holding() else client.unsent_bytes()
+    cdef int64_t output_bytes = client.output_bytes() if client.is_holding() else client.unsent_bytes() + client.behind_bytes
     cdef int64_t argument_bytes = 0, list_bytes = 0
     if argv is not None:
         list_bytes = len(argv) * sizeof(void*)

@@ -27,6 +27,8 @@ cdef void append_output(Output* output, const char* data, size_t size) noexcept 
     while size:
         if chunk == NULL or chunk.end == chunk.capacity:
             portion = min(max(output.size - output.shared_bytes, <size_t> CHUNK_BYTES_MIN), <size_t> CHUNK_BYTES_MAX)
+            if output.shared_bytes:  # the next blob may leave the rest of this chunk unused
+                portion = min(portion, size + (<size_t> CHUNK_BYTES_MIN if chunk.blob != NULL else 2 * chunk.capacity))
             chunk = <Chunk*> allocate(sizeof(Chunk) + portion)
             _link(output, chunk, Chunk(NULL, 0, 0, portion, <char*> (chunk + 1), NULL))
         portion = min(size, chunk.capacity - chunk.end)

@@ -184,7 +184,9 @@ class Eviction:
 
     def not_counted_bytes(self) -> int:
         """The memory of queries, and the replica, AOF and snapshot buffers, which evicting would grow."""
-        queued, shared = self._aof_writer.buffer_bytes, self._aof_writer.shared_bytes
+        queued, shared = self._replication.stream.unsent_bytes()
+        queued += self._aof_writer.buffer_bytes + self._replication.primary.spill.buffered_bytes
+        shared += self._aof_writer.shared_bytes
         if self._snapshots.current is not None:
             queued += self._snapshots.current.buffered_bytes
         for each in self._replication.replicas:

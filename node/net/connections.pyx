@@ -403,12 +403,14 @@ cdef class Connections(ClientLoop):
                 return 0
         if client.paused_links is not None:
             _review_links(client)
-        if client.output.size or client.has_encrypted:
+        if client.output.size or client.has_encrypted or client.needs_refill:
+            if client.needs_refill:
+                self.dispatcher.log.unwritten.is_dirty = True  # so the next turn does that
             self.watch(client, client.events & ~MUTED | WRITABLE)
-            client.enforce_output_limit()
-        elif client.events != READABLE or client.on_sent is not None or client.soft_limit_since_ms or client.is_paced:
+            return client.enforce_output_limit()
+        if client.events != READABLE or client.on_sent is not None or client.soft_limit_since_ms or client.is_paced:
             self._all_sent(client)
-        return 0
+        return client.enforce_output_limit() if client.behind_bytes else 0
 
     cdef ssize_t _send(self, Client client, iovec* parts, int count, bint with_next) except -2 nogil:
         """Returns how many bytes are out of our hands, or -1 with errno if the connection is broken."""
@@ -441,7 +443,9 @@ cdef class Connections(ClientLoop):
         return 0 if sent < 0 and (errno == EAGAIN or errno == EINTR) else sent
 
     cdef int _all_sent(self, Client client) except -1 nogil:
-        client.soft_limit_since_ms, client.is_paced = 0, False
+        client.is_paced = False
+        if not client.behind_bytes:
+            client.soft_limit_since_ms = 0
         if client.closing and not client.is_holding() and not client.depth:
             return client.main_loop.disconnect(client, "closed after the last reply")
         self.watch(client, client.events & READABLE)

@@ -8,7 +8,7 @@ steps), and requests get the totals of the last complete pass.
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 
 from node.base.clock import Clock
@@ -49,7 +49,7 @@ class BufferTotals:
             output, pending = client.output_bytes(), client.pending_bytes()
             shared = client.shared_output_bytes()
             self.longest_input = max(self.longest_input, pending)
-            self.longest_output = max(self.longest_output, output)
+            self.longest_output = max(self.longest_output, output + client.behind_bytes)
             if client.is_replica:
                 self.replicas += 1
                 self.replica_queued += output
@@ -62,9 +62,13 @@ class BufferTotals:
 
 
 class ClientBufferStats:
-    """Sums up the buffers of all clients. `clients` is a live view of all clients."""
+    """Sums up the buffers of all clients. `clients` is a live view of all clients.
 
-    def __init__(self, clients: Mapping[int, Client], clock: Clock) -> None:
+    `replica_buffer` returns the size of the buffer that replicas share, and how much of that is in blobs.
+    """
+
+    def __init__(self, clients: Mapping[int, Client], clock: Clock, replica_buffer: Callable[[], tuple[int, int]]) -> None:
+        self._replica_buffer = replica_buffer
         self.by_id = clients
         self._clock = clock
         self._measured: tuple[int, int] | None = None  # the client count and time of the last survey
@@ -74,6 +78,10 @@ class ClientBufferStats:
         self._gathered = BufferTotals()
         self.totals = BufferTotals()
 
+    def _new_totals(self) -> BufferTotals:
+        queued, shared = self._replica_buffer()
+        return BufferTotals(replica_queued=queued, replica_shared=shared)
+
     def measure(self) -> BufferTotals:
         """The current totals, or totals from within the last second."""
         if len(self.by_id) > ASKED_AT_ONCE:
@@ -81,7 +89,7 @@ class ClientBufferStats:
         count, now_ms = len(self.by_id), self._clock.steady_ms
         if self._measured is None or count != self._measured[0] or now_ms - self._measured[1] >= _KEPT_MS:
             self._measured = count, now_ms
-            self.totals = BufferTotals()
+            self.totals = self._new_totals()
             self.totals.add(self.by_id.values(), now_ms)
         return self.totals
 
@@ -96,7 +104,7 @@ class ClientBufferStats:
             self._began_ms = self._clock.steady_ms
             self._left = list(self.by_id.values())
             self._size = STEP_CLIENTS if len(self._left) <= STEP_CLIENTS else -(-len(self._left) // _STEPS)
-            self._gathered = BufferTotals()
+            self._gathered = self._new_totals()
         self._gathered.add(self._left[-self._size :], self._clock.steady_ms)
         del self._left[-self._size :]
         if not self._left:

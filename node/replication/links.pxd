@@ -3,6 +3,7 @@
 from libc.stdint cimport int64_t
 
 from node.client.client cimport Client
+from node.client.output cimport OutputCursor
 from node.client.table cimport ClientTable
 from node.client.topics cimport Topic
 
@@ -11,6 +12,9 @@ cdef class Link:
     cdef readonly Client client
     cdef public bint is_online, is_observer, starts_on_ack, has_loaded
     cdef public int64_t ack_offset, synced_offset, ack_ms
+    cdef bint has_cursor
+    cdef OutputCursor cursor  # in the shared buffer: see sender.pyx
+    cdef readonly bint may_spill
 
 
 cdef class Links:

@@ -12,6 +12,8 @@ class Link:
     ack_offset: int
     synced_offset: int
     ack_ms: int
+    may_spill: bool
+    position: int
     def __init__(self, client: Client) -> None: ...
 
 class Links:

@@ -13,6 +13,11 @@ cdef class Link:
     def __init__(self, Client client not None):
         self.client, self.synced_offset = client, -1
 
+    @property
+    def position(self):
+        """That of the next byte that it needs from the shared buffer."""
+        return self.cursor.position
+
 
 cdef inline bint _counts(Link link) noexcept nogil:
     return link.is_online and not link.is_observer

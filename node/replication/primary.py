@@ -26,6 +26,7 @@ from node.replication.confirmation import WriteConfirmation
 from node.replication.grace import GracePeriod
 from node.replication.replicas import Replica, Replicas, ReplicaState
 from node.replication.sender import Sender
+from node.replication.spill import StreamSpill
 from node.replication.stream import Stream
 from node.replication.transfer import SnapshotTransfer
 
@@ -74,6 +75,7 @@ class Primary(Sender):
         self._transfer: SnapshotTransfer | None = None
         self._pinged_ms = context.clock.steady_ms
         self._alone_since_ms = context.clock.steady_ms
+        self.spill = StreamSpill(context, self, spawn)
         self.grace = GracePeriod(context, on_change=self.update_state)
         self.confirmation = WriteConfirmation(
             context,
@@ -99,15 +101,6 @@ class Primary(Sender):
 
     # The stream
 
-    def keep_for(self, replica: Replica, data: bytes) -> None:
-        """Called with the stream for a replica that does not get it yet."""
-        replica.keep(data)
-        if replica.exceeds(replica_output_limit(self._config), self._clock.steady_ms):
-            self._log.warning(
-                f"Replica {replica.name} scheduled to be closed ASAP for overcoming of output buffer limits."
-            )
-            replica.client.close()
-
     def send_now(self) -> None:
         """Sends the data that `with_next` has delayed."""
         for replica in self.replicas:
@@ -124,27 +117,27 @@ class Primary(Sender):
         """PSYNC with a history: True if the replica continues from `offset`, the first byte it lacks."""
         self.flush()
         replica = self.replicas.of(client)
-        held = self._continuation(replica, replid, offset)
-        if held is None:
+        if not self._may_continue(replica, replid, offset):
             if replid != b"?":
                 self._stats.sync_partial_err += 1
             return False
         self._stats.sync_partial_ok += 1
         self._attach(replica, ReplicaState.ONLINE)
         named = b" " + self._stream.replid if replica.understands_psync2 else b""
-        client.send(b"+CONTINUE%b\r\n%b" % (named, held))
+        client.send(b"+CONTINUE%b\r\n" % named)
+        self.continue_stream(replica, offset)
         self._log.notice(
             f"Partial resynchronization request from {replica.name} accepted. "
-            f"Sending {len(held)} bytes of backlog starting from offset {offset}."
+            f"Sending {self._stream.offset + 1 - offset} bytes of backlog starting from offset {offset}."
         )
         self.update_state()
         return True
 
-    def _continuation(self, replica: Replica, replid: bytes, offset: int) -> bytes | None:
+    def _may_continue(self, replica: Replica, replid: bytes, offset: int) -> bool:
         stream, log = self._stream, self._log
         if replid == b"?":
             log.notice(f"Full resync requested by replica {replica.name}")
-            return None
+            return False
         if not stream.names(replid, offset):
             asked = replid.decode("ascii", "backslashreplace")
             if replid == stream.replid2:
@@ -158,14 +151,14 @@ class Primary(Sender):
                     f"'{stream.replid.decode()}' and '{stream.replid2.decode()}')"
                 )
             log.notice(f"Partial resynchronization not accepted: {reason}")
-            return None
-        held = None if stream.backlog is None else stream.backlog.since(offset)
-        if held is None:
+            return False
+        if stream.backlog is None or not stream.backlog.first <= offset <= stream.offset + 1:
             log.notice(
                 f"Unable to partial resync with replica {replica.name} for lack of backlog "
                 f"(Replica request was: {offset})."
             )
-        return held
+            return False
+        return True
 
     def full(self, client: Client, acknowledges: bool) -> None:
         """Starts a full sync, now or when the replica's turn comes."""
@@ -292,6 +285,9 @@ class Primary(Sender):
         stream = self._stream
         stream.select_again()
         replica.state = ReplicaState.LOADING
+        if not replica.snapshot_only:
+            self.start_stream(replica)
+            self.spill.retry()
         if replica.acknowledges:
             replica.client.send(b"+FULLRESYNC %b %d\r\n" % (stream.replid, stream.offset))
 
@@ -306,8 +302,7 @@ class Primary(Sender):
         replica.state = ReplicaState.ONLINE
         replica.ack_ms = self._clock.steady_ms
         replica.starts_on_ack = starts_on_ack
-        if not starts_on_ack:
-            replica.release()
+        self.spill.start_soon()
         self._log.notice(f"Synchronization with replica {replica.name} succeeded")
         self.update_state()
 
@@ -326,7 +321,8 @@ class Primary(Sender):
         if replica.state is ReplicaState.ONLINE:
             replica.has_loaded = True
             if replica.starts_on_ack:
-                replica.release()
+                replica.starts_on_ack = False
+                self.spill.start_soon()
             if not self._stream.offset and self._config[directives.CLUSTER_ENABLED]:
                 self._ping(self._clock.steady_ms)
         for callback in tuple(self.replicas.on_ack):
@@ -339,6 +335,7 @@ class Primary(Sender):
         if replica is None:
             return
         self._log.notice(f"Connection with replica {replica.name} lost.")
+        self.spill.start_soon()
         self._alone_since_ms = self._clock.steady_ms
         self.update_state()
 
@@ -372,6 +369,7 @@ class Primary(Sender):
         for replica in self.replicas.waiting() + (self._transfer.spooling() if self._transfer else []):
             replica.client.send(b"\n")  # a keep-alive while the replica waits
         self._age_backlog(now_ms)
+        self.spill.start_soon()
         self.start_waiting()
         self.update_state()
 

@@ -16,7 +16,6 @@ from enum import Enum
 import trio
 
 from node.client.client import Client
-from node.config.special_kinds import BufferLimit
 from node.formats.rdb.primitives import RdbDialect
 from node.replication.links import Link, Links
 
@@ -48,9 +47,6 @@ class Replica(Link):
     """
 
     __slots__ = (
-        "_held",
-        "_held_bytes",
-        "_soft_since_ms",
         "_state",
         "acknowledges",
         "address",
@@ -84,9 +80,6 @@ class Replica(Link):
         self.asked_ms = 0
         self.gone = False
         self.changed = trio.Event()  # set when its output has drained, or it has disconnected
-        self._held: list[bytes] = []
-        self._held_bytes = 0
-        self._soft_since_ms = 0
 
     @property
     def name(self) -> str:
@@ -119,40 +112,13 @@ class Replica(Link):
         """Seconds since the last acknowledgement; 0 unless the replica is online."""
         return max(0, now_ms - self.ack_ms) // 1000 if self.state is ReplicaState.ONLINE else 0
 
-    def keep(self, data: bytes) -> None:
-        """Buffers or ignores the next bytes of the stream, which the replica does not get yet."""
-        if self.state in (ReplicaState.LOADING, ReplicaState.ONLINE) and not self.snapshot_only:
-            self._held.append(data)
-            self._held_bytes += len(data)
-
-    def release(self) -> None:
-        """Sends the buffered stream; from now on the stream is sent directly."""
-        self.starts_on_ack = False
-        for data in self._held:
-            self.client.send(data)
-        self._held.clear()
-        self._held_bytes = 0
-
     def unsent_bytes(self) -> int:
         """The part of the stream that waits for this replica."""
-        return self._held_bytes + (self.client.output_bytes() if self.state is ReplicaState.ONLINE else 0)
-
-    def exceeds(self, limit: BufferLimit, now_ms: int) -> bool:
-        """Whether the buffered stream exceeds client-output-buffer-limit for replicas."""
-        size = self._held_bytes
-        if limit.hard_bytes and size > limit.hard_bytes:
-            return True
-        if not limit.soft_bytes or size <= limit.soft_bytes:
-            self._soft_since_ms = 0
-            return False
-        self._soft_since_ms = self._soft_since_ms or now_ms
-        return now_ms - self._soft_since_ms > limit.soft_seconds * 1000
+        return self.client.behind_bytes + (self.client.output_bytes() if self.is_online else 0)
 
     def leave(self) -> None:
-        """Marks the replica as disconnected, and drops its buffered stream."""
+        """Marks the replica as disconnected."""
         self.gone = True
-        self._held.clear()
-        self._held_bytes = 0
         self.changed.set()
 
     async def drained(self, timeout_s: float) -> bool:

@@ -5,9 +5,11 @@ from node.dispatch.propagation import TurnWriter
 from node.net.turns import ReplyHolder
 from node.persistence.aof.buffer import AofBuffer
 from node.replication.confirmation import WriteConfirmation
-from node.replication.links import Links
+from node.replication.links import Link, Links
 from node.replication.replicas import Replicas
 from node.replication.stream import Stream
+
+SPILL_BYTES: int
 
 class HeldReplies:
     offset: int
@@ -31,5 +33,12 @@ class Sender(TurnWriter):
     offset_held_until_ms: int
     offset_held: bool
     has_too_few: bool
+    is_spill_due: bool
+    spilled_until: int
+    in_memory: range
     def __init__(self, replicas: Links, stream: Stream, clock: Clock, stats: Counters) -> None: ...
+    def start_stream(self, link: Link) -> None: ...
+    def continue_stream(self, link: Link, offset: int) -> None: ...
+    def peek(self, position: int, most_bytes: int) -> bytes: ...
+    def send_spilled(self, link: Link, data: bytes) -> None: ...
     def flush(self, *, with_next: bool = False) -> None: ...

@@ -2,16 +2,32 @@
 """What a primary does for its replicas in every turn: it sends the stream, takes their acknowledgements, and
 releases the replies that waited for them. `ReplyQueue` and `Sender` are the bases of classes in Python that have
 the rest.
+
+**Replicas share one buffer,** the stream's `unsent`, which begins where the slowest of them is. Each has a cursor in it,
+and its own output holds only what its socket may take next. The rest counts against its output limit as `behind_bytes`.
+A *position* counts the bytes that have passed through the buffer. Unlike an offset, it never starts anew.
+
+From its snapshot until it has caught up, a replica `may_spill`: what it needs before `spilled_until` is on disk
+(spill.py), and does not stay in memory for it.
 """
 
-from libc.string cimport memset, strlen
+from cpython.bytes cimport PyBytes_FromStringAndSize
+from libc.string cimport memcpy, strlen
 
 from node.base.borrowed cimport list_item, list_len
 from node.client.held cimport release_batch
-from node.client.output cimport OutputCursor, copy_output, move_output, output_as_bytes
+from node.client.output cimport Output, OutputCursor, copy_output, iovec, move_output, output_as_bytes, prepend_output, view_output
 from node.client.queue cimport enqueue
 from node.client.topics cimport Interest
 from node.engine.core.buffer cimport append
+
+cdef enum:
+    OWN_BYTES = 256 << 10  # of a replica's own output, besides what the turn has added
+    OWN_BYTES_MAX = 2 << 20  # with that; one flush sends no more
+    PEEKED_PARTS = 256
+
+cpdef enum:
+    SPILL_BYTES = 512 << 10  # less stays in memory
 
 cdef const char* _GETACK = b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n"
 # Asks replicas to fsync first. redis-server ignores the last argument.
@@ -127,6 +143,48 @@ cdef class Sender(TurnWriter):
     def offset_held(self):
         return self._clock.steady() < self.offset_held_until_ms
 
+    def start_stream(self, Link link not None):
+        """Keeps all that is fed from now on for a replica whose snapshot is being taken."""
+        link.cursor = OutputCursor(self.in_memory.stop, NULL, 0)
+        link.has_cursor = link.may_spill = True
+
+    def continue_stream(self, Link link not None, int64_t offset):
+        """Sends a replica the stream from `offset` on, which must be in the backlog."""
+        cdef size_t size = self.stream.offset + 1 - offset
+        cdef bytes held
+        if size > self.stream.unsent.size:
+            held = self.stream.backlog.since(offset)
+            prepend_output(&self.stream.unsent, held, size - self.stream.unsent.size)
+            for other in self.replicas.all:
+                (<Link> other).cursor.chunk = NULL
+        link.cursor, link.has_cursor = OutputCursor(self.in_memory.stop - size, NULL, 0), True
+
+    @property
+    def in_memory(self):
+        """The range of positions in the shared buffer."""
+        return range(self.stream.unsent.consumed, self.stream.unsent.consumed + self.stream.unsent.size)
+
+    def peek(self, uint64_t position, size_t most_bytes):
+        """Returns the next bytes from a position that is `in_memory`."""
+        cdef iovec[PEEKED_PARTS] parts
+        cdef int at, count = view_output(&self.stream.unsent, position - self.stream.unsent.consumed, parts, PEEKED_PARTS)
+        cdef size_t size = 0
+        for at in range(count):
+            parts[at].iov_len = min(parts[at].iov_len, most_bytes - size)
+            size += parts[at].iov_len
+        cdef bytes data = PyBytes_FromStringAndSize(NULL, size)
+        cdef char* end = data
+        for at in range(count):
+            memcpy(end, parts[at].iov_base, parts[at].iov_len)
+            end += parts[at].iov_len
+        return data
+
+    def send_spilled(self, Link link not None, bytes data not None):
+        """Sends a replica the bytes at its position, which were read from disk."""
+        link.client.write(data, len(data))
+        link.cursor = OutputCursor(link.cursor.position + len(data), NULL, 0)
+        self._stats.replication_output_bytes += len(data)
+
     def flush(self, *, bint with_next=False):
         """Sends what was fed to the replicas, as the end of a turn does. With `with_next`, it may wait for more."""
         self._send(with_next)
@@ -136,35 +194,54 @@ cdef class Sender(TurnWriter):
 
     cdef int _send(self, bint with_next) except -1 nogil:
         cdef const char* ask = _GETACK_SYNCED if self.replicas.wants_synced_ack else _GETACK
+        cdef Output* shared = &self.stream.unsent
+        cdef PyObject* link
         cdef Py_ssize_t at
         if self.replicas.wants_ack and self._clock.steady() >= self.offset_held_until_ms:
             if self.stream.is_produced:
                 self.stream.put(ask, strlen(ask), NULL)
             self.replicas.wants_ack = self.replicas.wants_synced_ack = False
-        if not self.stream.unsent.size:
-            return 0
-        cdef Output data = self.stream.unsent
-        memset(&self.stream.unsent, 0, sizeof(Output))
-        try:
-            for at in range(list_len(self.replicas.all) - 1, -1, -1):  # one that is closed leaves the list
-                self._send_to(<Link> list_item(self.replicas.all, at), &data, with_next)
-        finally:
-            move_output(&data, NULL, data.size)
+        cdef uint64_t end = shared.consumed + shared.size, kept_from = end, unspilled_from = end
+        for at in range(list_len(self.replicas.all)):
+            link = list_item(self.replicas.all, at)
+            if not (<Link> link).has_cursor:
+                continue
+            self._send_to(<Link> link, end - self._flushed_until, with_next)
+            if (<Link> link).may_spill:
+                unspilled_from = min(unspilled_from, max((<Link> link).cursor.position, self.spilled_until))
+            else:
+                kept_from = min(kept_from, (<Link> link).cursor.position)
+        self._flushed_until, kept_from = end, min(kept_from, unspilled_from)
+        if kept_from > shared.consumed:
+            move_output(shared, NULL, kept_from - shared.consumed)
+        if end - unspilled_from >= SPILL_BYTES and not self.is_spill_due:
+            self.is_spill_due = True
+            with gil:
+                self.spill.start_soon()
         return 0
 
-    cdef int _send_to(self, Link link, const Output* data, bint with_next) except -1 nogil:
-        cdef OutputCursor cursor = OutputCursor(data.consumed, NULL, 0)
-        if not link.is_online or link.starts_on_ack:
-            with gil:
-                self.keep_for(link, output_as_bytes(data))
+    cdef int _send_to(self, Link link, size_t new_bytes, bint with_next) except -1 nogil:
+        """Refills a replica's own output."""
+        cdef const Output* shared = &self.stream.unsent
+        cdef Output* own = &link.client.output
+        cdef Output corked = Output(NULL, NULL, 0, 0, 0)
+        cdef size_t taken = 0, room = min(OWN_BYTES + new_bytes, <size_t> OWN_BYTES_MAX)
+        cdef bint is_ready = link.is_online and not link.starts_on_ack and link.cursor.position >= shared.consumed
+        if not link.client.is_connected:
             return 0
-        self._stats.replication_output_bytes += data.size
-        if with_next:
+        if is_ready:
+            room -= min(room, own.size - own.shared_bytes)
+            taken = copy_output(shared, &link.cursor, &corked if with_next else own, room)
+            self._stats.replication_output_bytes += taken
+            if link.has_loaded:
+                link.may_spill = False
+        link.client.behind_bytes = shared.consumed + shared.size - link.cursor.position
+        link.client.needs_refill = is_ready and link.client.behind_bytes
+        if corked.size:
             with gil:
-                link.client.send_with_next(output_as_bytes(data))
-        elif link.client.is_connected:
-            copy_output(data, &cursor, &link.client.output, data.size)
-        if link.client.output.size:  # ahead of the replies that acknowledge these writes
+                link.client.send_with_next(output_as_bytes(&corked))
+            move_output(&corked, NULL, corked.size)
+        if (taken or new_bytes) and (own.size or link.client.behind_bytes):  # ahead of the replies that acknowledge these writes
             enqueue(&link.client.main_loop.replicas, <void*> link.client)
         return 0
 

@@ -7,8 +7,8 @@ hold the same data. A primary produces the stream (`take`); a replica relays its
 and gets a new id. The old id stays valid as the second id, up to the offset of the branch, so that sibling
 replicas can continue without a full sync.
 
-The bytes fed in one turn of the loop go to the backlog at once, and to the replicas together
-(`unsent`). Without a backlog nothing is counted, since no replica could ask for it.
+Bytes go to the backlog at once, and stay in `unsent` until every replica has taken them (sender.pyx).
+Without a backlog nothing is counted, since no replica could ask for it.
 
 Source: https://redis.io/docs/management/replication/, "Replication ID explained".
 """
@@ -79,6 +79,10 @@ cdef class Stream(Sink):
         self.offset += size
         if self.backlog is not None:
             self.backlog.add(data, size)
+
+    def unsent_bytes(self):
+        """The size of the replicas' shared buffer, and how much of that is in blobs."""
+        return self.unsent.size, self.unsent.shared_bytes
 
     @property
     def selected_db(self):

@@ -1,0 +1,160 @@
+"""Keeps the stream on disk for replicas that are still receiving or loading their snapshot.
+
+The stream piles up for as long as a full sync takes. So it moves from the shared buffer (sender.pyx) to
+anonymous files in `dir`, once for all replicas. Each reads them at its own pace, until it reaches the bytes
+that are still in memory. Spilled bytes count against a replica's output limit like any others.
+
+One task does all of the I/O, in threads, so no client waits for the disk. What the disk does not take stays
+in memory.
+"""
+
+from __future__ import annotations
+
+import tempfile
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+
+import trio
+
+from node.config import table as directives
+from node.context import NodeContext
+from node.replication.replicas import Replica
+from node.replication.sender import SPILL_BYTES, Sender
+
+SEGMENT_BYTES = 64 << 20
+WRITE_BYTES_MAX = 2 << 20
+READ_BYTES = 512 << 10
+
+
+class _Segment:
+    """A file with the positions from `start` to `end`. Its methods block, and raise OSError."""
+
+    def __init__(self, directory: str, start: int) -> None:
+        self.start = self.end = start
+        self._file = tempfile.TemporaryFile(buffering=0, prefix="shoal-sync-", dir=directory)  # noqa: SIM115
+
+    def append(self, data: bytes) -> None:
+        """Writes the data, or its first part."""
+        self._file.seek(self.end - self.start)
+        self.end += self._file.write(data)
+
+    def read(self, position: int, most_bytes: int) -> bytes:
+        self._file.seek(position - self.start)
+        return self._file.read(min(most_bytes, self.end - position))
+
+    def close(self) -> None:
+        with suppress(OSError):  # nobody needs its content
+            self._file.close()
+
+
+class StreamSpill:
+    """Moves the stream to disk, and from there to the replicas. `spawn` starts a task."""
+
+    def __init__(
+        self, context: NodeContext, sender: Sender, spawn: Callable[[Callable[[], Awaitable[None]]], bool]
+    ) -> None:
+        self._config = context.config
+        self._log = context.log
+        self._clock = context.clock
+        self._timers = context.timers
+        self._abort = context.clients.abort
+        self._sender = sender
+        self._spawn = spawn
+        self._segments: list[_Segment] = []
+        self._draining: set[Replica] = set()  # their sockets have yet to take the last piece
+        self._is_running = self._has_failed = False
+        self.buffered_bytes = 0  # on their way to or from the disk
+
+    def size_bytes(self) -> int:
+        """The size of the files."""
+        return sum(segment.end - segment.start for segment in self._segments)
+
+    def start_soon(self) -> None:
+        """Starts the task if there may be work. Any thread that holds the node's lock may call this."""
+        if not self._is_running and (self._segments or self._sender.is_spill_due):
+            self._timers.at(self._clock.steady_ms, self._start)
+
+    def retry(self) -> None:
+        """Tries the disk again after an error."""
+        self._has_failed = self._sender.is_spill_due = False
+
+    def _start(self) -> None:
+        self._is_running = self._is_running or self._spawn(self._run)
+
+    def _readers(self) -> list[Replica]:
+        return [replica for replica in self._sender.replicas.all if replica.may_spill]
+
+    async def _run(self) -> None:
+        try:
+            while await self._step():
+                pass
+        except Exception as failed:  # noqa: BLE001  a bug costs only these replicas
+            self._abort(failed, [replica.client for replica in self._readers()])
+        finally:
+            self._is_running, self.buffered_bytes = False, 0
+            self._sender.is_spill_due = self._has_failed  # while it is set, the sender does not call
+
+    async def _step(self) -> bool:
+        """Returns False, without having waited, if there is nothing to do."""
+        written = await self._write()
+        has_worked = written > 0
+        for replica in self._readers():
+            has_worked |= await self._send(replica, READ_BYTES + written)  # so that it gains on the writers
+        self._draining.intersection_update(self._readers())
+        if self._segments and all(each.position >= self._segments[0].end for each in self._readers()):
+            await trio.to_thread.run_sync(self._segments.pop(0).close)
+            return True
+        return has_worked
+
+    async def _write(self) -> int:
+        """Moves the oldest bytes that only syncing replicas wait for to disk; returns how many it tried."""
+        sender, segments, end = self._sender, self._segments, self._sender.in_memory.stop
+        start = max(sender.spilled_until, min((each.position for each in self._readers()), default=end))
+        if end - start < SPILL_BYTES or self._has_failed:
+            return 0
+        data, directory = sender.peek(start, WRITE_BYTES_MAX), self._config[directives.DIR]
+        self.buffered_bytes = len(data)
+        try:
+            if not segments or segments[-1].end != start or start - segments[-1].start >= SEGMENT_BYTES:
+                segments.append(await trio.to_thread.run_sync(_Segment, directory, start))
+            await trio.to_thread.run_sync(segments[-1].append, data)
+        except OSError as failed:
+            self._has_failed = True
+            self._log.warning(
+                f"Can't write the replication stream to a temporary file in {directory}: {failed.strerror}. "
+                "It stays in memory during this full sync, up to the replicas' output buffer limit."
+            )
+        else:
+            sender.spilled_until = segments[-1].end
+            sender.flush()  # frees the memory
+        return len(data)
+
+    async def _send(self, replica: Replica, most_bytes: int) -> bool:
+        """Sends a replica its next piece, if that is on disk and the replica is ready for it."""
+        position = replica.position
+        is_ready = replica.is_online and not (replica.starts_on_ack or replica.gone)
+        if not is_ready or position >= self._sender.in_memory.start or replica in self._draining:
+            return False
+        if replica.client.output_bytes():
+            self._draining.add(replica)
+            replica.client.when_sent(partial(self._drained, replica))
+            return False
+        segment = next(each for each in self._segments if each.start <= position < each.end)
+        self.buffered_bytes = most_bytes
+        try:
+            data = await trio.to_thread.run_sync(segment.read, position, most_bytes)
+        except OSError as failed:
+            self._log.warning(
+                f"Disconnecting replica {replica.name}: can't read the replication stream "
+                f"from its temporary file: {failed.strerror}"
+            )
+            replica.client.close()
+            return True
+        if replica.position == position:  # another's partial resync may have brought it back into memory
+            self._sender.send_spilled(replica, data)
+        return True
+
+    def _drained(self, replica: Replica) -> None:
+        self._draining.discard(replica)
+        self._start()
