@@ -340,6 +340,7 @@ class Services:
             new_client=self.new_client,
             dispatcher=lambda: self.dispatcher,
             is_importing=self.is_importing,
+            used_bytes=self.memory.used_bytes,
         )
 
     def take_aux_data(self, file: RdbLoader) -> None:

@@ -5,8 +5,8 @@ handles that difference. Everything that a turn fed to the stream is sent in one
 before the replies to the clients that caused it.
 
 A replica whose offset is still in the backlog continues from there (+CONTINUE). Any other gets +FULLRESYNC
-with the snapshot's offset, and a snapshot: inline if the data set is small, else from a forked child
-(`node.replication.transfer`). repl-diskless-sync-delay delays the fork, so that more replicas can join.
+with the snapshot's offset, and a snapshot (`node.replication.transfer`). Unless the data set is small,
+repl-diskless-sync-delay delays the snapshot, so that more replicas can join.
 
 Source: https://redis.io/docs/management/replication/; texts of errors and log lines are Redis 7.2's.
 """
@@ -18,7 +18,6 @@ from collections.abc import Awaitable, Callable
 from node.base.state import StateFlag
 from node.client.client import Client
 from node.config import table as directives
-from node.config.limits import replica_output_limit
 from node.context import NodeContext
 from node.formats.rdb.primitives import RdbDialect
 from node.persistence.snapshot import Snapshots, StreamPosition
@@ -31,6 +30,9 @@ from node.replication.stream import Stream
 from node.replication.transfer import SnapshotTransfer
 
 _PING = [b"PING"]
+# A snapshot of no more than this takes milliseconds, so it is not worth waiting for replicas to share it.
+SMALL_KEYS = 10_000
+SMALL_BYTES = 32 << 20
 
 Spawn = Callable[[Callable[[], Awaitable[None]]], bool]
 """Starts a task; False while none can be started (the node does not run yet)."""
@@ -44,6 +46,7 @@ class Primary(Sender):
     `expected` returns how many replicas this node should have, or None if unknown (outside a cluster).
     `is_importing` returns whether a snapshot taken now would lack a slot import's keys. `selected_db`
     returns the database of a relayed stream. `on_backlog` is called when the backlog is created or freed.
+    `used_bytes` returns the memory in use.
     """
 
     def __init__(
@@ -58,9 +61,10 @@ class Primary(Sender):
         is_importing: Callable[[], bool],
         selected_db: Callable[[], int],
         on_backlog: Callable[[], None],
+        used_bytes: Callable[[], int],
     ) -> None:
         super().__init__(Replicas(), stream, context.clock, context.stats)
-        self.abort = context.clients.abort
+        self._context = context
         self._config = context.config
         self._log = context.log
         self._clock = context.clock
@@ -68,7 +72,7 @@ class Primary(Sender):
         self._server_state = context.server_state
         self._stream = stream
         self._snapshots = snapshots
-        self._end_turn = context.loop.end_turn
+        self._used_bytes = used_bytes
         self._spawn = spawn
         self._makes_stream = makes_stream
         self._expected = expected
@@ -167,7 +171,10 @@ class Primary(Sender):
         replica.acknowledges = acknowledges
         self._attach(replica, ReplicaState.WAITING)
         self.open_backlog()
-        self.start_waiting()
+        if replica.wants_keys:
+            self.start_waiting()
+        else:
+            self._send_without_keys(replica)
 
     def _attach(self, replica: Replica, state: ReplicaState) -> None:
         replica.state = state
@@ -192,26 +199,15 @@ class Primary(Sender):
     def start_waiting(self) -> None:
         """Serves the replicas that wait for a snapshot, if it is time."""
         waiting = self.replicas.waiting()
-        if not waiting or self._transfer is not None:
-            return
         if self._is_importing():
             if any(replica in waiting for replica in self.needed_for_writes()):
                 for callback in self.on_urgent_sync:
                     callback()
             return
-        self.flush()  # the snapshot includes what was fed so far, which must not be sent after it
-        for replica in waiting:
-            if replica.wants_keys:
-                continue
-            functions = replica.wants_functions
-            self._give(replica, self._snapshots.without_keys(self._position(), with_functions=functions))
-        while waiting := self.alike(self.replicas.waiting()):
-            whole = self._snapshots.in_line(self._position(), waiting[0].dialect)
-            if whole is None or not self._fits_output(len(whole)):
-                self._transfer_to(waiting)
-                return
-            for replica in waiting:
-                self._give(replica, whole)
+        if self._transfer is None and waiting and self._is_time(self.next_to_sync()):
+            transfer = SnapshotTransfer(self._context, self, self._snapshots)
+            if self._spawn(transfer.run):
+                self._transfer = transfer
 
     def needed_for_writes(self) -> list[Replica]:
         """The replicas that are still syncing while writes are refused for lack of replicas."""
@@ -223,46 +219,29 @@ class Primary(Sender):
             if r.acknowledges and not (r.snapshot_only or r.is_observer or r.has_loaded)
         ]
 
-    def alike(self, waiting: list[Replica]) -> list[Replica]:
-        """The replicas that can read the same snapshot format as the first one."""
+    def next_to_sync(self) -> list[Replica]:
+        """The waiting replicas that read the same format as the first one; none during a slot import."""
+        waiting = [] if self._is_importing() else self.replicas.waiting()
         return [replica for replica in waiting if replica.dialect is waiting[0].dialect]
 
-    def _transfer_to(self, waiting: list[Replica]) -> None:
-        """Starts a forked transfer, unless another child is running or more replicas may still join."""
-        if not self._snapshots.may_fork or not self._is_time(waiting):
-            return
-        disk_less = self._config[directives.REPL_DISKLESS_SYNC] and all(r.understands_eof for r in waiting)
-        directory = None if disk_less else self._config[directives.DIR]
-        transfer = SnapshotTransfer(
-            self,
-            snapshots=self._snapshots,
-            log=self._log,
-            end_turn=self._end_turn,
-            replicas=waiting,
-            directory=directory,
-        )
-        if self._spawn(transfer.run):
-            self._transfer = transfer
+    def is_diskless(self, replicas: list[Replica]) -> bool:
+        return self._config[directives.REPL_DISKLESS_SYNC] and all(r.understands_eof for r in replicas)
 
-    def _give(self, replica: Replica, whole: bytes) -> None:
-        """Sends the replica a complete snapshot that was just taken."""
-        self.begin(replica)
-        replica.client.send(b"$%d\r\n" % len(whole))
-        replica.client.send(whole)
+    def _send_without_keys(self, replica: Replica) -> None:
+        position = self.cut([replica])
+        content = self._snapshots.rdb(position, with_keys=False, with_functions=replica.wants_functions)
+        whole = b"".join(self._snapshots.at_once(content))
+        replica.client.send(b"$%d\r\n%b" % (len(whole), whole))
         self.finish(replica, starts_on_ack=False)
 
-    def _fits_output(self, size: int) -> bool:
-        """Whether a snapshot is small enough to be sent inline.
-
-        An inline snapshot is queued at once, so it must fit the output limit; a transfer is paced.
-        """
-        hard_bytes = replica_output_limit(self._config).hard_bytes
-        return not hard_bytes or size < hard_bytes
+    def _is_small(self) -> bool:
+        data_bytes = self._used_bytes() - len(self._stream.backlog or ())
+        return self._snapshots.key_count <= SMALL_KEYS and data_bytes <= SMALL_BYTES
 
     def _is_time(self, waiting: list[Replica]) -> bool:
-        """Whether to fork now, or to let more replicas arrive that one snapshot can serve."""
+        """Whether to start now, or to let more replicas arrive that one snapshot can serve."""
         config = self._config
-        if not config[directives.REPL_DISKLESS_SYNC] or not all(r.understands_eof for r in waiting):
+        if not self.is_diskless(waiting) or self._is_small():
             return True
         enough = config[directives.REPL_DISKLESS_SYNC_MAX_REPLICAS]
         expected = self._expected()
@@ -271,17 +250,14 @@ class Primary(Sender):
         waited_ms = self._clock.steady_ms - min(r.asked_ms for r in waiting)
         return waited_ms >= config[directives.REPL_DISKLESS_SYNC_DELAY] * 1000
 
-    def _position(self) -> StreamPosition:
-        return StreamPosition(self._selected_db(), self._stream.replid, self._stream.offset)
-
     def cut(self, replicas: list[Replica]) -> StreamPosition:
         """Marks the snapshot point: later changes are buffered for these replicas."""
         self.flush()
         for replica in replicas:
-            self.begin(replica)
-        return self._position()
+            self._begin(replica)
+        return StreamPosition(self._selected_db(), self._stream.replid, self._stream.offset)
 
-    def begin(self, replica: Replica) -> None:
+    def _begin(self, replica: Replica) -> None:
         stream = self._stream
         stream.select_again()
         replica.state = ReplicaState.LOADING
@@ -310,10 +286,6 @@ class Primary(Sender):
         self._transfer = None
         self.start_waiting()
 
-    def stall_timeout_s(self) -> float:
-        """How long a replica may go without reading any of its snapshot."""
-        return float(self._config[directives.REPL_TIMEOUT])
-
     # What replicas say
 
     def heard_from(self, replica: Replica) -> None:
@@ -335,6 +307,8 @@ class Primary(Sender):
         if replica is None:
             return
         self._log.notice(f"Connection with replica {replica.name} lost.")
+        if self._transfer is not None:
+            self._transfer.remove(replica)
         self.spill.start_soon()
         self._alone_since_ms = self._clock.steady_ms
         self.update_state()
@@ -366,7 +340,7 @@ class Primary(Sender):
         now_ms = self._clock.steady_ms
         self._drop_silent(now_ms)
         self._ping(now_ms)
-        for replica in self.replicas.waiting() + (self._transfer.spooling() if self._transfer else []):
+        for replica in self.replicas.waiting() + (self._transfer.waiting() if self._transfer else []):
             replica.client.send(b"\n")  # a keep-alive while the replica waits
         self._age_backlog(now_ms)
         self.spill.start_soon()

@@ -121,13 +121,13 @@ class Replica(Link):
         self.gone = True
         self.changed.set()
 
-    async def drained(self, timeout_s: float) -> bool:
+    async def drained(self, deadline_s: float) -> bool:
         """Waits until the socket has accepted all output, or the replica is gone; False on a timeout."""
         if self.gone or not self.client.output_bytes():
             return True
         self.changed = trio.Event()
         self.client.when_sent(self.changed.set)
-        with trio.move_on_after(timeout_s):
+        with trio.move_on_at(deadline_s):
             await self.changed.wait()
         return self.changed.is_set()
 

@@ -75,6 +75,7 @@ class Replication:
         new_client: Callable[[int], Client],
         dispatcher: Callable[[], Dispatcher],
         is_importing: Callable[[], bool],
+        used_bytes: Callable[[], int],
     ) -> None:
         self._config = context.config
         self._log = context.log
@@ -104,6 +105,7 @@ class Replication:
             is_importing=is_importing,
             selected_db=lambda: 0 if self.is_primary else self.follower.selected_db,
             on_backlog=self._choose_sink,
+            used_bytes=used_bytes,
         )
         self.follower = Follower(
             context,

@@ -1,9 +1,12 @@
-"""Sends a snapshot from a forked child to replicas.
+"""Sends a snapshot to replicas.
 
 Replicas that know the end mark (capability eof) get it streamed: `$EOF:` and 40 random bytes, the file, the
-same bytes again. They all receive it together, at the pace of the slowest; a replica that reads nothing for
-repl-timeout is dropped. Other replicas need the length first (`$<length>`), so the snapshot is written to an
-anonymous temporary file before it is sent.
+same bytes again. Other replicas need the length first (`$<length>`), so the snapshot is written to an
+anonymous temporary file before it is sent. A short snapshot needs no file and is always sent with its length,
+so the stream can follow it at once.
+
+The replicas receive it together, at the pace of the slowest. One that reads nothing for repl-timeout is
+dropped.
 
 Source: Redis's replication protocol, "disk-less" and "disk-backed" synchronisation.
 """
@@ -12,137 +15,144 @@ from __future__ import annotations
 
 import secrets
 import tempfile
-from collections.abc import Callable
-from typing import IO, Protocol
+from contextlib import closing
+from typing import Protocol
 
 import trio
 
-from node.client.client import Client
-from node.observe.log import Log
-from node.persistence.snapshot import PIECE_BYTES, SnapshotChild, SnapshotError, Snapshots, StreamPosition
+from node.config import table as directives
+from node.context import NodeContext
+from node.persistence.background import PIECE_BYTES, Snapshot, SnapshotError
+from node.persistence.snapshot import Snapshots, StreamPosition
 from node.replication.replicas import Replica
+from node.resp.encode import error
+
+SNAPSHOT_KIND = "sync"
+SHORT_BYTES = 1 << 20
 
 
 class TransferDeps(Protocol):
     """What a transfer needs of the primary's side."""
 
-    def alike(self, waiting: list[Replica]) -> list[Replica]: ...
+    def next_to_sync(self) -> list[Replica]: ...
+    def is_diskless(self, replicas: list[Replica]) -> bool: ...
     def cut(self, replicas: list[Replica]) -> StreamPosition: ...
     def finish(self, replica: Replica, starts_on_ack: bool) -> None: ...
     def transfer_ended(self) -> None: ...
-    def stall_timeout_s(self) -> float: ...
-    def abort(self, error: Exception, clients: list[Client], /) -> None: ...
 
 
 class SnapshotTransfer:
-    """One snapshot for the replicas that were waiting when it started and can read the same format."""
+    """One snapshot for the replicas that are waiting when its turn comes and can read the same format."""
 
-    def __init__(
-        self,
-        side: TransferDeps,
-        *,
-        snapshots: Snapshots,
-        log: Log,
-        end_turn: Callable[[], None],
-        replicas: list[Replica],
-        directory: str | None,
-    ) -> None:
-        """`directory` is where the temporary file goes, or None to stream the snapshot."""
+    def __init__(self, context: NodeContext, side: TransferDeps, snapshots: Snapshots) -> None:
+        self._config = context.config
+        self._log = context.log
+        self._end_turn = context.loop.end_turn
+        self._abort = context.clients.abort
         self._side = side
         self._snapshots = snapshots
-        self._log = log
-        self._end_turn = end_turn
-        self._replicas = replicas
-        self._directory = directory
-        self._gathering = directory is not None
+        self._scope = trio.CancelScope()
+        self._replicas: list[Replica] = []
+        self._is_sending = False
 
-    def spooling(self) -> list[Replica]:
-        """The replicas that receive nothing yet, because the temporary file is still being written."""
-        return self._left() if self._gathering else []
+    def waiting(self) -> list[Replica]:
+        """The replicas that have received nothing of the snapshot yet."""
+        return [] if self._is_sending else self._replicas
 
-    def _left(self) -> list[Replica]:
-        return [replica for replica in self._replicas if not replica.gone]
+    def remove(self, replica: Replica) -> None:
+        """Forgets a disconnected replica; the last one ends the transfer."""
+        if self._replicas == [replica]:
+            self._scope.cancel()
+        self._replicas = [each for each in self._replicas if each is not replica]
 
     async def run(self) -> None:
         """The task. On failure it logs the error and drops the replicas, which will reconnect."""
         try:
-            await self._run()
-        except (SnapshotError, OSError) as failed:
-            self._log.warning(f"SYNC failed. BGSAVE child returned an error: {failed}")
-            for replica in self._left():
-                replica.client.close()
+            with self._scope:
+                await self._snapshots.idle()
+                self._replicas = self._side.next_to_sync()
+                if self._replicas:
+                    await self._run()
+            if self._scope.cancelled_caught:
+                self._log.notice("RDB transfer cancelled, last replica dropped.")
+        except SnapshotError as failed:
+            self._fail(str(failed))
+        except OSError as failed:
+            self._fail(f"cannot use a temporary file in {self._config[directives.DIR]}: {failed.strerror}")
         except Exception as failed:  # noqa: BLE001  a bug costs only these replicas
-            self._side.abort(failed, [replica.client for replica in self._left()])
+            self._abort(failed, [replica.client for replica in self._replicas])
         finally:
             self._side.transfer_ended()
 
+    def _fail(self, reason: str) -> None:
+        self._log.warning(f"SYNC failed: {reason}")
+        for replica in self.waiting():
+            replica.client.send(error(b"ERR SYNC failed: " + reason.encode(errors="replace")))
+        self._end_turn()
+        for replica in self._replicas:
+            replica.client.close()
+
     async def _run(self) -> None:
-        self._replicas = self._side.alike(self._left())  # the others wait for the next transfer
-        if not self._replicas:
-            return
-        directory = self._directory
-        target = "replicas sockets" if directory is None else "disk"
+        is_diskless = self._side.is_diskless(self._replicas)
+        target = "replicas sockets" if is_diskless else "disk"
         self._log.notice(f"Starting BGSAVE for SYNC with target: {target}")
-        child = self._snapshots.fork(self._side.cut(self._replicas), self._replicas[0].dialect)
-        self._log.notice(f"Background RDB transfer started by pid {child.pid}")
-        ended = False
-        try:
-            if directory is None:
-                ended = await self._to_sockets(child)
+        position = self._side.cut(self._replicas)
+        content = self._snapshots.rdb(position, is_sync=True, dialect=self._replicas[0].dialect)
+        with closing(self._snapshots.start(SNAPSHOT_KIND, content)) as snapshot:
+            head = bytearray()
+            while len(head) <= SHORT_BYTES and (piece := await snapshot.read()):
+                head += piece
+            if len(head) <= SHORT_BYTES:
+                snapshot.close()
+                await self._send(b"$%d\r\n%b" % (len(head), head))
+                self._finish(starts_on_ack=False)
+            elif is_diskless:
+                await self._stream(head, snapshot)
             else:
-                with tempfile.TemporaryFile(prefix="shoal-sync-", dir=directory) as file:
-                    ended = await self._to_file(child, file)
-                    await self._from_file(file)
-        finally:
-            if not ended:
-                await child.kill()
+                await self._through_file(head, snapshot)
 
-    async def _to_sockets(self, child: SnapshotChild) -> bool:
-        """Streams the snapshot to the replicas. Returns whether the child has ended by itself."""
+    async def _stream(self, head: bytearray, snapshot: Snapshot) -> None:
         mark = secrets.token_hex(20).encode()
-        await self._send(b"$EOF:%b\r\n" % mark)
-        while piece := await child.read():
+        head[:0] = b"$EOF:%b\r\n" % mark
+        await self._send(head)
+        head.clear()
+        while piece := await snapshot.read():
             await self._send(piece)
-            if not self._left():
-                self._log.notice("Diskless rdb transfer, last replica dropped, killing fork child.")
-                return False
-        await child.finish()
         await self._send(mark)
-        self._log.notice(
-            f"Diskless rdb transfer, done reading from pipe, {len(self._left())} replicas still up."
-        )
-        for replica in self._left():
-            self._side.finish(replica, starts_on_ack=True)
-        return True
+        self._log.notice(f"Diskless rdb transfer done, {len(self._replicas)} replicas still up.")
+        self._finish(starts_on_ack=True)
 
-    async def _to_file(self, child: SnapshotChild, file: IO[bytes]) -> bool:
-        while piece := await child.read():
-            await trio.to_thread.run_sync(file.write, piece)
-            if not self._left():
-                return False
-        await child.finish()
-        self._log.notice("DB saved on disk")
-        return True
+    async def _through_file(self, head: bytearray, snapshot: Snapshot) -> None:
+        directory = self._config[directives.DIR]
+        async with trio.wrap_file(tempfile.TemporaryFile(prefix="shoal-sync-", dir=directory)) as file:  # noqa: SIM115
+            size = await file.write(head)
+            head.clear()
+            while piece := await snapshot.read():
+                size += await file.write(piece)
+            snapshot.close()
+            await file.seek(0)
+            self._log.notice("DB saved on disk")
+            await self._send(b"$%d\r\n" % size)
+            for _ in range(0, size, PIECE_BYTES):
+                await self._send(await file.read(PIECE_BYTES))
+            self._finish(starts_on_ack=False)
 
-    async def _from_file(self, file: IO[bytes]) -> None:
-        if not self._left():
-            return
-        self._gathering = False
-        size = file.tell()
-        file.seek(0)
-        await self._send(b"$%d\r\n" % size)
-        while self._left() and (piece := file.read(PIECE_BYTES)):
-            await self._send(piece)
-        for replica in self._left():
-            self._side.finish(replica, starts_on_ack=False)
+    async def _send(self, data: bytes | bytearray) -> None:
+        """Queues bytes for all replicas, each piece once every socket has accepted the one before."""
+        self._is_sending = True
+        for start in range(0, len(data), PIECE_BYTES):
+            self._end_turn()  # usually the sockets accept it all, and nothing has to wait
+            deadline_s = trio.current_time() + self._config[directives.REPL_TIMEOUT]
+            for replica in self._replicas:
+                if not await replica.drained(deadline_s):
+                    self._log.warning(f"Disconnecting timedout replica (full sync): {replica.name}")
+                    replica.client.close()
+            piece = bytes(data[start : start + PIECE_BYTES])
+            for replica in self._replicas:
+                replica.client.send(piece)
 
-    async def _send(self, data: bytes) -> None:
-        """Sends the next bytes to all replicas and waits until every socket has accepted them."""
-        for replica in self._left():
-            replica.client.send(data)
-        self._end_turn()  # usually the sockets accept it all, and nothing has to wait
-        for replica in self._left():
-            if not await replica.drained(self._side.stall_timeout_s()):
-                self._log.warning(f"Disconnecting timedout replica (full sync): {replica.name}")
-                replica.client.close()
-        await trio.lowlevel.checkpoint()
+    def _finish(self, *, starts_on_ack: bool) -> None:
+        """Call this before the last piece leaves, or a replica may acknowledge it too early."""
+        replicas, self._replicas = self._replicas, []
+        for replica in replicas:
+            self._side.finish(replica, starts_on_ack)
