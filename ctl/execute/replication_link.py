@@ -3,7 +3,7 @@
     PING, AUTH by the client → REPLCONF rdb-only 1 | listening-port 0, capa eof capa psync2 → PSYNC ? -1
     → +FULLRESYNC id offset → the snapshot (`node.resp.snapshot`)
 
-`capa eof` lets the node stream from its child process without a file on disk. With `rdb-only` (Redis 7) the
+`capa eof` lets the node stream its snapshot without a file on disk. With `rdb-only` (Redis 7) the
 node buffers no writes for us. If the node lacks that option, we close the link once the snapshot has arrived,
 before acknowledging anything, so it sends nothing else either. The node sees us as a temporary extra replica
 that never counts for WAIT or min-replicas-to-write.
@@ -84,7 +84,7 @@ class ReplicationLink:
         """
         line = b""
         try:
-            while not line:  # empty lines keep the link alive until the node has forked
+            while not line:  # empty lines keep the link alive until the snapshot starts
                 line = await _line(self.stream, self._timeout_s)
         except ConnectionLost as lost:
             raise await self._given_up(lost) from lost

@@ -270,7 +270,9 @@ class Services:
             is_moving_slot=self._is_moving_slot,
         )
         self.memory = MemoryWatch(self.scripting.memory_bytes, Of(self.changes, "total"))
-        self.client_buffers = ClientBufferStats(self.clients.by_id, self.clock, lambda: self.replication.stream.unsent_bytes())
+        self.client_buffers = ClientBufferStats(
+            self.clients.by_id, self.clock, lambda: self.replication.stream.unsent_bytes()
+        )
         self.memory_report = MemoryReport(
             self.memory,
             self.databases,

@@ -67,7 +67,9 @@ class ClientBufferStats:
     `replica_buffer` returns the size of the buffer that replicas share, and how much of that is in blobs.
     """
 
-    def __init__(self, clients: Mapping[int, Client], clock: Clock, replica_buffer: Callable[[], tuple[int, int]]) -> None:
+    def __init__(
+        self, clients: Mapping[int, Client], clock: Clock, replica_buffer: Callable[[], tuple[int, int]]
+    ) -> None:
         self._replica_buffer = replica_buffer
         self.by_id = clients
         self._clock = clock

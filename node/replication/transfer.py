@@ -124,7 +124,7 @@ class SnapshotTransfer:
 
     async def _through_file(self, head: bytearray, snapshot: Snapshot) -> None:
         directory = self._config[directives.DIR]
-        async with trio.wrap_file(tempfile.TemporaryFile(prefix="shoal-sync-", dir=directory)) as file:  # noqa: SIM115
+        async with trio.wrap_file(tempfile.TemporaryFile(prefix="shoal-sync-", dir=directory)) as file:
             size = await file.write(head)
             head.clear()
             while piece := await snapshot.read():

@@ -338,7 +338,6 @@ def test_loading_a_big_payload_fails(subject: Subject) -> None:
 
 
 def test_a_snapshot_for_a_replica_fails(subject: Subject) -> None:
-    subject.other.call("SET", "big", os.urandom(4 << 20))
     subject.break_once("node.replication.transfer:SnapshotTransfer._run")
     subject.victim.send(packed("SYNC"))
     assert subject.victim.is_closed()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
-import signal
+import shutil
 import socket
 import subprocess
 import threading
@@ -20,7 +20,7 @@ from redis.retry import Retry
 
 from programs import program
 from shoal.testing.forks import Fork
-from waiting import PACE_S, wait_until
+from waiting import PACE_S, standing_still, wait_until
 
 BIG = 30_000
 NO_PINGS = ("--repl-ping-replica-period", "3600")  # a ping moves the offset
@@ -350,9 +350,8 @@ def test_expiry_is_the_primarys(pair: Pair) -> None:
     wait_until(lambda: replica.client.dbsize() == 1, "it is dropped")
 
 
-def children_of(server: Server) -> list[int]:
-    listed = Path(f"/proc/{server.process.pid}/task/{server.process.pid}/children").read_text()
-    return [int(pid) for pid in listed.split()]
+def is_saving(server: Server) -> bool:
+    return bool(server.client.info("persistence")["rdb_bgsave_in_progress"])
 
 
 def begin_slow_snapshot(start: Callable[..., Server], *arguments: str) -> tuple[Server, socket.socket]:
@@ -362,34 +361,65 @@ def begin_slow_snapshot(start: Callable[..., Server], *arguments: str) -> tuple[
         primary.client.set(f"large:{n}", os.urandom(512 * 1024))
     replica = socket.create_connection(("127.0.0.1", primary.port))
     replica.sendall(b"REPLCONF capa eof capa psync2\r\nPSYNC ? -1\r\n")
-    wait_until(lambda: children_of(primary) or "timedout" in primary.logged(), "the snapshot has begun")
+    wait_until(lambda: "Starting BGSAVE for SYNC" in primary.logged(), "the snapshot has begun")
     return primary, replica
 
 
-def test_a_killed_child_ends_the_synchronisation(start: Callable[..., Server]) -> None:
-    """The replica is dropped (it would come again), the primary goes on."""
-    primary, replica = begin_slow_snapshot(start)
-    os.kill(children_of(primary)[0], signal.SIGKILL)
+def test_a_failed_snapshot_ends_the_synchronisation(start: Callable[..., Server], tmp_path: Path) -> None:
+    """Writes force keys out, which can go neither to the replica nor to disk. The primary goes on."""
+    (directory := tmp_path / "gone").mkdir()
+    primary, replica = begin_slow_snapshot(start, "--dir", str(directory))
+    shutil.rmtree(directory)
+    for n in range(60):
+        primary.client.append(f"large:{n}", "x")
     with replica, contextlib.suppress(ConnectionError):
         while replica.recv(1 << 20):
             pass
-    wait_until(lambda: "terminated by signal 9" in primary.logged(), "it is told")
+    assert f"SYNC failed: cannot buffer the snapshot in {directory}" in primary.logged()
     assert primary.info()["connected_slaves"] == 0
-    assert children_of(primary) == []
+    assert not is_saving(primary)
     assert primary.client.get("large:1")
 
 
-def test_a_replica_that_goes_away_ends_its_child(start: Callable[..., Server]) -> None:
+def test_a_replica_that_goes_away_ends_its_snapshot(start: Callable[..., Server]) -> None:
     primary, replica = begin_slow_snapshot(start)
-    replica.close()
-    wait_until(lambda: children_of(primary) == [], "the child is ended")
+    with replica:
+        assert is_saving(primary)
+    wait_until(lambda: "last replica dropped" in primary.logged())
+    assert not is_saving(primary)
     assert primary.info()["connected_slaves"] == 0
-    assert "last replica dropped" in primary.logged()
 
 
 def test_a_replica_that_takes_nothing_is_dropped(start: Callable[..., Server]) -> None:
     """repl-timeout holds during the snapshot too."""
     primary, replica = begin_slow_snapshot(start, "--repl-timeout", "1")
     with replica:
-        wait_until(lambda: children_of(primary) == [], "the child is ended")
+        wait_until(lambda: not is_saving(primary), "the snapshot has ended")
     assert "Disconnecting timedout replica (full sync)" in primary.logged()
+
+
+@pytest.mark.parametrize("threads", ["1", "2"])
+def test_the_stream_waits_on_disk_along_a_chain(start: Callable[..., Server], threads: str) -> None:
+    """Later the same replica stalls, and catches up from memory while nothing more is written."""
+    first, middle, last = (start("shoal", "--worker-threads", threads, *NO_PINGS) for _ in range(3))
+    first.client.set("kept", "v")
+
+    def write(count: int) -> None:
+        for n in range(count):
+            first.client.append(f"k{n}", os.urandom(100_000))
+
+    for primary, replica in ((first, middle), (middle, last)):
+        primary.client.config_set("rdb-key-save-delay", 10**9)
+        replica.follow(primary)
+        wait_until(lambda primary=primary: is_saving(primary))
+        write(20)
+        wait_until(lambda primary=primary: primary.info()["repl_spilled_bytes"] > 1 << 20)
+        primary.client.config_set("rdb-key-save-delay", 0)
+        wait_in_step(first, replica)
+        wait_until(lambda primary=primary: not primary.info()["repl_spilled_bytes"])
+    with standing_still(last.process.pid):
+        write(150)
+        wait_in_step(first, middle)
+    wait_in_step(first, last)
+    assert last.contents() == first.contents()
+    assert [each.client.info("stats")["sync_full"] for each in (first, middle)] == [1, 1]

@@ -197,7 +197,8 @@ def test_replicas_of_both_families_at_the_same_time(start: Start) -> None:
     """Each gets a snapshot that it can read, though they wait for one together."""
     source = start(SHOAL, "--repl-diskless-sync-delay", "1", "--repl-diskless-sync-max-replicas", "3")
     fill(source)
-    source.set("big", random.Random(1).randbytes(5 << 20))  # so a child has to make the snapshot
+    source.set("big", random.Random(1).randbytes(2 << 20))  # so the snapshot is streamed
+    source.eval("redis.call('SELECT', 9) for n = 1, 10001 do redis.call('SET', n, n) end", 0)  # so they wait
     expected = contents(source)
     origin = ("--replicaof", f"127.0.0.1 {source.server.port}")  # type: ignore[attr-defined]
     replicas = [start(name, *origin) for name in (VALKEY, REDIS, SHOAL)]

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 import trio
 
+from full_syncs import finish_syncs
 from node.app.node import Node
 from node.app.run import load_data
 from node.config import table as directives
@@ -85,6 +86,7 @@ def test_waitaof_is_not_for_replicas(client: Any) -> None:
 def test_waitaof_counts_replicas_by_what_they_have_on_disk(client: Any, new_client: Any) -> None:
     replica = new_client()
     replica.raw("PSYNC", "?", "-1")
+    finish_syncs(client.node)
     client.call("SET", "a", "1")
     assert client.raw("WAITAOF", 0, 1, 0) is None
     client.node.loop.end_turn()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from full_syncs import finish_syncs
 from node.client.blocks import Block
 
 _FIELDS = (
@@ -210,6 +211,7 @@ class TestPause:
         client.call("HPEXPIRE", "h", 100, "FIELDS", 1, "f")
         replica = type(client)(node)
         replica.raw("PSYNC", "?", -1)
+        finish_syncs(node)
         client.call("CLIENT", "PAUSE", 30_000, "WRITE")
         node.replication.primary.flush()
         before = node.replication.offset()

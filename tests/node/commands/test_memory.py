@@ -133,7 +133,9 @@ def test_doctor_finds_fragmentation_and_a_peak(client, monkeypatch):
     watch = MemoryWatch(int, int)
     watch.peak_bytes = 100 << 20
     monkeypatch.setattr(watch, "estimate", lambda: Usage(20 << 20, 90 << 20, 80 << 20))
-    report = MemoryReport(watch, client.node.databases, ClientBufferStats({}, client.node.clock, lambda: (0, 0)), int, int)
+    report = MemoryReport(
+        watch, client.node.databases, ClientBufferStats({}, client.node.clock, lambda: (0, 0)), int, int
+    )
     advice = report.advice()
     assert "Peak" in advice
     assert "4.00 times" in advice

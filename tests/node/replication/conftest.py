@@ -13,6 +13,7 @@ import trio.testing
 
 from contexts import make_context
 from fake_servers import read_exactly
+from full_syncs import finish_syncs, syncs_finished
 from gossip.slots import key_slot
 from node.app.node import Node
 from node.client.client import Client
@@ -27,6 +28,7 @@ from node.resp.encode import command
 from node.resp.stream import BufferedStream, ConnectError
 
 REPLID = b"c" * 40
+Synced = tuple[bytes, int, dict[tuple[int, bytes], Any], bytes]
 
 
 class HandReplica:
@@ -56,14 +58,27 @@ class HandReplica:
         taken, self.transport.sent = self.transport.sent, b""
         return taken
 
-    def full_sync(self) -> tuple[bytes, int, dict[tuple[int, bytes], Any], bytes]:
-        """PSYNC ? -1 of a small data set: id, offset, (database, key) → value, the stream so far."""
+    def ask_for_snapshot(self) -> None:
         self.greet()
         assert self.say("PSYNC", "?", -1) == b""
-        line, _, rest = self.take().partition(b"\r\n")
+
+    def full_sync(self) -> Synced:
+        """PSYNC ? -1 of a small data set: id, offset, (database, key) → value, the stream so far."""
+        self.ask_for_snapshot()
+        finish_syncs(self.node)
+        return self.take_snapshot()
+
+    async def synced(self) -> Synced:
+        """Like `full_sync`, while the node's tasks are running."""
+        self.ask_for_snapshot()
+        await syncs_finished(self.node)
+        return self.take_snapshot()
+
+    def take_snapshot(self) -> Synced:
+        line, _, rest = self.take().lstrip(b"\n").partition(b"\r\n")
         arg, replid, offset = line.split(b" ")
         assert arg == b"+FULLRESYNC"
-        head, _, rest = rest.partition(b"\r\n")
+        head, _, rest = rest.lstrip(b"\n").partition(b"\r\n")
         assert head[:1] == b"$"
         length = int(head[1:])
         reader = RdbReader()
@@ -204,6 +219,7 @@ async def primary(
     monkeypatch.setattr(follower, "connect", hand.connect)
     nursery.start_soon(node.loop.run)
     nursery.start_soon(node.replication.run)
+    nursery.start_soon(node.snapshots.run)
     nursery.start_soon(node.cron.run)
     await trio.testing.wait_all_tasks_blocked()
     return hand

@@ -77,7 +77,7 @@ async def test_a_snapshot_makes_up_for_it(
     node: Node, primary: Any, linked: Any, client: Any, replica: Any, snapshot_of: Any, stored: Any
 ) -> None:
     """A chained replica hears nothing of what we could not apply, and asks anew when we have all."""
-    replica.full_sync()
+    await replica.synced()
     await linked.say(wire(BEFORE, ["MSETNEWER", "1", "a", "1"], BEHIND))
     again = await primary.accept()
     assert replica.take() == wire(BEFORE)

@@ -89,7 +89,7 @@ async def test_what_stood_before_an_open_transaction_counts(
     await trio.testing.wait_all_tasks_blocked()
     offset = 1000 + len(before)
     assert node.replication.offset() == offset
-    _, reported, keys, _ = replica.full_sync()
+    _, reported, keys, _ = await replica.synced()
     assert (reported, keys[0, b"n"]) == (offset, 1)
     whole = b"".join(map(encode_command, TRANSACTION))
     rest = whole[len(b"".join(map(encode_command, TRANSACTION[:2]))) :]
@@ -224,7 +224,7 @@ async def test_continues_under_another_name(
     replica: Any,
 ) -> None:
     """The primary was promoted meanwhile: our own replicas have to ask again, and may continue."""
-    replica.full_sync()
+    await replica.synced()
     await trio.sleep(2)
     await linked.close()
     again = await primary.accept()
@@ -240,7 +240,7 @@ async def test_passes_the_stream_on_byte_for_byte(
     node: Node, primary: Any, linked: Any, replica: Any
 ) -> None:
     """A chain counts one set of offsets; what this node changes by itself is not in it."""
-    replid, offset, keys, _ = replica.full_sync()
+    replid, offset, keys, _ = await replica.synced()
     assert (replid, offset, keys) == (REPLID, 1000, {(0, b"k"): b"v"})
     wire = encode_command(["SELECT", 0]) + encode_command(["SET", "a", "1"])
     await linked.say(wire)
@@ -256,7 +256,7 @@ async def test_own_replicas_must_ask_again_after_a_full_synchronisation(
     replica: Any,
     snapshot_of: Any,
 ) -> None:
-    replica.full_sync()
+    await replica.synced()
     await trio.sleep(2)
     await linked.close()
     again = await primary.accept()
@@ -290,7 +290,7 @@ async def test_a_former_primary_asks_to_continue_its_own_history(
     node: Node, primary: Any, client: Any, replica: Any
 ) -> None:
     """The promoted replica knows it as its second id."""
-    replid, _, _, _ = replica.full_sync()
+    replid, _, _, _ = await replica.synced()
     client.call("SET", "k", "v")
     node.replication.follow("p", 1)
     offset = node.replication.offset()

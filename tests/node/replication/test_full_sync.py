@@ -8,6 +8,7 @@ import pytest
 import trio
 import trio.testing
 
+from full_syncs import syncs_finished
 from node.app.node import Node
 from node.base.state import StateFlag
 from node.config import table as directives
@@ -233,6 +234,7 @@ async def test_our_replicas_begin_in_the_database_that_the_stream_is_in(
     await trio.testing.wait_all_tasks_blocked()
     replica.greet()
     replica.say("PSYNC", "?", -1)
+    await syncs_finished(node)
     assert b"repl-stream-db\xc0\x03" in replica.take()
     await linked.say(encode_command(["SET", "k", "w"]))
     await trio.testing.wait_all_tasks_blocked()

@@ -7,13 +7,15 @@ from typing import Any
 
 import pytest
 
+from full_syncs import finish_syncs
 from node.app.node import Node
 from node.base.state import StateFlag
 from node.config import table as directives
 from node.config.limits import replica_output_limit
 from node.config.special_kinds import BufferLimit, OutputBufferLimits
-from node.persistence.snapshot import Snapshots
+from node.replication.primary import SMALL_BYTES, SMALL_KEYS
 from node.replication.replicas import ReplicaState
+from node.replication.transfer import SHORT_BYTES
 from node.resp.encode import command
 
 SELECT_0 = command([b"SELECT", b"0"])
@@ -132,6 +134,7 @@ def test_what_cannot_continue_gets_a_snapshot(
     }[wrong]
     again.greet()
     again.say("PSYNC", *asked)
+    finish_syncs(node)
     assert again.take().startswith(b"+FULLRESYNC %b %d\r\n$" % (replid, offset))
     assert node.stats.sync_partial_err == 1
 
@@ -148,6 +151,7 @@ def test_siblings_continue_on_a_promoted_replica(node: Node, new_replica: Callab
     assert sibling.take() == b"+CONTINUE %b\r\n" % replication.stream.replid
     ahead.greet()
     ahead.say("PSYNC", b"a" * 40, 1002)
+    finish_syncs(node)
     assert ahead.take().startswith(b"+FULLRESYNC ")
 
 
@@ -165,16 +169,27 @@ def test_backlog_freed_after_its_time_without_replicas(node: Node, replica: Any,
     assert node.propagation.sinks == []
 
 
-# --- Snapshots that need a process of their own
+# --- Large data sets
 
 
 def large(node: Node) -> None:
-    """From here on no snapshot is made in line."""
-    snapshots: Snapshots = node.replication.primary._snapshots
-    snapshots.inline_keys_max = -1
+    node.replication.primary._used_bytes = lambda: 2 * SMALL_BYTES
 
 
-def test_waits_for_more_replicas_before_a_fork(
+@pytest.mark.parametrize(("key_count", "starts"), [(SMALL_KEYS, True), (SMALL_KEYS + 1, False)])
+def test_a_small_data_set_waits_for_no_other_replica(
+    node: Node, replica: Any, key_count: int, starts: bool
+) -> None:
+    started: list[object] = []
+    node.replication.primary._spawn = lambda task: started.append(task) is None
+    node.replication.primary._used_bytes = lambda: SMALL_BYTES
+    for number in range(key_count):
+        node.databases[0].put(b"%d" % number, 0, 1)
+    replica.ask_for_snapshot()
+    assert bool(started) == starts
+
+
+def test_waits_for_more_replicas_before_a_snapshot(
     node: Node, new_replica: Callable[[], Any], advance: Any
 ) -> None:
     """repl-diskless-sync-delay."""
@@ -193,7 +208,7 @@ def test_waits_for_more_replicas_before_a_fork(
     assert len(started) == 1
 
 
-def test_forks_at_once_when_all_known_replicas_are_there(node: Node, new_replica: Callable[[], Any]) -> None:
+def test_starts_at_once_when_all_known_replicas_are_there(node: Node, new_replica: Callable[[], Any]) -> None:
     started: list[object] = []
     node.replication.primary._spawn = lambda task: started.append(task) is None
     node.replication.expected_replicas = lambda: 2
@@ -216,7 +231,7 @@ def test_held_back_output_counts_against_the_limit(node: Node, client: Any, repl
     replica.greet()
     replica.say("PSYNC", "?", -1)
     known = next(iter(node.replication.replicas))
-    node.replication.primary.begin(known)
+    node.replication.primary.cut([known])
     replica.take()
     client.call("SET", "k", "v" * 50)
     assert replica.take() == b""
@@ -231,18 +246,13 @@ def test_stream_begins_with_the_first_acknowledgement_after_a_marked_snapshot(
     node: Node, client: Any, replica: Any
 ) -> None:
     """redis-server finds the end mark only where nothing follows it."""
-    node.replication.primary._spawn = lambda _task: True
-    node.replication.expected_replicas = lambda: 1
-    large(node)
-    replica.greet()
-    replica.say("PSYNC", "?", -1)
-    known = next(iter(node.replication.replicas))
-    node.replication.primary.begin(known)
+    client.call("SET", "long", b"v" * SHORT_BYTES)
+    replica.ask_for_snapshot()
+    finish_syncs(node)
     client.call("SET", "a", "1")
-    node.replication.primary.flush()
-    node.replication.primary.finish(known, starts_on_ack=True)
     client.call("SET", "b", "2")
-    assert b"SET" not in replica.take()
+    _, mark, rest = replica.take().split(b"\r\n", 2)
+    assert mark == b"$EOF:" + rest[-40:]
     replica.say("REPLCONF", "ACK", 0)
     assert replica.take() == SELECT_0 + command([b"SET", b"a", b"1"]) + command([b"SET", b"b", b"2"])
 
@@ -427,6 +437,7 @@ def test_min_replicas_to_write(node: Node, client: Any, replica: Any, advance: A
 def test_sync_is_answered_with_the_bare_file(node: Node, client: Any, replica: Any, advance: Any) -> None:
     """The protocol before PSYNC: no header, no acknowledgements expected."""
     assert replica.say("SYNC") == b""
+    finish_syncs(node)
     assert replica.take().startswith(b"$")
     client.call("SET", "k", "v")
     assert replica.take() == SELECT_0 + command([b"SET", b"k", b"v"])
