@@ -58,7 +58,7 @@ def bgsave(saving: SnapshotSaver, snapshots: Snapshots, client: Client, argv: li
     if saving.in_progress:
         raise CommandError(_IN_PROGRESS)
     in_unit = client.in_unit  # half of a transaction must not be saved
-    if snapshots.kind or in_unit:
+    if snapshots.is_busy or in_unit:
         if not schedule and not in_unit:
             raise CommandError(_ANOTHER_SNAPSHOT)
         saving.scheduled = True

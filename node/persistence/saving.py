@@ -277,7 +277,7 @@ class SnapshotSaver:
         """Called by the cron: starts a save if one is due."""
         if StateFlag.SAVE_FAILED in self._server_state:
             self._mind_the_primary()
-        if self._snapshots.kind or StateFlag.LOADING in self._server_state or self._nursery is None:
+        if self._snapshots.is_busy or StateFlag.LOADING in self._server_state or self._nursery is None:
             return
         since_try_s = time.monotonic() - self._tried_s
         if not self.last_ok and since_try_s < RETRY_DELAY_S:

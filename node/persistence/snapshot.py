@@ -91,6 +91,7 @@ class Snapshots:
         self._context = context
         self._keys: KeySnapshot | None = None  # of the latest snapshot
         self._started: list[Snapshot] = []
+        self._queue = trio.StrictFIFOLock()
         self._changed = trio.lowlevel.ParkingLot()
         self.current: Snapshot | None = None
         self.kind = ""  # what it is for
@@ -210,10 +211,16 @@ class Snapshots:
         if self.current is not None:
             self.current.hurry()
 
+    @property
+    def is_busy(self) -> bool:
+        """Whether a snapshot is running, or a task in `idle` is about to start the next one."""
+        return bool(self.kind) or self._queue.locked()
+
     async def idle(self) -> None:
-        """Returns when a snapshot can start."""
-        while self.kind:
-            await self._changed.park()
+        """Returns when the caller can start a snapshot. Callers take turns in order of arrival."""
+        async with self._queue:
+            while self.kind:
+                await self._changed.park()
 
     async def run(self) -> None:
         """The task that encodes the snapshots."""

@@ -41,6 +41,15 @@ class TransferDeps(Protocol):
     def transfer_ended(self) -> None: ...
 
 
+async def _read_head(snapshot: Snapshot) -> bytearray:
+    """Reads all of a short snapshot, or enough to know that it is long."""
+    head = bytearray()
+    while len(head) <= SHORT_BYTES and (piece := await snapshot.read()):
+        head += piece
+        snapshot.reader_bytes = len(head)  # later pieces take no more than this
+    return head
+
+
 class SnapshotTransfer:
     """One snapshot for the replicas that are waiting when its turn comes and can read the same format."""
 
@@ -99,9 +108,7 @@ class SnapshotTransfer:
         position = self._side.cut(self._replicas)
         content = self._snapshots.rdb(position, is_sync=True, dialect=self._replicas[0].dialect)
         with closing(self._snapshots.start(SNAPSHOT_KIND, content)) as snapshot:
-            head = bytearray()
-            while len(head) <= SHORT_BYTES and (piece := await snapshot.read()):
-                head += piece
+            head = await _read_head(snapshot)
             if len(head) <= SHORT_BYTES:
                 snapshot.close()
                 await self._send(b"$%d\r\n%b" % (len(head), head))

@@ -18,6 +18,7 @@ import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
+from held_snapshots import HELD_US
 from programs import program
 from shoal.testing.forks import Fork
 from waiting import PACE_S, standing_still, wait_until
@@ -409,7 +410,7 @@ def test_the_stream_waits_on_disk_along_a_chain(start: Callable[..., Server], th
             first.client.append(f"k{n}", os.urandom(100_000))
 
     for primary, replica in ((first, middle), (middle, last)):
-        primary.client.config_set("rdb-key-save-delay", 10**9)
+        primary.client.config_set("rdb-key-save-delay", HELD_US)
         replica.follow(primary)
         wait_until(lambda primary=primary: is_saving(primary))
         write(20)

@@ -61,9 +61,10 @@ class FakeSocket:
     def _flush(self) -> None:
         """Ends the turn, and lets the client write as an event of its socket would."""
         self._node.loop.end_turn()
-        while self.client.is_connected and self.client.output_bytes() and not self.full:
+        client = self.client
+        while client.is_connected and (client.output_bytes() or client.behind_bytes) and not self.full:
             before = len(self._sent)
-            self.client.send(b"")
+            client.send(b"")
             self._node.loop.end_turn()
             if len(self._sent) == before:
                 break

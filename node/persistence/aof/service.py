@@ -80,7 +80,7 @@ class Aof:
         return self._propagation.depth > 0 or self._is_importing()
 
     def _can_rewrite(self) -> bool:
-        is_busy = self._snapshots.kind or self._in_unit() or StateFlag.LOADING in self._server_state
+        is_busy = self._snapshots.is_busy or self._in_unit() or StateFlag.LOADING in self._server_state
         return not is_busy and self._nursery is not None
 
     def _content(self, as_rdb: bool) -> Content:

@@ -24,7 +24,7 @@ MB = 1 << 20
 SELECT_0 = command([b"SELECT", b"0"])
 
 
-def write(client: Any, size_bytes: int, value_bytes: int = 10_000) -> bytes:
+def write(client: Any, size_bytes: int, value_bytes: int = 50_000) -> bytes:
     """Returns the stream of these writes."""
     count = max(1, size_bytes // value_bytes)
     requests = [command([b"SET", b"k", random.randbytes(value_bytes)]) for _ in range(count)]
@@ -158,9 +158,10 @@ class TestSpill:
         for _ in range(3):
             write(client, 9 * MB // 10)
             await settle(node)
-            advance(6000)
+            advance(4000)
         assert field(client, "repl_spilled_bytes") > 2 * MB
         assert not replica.transport.closed
+        advance(4000)
         write(client, MB // 2)
         assert replica.transport.closed
         assert field(client, "client_output_buffer_limit_disconnections") == 1
@@ -220,6 +221,7 @@ class TestSpill:
             )
             replica = new_replica() if action in ("sync", "continue") else random.choice(list(offsets))
             if action == "sync":
+                client.call("DEL", "k")
                 offsets[await loading(replica)] = stream.offset
             elif action == "continue":
                 offsets[replica], replica.transport.full = random.randint(0, stream.offset), True

@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 import trio
 import trio.testing
-from held_snapshots import HELD_US
 
 from full_syncs import syncs_finished
+from held_snapshots import HELD_US
 from node.app.node import Node
 from node.config import table as directives
 from node.replication.transfer import SHORT_BYTES
@@ -23,14 +23,14 @@ from waiting import wait_until_async
 async def running(node: Node, client: Any, nursery: trio.Nursery, tmp_path: Path) -> None:
     node.config.store(directives.DIR, str(tmp_path))
     node.config.store(directives.REPL_DISKLESS_SYNC_DELAY, 0)
-    for task in (node.snapshots.run, node.replication.run, node.saving.run):
+    for task in (node.snapshots.run, node.replication.run, node.saving.run, node.aof.run):
         nursery.start_soon(task)
     client.call("SET", "k", "v")
     await trio.testing.wait_all_tasks_blocked()
 
 
 async def hold_sync(node: Node, replica: Any) -> None:
-    node.snapshots.key_delay_us = HELD_US
+    node.snapshots.key_delay_us = int(HELD_US)
     replica.ask_for_snapshot()
     await wait_until_async(lambda: node.snapshots.kind == "sync")
 
@@ -68,7 +68,8 @@ async def test_a_sync_that_waits_is_kept_alive_and_goes_next(
         nursery.start_soon(export)
     await trio.testing.wait_all_tasks_blocked()
     first.close()
-    assert "in progress" in client.error("BGSAVE") or "BGSAVE SCHEDULE" in client.error("BGSAVE")
+    assert "BGSAVE SCHEDULE" in client.error("BGSAVE")
+    assert "scheduled" in str(client.call("BGREWRITEAOF"))
     await export()
     assert list(filter(None, kinds)) == ["sync", *["export"] * 6]
     await syncs_finished(node)
