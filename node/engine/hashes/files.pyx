@@ -38,7 +38,7 @@ from node.engine.hashes.short_strings cimport put_item
 from node.engine.core.limits cimport Limits
 from node.engine.core.memory cimport allocate, free
 from node.engine.core.numbers cimport parse_integer
-from node.engine.core.records cimport STRING, VALUE, is_big, new_record
+from node.engine.core.records cimport STRING, VALUE, new_record
 from node.engine.core.table cimport expect_keys
 from node.engine.core.values cimport FOR_ALL, FOR_VALKEY, STEP_ELEMENTS, VALKEYS, Loaded, Saving, register_code
 
