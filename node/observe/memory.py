@@ -30,7 +30,7 @@ from node.engine.core import memory, templates
 from node.engine.core.blob import MAPPED_BYTES
 from node.observe.python_heap import count_python_heap
 
-_TRIM_THRESHOLD, _MMAP_THRESHOLD = -1, -3  # of mallopt(3)
+_TRIM_THRESHOLD, _MMAP_THRESHOLD, _ARENA_MAX = -1, -3, -8  # of mallopt(3)
 _KEPT_BYTES = 16 << 20
 _IN_BLOCKS = re.compile(rb"# bytes in allocated blocks += +([0-9,]+)")
 _ESTIMATE_KEPT_S = 0.1
@@ -124,11 +124,15 @@ def purge() -> None:
 def keep_for_large_values() -> None:
     """Makes the C library keep some freed memory. By default it unmaps a large value at once, and the next
     one pays for fresh, zeroed pages: that is most of such a command's cost.
+
+    All threads share one heap. Otherwise the main thread, which runs the writes that waited for a snapshot,
+    could not reuse the memory of values that a worker had allocated.
     """
     choose = getattr(ctypes.CDLL(None), "mallopt", None)
     if choose is not None:
         choose(_MMAP_THRESHOLD, MAPPED_BYTES)
         choose(_TRIM_THRESHOLD, _KEPT_BYTES)
+        choose(_ARENA_MAX, 1)
 
 
 class MemoryWatch:
