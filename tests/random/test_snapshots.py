@@ -66,7 +66,8 @@ def run(search: Search, numbers: Iterable[int], turns_of: Callable[[int], list[T
     [
         pytest.param({}, [1], [300] * len(PLANS), id="short"),
         extended(WORKERS, [4], [300] * len(PLANS), id="short with workers"),
-        slow({}, long_run(0.5), LONG_ROUNDS, id="long"),
+        slow({}, long_run(0.5)[::2], LONG_ROUNDS, id="long"),
+        slow({}, long_run(0.5)[1::2], LONG_ROUNDS, id="long with the other seeds"),
         slow(WORKERS, long_run(0.25), LONG_ROUNDS, id="long with workers"),
     ],
 )
@@ -125,7 +126,14 @@ def test_a_peer_loads_the_files(servers: Servers, report_count: Count, server: s
     peer = servers.control(
         dialect, servers.enter_context(testing.Node(server=program(server), config=config))
     )
-    is_wanted = steps_for(peer) if is_valkey else lambda _: True
+    is_known = steps_for(peer)
+
+    def is_wanted(step: Step) -> bool:
+        """Redis cannot be frozen, so nothing may expire. Files for Valkey have no idempotent producers."""
+        if any(request[0] == b"EVAL" and b"'PX'" in request[1] for request in step):
+            return False
+        has_producer = any(argument.upper() in (b"IDMP", b"IDMPAUTO") for each in step for argument in each)
+        return not is_valkey or (is_known(step) and not has_producer)
 
     def compare_loaded(snapshot: bytes, contents: dict[str, Any]) -> None:
         load(peer, snapshot)
@@ -133,14 +141,9 @@ def test_a_peer_loads_the_files(servers: Servers, report_count: Count, server: s
         assert read_functions(peer) == contents["functions"]
 
     def turns_of(seed: int) -> list[Turn]:
-        """Without the scripts that set short times to live: Redis cannot be frozen."""
         plans = [(PRIMARY, kind) for kind in KINDS if not (is_valkey and kind == SYNC)]
         turns = turns_with_snapshots(seed, Mixture(seed, for_redis=True), LONG_ROUNDS, plans)
-        return [turn for turn in turns if is_wanted(turn.requests) and not expires_soon(turn.requests)]
+        return [turn for turn in turns if is_wanted(turn.requests)]
 
     create = partial(Snapshotting, on_compared=compare_loaded)
     run(Search(create, {"rdb-field-expiry": dialect}), long_run(0.05), turns_of, report_count)
-
-
-def expires_soon(step: Step) -> bool:
-    return any(request[0] == b"EVAL" and b"'PX'" in request[1] for request in step)

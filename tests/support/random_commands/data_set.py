@@ -137,6 +137,8 @@ def _content(kind: bytes, first: list[Any], second: list[Any]) -> Any:
         assert len(set(fields)) == len(fields), f"a field occurs twice in {fields}"
         return dict(zip(fields, zip(values, second[0], strict=True), strict=True))
     if kind == b"vectorset":
+        for vector in second[::2]:  # Redis may print another last digit for the same number
+            vector[2:] = [repr(float(number)) for number in vector[2:]]
         return {b"members": first[0], b"vectors": second, **_shared(first[1])}
     if kind == b"TSDB-TYPE":
         return {b"samples": first[0], **_shared(first[1])}

@@ -121,6 +121,12 @@ class Snapshotting(Nodes):
     def resync(self) -> None:
         self.replica.ask([[b"REPLICAOF", b"NO", b"ONE"], [b"REPLICAOF", *self.primary.address]])
 
+    def reset(self, seed: int | None) -> None:
+        """Forced defragmentation costs more than the commands, so each node has it for one seed in four."""
+        super().reset(seed)
+        for node, turn in ((self.primary, 0), (self.replica, 2), (self.other, None)):
+            node.call(b"DEBUG", b"FORCE-DEFRAG", b"%d" % (seed is not None and seed % 4 == turn))
+
     def quick_checks(self) -> Iterator[Check]:
         yield CHECK, self._compare_snapshot
 

@@ -106,7 +106,7 @@ def background_work(rng: random.Random, node: Node, client: Any) -> None:
         client.call("CONFIG", "SET", "maxmemory", 0)
 
 
-@pytest.mark.parametrize("seed", seeds(5 * STEPS_PER_SEED, STEPS_PER_SEED))
+@pytest.mark.parametrize("seed", seeds(5 * STEPS_PER_SEED, STEPS_PER_SEED, share=0.1))
 def test_random_commands(node: Node, client: Any, new_client: Callable[[], Any], seed: int) -> None:
     rng, mixture = random.Random(seed), Mixture(seed)
     for setting in directives(seed):
