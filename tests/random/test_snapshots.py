@@ -16,7 +16,7 @@ from programs import program
 from random_commands.clients import CHECKPOINT, Turn
 from random_commands.copies import compare
 from random_commands.crowd import TEAMS, Crowd
-from random_commands.data_set import read_data_set
+from random_commands.data_set import DataSet, read_data_set
 from random_commands.generator import Step
 from random_commands.mixture import Mixture
 from random_commands.moving_slot import TAG, flushes
@@ -116,6 +116,15 @@ def test_workers_that_write_at_the_same_time(
         report_count(crowd.count * (1 + len(KINDS)))
 
 
+def as_peers_hold(data_set: DataSet) -> DataSet:
+    """XGROUP CREATE does not let a group of theirs have read more entries than were added."""
+    for stream in (key.content for key in data_set.values() if key.kind == b"stream"):
+        for group in stream[b"groups"]:
+            if group[b"entries-read"] is not None:
+                group[b"entries-read"] = min(group[b"entries-read"], stream[b"entries-added"])
+    return without_redis_fields(data_set)
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("server", ["redis-8/redis-server", "valkey-9/valkey-server"])
 def test_a_peer_loads_the_files(servers: Servers, report_count: Count, server: str) -> None:
@@ -137,7 +146,7 @@ def test_a_peer_loads_the_files(servers: Servers, report_count: Count, server: s
 
     def compare_loaded(snapshot: bytes, contents: dict[str, Any]) -> None:
         load(peer, snapshot)
-        compare(without_redis_fields(contents["keys"]), without_redis_fields(read_data_set(peer)))
+        compare(as_peers_hold(contents["keys"]), as_peers_hold(read_data_set(peer)))
         assert read_functions(peer) == contents["functions"]
 
     def turns_of(seed: int) -> list[Turn]:

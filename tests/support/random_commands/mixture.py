@@ -69,9 +69,9 @@ class Mixture:
                 yield [
                     [b"EDITING.APPLY", *self._two_keys(), self._rng.choice(_ACTIONS), b"%d" % (number % 20)]
                 ]
-            elif choice < 0.035:
+            elif choice < 0.045:
                 yield self._compaction(number)
-            elif choice < 0.036 and (step := self.large_value()):
+            elif choice < 0.046 and (step := self.large_value()):
                 yield step
 
     def large_value(self) -> Step:
