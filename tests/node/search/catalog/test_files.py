@@ -24,7 +24,8 @@ FIELD = "v VECTOR HNSW 10 TYPE FLOAT32 DIM 512 DISTANCE_METRIC L2 M 4 EF_CONSTRU
 def write_documents(client: Any, seed: int, count: int = 700) -> None:
     rng = random.Random(seed)
     for number in range(count):
-        client.call("HSET", number, "v", struct.pack("2f", rng.random(), rng.random()) * 256)
+        vector = struct.pack("2f", rng.random(), rng.random()) * 256
+        assert client.call("HSET", number, "v", vector) in (0, 1)
 
 
 def records(client: Any) -> Iterator[bytes]:
@@ -83,7 +84,7 @@ async def test_a_graph_that_cannot_be_buffered_fails_the_snapshot_and_no_write(
     snapshots = client.node.snapshots
     nursery.start_soon(snapshots.run)
     client.node.config.store(DIR, str(tmp_path / "missing"))
-    snapshot = snapshots.start("test", snapshots.rdb())
+    snapshot = snapshots.start("test", snapshots.rdb()._replace(slots=()))  # so that no write waits
     write_documents(client, 1)
 
     async def read_all() -> None:
