@@ -33,7 +33,7 @@ def configure_kernel(services: Services) -> None:
 
 
 def _disable_huge_pages(log: Log) -> None:
-    """While a child saves, the first write to a huge page would copy all of it. Children inherit this."""
+    """Memory is returned in small pages, which the kernel would fill up to huge ones again."""
     try:
         disable_huge_pages()
     except OSError as failed:
@@ -41,7 +41,7 @@ def _disable_huge_pages(log: Log) -> None:
 
 
 class OomScore:
-    """Keeps oom_score_adj at the value for a primary, a replica or a child.
+    """Keeps oom_score_adj at the value for a primary, a replica or the script debugger's child.
 
     Relative values are added to the score that the process had before; `oom-score-adj no` restores it.
     """

@@ -78,7 +78,6 @@ from node.observe.monitor import Monitors
 from node.observe.slot_counters import SlotCounters
 from node.persistence.aof.service import Aof
 from node.persistence.aof.writer import AofWriter
-from node.persistence.child import ChildProcesses
 from node.persistence.loading import LoadProgress
 from node.persistence.rdb_loader import RdbLoader
 from node.persistence.reload import SnapshotReloader
@@ -87,6 +86,7 @@ from node.persistence.snapshot import Snapshots, StreamPosition
 from node.proxy.peers.acceptor import LINKS, Acceptor
 from node.replication.service import Replication
 from node.replication.stream import Stream
+from node.scripting.child import ChildProcesses
 from node.scripting.service import Scripting
 from node.search.service import Search
 from node.tls.contexts import Tls
@@ -261,7 +261,7 @@ class Services:
         self.latency = LatencyMonitor(config)
         self.monitors = Monitors()
         self.info = Info()
-        self.forks = ChildProcesses(self.log)
+        self.forks = ChildProcesses()
         self.scripting = Scripting(
             self.context,
             propagation=self.propagation,
@@ -295,9 +295,7 @@ class Services:
         config, log = self.config, self.log
         self.loading = LoadProgress(self.server_state)
         self.accesses = AccessRecorder(config, self.clock, self.policy.uses)
-        self.snapshots = Snapshots(
-            self.context, forks=self.forks, functions=self.scripting.texts, usage=self.accesses.usage
-        )
+        self.snapshots = Snapshots(self.context, functions=self.scripting.texts, usage=self.accesses.usage)
         self.snapshots.aux_data.append(self.search)
         stream = Stream()
         writer = AofWriter(

@@ -34,8 +34,6 @@ class Poller(Protocol):
 
 
 if sys.platform == "linux" and IS_LINUX:  # the first condition is for the type checker
-    import fcntl
-
     DESCRIPTORS_MAX = 1 << 40
 
     _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
@@ -51,13 +49,6 @@ if sys.platform == "linux" and IS_LINUX:  # the first condition is for the type 
     def hides_listener(family: int, address: tuple[Any, ...]) -> bool:  # noqa: ARG001
         """Whether somebody listens on an address that could be bound. Linux refuses such a bind."""
         return False
-
-    def nonblocking_pipe() -> tuple[int, int]:
-        return os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
-
-    def enlarge_pipe(pipe: int, size_bytes: int) -> None:
-        with suppress(OSError):  # above the user's limit: the pipe keeps its size
-            fcntl.fcntl(pipe, fcntl.F_SETPIPE_SZ, size_bytes)
 
     def sync_data(fd: int) -> None:
         os.fdatasync(fd)
@@ -99,14 +90,6 @@ if sys.platform == "linux" and IS_LINUX:  # the first condition is for the type 
         finally:
             os.close(statm)
         return (int(resident) - int(shared)) * _PAGE_BYTES, int(resident) * _PAGE_BYTES
-
-    def unshared_bytes() -> int:
-        """The memory that this process has modified or no longer shares; 0 if the kernel does not say."""
-        with suppress(OSError), open("/proc/self/smaps_rollup", "rb") as file:
-            for line in file:
-                if line.startswith(b"Private_Dirty:"):
-                    return int(line.split()[1]) * 1024
-        return 0
 
     def boot_id() -> str:
         """Changes with every boot of the machine. Raises OSError."""
@@ -187,15 +170,6 @@ else:
             probe.settimeout(_CONNECT_S)
             return probe.connect_ex(address) == 0
 
-    def nonblocking_pipe() -> tuple[int, int]:
-        ends = os.pipe()
-        for end in ends:
-            os.set_blocking(end, False)
-        return ends
-
-    def enlarge_pipe(pipe: int, size_bytes: int) -> None:
-        """The kernel chooses the size."""
-
     def sync_data(fd: int) -> None:
         os.fsync(fd)
 
@@ -218,12 +192,6 @@ else:
         except (psutil.Error, OSError):
             return 0, 0
         return resident, resident
-
-    def unshared_bytes() -> int:
-        try:
-            return psutil.Process().memory_full_info().uss
-        except (psutil.Error, OSError):
-            return 0
 
     def boot_id() -> str:
         """Returns an ID of the machine's current boot. It also changes when the clock is set."""

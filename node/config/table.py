@@ -148,7 +148,10 @@ OOM_SCORE_ADJ = choice(
     synonyms={"relative": "yes"},
 )
 OOM_SCORE_ADJ_VALUES = special(
-    "oom-score-adj-values", OomScores(), (0, 200, 800), "Scores of a primary, a replica and their children."
+    "oom-score-adj-values",
+    OomScores(),
+    (0, 200, 800),
+    "Scores of a primary, a replica and the script debugger's child process.",
 )
 SHUTDOWN_TIMEOUT = integer("shutdown-timeout", 10, "Seconds a shutdown waits for lagging replicas.")
 SHUTDOWN_ON_SIGINT = special(

@@ -126,7 +126,7 @@ class LatencyMonitor:
         if b"expire-cycle" in self.events:
             yield "Many keys expire at once: spread out their TTLs, or lower active-expire-effort."
         if b"fork" in self.events:
-            yield "The fork for a snapshot copies the page tables: smaller nodes fork faster."
+            yield "SCRIPT DEBUG forks, which copies the page tables: debug scripts on a small node."
 
 
 def _summary(event: LatencyEvent) -> str:

@@ -10,17 +10,14 @@ Source: the RDB format as `node.formats.rdb.file` describes it.
 
 from __future__ import annotations
 
-import os
-import signal
 import time
 from collections.abc import Callable, Iterator
 from functools import partial
 from itertools import chain
-from typing import Any, NamedTuple, Protocol
+from typing import NamedTuple, Protocol
 
 import trio
 
-from node.base.platform import enlarge_pipe, nonblocking_pipe
 from node.config.table import RDB_KEY_SAVE_DELAY
 from node.context import NodeContext
 from node.engine.core.memory import counted_bytes
@@ -31,16 +28,8 @@ from node.formats.rdb.foreign import AFTER_KEYS, BEFORE_KEYS
 from node.formats.rdb.key_writer import RdbEncoder
 from node.formats.rdb.primitives import RdbDialect
 from node.persistence.aof.key_commands import CommandEncoder
-from node.persistence.background import PIECE_BYTES, SLICE_S, Content, Snapshot, SnapshotError
-from node.persistence.child import ChildProcesses, run_child
+from node.persistence.background import PIECE_BYTES, SLICE_S, Content, Snapshot
 from node.resp.encode import command
-
-INLINE_KEYS_MAX = 10_000
-INLINE_BYTES_SURE = 256 * 1024  # the time budget applies only above this size
-INLINE_BYTES_MAX = 4 << 20
-INLINE_BUDGET_S = 0.005
-PIPE_BYTES = 1 << 20
-CHILD_KIND = "sync"
 
 
 class StreamPosition(NamedTuple):
@@ -75,16 +64,10 @@ class Snapshots:
         self,
         context: NodeContext,
         *,
-        forks: ChildProcesses,
         functions: Callable[[], list[bytes]],
         usage: Callable[[], tuple[UseClock, int] | None],
-        cpu_s: Callable[[], float] = time.thread_time,
     ) -> None:
         self._databases = context.databases
-        self._log = context.log
-        self._cpu_s = cpu_s
-        self._forks = forks
-        self.inline_keys_max = INLINE_KEYS_MAX
         self.functions = functions
         self.usage = usage
         self.aux_data: list[AuxData] = []
@@ -120,11 +103,6 @@ class Snapshots:
     def has_field_expiries(self) -> bool:
         """Whether any hash has field expiries, which Redis and Valkey encode differently."""
         return any(database.field_expiries.at for database in self._databases)
-
-    @property
-    def may_fork(self) -> bool:
-        """Whether no other child is running."""
-        return not self._forks.kind
 
     def rdb(
         self,
@@ -242,118 +220,3 @@ class Snapshots:
     def _progressed(self) -> None:
         for hear in self.on_progress:
             hear()
-
-    def pieces(
-        self,
-        position: StreamPosition | None = None,
-        *,
-        wrote: Callable[[int], None] = lambda _keys: None,
-        **options: Any,
-    ) -> Iterator[bytes]:
-        """Yields an RDB file for a child."""
-        yield from self.at_once(self.rdb(position, **options))
-        wrote(self.key_count)
-
-    def in_line(
-        self, position: StreamPosition | None = None, dialect: RdbDialect = RdbDialect.REDIS
-    ) -> bytes | None:
-        """The whole file at once; None if the data set is too large to block the server for."""
-        if self.key_count > self.inline_keys_max:
-            return None
-        end_s = self._cpu_s() + INLINE_BUDGET_S
-        pieces: list[bytes] = []
-        size = 0
-        for piece in self.pieces(position, is_sync=True, dialect=dialect):
-            pieces.append(piece)
-            size += len(piece)
-            if size > INLINE_BYTES_MAX or (size > INLINE_BYTES_SURE and self._cpu_s() > end_s):
-                return None
-        return b"".join(pieces)
-
-    def without_keys(self, position: StreamPosition, *, with_functions: bool) -> bytes:
-        """A complete file without keys, and optionally with the functions."""
-        return b"".join(self.pieces(position, with_keys=False, with_functions=with_functions))
-
-    def fork(
-        self, position: StreamPosition | None = None, dialect: RdbDialect = RdbDialect.REDIS
-    ) -> SnapshotChild:
-        """Takes the snapshot now and returns the child that writes it to a pipe. Raises OSError.
-
-        There must be no other child (`may_fork`).
-        """
-        return self.fork_writer(self.pieces(position, is_sync=True, dialect=dialect))
-
-    def fork_writer(self, pieces: Iterator[bytes]) -> SnapshotChild:
-        """Like `fork`, but the child writes `pieces`, which it generates from memory as it is now."""
-        read_end, write_end = nonblocking_pipe()
-        self._forks.claim(CHILD_KIND)
-        try:
-            pid = self._forks.fork()
-        except OSError:
-            self._forks.release()
-            os.close(read_end)
-            os.close(write_end)
-            raise
-        if pid == 0:
-            run_child(write_end, lambda: _send(write_end, pieces), self._log)
-        os.close(write_end)
-        return SnapshotChild(pid, read_end, self._forks.release)
-
-
-def _send(pipe: int, pieces: Iterator[bytes]) -> None:
-    """The child's job in a full sync: writes the pieces to the pipe."""
-    os.set_blocking(pipe, True)
-    waiting: list[bytes] = []
-    size = 0
-    for piece in pieces:
-        waiting.append(piece)
-        size += len(piece)
-        if size >= PIECE_BYTES:
-            _write(pipe, b"".join(waiting))
-            waiting.clear()
-            size = 0
-    _write(pipe, b"".join(waiting))
-
-
-def _write(pipe: int, data: bytes) -> None:
-    view = memoryview(data)
-    while view:
-        view = view[os.write(pipe, view) :]
-
-
-class SnapshotChild:
-    """A process that writes a snapshot to a pipe. Its creator must call `finish` or `kill` in the end."""
-
-    def __init__(self, pid: int, pipe: int, on_end: Callable[[], None]) -> None:
-        self.pid = pid
-        self._on_end = on_end
-        self._reaped = False
-        self._pipe = trio.lowlevel.FdStream(pipe)
-        enlarge_pipe(pipe, PIPE_BYTES)
-
-    async def read(self) -> bytes:
-        """The next bytes, or b"" at the end; `finish` then reports whether the file is complete."""
-        return await self._pipe.receive_some(PIECE_BYTES)
-
-    async def finish(self) -> None:
-        """Waits for the end of the process. Raises SnapshotError when it failed or was killed."""
-        status = await self._reap()
-        code = os.waitstatus_to_exitcode(status)
-        if code < 0:
-            raise SnapshotError(f"terminated by signal {-code}")
-        if code:
-            raise SnapshotError(f"exit status {code}")
-
-    async def kill(self) -> None:
-        """Kills the process; does nothing if it has already ended."""
-        if not self._reaped:
-            os.kill(self.pid, signal.SIGKILL)
-            await self._reap()
-
-    async def _reap(self) -> int:
-        with trio.CancelScope(shield=True):
-            await self._pipe.aclose()
-            _, status = await trio.to_thread.run_sync(os.waitpid, self.pid, 0)
-            self._reaped = True
-            self._on_end()
-        return status

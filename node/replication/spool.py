@@ -11,6 +11,7 @@ from typing import IO
 
 import trio
 
+from node.base.platform import sync_data
 from node.formats.rdb.crc64 import crc64
 from node.formats.rdb.errors import RdbError
 from node.formats.rdb.file import RdbReader
@@ -18,6 +19,7 @@ from node.persistence.loading import TimeSlicer
 from node.replication.handshake import HandshakeRefused
 
 WRITE_BYTES = 2 << 20
+SYNC_BYTES = 16 << 20  # a container that is nearly full can reclaim only clean pages
 PIECE_BYTES = 256 * 1024
 _HEAD_BYTES = 9  # the server's name and the version
 _SUM_BYTES = 8
@@ -33,7 +35,7 @@ class Spool:
     def __init__(self, directory: str) -> None:
         self._waiting: list[bytes] = []
         self._waiting_bytes = 0
-        self._written_bytes = 0
+        self._written_bytes = self._synced_bytes = 0
         self._left_bytes = 0
         self._pace = TimeSlicer()
         try:
@@ -57,7 +59,10 @@ class Spool:
         return self._written_bytes
 
     def discard(self) -> None:
-        self._file.close()
+        if self._synced_bytes:  # freeing its blocks takes long
+            trio.lowlevel.start_thread_soon(self._file.close, lambda _outcome: None)
+        else:
+            self._file.close()
 
     async def feed(self, data: bytes) -> bool:
         """Stores the next bytes of the file. Returns False, since the spool cannot detect the end."""
@@ -86,6 +91,9 @@ class Spool:
     def _put(self, pieces: list[bytes]) -> None:
         self._file.writelines(pieces)
         self._file.flush()
+        if self._written_bytes - self._synced_bytes >= SYNC_BYTES:
+            sync_data(self._file.fileno())
+            self._synced_bytes = self._written_bytes
 
     async def verify(self, *, relaxed: bool = False) -> None:
         """Raises RdbError if the file is not an RDB, is damaged, or is too new (unless `relaxed`)."""

@@ -31,9 +31,9 @@ from node.base.integers import INT64_MAX
 from node.client.client import Client
 from node.context import NodeContext
 from node.dispatch.propagation import PropagationLog
-from node.persistence.child import ChildProcesses, run_child
 from node.resp.encode import RESP3, command, error
 from node.resp.request import RequestParser
+from node.scripting.child import ChildProcesses, run_child
 from node.scripting.interpreter import Interpreter, ScriptMemoryError
 from node.scripting.runs import Run
 from node.scripting.script_flags import shebang

@@ -24,7 +24,7 @@ from node.formats.rdb.primitives import Reader, Writer
 from node.formats.rdb.value import FOOTER_BYTES, WRITTEN_VERSION, dialect_of
 from node.observe.info import Derived, Fields, If, Of, Provider, Size, Sources
 from node.observe.memory import human
-from node.persistence.child import ChildProcesses
+from node.scripting.child import ChildProcesses
 from node.scripting.debugger import Debugger
 from node.scripting.evaluation import NO_MEMORY, Evaluation
 from node.scripting.interpreter import Interpreter, ScriptMemoryError

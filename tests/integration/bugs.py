@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import os
 import pkgutil
-import signal
 import sys
 from typing import Any
 
@@ -52,13 +50,6 @@ def half(call: Call, argv: list[bytes]) -> bytes:
 def add_sink(call: Call, _argv: list[bytes]) -> bytes:
     """Adds a reader of the propagation log that calls a function which a test can break."""
     call.changes.sinks.append(draw)
-    return OK
-
-
-@command(b"BUG.HOLDSAVES", arity=1, **ABOUT)
-def hold_saves(_call: Call, _argv: list[bytes]) -> bytes:
-    """Makes a saving child wait for a signal before it syncs its file."""
-    os.register_at_fork(after_in_child=lambda: setattr(os, "fsync", lambda _: signal.pause()))
     return OK
 
 

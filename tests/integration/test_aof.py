@@ -16,7 +16,7 @@ import pytest
 
 from connections import raw_client
 from shoal.testing import Cluster
-from waiting import wait_unlocked, wait_until
+from waiting import wait_until
 
 DEADLINE_S = 60.0
 Client = Any
@@ -160,7 +160,6 @@ def crash_often(ready_node: Start, directory: Path, fsync: str, times: int, lost
         node.process.kill()
         node.process.wait()
         writer.wait()
-        wait_unlocked(directory / "appendonlydir")
         sure = max([n for at_s, n in writer.acknowledged if at_s < safe_s], default=length)
         node = ready_node(*arguments)
         client = node.connect()

@@ -309,7 +309,7 @@ def test_connections_end_from_either_side(node):
     wait_until(lambda: reported(client, "clients", "connected_clients") == connected)
 
 
-def test_a_child_saves_while_clients_continue(node):
+def test_a_snapshot_is_saved_while_clients_continue(node):
     client = node.connect()
     client.send(pack(*[("SET", f"k{number}", "v" * 100) for number in range(20_000)]))
     assert {client.reply() for _ in range(20_000)} == {b"OK"}

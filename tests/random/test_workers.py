@@ -16,7 +16,7 @@ import pytest
 
 from programs import program
 from random_commands.clients import SAME_EVERYWHERE
-from random_commands.copies import compare, is_synced, wait_for_children
+from random_commands.copies import compare, is_synced, wait_for_snapshots
 from random_commands.crowd import TEAMS, TEAMS_IN_CLUSTER, Crowd, at_once
 from random_commands.data_set import DataSet, read_data_set
 from random_commands.generator import Step
@@ -55,14 +55,14 @@ def run_crowd(primary: Node, replica: Node, seed: int, is_wanted: Callable[[Step
     )
     replica.ask([[b"DEBUG", b"SET-ACTIVE-EXPIRE", b"0"], [b"REPLICAOF", *primary.address]])
     wait_for_replica(primary, replica)
-    wait_for_children(primary)
+    wait_for_snapshots(primary)
     primary.call(b"CONFIG", b"RESETSTAT")
     crowd.run(primary)
     assert primary.info(b"threads")["exclusive_usec_mode"] == "0", "something keeps the workers from running"
     primary.freeze()
     wait_for_replica(primary, replica)
     assert primary.info(b"stats")["sync_full"] == "0"
-    wait_for_children(primary)
+    wait_for_snapshots(primary)
     primary.configure([(b"appendonly", b"no")])
     replica.call(b"REPLICAOF", b"NO", b"ONE")
     return crowd.count

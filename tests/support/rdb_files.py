@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import TypeAlias
+from typing import Any, TypeAlias
 
 from node.dataset.changes import Changes
 from node.dataset.database import Database, Policy
@@ -13,6 +13,7 @@ from node.engine.keyspace.use_clock import UseClock
 from node.formats.rdb.file import OP_EXPIRE_MS, OP_FREQ, OP_IDLE, OP_RESIZE_DB, OP_SELECT_DB, RdbWriter
 from node.formats.rdb.key_writer import RdbEncoder
 from node.formats.rdb.value import STRING, Value, write_value
+from node.persistence.snapshot import Snapshots, StreamPosition
 
 # key, value, expire_at_ms, idle_s, freq: the first five fields of a Key.
 Entry: TypeAlias = tuple[bytes, Value, int | None, int | None, int | None]
@@ -68,6 +69,11 @@ class FileWriter(RdbWriter):
 
     def keys(self, entries: Iterable[Entry]) -> bytes:
         return b"".join([self.key(*entry) for entry in entries])
+
+
+def rdb_of(snapshots: Snapshots, position: StreamPosition | None = None, **options: Any) -> bytes:
+    """The file that a server would write now."""
+    return b"".join(snapshots.at_once(snapshots.rdb(position, **options)))
 
 
 def alternating_databases(key_count: int) -> bytes:

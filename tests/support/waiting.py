@@ -11,12 +11,9 @@ pytest finds this directory by `pythonpath` in pyproject.toml.
 
 from __future__ import annotations
 
-import fcntl
-import os
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from pathlib import Path
 from typing import TypeVar
 
 import psutil
@@ -77,20 +74,6 @@ async def wait_until_async(
             last = error
         assert trio.current_time() < end_s, _failure(what, timeout_s, last)
         await trio.sleep(PAUSE_S)
-
-
-def wait_unlocked(path: Path) -> None:
-    """Waits for a killed node's lock. A new child holds its locks and ports until it runs."""
-    descriptor = os.open(path, os.O_RDONLY)
-
-    def lock() -> bool:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        return True
-
-    try:
-        wait_until(lock, f"{path} is unlocked", not_yet=BlockingIOError)
-    finally:
-        os.close(descriptor)
 
 
 def freeze(pid: int) -> None:

@@ -49,8 +49,8 @@ def memory_limit(examination: Examination) -> Iterator[Finding]:
             f"maxmemory is 0 (no limit) on {everywhere(examination, unlimited)}",
             f"{_memory_end(unlimited)} the kernel kills the node, and later its replica too.",
             ids(unlimited),
-            "Leave a quarter to a half of the memory for copies made while saving: "
-            "ctl cluster set-config maxmemory SIZE (Shoal also takes a percentage)",
+            "For a Shoal node with 1 GB or more to itself: ctl cluster set-config maxmemory 80%. "
+            "A server that forks to save, like Redis or Valkey, needs a size that leaves up to half free.",
         )
     full_stop = examination.where(
         lambda member: bool(number(member, "maxmemory")) and info(member, "maxmemory_policy") == "noeviction"
@@ -111,7 +111,7 @@ def persistence(examination: Examination) -> Iterator[Finding]:
                 f"{what} {everywhere(examination, failed)}",
                 whys[code],
                 ids(failed),
-                "Check disk space, permissions and memory for the fork: ctl cluster logs",
+                "Check disk space, permissions, and memory if the server forks: ctl cluster logs",
             )
 
 

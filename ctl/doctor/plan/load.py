@@ -199,7 +199,8 @@ def forks(examination: Examination) -> Iterator[Finding]:
                 _severity(severity),
                 "slow-fork",
                 f"the last fork was slow on {per_node(slow)}",
-                "No command runs during a fork. Every snapshot, rewrite and full synchronisation needs one.",
+                "No command runs during a fork. Redis and Valkey fork for every snapshot, rewrite and full "
+                "synchronisation; the current Shoal forks only for SCRIPT DEBUG.",
                 ids(list(slow)),
                 "Turn off transparent huge pages, use more and smaller shards, save on replicas only.",
             )
@@ -217,7 +218,7 @@ def backlog(examination: Examination) -> Iterator[Finding]:
             "warning",
             "small-backlog",
             f"at the current rate the backlog holds less than {BACKLOG_S} s of writes on {per_node(short)}",
-            "A replica that loses its link for longer needs a full synchronisation, and its primary a fork.",
+            "A replica that loses its link for longer needs a full synchronisation.",
             ids(list(short)),
             "ctl cluster set-config repl-backlog-size SIZE",
         )

@@ -124,7 +124,7 @@ class SourceFollower(AsyncExitStack):
         raise TimedOut(stream.peer, f"sent nothing for {timeout_s:g} s")
 
     async def _acknowledge(self, stream: BufferedStream) -> None:
-        """Often at first: a source starts its stream at the first one after its child process has ended."""
+        """Often at first: a source starts its stream at the first one after its snapshot has ended."""
         pause_s = FIRST_ACK_S
         while True:
             await stream.send(encode_command(["REPLCONF", "ACK", self.settled]))

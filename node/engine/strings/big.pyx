@@ -13,7 +13,6 @@ cdef enum:
 
 
 cdef BigString* _wrapped(char* start, size_t size, Blob* blob) noexcept nogil:
-    """A reader writes to the head (`blob_of`). So heads share pages, and a child process has few of them copied."""
     cdef BigString* made = <BigString*> take_block(sizeof(BigString))
     made.head.type, made.head.owners = &string_type, 1
     made.start, made.size, made.capacity, made.blob = start, size, size, blob

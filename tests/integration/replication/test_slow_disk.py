@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 import redis
 
-from waiting import wait_unlocked, wait_until
+from waiting import wait_until
 
 pytestmark = pytest.mark.extended
 
@@ -51,7 +51,6 @@ def lengths_after_kill(*servers: Any) -> list[int]:
         server.process.kill()
     for server in servers:
         server.end()
-        wait_unlocked(server.directory / "appendonlydir")
         server.begin()
     return [server.call("LLEN", "log") for server in servers]
 

@@ -16,11 +16,10 @@ from node.config import table as directives
 from node.config.config import Config
 from node.dataset.changes import Changes
 from node.dataset.database import Database, Policy
-from node.observe.log import Log
-from node.persistence.child import ChildProcesses
 from node.persistence.loading import TimeSlicer
 from node.persistence.rdb_loader import PIECE_BYTES
 from node.persistence.snapshot import Snapshots
+from rdb_files import rdb_of
 
 KEYS = 100_000
 
@@ -39,13 +38,12 @@ def config(tmp_path: Path, free_port: Callable[[], int]) -> Config:
         key = b"key:%d" % n
         database.put(key, key_slot(key), b"value")
     (tmp_path / "dump.rdb").write_bytes(
-        b"".join(
+        rdb_of(
             Snapshots(
                 make_context(databases=[database]),
-                forks=ChildProcesses(Log()),
                 functions=list,
                 usage=lambda: None,
-            ).pieces()
+            )
         )
     )
     config = Config()

@@ -16,10 +16,8 @@ from node.config.table import DIR
 from node.context import NodeContext
 from node.dataset.database import Database
 from node.formats.rdb.file import Key, RdbReader
-from node.observe.log import Log
 from node.persistence import background, spool
 from node.persistence.background import Snapshot, SnapshotError
-from node.persistence.child import ChildProcesses
 from node.persistence.snapshot import Snapshots
 
 FOR_EVER_US = 1 << 30
@@ -34,7 +32,7 @@ def context(tmp_path: Path) -> NodeContext:
 
 @pytest.fixture
 async def snapshots(context: NodeContext, nursery: trio.Nursery) -> Snapshots:
-    made = Snapshots(context, forks=ChildProcesses(Log()), functions=list, usage=lambda: None)
+    made = Snapshots(context, functions=list, usage=lambda: None)
     nursery.start_soon(made.run)
     return made
 

@@ -23,11 +23,10 @@ from node.engine.keyspace.use_clock import UseClock
 from node.formats.rdb.errors import RdbError
 from node.observe.access import AccessRecorder
 from node.observe.log import Log
-from node.persistence.child import ChildProcesses
 from node.persistence.loading import LoadProgress
 from node.persistence.rdb_loader import LoadError, RdbFile, RdbLoader
 from node.persistence.snapshot import Snapshots, StreamPosition
-from rdb_files import FileWriter
+from rdb_files import FileWriter, rdb_of
 
 NOW_MS = 1_700_000_000_000
 RECORDED = Path(__file__).parents[2] / "fixtures" / "rdb"
@@ -79,11 +78,7 @@ def filled() -> list[Database]:
 
 @pytest.fixture
 def image(filled: list[Database]) -> bytes:
-    return b"".join(
-        Snapshots(
-            make_context(databases=filled), forks=ChildProcesses(Log()), functions=list, usage=lambda: None
-        ).pieces()
-    )
+    return rdb_of(Snapshots(make_context(databases=filled), functions=list, usage=lambda: None))
 
 
 @pytest.mark.parametrize("merge", [False, True])
@@ -147,11 +142,9 @@ def test_more_databases_than_there_are_here(image: bytes) -> None:
 
 
 def test_position_of_the_stream_and_functions_are_kept(filled: list[Database]) -> None:
-    snapshots = Snapshots(
-        make_context(databases=filled), forks=ChildProcesses(Log()), functions=list, usage=lambda: None
-    )
+    snapshots = Snapshots(make_context(databases=filled), functions=list, usage=lambda: None)
     snapshots.functions = lambda: [b"#!lua name=a\n", b"#!lua name=b\n"]
-    image = b"".join(snapshots.pieces(StreamPosition(3, b"a" * 40, 77)))
+    image = rdb_of(snapshots, StreamPosition(3, b"a" * 40, 77))
     loader = load(RdbLoader(make_databases(), now_ms=None), image)
     assert loader.position() == StreamPosition(3, b"a" * 40, 77)
     assert loader.functions == [b"#!lua name=a\n", b"#!lua name=b\n"]
@@ -183,11 +176,7 @@ def test_lru_data_of_keys_is_passed_on(filled: list[Database], policy: str) -> N
     keys = list(contents(filled))
     for number, (index, key) in enumerate(keys):
         here.restore(filled[index], key, number * 100, number % 256)
-    image = b"".join(
-        Snapshots(
-            make_context(databases=filled), forks=ChildProcesses(Log()), functions=list, usage=here.usage
-        ).pieces()
-    )
+    image = rdb_of(Snapshots(make_context(databases=filled), functions=list, usage=here.usage))
     load(RdbLoader(databases, now_ms=None, accesses=there), image)
     assert contents(databases) == contents(filled)
     for index, key in keys:

@@ -26,7 +26,6 @@ from node.dataset.changes import Changes
 from node.dataset.database import Database, Policy
 from node.observe.log import Log
 from node.persistence import saving as module
-from node.persistence.child import ChildProcesses
 from node.persistence.files import InUseError
 from node.persistence.rdb_loader import RdbFile, RdbLoader
 from node.persistence.saving import SaveError, SnapshotSaver
@@ -43,8 +42,7 @@ class Bench:
         self.config, self.server_state, self.changes = context.config, context.server_state, context.changes
         self.config.store(directives.DIR, str(directory))
         self.database = context.databases[0]
-        self.forks = ChildProcesses(context.log)
-        self.snapshots = Snapshots(context, forks=self.forks, functions=list, usage=lambda: None)
+        self.snapshots = Snapshots(context, functions=list, usage=lambda: None)
         self.saving = SnapshotSaver(
             context,
             snapshots=self.snapshots,

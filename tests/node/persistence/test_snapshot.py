@@ -1,9 +1,8 @@
-"""Snapshots show the data of one moment, in line or from a child."""
+"""Snapshots show the data of one moment, at once or in the background."""
 
 from __future__ import annotations
 
 import os
-import signal
 from collections.abc import Callable
 from typing import Any
 
@@ -15,10 +14,9 @@ from gossip.slots import key_slot
 from node.dataset.changes import Changes
 from node.dataset.database import Database, Policy
 from node.formats.rdb.file import Aux, Key, RdbReader
-from node.observe.log import Log
-from node.persistence import snapshot
-from node.persistence.child import ChildProcesses
-from node.persistence.snapshot import SnapshotChild, SnapshotError, Snapshots, StreamPosition
+from node.persistence.background import Snapshot, SnapshotError
+from node.persistence.snapshot import Snapshots, StreamPosition
+from rdb_files import rdb_of
 
 
 @pytest.fixture
@@ -37,9 +35,7 @@ def put(databases: list[Database]) -> Callable[..., None]:
 
 @pytest.fixture
 def snapshots(databases: list[Database]) -> Snapshots:
-    return Snapshots(
-        make_context(databases=databases), forks=ChildProcesses(Log()), functions=list, usage=lambda: None
-    )
+    return Snapshots(make_context(databases=databases), functions=list, usage=lambda: None)
 
 
 def contents(file: bytes) -> dict[tuple[int, bytes], tuple[Any, int | None]]:
@@ -48,102 +44,52 @@ def contents(file: bytes) -> dict[tuple[int, bytes], tuple[Any, int | None]]:
     return {(item.db, item.key): (item.value, item.expire_at_ms) for item in items if type(item) is Key}
 
 
-async def whole(child: SnapshotChild) -> bytes:
+async def whole(snapshot: Snapshot) -> bytes:
     pieces = []
-    while piece := await child.read():
+    while piece := await snapshot.read():
         pieces.append(piece)
-    await child.finish()
+    snapshot.close()
     return b"".join(pieces)
 
 
-def test_in_line(databases: list[Database], put: Callable[..., None], snapshots: Snapshots) -> None:
+def test_at_once(databases: list[Database], put: Callable[..., None], snapshots: Snapshots) -> None:
     put(b"k", b"v")
     put(b"n", 5, 2)
     databases[2].set_expiry(b"n", 1234567890123)
-    file = snapshots.in_line(StreamPosition(0, b"a" * 40, 77))
-    assert file is not None
+    file = rdb_of(snapshots, StreamPosition(0, b"a" * 40, 77))
     assert contents(file) == {(0, b"k"): (b"v", None), (2, b"n"): (5, 1234567890123)}
     aux = {item.name: item.value for item in RdbReader().feed(file) if type(item) is Aux}
     assert (aux[b"repl-id"], aux[b"repl-offset"]) == (b"a" * 40, b"77")
 
 
-@pytest.mark.parametrize(("keys", "size"), [(10_001, 1), (5, 1 << 20)])
-def test_large_data_sets_are_not_made_in_line(
-    put: Callable[..., None], snapshots: Snapshots, keys: int, size: int
+async def test_a_snapshot_shows_the_moment_of_its_start(
+    put: Callable[..., None], snapshots: Snapshots, nursery: trio.Nursery
 ) -> None:
-    for n in range(keys):
-        put(b"%d" % n, b"x" * size)
-    assert snapshots.in_line() is None
-
-
-def test_in_line_gives_up_when_it_takes_too_long(databases: list[Database], put: Callable[..., None]) -> None:
-    """But never for a small file, however slow the machine is."""
-    ticks = iter(range(100_000))
-    snapshots = Snapshots(
-        make_context(databases=databases),
-        forks=ChildProcesses(Log()),
-        functions=list,
-        usage=lambda: None,
-        cpu_s=lambda: float(next(ticks)),
-    )
-    put(b"k", b"v")
-    assert snapshots.in_line() is not None
-    put(b"large", b"v" * snapshot.INLINE_BYTES_SURE)
-    assert snapshots.in_line() is None
-
-
-async def test_a_child_shows_the_moment_of_the_fork(put: Callable[..., None], snapshots: Snapshots) -> None:
-    for n in range(20_000):
+    nursery.start_soon(snapshots.run)
+    for n in range(10_000):
         put(b"%d" % n, b"before" * 20)
-    child = snapshots.fork()
-    for n in range(20_000):
+    snapshot = snapshots.start("rdb", snapshots.rdb())
+    for n in range(10_000):
         put(b"%d" % n, b"after")
-    found = contents(await whole(child))
-    assert len(found) == 20_000
+    found = contents(await whole(snapshot))
+    assert len(found) == 10_000
     assert {value for value, _ in found.values()} == {b"before" * 20}
 
 
-async def test_a_child_that_is_killed_is_reported(put: Callable[..., None], snapshots: Snapshots) -> None:
-    for n in range(100):
-        put(b"%d" % n, b"x" * 100_000)
-    child = snapshots.fork()
-    await child.read()
-    os.kill(child.pid, signal.SIGKILL)
-    with pytest.raises(SnapshotError, match="signal 9"):
-        await whole(child)
+async def test_a_failure_reaches_the_reader(snapshots: Snapshots, nursery: trio.Nursery) -> None:
+    nursery.start_soon(snapshots.run)
+    snapshot = snapshots.start("rdb", snapshots.rdb()._replace(tail=(os.read(-1, size) for size in [1])))
+    with pytest.raises(SnapshotError, match="Bad file descriptor"):
+        await whole(snapshot)
 
 
-async def test_a_child_that_fails_is_reported(
-    snapshots: Snapshots, capfd: Any, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(snapshot.RdbWriter, "end", None)
-    with pytest.raises(SnapshotError, match="exit status 1"):
-        await whole(snapshots.fork())
-    assert "The child process failed" in capfd.readouterr().out
-
-
-async def test_a_child_can_be_ended_early(put: Callable[..., None], snapshots: Snapshots) -> None:
-    """It is reaped; ending it twice does nothing."""
-    for n in range(100):
-        put(b"%d" % n, b"x" * 100_000)
-    child = snapshots.fork()
-    await child.kill()
-    await child.kill()
-    with pytest.raises(ProcessLookupError):
-        os.kill(child.pid, 0)
-
-
-async def test_a_child_holds_none_of_the_parents_sockets(
-    put: Callable[..., None], snapshots: Snapshots
-) -> None:
-    """A client whose socket the parent closes must see the end, while the child still runs."""
-    for n in range(100):
-        put(b"%d" % n, b"x" * 100_000)
-    ours, theirs = trio.socket.socketpair()
-    child = snapshots.fork()
-    await child.read()
-    ours.close()
-    with trio.fail_after(5):
-        assert await theirs.recv(1) == b""
-    theirs.close()
-    await child.kill()
+async def test_a_closed_snapshot_does_not_look_complete(snapshots: Snapshots, nursery: trio.Nursery) -> None:
+    """Closing it twice does nothing."""
+    nursery.start_soon(snapshots.run)
+    snapshot = snapshots.start("rdb", snapshots.rdb())
+    await snapshot.read()
+    snapshot.close()
+    snapshot.close()
+    assert not snapshots.kind
+    with pytest.raises(SnapshotError, match="cancelled"):
+        await snapshot.read()

@@ -20,12 +20,11 @@ from node.client.client import Client
 from node.dataset.changes import Changes
 from node.dataset.database import Database, Policy
 from node.formats.rdb.file import Key, RdbReader
-from node.observe.log import Log
-from node.persistence.child import ChildProcesses
 from node.persistence.snapshot import Snapshots
 from node.replication import follower
 from node.resp.encode import command
 from node.resp.stream import BufferedStream, ConnectError
+from rdb_files import rdb_of
 
 REPLID = b"c" * 40
 Synced = tuple[bytes, int, dict[tuple[int, bytes], Any], bytes]
@@ -177,11 +176,7 @@ def snapshot_of(*databases: dict[bytes, Any], expire_at_ms: dict[bytes, int] | N
             if key in content:
                 database.set_expiry(key, at_ms)
         made.append(database)
-    return b"".join(
-        Snapshots(
-            make_context(databases=made), forks=ChildProcesses(Log()), functions=list, usage=lambda: None
-        ).pieces()
-    )
+    return rdb_of(Snapshots(make_context(databases=made), functions=list, usage=lambda: None))
 
 
 def stored(node: Node, index: int = 0) -> dict[bytes, Any]:

@@ -13,11 +13,10 @@ from node.app.node import Node
 from node.base.state import StateFlag
 from node.config import table as directives
 from node.formats.rdb.errors import RdbError
-from node.observe.log import Log
-from node.persistence.child import ChildProcesses
 from node.persistence.snapshot import Snapshots
 from node.replication import load
 from node.resp.client import encode_command
+from rdb_files import rdb_of
 
 REPLID = b"c" * 40
 MARK = b"0123456789" * 4
@@ -220,9 +219,9 @@ async def test_libraries_of_the_primary_are_handed_on(node: Node, primary: Any) 
     taken: list[list[bytes]] = []
     node.scripting.take = taken.append
     node.replication.follow("p", 1)
-    snapshots = Snapshots(node.context, forks=ChildProcesses(Log()), functions=list, usage=lambda: None)
+    snapshots = Snapshots(node.context, functions=list, usage=lambda: None)
     snapshots.functions = lambda: [b"#!lua name=a\n", b"#!lua name=b\n"]
-    await (await primary.accept()).full_sync(b"".join(snapshots.pieces()))
+    await (await primary.accept()).full_sync(rdb_of(snapshots))
     assert taken == [[b"#!lua name=a\n", b"#!lua name=b\n"]]
 
 

@@ -10,19 +10,17 @@ import pytest
 from gossip.slots import key_slot
 from node.app.node import Node
 from node.formats.rdb.errors import RdbError
-from node.persistence.child import ChildProcesses
 from node.persistence.snapshot import Snapshots
 from node.replication.handshake import HandshakeRefused
 from node.replication.spool import Spool
+from rdb_files import rdb_of
 
 
 def snapshot(node: Node) -> bytes:
     for n in range(2000):
         key = b"key:%d" % n
         node.databases[0].put(key, key_slot(key), b"x" * 200)
-    return b"".join(
-        Snapshots(node.context, forks=ChildProcesses(node.log), functions=list, usage=lambda: None).pieces()
-    )
+    return rdb_of(Snapshots(node.context, functions=list, usage=lambda: None))
 
 
 async def spooled(directory: Path, data: bytes) -> Spool:

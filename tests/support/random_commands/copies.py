@@ -28,7 +28,7 @@ Check = tuple[str, Callable[[DataSet], None]]
 
 REPLICA = "the replica"
 WITH_AOF = {"appendonly": "yes", "client-output-buffer-limit": "pubsub 64kb 0 0"}
-_CHILDREN = ("aof_rewrite_in_progress", "aof_rewrite_scheduled", "rdb_bgsave_in_progress")
+_SNAPSHOT_FIELDS = ("aof_rewrite_in_progress", "aof_rewrite_scheduled", "rdb_bgsave_in_progress")
 _SHOWN_DIFFERENCES = 5
 
 
@@ -56,7 +56,7 @@ def _now_ms() -> int:
 
 
 def compare_replayed(node: Node, original: DataSet) -> None:
-    wait_for_children(node)
+    wait_for_snapshots(node)
     node.call(b"DEBUG", b"LOADAOF")
     compare(original, read_data_set(node))
 
@@ -67,13 +67,13 @@ def compare_rewritten(node: Node, preamble: bytes, original: DataSet) -> None:
     compare_replayed(node, original)
 
 
-def wait_for_children(node: Node) -> None:
+def wait_for_snapshots(node: Node) -> None:
     def is_done() -> bool:
         fields = node.info(b"persistence")
         assert fields["aof_last_bgrewrite_status"] == "ok", "the rewrite has failed"
-        return all(fields[name] == "0" for name in _CHILDREN)
+        return all(fields[name] == "0" for name in _SNAPSHOT_FIELDS)
 
-    node.wait_until(is_done, "no child is at work")
+    node.wait_until(is_done, "no snapshot runs")
 
 
 def is_synced(replica: Node) -> bool:
@@ -235,7 +235,7 @@ class Standalone(Nodes):
 
     def _save_and_compare_replayed(self, original: DataSet) -> None:
         """The RDB is loaded later, because that drops expired keys, but it is written from the original."""
-        wait_for_children(self.primary)
+        wait_for_snapshots(self.primary)
         self.primary.call(b"SAVE")
         compare_replayed(self.primary, original)
 

@@ -11,7 +11,7 @@ from pathlib import Path
 from node.formats import aof_manifest
 from node.replication.replicas import REPLICA_VERSION
 from node.resp.snapshot import SnapshotFrame
-from random_commands.copies import wait_for_children
+from random_commands.copies import wait_for_snapshots
 from random_commands.nodes import Node
 from wire import Wire
 
@@ -28,7 +28,7 @@ def _save(node: Node) -> Taking:
     (file := node.server.directory / "dump.rdb").unlink(missing_ok=True)
     node.wait_until(lambda: node.ask_unchecked([[b"BGSAVE"]]) == [b"Background saving started"], "it saves")
     yield None
-    wait_for_children(node)
+    wait_for_snapshots(node)
     assert node.info(b"persistence")["rdb_last_bgsave_status"] == "ok", node.log_end()
     yield file.read_bytes() if file.exists() else None
 
@@ -38,7 +38,7 @@ def _rewrite(preamble: bytes, node: Node) -> Taking:
     node.ask([[b"CONFIG", b"SET", b"aof-use-rdb-preamble", preamble], [b"BGREWRITEAOF"]])
     node.wait_until(lambda: node.info(b"persistence")["aof_rewrite_scheduled"] == "0", "it rewrites")
     yield None
-    wait_for_children(node)
+    wait_for_snapshots(node)
     yield None if (base := aof_base(node)) == before else base.read_bytes()
 
 

@@ -21,7 +21,7 @@ from random_commands.copies import (
     compare,
     compare_replayed,
     compare_rewritten,
-    wait_for_children,
+    wait_for_snapshots,
 )
 from random_commands.data_set import DataSet, read_data_set, read_indexes
 from random_commands.generator import Request, Step
@@ -160,7 +160,7 @@ class Snapshotting(Nodes):
 
     def _begin(self, how: bytes, kind: bytes, delay_us: bytes, original: DataSet) -> None:
         node = self.replica if how == REPLICA else self.primary
-        wait_for_children(node)
+        wait_for_snapshots(node)
         _set_delay(node, delay_us)
         taking = self._resyncing() if how == RESYNCED else KINDS[kind](node)
         self._open, self._was_flushed = _Open(how, kind, taking, _contents(self.primary, original)), False
@@ -200,7 +200,7 @@ class Migrating(Cluster):
             self._compare([(CHECK, partial(self._compare_moved, self.primary, self.other))])
             self._hand_over(self.other, self.primary)
             self._thaw()
-        wait_for_children(self.primary)
+        wait_for_snapshots(self.primary)
         _set_delay(self.primary, requests[-1][-1])
         super().take_turn(MIGRATION, [])
         self.primary.wait_until(

@@ -17,7 +17,7 @@ from whole_cluster.deployment import MAXMEMORY_BYTES, Deployment, Shard
 from whole_cluster.operator import Operator
 
 _ZERO_COUNTERS = ("evicted_keys", "internal_errors", "unexpected_error_replies")
-_CHILDREN = ("aof_rewrite_in_progress", "aof_rewrite_scheduled", "rdb_bgsave_in_progress")
+_SNAPSHOT_FIELDS = ("aof_rewrite_in_progress", "aof_rewrite_scheduled", "rdb_bgsave_in_progress")
 _RESIDENT_BYTES_MAX = 4 * MAXMEMORY_BYTES
 _CONNECTIONS_MAX = 300
 
@@ -110,7 +110,7 @@ def _read_shard(shard: Shard, primary: Inspector, *replicas: Inspector) -> DataS
 
 
 def _compare_files(node: Inspector, original: DataSet) -> None:
-    wait_until(lambda: {*map(node.info("persistence").get, _CHILDREN)} == {"0"}, "no child is at work")
+    wait_until(lambda: {*map(node.info("persistence").get, _SNAPSHOT_FIELDS)} == {"0"}, "no snapshot runs")
     node.call("SAVE")
     if node.info("persistence")["aof_enabled"] == "1":
         with _about(f"the AOF of {node.name}"):

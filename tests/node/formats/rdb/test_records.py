@@ -31,12 +31,10 @@ from node.formats.rdb.errors import RdbError
 from node.formats.rdb.primitives import RdbDialect
 from node.formats.rdb.value import dump_payload
 from node.modules.strings import as_bytes
-from node.observe.log import Log
-from node.persistence.child import ChildProcesses
 from node.persistence.rdb_loader import RdbLoader
 from node.persistence.snapshot import Snapshots
 from node.resp.request import RequestParser
-from rdb_files import FileWriter
+from rdb_files import FileWriter, rdb_of
 
 RECORDED = Path(__file__).parents[3] / "fixtures" / "rdb"
 NOW_MS = 1_700_000_000_000
@@ -195,11 +193,10 @@ def databases_of(values: dict[bytes, Any], count: int = 2) -> list[Database]:
 def image_of(values: dict[bytes, Any], dialect: RdbDialect = RdbDialect.REDIS) -> bytes:
     snapshots = Snapshots(
         make_context(databases=databases_of(values)),
-        forks=ChildProcesses(Log()),
         functions=list,
         usage=lambda: None,
     )
-    return b"".join(snapshots.pieces(compress=True, dialect=dialect))
+    return rdb_of(snapshots, compress=True, dialect=dialect)
 
 
 def contents(databases: list[Database]) -> dict[tuple[int, bytes], Any]:
