@@ -199,7 +199,7 @@ class Snapshot:
         """Works for one slice; False if there is nothing to do now."""
         keys, keys_max = self._keys, self._keys_allowed()
         if keys.is_urgent:
-            keys.step(SLICE_S, PIECE_BYTES, 0)
+            keys.step(SLICE_S / 2, PIECE_BYTES // 2, 0)  # writes add their own work to these turns
         elif self._spool.readable_bytes >= READ_AHEAD_BYTES:
             return False
         elif self._head is not None:

@@ -71,6 +71,7 @@ THREAD_RUN = [
     "tests/random/test_snapshots.py::test_workers_that_write_at_the_same_time",
     "tests/integration/test_worker_threads.py",
     "tests/integration/test_workers_without_stops.py",
+    "tests/integration/test_writes_during_snapshots.py",
     "tests/integration/test_hash_templates.py::test_workers_create_use_and_release_the_same_templates",
     "tests/integration/proxy/test_requests.py",
     "tests/integration/proxy/test_messages.py",

@@ -6,6 +6,7 @@ import pytest
 import trio
 import trio.testing
 
+from node.config.table import ENABLE_MODULE_COMMAND
 from node.engine.keyspace.snapshot import KeySnapshot
 from node.formats.rdb.key_writer import RdbEncoder
 from node.replication.apply import Applier
@@ -15,6 +16,15 @@ from node.resp.encode import command
 
 LENGTH = 2000
 PUSH = "return redis.call('RPUSH', 'large', 'new')"
+MODULE = '''
+from node.modules.api import RW, WRITE, Commands, command, key, number
+
+@command(b"WAITING.PUSH", arity=2, group="module", since="1.0.0", flags=WRITE, keys=[key(1, RW)],
+         needs=Commands)
+def push(commands, call, argv):
+    """Appends an element."""
+    return number(commands.call(call, b"RPUSH", argv[1], b"new"))
+'''
 
 
 class Stepped:
@@ -83,6 +93,25 @@ def test_requests_that_wait(snapshot, client, argv, reply):
 def test_reads_neither_wait_nor_encode(snapshot, client, argv):
     assert client.call(*argv) is not None
     assert snapshot.keys.keys_done == 0
+
+
+def test_the_command_of_a_module_waits(snapshot, node, client, tmp_path):
+    node.config.store(ENABLE_MODULE_COMMAND, "yes")
+    (tmp_path / "pushing.py").write_text(MODULE)
+    client.call("MODULE", "LOAD", tmp_path / "pushing.py")
+    assert client.raw("WAITING.PUSH", "large") is None
+    snapshot.save_wanted()
+    assert client.transport.sent == b":2001\r\n"
+    client.call("MODULE", "UNLOAD", "pushing")
+
+
+def test_a_transaction_across_shards_waits_before_it_reserves(snapshot, client, new_client):
+    client.server_side.origin_id = 1000
+    assert client.feed(b"MULTI\r\nRPUSH large x\r\n_RESERVE WRITE 500 large\r\n") == b"+OK\r\n+QUEUED\r\n"
+    assert new_client().call("LLEN", "large") == LENGTH
+    snapshot.save_wanted()
+    assert client.transport.sent == b"+OK\r\n"
+    assert client.call("EXEC") == [LENGTH + 1]
 
 
 def test_an_undeclared_key_is_finished_at_once(snapshot, client, new_client):
