@@ -37,7 +37,7 @@ cdef class Sender(TurnWriter):
     cdef public bint has_too_few
     cdef public bint is_spill_due
     cdef public uint64_t spilled_until
-    cdef uint64_t _flushed_until
+    cdef uint64_t _flushed_until, _pinned_from
     cdef Stream stream
     cdef Clock _clock
     cdef Counters _stats

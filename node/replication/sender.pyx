@@ -11,8 +11,10 @@ From its snapshot until it has caught up, a replica `may_spill`: what it needs b
 (spill.py), and does not stay in memory for it.
 """
 
-from cpython.bytes cimport PyBytes_FromStringAndSize
-from libc.string cimport memcpy, strlen
+from cpython.buffer cimport PyBUF_READ
+from cpython.memoryview cimport PyMemoryView_FromMemory
+from libc.stdint cimport UINT64_MAX
+from libc.string cimport strlen
 
 from node.base.borrowed cimport list_item, list_len
 from node.client.held cimport release_batch
@@ -24,7 +26,8 @@ from node.engine.core.buffer cimport append
 cdef enum:
     OWN_BYTES = 256 << 10  # of a replica's own output, besides what the turn has added
     OWN_BYTES_MAX = 2 << 20  # with that; one flush sends no more
-    PEEKED_PARTS = 256
+    PINNED_PARTS = 512  # fewer than IOV_MAX
+    PINNED_BYTES = 16 << 20
 
 cpdef enum:
     SPILL_BYTES = 512 << 10  # less stays in memory
@@ -138,6 +141,7 @@ cdef class Sender(TurnWriter):
 
     def __init__(self, Links replicas not None, Stream stream not None, Clock clock not None, Counters stats not None):
         self.replicas, self.stream, self._clock, self._stats = replicas, stream, clock, stats
+        self._pinned_from = UINT64_MAX
 
     @property
     def offset_held(self):
@@ -164,20 +168,21 @@ cdef class Sender(TurnWriter):
         """The range of positions in the shared buffer."""
         return range(self.stream.unsent.consumed, self.stream.unsent.consumed + self.stream.unsent.size)
 
-    def peek(self, uint64_t position, size_t most_bytes):
-        """Returns the next bytes from a position that is `in_memory`."""
-        cdef iovec[PEEKED_PARTS] parts
-        cdef int at, count = view_output(&self.stream.unsent, position - self.stream.unsent.consumed, parts, PEEKED_PARTS)
-        cdef size_t size = 0
-        for at in range(count):
-            parts[at].iov_len = min(parts[at].iov_len, most_bytes - size)
-            size += parts[at].iov_len
-        cdef bytes data = PyBytes_FromStringAndSize(NULL, size)
-        cdef char* end = data
-        for at in range(count):
-            memcpy(end, parts[at].iov_base, parts[at].iov_len)
-            end += parts[at].iov_len
-        return data
+    def pin(self, uint64_t position):
+        """Returns views of the next bytes from a position that is `in_memory`. Any thread may read them until `unpin`."""
+        cdef iovec[PINNED_PARTS] parts
+        cdef int count = view_output(&self.stream.unsent, position - self.stream.unsent.consumed, parts, PINNED_PARTS)
+        cdef size_t size, left = PINNED_BYTES
+        cdef list views = []
+        self._pinned_from = position
+        for part in parts[:count]:
+            if size := min(part.iov_len, left):
+                views.append(PyMemoryView_FromMemory(<char*> part.iov_base, size, PyBUF_READ))
+                left -= size
+        return views
+
+    def unpin(self):
+        self._pinned_from = UINT64_MAX
 
     def send_spilled(self, Link link not None, bytes data not None):
         """Sends a replica the bytes at its position, which were read from disk."""
@@ -211,7 +216,7 @@ cdef class Sender(TurnWriter):
                 unspilled_from = min(unspilled_from, max((<Link> link).cursor.position, self.spilled_until))
             else:
                 kept_from = min(kept_from, (<Link> link).cursor.position)
-        self._flushed_until, kept_from = end, min(kept_from, unspilled_from)
+        self._flushed_until, kept_from = end, min(kept_from, unspilled_from, self._pinned_from)
         if kept_from > shared.consumed:
             move_output(shared, NULL, kept_from - shared.consumed)
         if end - unspilled_from >= SPILL_BYTES and not self.is_spill_due:

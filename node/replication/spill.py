@@ -10,6 +10,7 @@ in memory.
 
 from __future__ import annotations
 
+import os
 import tempfile
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -23,8 +24,8 @@ from node.replication.replicas import Replica
 from node.replication.sender import SPILL_BYTES, Sender
 
 SEGMENT_BYTES = 64 << 20
-WRITE_BYTES_MAX = 2 << 20
 READ_BYTES = 512 << 10
+READ_BYTES_MAX = 4 << 20
 
 
 class _Segment:
@@ -34,10 +35,10 @@ class _Segment:
         self.start = self.end = start
         self._file = tempfile.TemporaryFile(buffering=0, prefix="shoal-sync-", dir=directory)  # noqa: SIM115
 
-    def append(self, data: bytes) -> None:
-        """Writes the data, or its first part."""
+    def append(self, parts: list[memoryview]) -> None:
+        """Writes the parts, or as much of them as one system call does."""
         self._file.seek(self.end - self.start)
-        self.end += self._file.write(data)
+        self.end += os.writev(self._file.fileno(), parts)
 
     def read(self, position: int, most_bytes: int) -> bytes:
         self._file.seek(position - self.start)
@@ -64,7 +65,7 @@ class StreamSpill:
         self._segments: list[_Segment] = []
         self._draining: set[Replica] = set()  # their sockets have yet to take the last piece
         self._is_running = self._has_failed = False
-        self.buffered_bytes = 0  # on their way to or from the disk
+        self.buffered_bytes = 0  # on their way from the disk
 
     def size_bytes(self) -> int:
         """The size of the files."""
@@ -99,8 +100,9 @@ class StreamSpill:
         """Returns False, without having waited, if there is nothing to do."""
         written = await self._write()
         has_worked = written > 0
+        most_bytes = min(READ_BYTES + written, READ_BYTES_MAX)  # so that replicas gain on the writers
         for replica in self._readers():
-            has_worked |= await self._send(replica, READ_BYTES + written)  # so that it gains on the writers
+            has_worked |= await self._send(replica, most_bytes)
         self._draining.intersection_update(self._readers())
         if self._segments and all(each.position >= self._segments[0].end for each in self._readers()):
             await trio.to_thread.run_sync(self._segments.pop(0).close)
@@ -113,12 +115,11 @@ class StreamSpill:
         start = max(sender.spilled_until, min((each.position for each in self._readers()), default=end))
         if end - start < SPILL_BYTES or self._has_failed:
             return 0
-        data, directory = sender.peek(start, WRITE_BYTES_MAX), self._config[directives.DIR]
-        self.buffered_bytes = len(data)
+        parts, directory = sender.pin(start), self._config[directives.DIR]
         try:
             if not segments or segments[-1].end != start or start - segments[-1].start >= SEGMENT_BYTES:
                 segments.append(await trio.to_thread.run_sync(_Segment, directory, start))
-            await trio.to_thread.run_sync(segments[-1].append, data)
+            await trio.to_thread.run_sync(segments[-1].append, parts)
         except OSError as failed:
             self._has_failed = True
             self._log.warning(
@@ -127,8 +128,10 @@ class StreamSpill:
             )
         else:
             sender.spilled_until = segments[-1].end
-            sender.flush()  # frees the memory
-        return len(data)
+        finally:
+            sender.unpin()
+        sender.flush()  # frees the memory
+        return sum(map(len, parts))
 
     async def _send(self, replica: Replica, most_bytes: int) -> bool:
         """Sends a replica its next piece, if that is on disk and the replica is ready for it."""

@@ -95,7 +95,6 @@ cdef class Stream(Sink):
 
     def open_backlog(self, size_bytes):
         """Starts counting the stream and keeping it in a backlog."""
-        assert not self.unsent.size, "to be sent first"
         self.backlog = Backlog(size_bytes, self.offset)
         self.select_again()
 
@@ -103,7 +102,6 @@ cdef class Stream(Sink):
         """Ends the history: later changes are not counted, so no replica may continue from here."""
         self.backlog = None
         self.is_for_older = False
-        move_output(&self.unsent, NULL, self.unsent.size)
         self.begin_history()
 
     def begin_history(self):
@@ -129,8 +127,7 @@ cdef class Stream(Sink):
         self.replid = replid
 
     def adopt(self, replid, offset, backlog_bytes):
-        """After a full sync: takes on the primary's history, from `offset` on."""
-        move_output(&self.unsent, NULL, self.unsent.size)
+        """After a full sync: takes on the primary's history, from `offset` on. No replica may be left."""
         self.replid = replid
         self.replid2 = NO_REPLID
         self.second_offset = -1

@@ -1,9 +1,9 @@
 """What replicas cost their primary: Shoal beside its peer (peer.py).
 
-    python tests/bench/replicas.py [--keys 2000000] [--only shoal] [--cases sync slow cpu] [-- DIRECTIVES]
+    python tests/bench/replicas.py [--value-bytes 100] [--only shoal] [--cases sync slow cpu] [-- DIRECTIVES]
 
 sync: the peak of extra memory, children included, from REPLICAOF until the replica has loaded, while
-redis-benchmark overwrites random keys of 100 bytes. The output limit is off.
+redis-benchmark overwrites random keys of 300 MB of data. The output limit is off.
 slow: the extra memory for three replicas that read nothing of 100 MB of writes.
 cpu: the primary's CPU time for a SET at pipeline 16, with two replicas that discard the stream.
 """
@@ -47,8 +47,8 @@ def background(command: list[str], stdin: int | None = None) -> Iterator[subproc
             process.kill()
 
 
-def sets(server: Server, keys: int, count: int) -> list[str]:
-    return f"redis-benchmark -p {server.port} -t set -P 16 -d 100 -r {keys} -n {count} -q".split()
+def sets(server: Server, keys: int, count: int, value_bytes: int) -> list[str]:
+    return f"redis-benchmark -p {server.port} -t set -P 16 -d {value_bytes} -r {keys} -n {count} -q".split()
 
 
 def memory_bytes(server: Server) -> int:
@@ -74,11 +74,12 @@ def attach(server: Server, client: Client, count: int) -> list[Client]:
     return links
 
 
-def sync(command: list[str], keys: int) -> str:
+def sync(command: list[str], value_bytes: int) -> str:
+    keys = 300_000_000 // (value_bytes + 50)
     with running(command) as (server, client), running(command) as (_, replica):
         for start in range(0, keys, 10_000):
-            client.call("EVAL", FILL, 0, start, start + 9999, "x" * 100)
-        with background(sets(server, keys, 2 * 10**9)):
+            client.call("EVAL", FILL, 0, start, min(start + 10_000, keys) - 1, "x" * value_bytes)
+        with background(sets(server, keys, 2 * 10**9, value_bytes)):
             time.sleep(0.5)
             peak = before = memory_bytes(server)
             replica.call("REPLICAOF", "127.0.0.1", server.port)
@@ -93,26 +94,30 @@ def sync(command: list[str], keys: int) -> str:
     return f"{before >> 20} + {extra >> 20} MB ({extra / before:.1%}), with {written >> 20} MB of writes"
 
 
-def slow(command: list[str], _keys: int) -> str:
+def slow(command: list[str], value_bytes: int) -> str:
     with running(command) as (server, client):
         links, before = attach(server, client, 3), memory_bytes(server)
-        subprocess.run(sets(server, 1000, 728_000), capture_output=True, check=True)
+        subprocess.run(
+            sets(server, 1000, (100 << 20) // (value_bytes + 44), value_bytes),
+            capture_output=True,
+            check=True,
+        )
         return f"{memory_bytes(server) - before >> 20} MB for {len(links)} replicas"
 
 
-def cpu(command: list[str], _keys: int) -> str:
+def cpu(command: list[str], value_bytes: int) -> str:
     with running(command) as (server, client), ExitStack() as readers:
         for link in attach(server, client, 2):
             readers.enter_context(background(["cat"], link.socket.fileno()))
         before_s = server.cpu_s()
-        subprocess.run(sets(server, 1000, 2_000_000), capture_output=True, check=True)
-        return f"{(server.cpu_s() - before_s) / 2:.3f} µs"
+        subprocess.run(sets(server, 1000, 1_000_000, value_bytes), capture_output=True, check=True)
+        return f"{server.cpu_s() - before_s:.3f} µs"
 
 
 def main() -> None:
     cases = {case.__name__: case for case in (sync, slow, cpu)}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
-    parser.add_argument("--keys", type=int, default=2_000_000)
+    parser.add_argument("--value-bytes", type=int, default=100)
     parser.add_argument("--only", choices=list(COMMANDS))
     parser.add_argument("--cases", nargs="+", choices=list(cases), default=list(cases))
     parser.add_argument("directives", nargs="*")
@@ -120,7 +125,7 @@ def main() -> None:
     for case in chosen.cases:
         for name in [chosen.only] if chosen.only else COMMANDS:
             command = [*COMMANDS[name], *OPTIONS, *chosen.directives]
-            print(f"{case}, {name}: {cases[case](command, chosen.keys)}", flush=True)
+            print(f"{case}, {name}: {cases[case](command, chosen.value_bytes)}", flush=True)
 
 
 if __name__ == "__main__":
