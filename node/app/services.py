@@ -341,6 +341,7 @@ class Services:
             dispatcher=lambda: self.dispatcher,
             is_importing=self.is_importing,
             used_bytes=self.memory.used_bytes,
+            hold_writes=partial(self.snapshot_waits.hold_writes, "full sync"),
         )
 
     def take_aux_data(self, file: RdbLoader) -> None:

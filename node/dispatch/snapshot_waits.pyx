@@ -107,12 +107,14 @@ cdef class SnapshotWaits:
     cdef ClientTable _clients
     cdef dict _waiting  # (database, key) → a list of (ticket, client or event)
     cdef dict _resumed  # (client ID, number of its request) → ticket
+    cdef set _hold_reasons
     cdef int64_t _last_ticket
     cdef bint _is_running
     cdef readonly list on_wait
 
     def __init__(self, ServerState state not None, ClientTable clients not None):
         self._state, self._clients, self._waiting, self._resumed, self.on_wait = state, clients, {}, {}, []
+        self._hold_reasons = set()
 
     def postpone(self, Client client not None, db, bytes key):
         """Blocks the client until the key can be written."""
@@ -136,11 +138,15 @@ cdef class SnapshotWaits:
         self._is_running = is_running
         self._follow()
 
-    def hold_writes(self, bint holds):
-        """Makes all writes to keys wait, while a snapshot has memory that they need: see node.memory.eviction."""
+    def hold_writes(self, str reason, bint holds):
+        """Makes all writes to keys wait, while a snapshot or a full sync has too much memory for any reason."""
         global _all_wait
-        if holds != _all_wait:
-            _all_wait = holds
+        if holds:
+            self._hold_reasons.add(reason)
+        else:
+            self._hold_reasons.discard(reason)
+        if bool(self._hold_reasons) != _all_wait:
+            _all_wait = not _all_wait
             self._follow()
 
     cdef int _follow(self) except -1:

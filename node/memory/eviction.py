@@ -149,7 +149,7 @@ class Eviction:
     def start_afresh(self) -> None:
         """Checks memory again, after `is_allowed` may have changed."""
         self._server_state.set(StateFlag.OUT_OF_MEMORY, False)
-        self._snapshot_waits.hold_writes(False)
+        self._snapshot_waits.hold_writes("maxmemory", False)
         self._server_state.memory_alarm_bytes = -_LIMIT_BYTES_MAX  # so the next command calls `relieve`
         if self._limit_bytes:
             self._go_on_soon()  # there may be none for a long time
@@ -245,7 +245,9 @@ class Eviction:
             over_bytes = self._over_bytes(not_counted_bytes)
             is_full = is_full and over_bytes > 0
         is_far_over = over_bytes > SNAPSHOT_EXCESS * self._limit_bytes
-        self._snapshot_waits.hold_writes(is_far_over and self.is_allowed() and self._waits_for_snapshot())
+        self._snapshot_waits.hold_writes(
+            "maxmemory", is_far_over and self.is_allowed() and self._waits_for_snapshot()
+        )
         self._left_bytes = max(over_bytes, 0)
         self._count_time(is_exceeded=over_bytes > 0)
         state, counted = self._server_state, counted_bytes()

@@ -46,7 +46,7 @@ class Primary(Sender):
     `expected` returns how many replicas this node should have, or None if unknown (outside a cluster).
     `is_importing` returns whether a snapshot taken now would lack a slot import's keys. `selected_db`
     returns the database of a relayed stream. `on_backlog` is called when the backlog is created or freed.
-    `used_bytes` returns the memory in use.
+    `used_bytes` returns the memory in use. `hold_writes` makes writes wait, or resumes them.
     """
 
     def __init__(
@@ -62,6 +62,7 @@ class Primary(Sender):
         selected_db: Callable[[], int],
         on_backlog: Callable[[], None],
         used_bytes: Callable[[], int],
+        hold_writes: Callable[[bool], None],
     ) -> None:
         super().__init__(Replicas(), stream, context.clock, context.stats)
         self._context = context
@@ -79,7 +80,7 @@ class Primary(Sender):
         self._transfer: SnapshotTransfer | None = None
         self._pinged_ms = context.clock.steady_ms
         self._alone_since_ms = context.clock.steady_ms
-        self.spill = StreamSpill(context, self, spawn)
+        self.spill = StreamSpill(context, sender=self, stream=stream, spawn=spawn, hold_writes=hold_writes)
         self.grace = GracePeriod(context, on_change=self.update_state)
         self.confirmation = WriteConfirmation(
             context,

@@ -76,6 +76,7 @@ class Replication:
         dispatcher: Callable[[], Dispatcher],
         is_importing: Callable[[], bool],
         used_bytes: Callable[[], int],
+        hold_writes: Callable[[bool], None],
     ) -> None:
         self._config = context.config
         self._log = context.log
@@ -106,6 +107,7 @@ class Replication:
             selected_db=lambda: 0 if self.is_primary else self.follower.selected_db,
             on_backlog=self._choose_sink,
             used_bytes=used_bytes,
+            hold_writes=hold_writes,
         )
         self.follower = Follower(
             context,

@@ -4,8 +4,8 @@ The stream piles up for as long as a full sync takes. So it moves from the share
 anonymous files in `dir`, once for all replicas. Each reads them at its own pace, until it reaches the bytes
 that are still in memory. Spilled bytes count against a replica's output limit like any others.
 
-One task does all of the I/O, in threads, so no client waits for the disk. What the disk does not take stays
-in memory.
+One task does all of the I/O, in threads. Writers that outrun the disk wait for it, but never for a replica.
+If the disk fails or stalls, the stream stays in memory instead.
 """
 
 from __future__ import annotations
@@ -20,12 +20,20 @@ import trio
 
 from node.config import table as directives
 from node.context import NodeContext
+from node.engine.core.blob import held_bytes
+from node.engine.core.memory import counted_bytes
 from node.replication.replicas import Replica
 from node.replication.sender import SPILL_BYTES, Sender
+from node.replication.stream import Stream
 
 SEGMENT_BYTES = 64 << 20
 READ_BYTES = 512 << 10
 READ_BYTES_MAX = 4 << 20
+# Writes wait while what the disk has yet to take exceeds both
+HOLD_BYTES = 2 << 20
+HOLD_SHARE = 0.01  # of the data
+HOLD_POLL_S = 0.002
+STALLED_S = 1.0
 
 
 class _Segment:
@@ -53,7 +61,13 @@ class StreamSpill:
     """Moves the stream to disk, and from there to the replicas. `spawn` starts a task."""
 
     def __init__(
-        self, context: NodeContext, sender: Sender, spawn: Callable[[Callable[[], Awaitable[None]]], bool]
+        self,
+        context: NodeContext,
+        *,
+        sender: Sender,
+        stream: Stream,
+        spawn: Callable[[Callable[[], Awaitable[None]]], bool],
+        hold_writes: Callable[[bool], None],
     ) -> None:
         self._config = context.config
         self._log = context.log
@@ -61,7 +75,9 @@ class StreamSpill:
         self._timers = context.timers
         self._abort = context.clients.abort
         self._sender = sender
+        self._stream = stream
         self._spawn = spawn
+        self._hold_writes = hold_writes
         self._segments: list[_Segment] = []
         self._draining: set[Replica] = set()  # their sockets have yet to take the last piece
         self._is_running = self._has_failed = False
@@ -86,15 +102,36 @@ class StreamSpill:
     def _readers(self) -> list[Replica]:
         return [replica for replica in self._sender.replicas.all if replica.may_spill]
 
+    def _unspilled(self) -> range:
+        """The positions that syncing replicas need, and that have yet to go to disk."""
+        end = self._sender.in_memory.stop
+        first = min((replica.position for replica in self._readers()), default=end)
+        return range(end if self._has_failed else max(first, self._sender.spilled_until), end)
+
     async def _run(self) -> None:
-        try:
-            while await self._step():
-                pass
-        except Exception as failed:  # noqa: BLE001  a bug costs only these replicas
-            self._abort(failed, [replica.client for replica in self._readers()])
-        finally:
-            self._is_running, self.buffered_bytes = False, 0
-            self._sender.is_spill_due = self._has_failed  # while it is set, the sender does not call
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._throttle)
+            try:
+                while await self._step():
+                    pass
+            except Exception as failed:  # noqa: BLE001  a bug costs only these replicas
+                self._abort(failed, [replica.client for replica in self._readers()])
+            finally:
+                nursery.cancel_scope.cancel()
+                self._hold_writes(False)
+                self._is_running, self.buffered_bytes = False, 0
+                self._sender.is_spill_due = self._has_failed  # while it is set, the sender does not call
+
+    async def _throttle(self) -> None:
+        """Holds writes while the disk is behind but makes progress."""
+        spilled_until, progress_s = -1, 0.0
+        while self._is_running:
+            if spilled_until != self._sender.spilled_until:
+                spilled_until, progress_s = self._sender.spilled_until, trio.current_time()
+            size = min(len(self._unspilled()), held_bytes(*self._stream.unsent_bytes()))
+            is_behind = size > max(HOLD_BYTES, HOLD_SHARE * counted_bytes())
+            self._hold_writes(is_behind and trio.current_time() < progress_s + STALLED_S)
+            await trio.sleep(HOLD_POLL_S)
 
     async def _step(self) -> bool:
         """Returns False, without having waited, if there is nothing to do."""
@@ -111,10 +148,9 @@ class StreamSpill:
 
     async def _write(self) -> int:
         """Moves the oldest bytes that only syncing replicas wait for to disk; returns how many it tried."""
-        sender, segments, end = self._sender, self._segments, self._sender.in_memory.stop
-        start = max(sender.spilled_until, min((each.position for each in self._readers()), default=end))
-        if end - start < SPILL_BYTES or self._has_failed:
+        if len(unspilled := self._unspilled()) < SPILL_BYTES:
             return 0
+        sender, segments, start = self._sender, self._segments, unspilled.start
         parts, directory = sender.pin(start), self._config[directives.DIR]
         try:
             if not segments or segments[-1].end != start or start - segments[-1].start >= SEGMENT_BYTES:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import os
 import random
+import threading
 from pathlib import Path
 from typing import Any
 
@@ -13,12 +14,13 @@ import trio
 
 from full_syncs import syncs_finished
 from node.app.node import Node
+from node.base.state import StateFlag
 from node.config import table as directives
 from node.engine.core.memory import counted_bytes
 from node.replication import spill
 from node.replication.sender import SPILL_BYTES
 from node.resp.encode import command
-from waiting import TIMEOUT_S
+from waiting import TIMEOUT_S, wait_until_async
 
 MB = 1 << 20
 SELECT_0 = command([b"SELECT", b"0"])
@@ -80,8 +82,9 @@ def test_replicas_that_continue_share_one_copy_of_the_backlog(client: Any, new_r
 
 
 @pytest.fixture
-async def running(node: Node, nursery: trio.Nursery, tmp_path: Path) -> Any:
+async def running(node: Node, nursery: trio.Nursery, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
     """Runs the node's tasks; in the end, nothing of the stream may be left."""
+    monkeypatch.setattr(spill, "HOLD_BYTES", 1000 * MB)
     node.config.store(directives.DIR, str(tmp_path))
     nursery.start_soon(node.snapshots.run)
     nursery.start_soon(node.replication.run)
@@ -165,6 +168,31 @@ class TestSpill:
         write(client, MB // 2)
         assert replica.transport.closed
         assert field(client, "client_output_buffer_limit_disconnections") == 1
+
+    @pytest.mark.parametrize("end", ["the disk catches up", "the disk stalls", "the replica leaves"])
+    async def test_writes_wait_for_a_slow_disk(
+        self, running: None, client: Any, replica: Any, monkeypatch: pytest.MonkeyPatch, end: str
+    ) -> None:
+        disk, append, node = threading.Event(), spill._Segment.append, client.node
+        monkeypatch.setattr(spill._Segment, "append", lambda *args: disk.wait() and append(*args))
+        for name, value in (("HOLD_BYTES", MB), ("HOLD_SHARE", 0), ("STALLED_S", 3600)):
+            monkeypatch.setattr(spill, name, value)
+        await loading(replica)
+        write(client, 2 * MB)
+        try:
+            await turn(node)
+            await wait_until_async(lambda: StateFlag.SNAPSHOTTING in node.server_state)
+            assert client.call("EXISTS", "k") == 1
+            assert client.raw("DEL", "k") is None
+            if end == "the disk catches up":
+                disk.set()
+            elif end == "the disk stalls":
+                monkeypatch.setattr(spill, "STALLED_S", 0)
+            else:
+                replica.server_side.close()
+            assert await wait_until_async(lambda: client.transport.sent) == b":1\r\n"
+        finally:
+            disk.set()
 
     @pytest.mark.parametrize("method", ["__init__", "append", "read"])
     async def test_a_disk_error(
