@@ -24,7 +24,7 @@ from connections import RawClient
 from gossip.slots import key_slot
 from programs import program
 from shoal.testing import Tls
-from waiting import wait_until
+from waiting import standing_still, wait_until
 
 eventually = partial(wait_until, not_yet=redis.RedisError)
 """A node that comes or goes may answer with errors for a while."""
@@ -298,6 +298,12 @@ class TestReplication:
             each for name, each in client(primary.tls_port).info("replication").items() if name == "slave0"
         ]
         assert reported["port"] == replica.tls_port
+        writer, piece = client(primary.tls_port), bytes(range(251)) * 400
+        with standing_still(replica.process.pid):
+            for _ in range(150):  # more than the sockets take
+                writer.append("lagged", piece)
+        assert eventually(lambda: writer.wait(1, 100))
+        assert client(replica.tls_port).get("lagged") == piece * 150
 
     def test_a_primary_with_a_certificate_of_somebody_else(self, tls_node, certificates, client):
         """Said in the log; when it has another one, the link comes up."""
