@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from contextlib import closing
 from functools import partial
-from typing import Any
 
 import pytest
 
@@ -29,6 +28,7 @@ from random_commands.snapshots import (
     PLANS,
     PRIMARY,
     SNAPSHOT,
+    Contents,
     Migrating,
     Snapshotting,
     load,
@@ -144,10 +144,10 @@ def test_a_peer_loads_the_files(servers: Servers, report_count: Count, server: s
         has_producer = any(argument.upper() in (b"IDMP", b"IDMPAUTO") for each in step for argument in each)
         return not is_valkey or (is_known(step) and not has_producer)
 
-    def compare_loaded(snapshot: bytes, contents: dict[str, Any]) -> None:
+    def compare_loaded(snapshot: bytes, contents: Contents) -> None:
         load(peer, snapshot)
-        compare(as_peers_hold(contents["keys"]), as_peers_hold(read_data_set(peer)))
-        assert read_functions(peer) == contents["functions"]
+        compare(as_peers_hold(contents.keys), as_peers_hold(read_data_set(peer)))
+        assert read_functions(peer) == contents.functions
 
     def turns_of(seed: int) -> list[Turn]:
         plans = [(PRIMARY, kind) for kind in KINDS if not (is_valkey and kind == SYNC)]

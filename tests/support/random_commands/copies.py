@@ -19,6 +19,7 @@ from typing import Any
 from random_commands.clients import CHECKPOINT, MEMORY, RESYNC, SAME_EVERYWHERE, Clients, Turn
 from random_commands.data_set import NEVER, DataSet, alive_at, differences, read_data_set, read_indexes
 from random_commands.generator import Request
+from random_commands.indexes import QUERIES
 from random_commands.nodes import Node, Servers
 from random_commands.settings import defragmentation, directives
 from shoal.testing.options import Config
@@ -49,6 +50,29 @@ def compare(original: Mapping[Any, Any], copy: Mapping[Any, Any]) -> None:
 def compare_alive(original: DataSet, copy: DataSet) -> None:
     now_ms = _now_ms()
     compare(alive_at(original, now_ms), alive_at(copy, now_ms))
+
+
+class IndexResults:
+    """What the indexes of a frozen node find now.
+
+    Queries skip expired keys and fields even then, so documents that expire before a comparison are left out.
+    """
+
+    def __init__(self, node: Node, data_set: DataSet) -> None:
+        seconds, microseconds = map(int, node.call(b"TIME"))
+        self._alive = alive_at(data_set, seconds * 1000 + microseconds // 1000 - 1)
+        self._results = read_indexes(node)
+
+    def compare(self, copy: Node) -> None:
+        both = self._results, read_indexes(copy)
+        alive = alive_at(self._alive, _now_ms() + 1)
+        expired = {name for (db, name), key in self._alive.items() if db == 0 and alive.get((0, name)) != key}
+        compare(*({name: _without(expired, index) for name, index in each.items()} for each in both))
+
+
+def _without(keys: set[bytes], index: dict[bytes, Any]) -> dict[bytes, Any]:
+    answered = [query for query in QUERIES if isinstance(index[query], list)]
+    return index | {query: [key for key in index[query] if key not in keys] for query in answered}
 
 
 def _now_ms() -> int:
@@ -183,7 +207,7 @@ class Standalone(Nodes):
     def __init__(self, servers: Servers, config: Config) -> None:
         primary, replica = (servers.node(name, {**WITH_AOF, **config}) for name in ("primary", "replica"))
         super().__init__(servers, primary, replica, servers.node("other", config))
-        self._indexes: dict[bytes, Any] = {}
+        self._indexes = IndexResults(primary, {})
         self.resync()
         self.wait_for_replica()
 
@@ -209,11 +233,11 @@ class Standalone(Nodes):
         yield "MIGRATE", self._compare_migrated
 
     def _read_and_compare_indexes(self, original: DataSet) -> None:
-        self._indexes = read_indexes(self.primary)
+        self._indexes = IndexResults(self.primary, original)
         self._compare_indexes(self.replica, original)
 
     def _compare_indexes(self, node: Node, _original: DataSet) -> None:
-        compare(self._indexes, read_indexes(node))
+        self._indexes.compare(node)
 
     def _compare_synced(self, original: DataSet) -> None:
         other = self.other

@@ -10,20 +10,21 @@ import random
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from itertools import cycle, product
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import held_snapshots
 from random_commands.clients import RESYNC, WRITER, Turn, round_of
 from random_commands.copies import (
     WITH_AOF,
     Check,
+    IndexResults,
     Nodes,
     compare,
     compare_replayed,
     compare_rewritten,
     wait_for_snapshots,
 )
-from random_commands.data_set import DataSet, read_data_set, read_indexes
+from random_commands.data_set import DataSet, read_data_set
 from random_commands.generator import Request, Step
 from random_commands.mixture import MODULE, Mixture
 from random_commands.moving_slot import MIGRATION, Cluster, last_migration
@@ -88,15 +89,23 @@ def read_functions(node: Node) -> list[bytes]:
     return sorted(library[-1] for library in node.call(b"FUNCTION", b"LIST", b"WITHCODE"))
 
 
-def _contents(node: Node, keys: DataSet) -> dict[str, Any]:
-    return {"keys": keys, "functions": read_functions(node), "indexes": read_indexes(node)}
+class Contents:
+    """All that a frozen node holds now; `keys` have been read from it."""
+
+    def __init__(self, node: Node, keys: DataSet) -> None:
+        self.keys, self.functions, self._indexes = keys, read_functions(node), IndexResults(node, keys)
+
+    def compare(self, copy: Node) -> None:
+        compare(self.keys, read_data_set(copy))
+        compare({"functions": self.functions}, {"functions": read_functions(copy)})
+        self._indexes.compare(copy)
 
 
 class _Open(NamedTuple):
     how: bytes
     kind: bytes
     taking: Taking
-    contents: dict[str, Any]
+    contents: Contents
 
 
 class Snapshotting(Nodes):
@@ -106,7 +115,7 @@ class Snapshotting(Nodes):
         self,
         servers: Servers,
         config: Config,
-        on_compared: Callable[[bytes, dict[str, Any]], None] = lambda _snapshot, _contents: None,
+        on_compared: Callable[[bytes, Contents], None] = lambda _snapshot, _contents: None,
     ) -> None:
         nodes = [servers.node(name, {**CONFIG, **config}) for name in ("primary", "replica", "loader")]
         super().__init__(servers, *nodes)
@@ -163,7 +172,7 @@ class Snapshotting(Nodes):
         wait_for_snapshots(node)
         _set_delay(node, delay_us)
         taking = self._resyncing() if how == RESYNCED else KINDS[kind](node)
-        self._open, self._was_flushed = _Open(how, kind, taking, _contents(self.primary, original)), False
+        self._open, self._was_flushed = _Open(how, kind, taking, Contents(self.primary, original)), False
         next(taking)
 
     def _resyncing(self) -> Taking:
@@ -177,12 +186,12 @@ class Snapshotting(Nodes):
             return
         (how, kind, taking, contents), self._open = self._open, None
         if how == RESYNCED:
-            compare(_contents(self.primary, current), _contents(self.replica, read_data_set(self.replica)))
+            Contents(self.primary, current).compare(self.replica)
         elif (snapshot := next(taking)) is None:
             assert kind == SAVE and self._was_flushed, "there is no new file"  # noqa: PT018
         else:
             load(self.other, snapshot)
-            compare(contents, _contents(self.other, read_data_set(self.other)))
+            contents.compare(self.other)
             self._on_compared(snapshot, contents)
 
 

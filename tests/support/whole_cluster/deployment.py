@@ -25,7 +25,7 @@ FIRST_PASSWORD = "first"
 GLANCE_S = 1.0
 """How long to wait for a node that may be paused, if another one would do."""
 
-_KEY_SAVE_DELAY_US = 2000
+_KEY_SAVE_DELAY_US = 1000
 _USERS = {
     "app": "~* &* +@all -@admin",
     "tenant": "~*tenant* &a &b +@all -@admin -@dangerous -function -script",
