@@ -37,9 +37,9 @@ from node.formats.rdb.errors import RdbError
 from node.key_migration.restore_jobs import RestoreJobs
 from node.observe.access import AccessRecorder
 from node.persistence.aof.service import Aof
+from node.persistence.background import PIECE_BYTES
 from node.persistence.loading import LoadProgress
 from node.persistence.rdb_loader import Losses, RdbLoader
-from node.persistence.snapshot import PIECE_BYTES
 from node.replication.apply import Applier, Membership
 from node.replication.apply_errors import ApplyErrorHandler, StreamError
 from node.replication.backoff import REFUSED_S, UNREACHABLE_S, ReconnectBackoff

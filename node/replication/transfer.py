@@ -111,7 +111,7 @@ class SnapshotTransfer:
             head = await _read_head(snapshot)
             if len(head) <= SHORT_BYTES:
                 snapshot.close()
-                await self._send(b"$%d\r\n%b" % (len(head), head))
+                await self._send(b"$%d\r\n" % len(head) + head)
                 self._finish(starts_on_ack=False)
             elif is_diskless:
                 await self._stream(head, snapshot)
