@@ -27,7 +27,7 @@ def wire_serving(services: Services) -> None:
     services.propagation.on_failure = services.containment.propagation_failed
     services.effects.on_failure = services.containment.observer_failed
     cancel_save = partial(services.saving.cancel, "a full sync")  # it would keep the old data in memory
-    services.loading.on_begin += [cancel_save, services.aof.cancel_rewrite]
+    services.loading.on_stop_serving += [cancel_save, services.aof.cancel_rewrite]
     services.replication.on_data_replaced += [
         cancel_save,
         services.watches.all_replaced,

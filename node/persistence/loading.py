@@ -86,7 +86,7 @@ class LoadProgress:
         self._starting = False
         self.beside = False  # whether the old data is still served while the new data loads
         self.on_progress: list[Callable[[], None]] = []
-        self.on_begin: list[Callable[[], None]] = []  # not for a load `beside` the old data
+        self.on_stop_serving: list[Callable[[], None]] = []
         self.on_end: list[Callable[[], None]] = []
 
     @property
@@ -113,8 +113,17 @@ class LoadProgress:
         self._loaded_bytes = 0
         self._used_memory_bytes = 0
         self._started_s, self._started_unix_s = time.monotonic(), int(time.time())
-        self._server_state.set(StateFlag.ASYNC_LOADING if beside else StateFlag.LOADING, True)
-        for callback in () if beside else self.on_begin:
+        if beside:
+            self._server_state.set(StateFlag.ASYNC_LOADING, True)
+        else:
+            self.stop_serving()
+
+    def stop_serving(self) -> None:
+        """Makes clients wait for the rest of the load."""
+        self.beside = False
+        self._server_state.set(StateFlag.ASYNC_LOADING, False)
+        self._server_state.set(StateFlag.LOADING, True)
+        for callback in self.on_stop_serving:
             callback()
 
     def progress(self, loaded_bytes: int, used_memory_bytes: int = 0) -> None:

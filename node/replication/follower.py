@@ -387,7 +387,8 @@ class Follower:
             connection=connection,
             read=lambda: self._read(connection),
             give_up=lambda: self._give_up_data(loader),
-            way=load_mode(self._config, self.held_keys(), careful=self._may_have_lost_data(answer)),
+            needs_old_data=lambda: self._is_data_loss(loader.keys_loaded, answer),
+            way=load_mode(self._config, self.held_keys()),
             rehearses=bool(self.stuck),
         )
         self.receiver = sync.receiver
@@ -395,7 +396,8 @@ class Follower:
             rest = await sync.run(float(self._config[directives.REPL_TIMEOUT]))
         finally:
             self.receiver = None
-        self._check_data_loss(loader.keys_loaded, answer)
+        if self._is_data_loss(loader.keys_loaded, answer):
+            raise PrimaryLostData(loader.keys_loaded, self.held_keys())
         self._log.notice("MASTER <-> REPLICA sync: Swapping active DB with loaded DB")
         self._flush()
         self._on_new_history()
@@ -411,11 +413,9 @@ class Follower:
             self._lazyfree.take(database.clear())
         return rest
 
-    def _check_data_loss(self, keys_loaded: int, answer: FullResync) -> None:
-        """Raises PrimaryLostData if the primary has lost the data we hold (`node.replication.data_loss`)."""
-        held = self.held_keys()
-        if self._may_have_lost_data(answer) and is_data_loss(keys_loaded, held):
-            raise PrimaryLostData(keys_loaded, held)
+    def _is_data_loss(self, keys_loaded: int, answer: FullResync) -> bool:
+        """Whether a primary with only these keys has lost the data we hold (`node.replication.data_loss`)."""
+        return self._may_have_lost_data(answer) and is_data_loss(keys_loaded, self.held_keys())
 
     def _may_have_lost_data(self, answer: FullResync) -> bool:
         stream = self._stream

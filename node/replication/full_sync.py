@@ -9,8 +9,8 @@ repl-diskless-load selects one of four methods:
     disabled       write to disk first; once the file is complete and its checksum right, drop the old data
                    and load the file. Clients get LOADING meanwhile
 
-If the primary may have lost its data (`node.replication.data_loss`), `swapdb` is used: the old data must stay
-until that is known.
+If the primary may have lost its data (`node.replication.data_loss`), the old data is served until enough keys
+have been loaded beside it to rule that out.
 
 With every method but `flushdb`, the old data survives a link that breaks during the transfer, or a primary
 that sends garbage. If the primary's stream could not be followed, its snapshot may be unreadable too; then
@@ -54,13 +54,10 @@ class LoadMode(Enum):
     DISK = "to disk, and then into memory, in the place of the old data"
 
 
-def load_mode(config: Config, held_keys: int, *, careful: bool) -> LoadMode:
-    """Chooses how to load the snapshot.
-
-    With `careful`, the old data stays until the new data has been loaded.
-    """
+def load_mode(config: Config, held_keys: int) -> LoadMode:
+    """Chooses how to load the snapshot."""
     mode = config[directives.REPL_DISKLESS_LOAD]
-    if mode == "swapdb" or careful:
+    if mode == "swapdb":
         return LoadMode.BESIDE
     if mode in ("flushdb", "flush-before-load"):
         return LoadMode.FLUSH
@@ -69,7 +66,7 @@ def load_mode(config: Config, held_keys: int, *, careful: bool) -> LoadMode:
 
 class FullSync:
     """One full sync. `give_up` is called to drop the old data; with `rehearses`, only after a trial load has
-    shown that the new data is readable.
+    shown that the new data is readable. It is put off while `needs_old_data` returns True.
     """
 
     def __init__(
@@ -81,6 +78,7 @@ class FullSync:
         connection: BufferedStream,
         read: Callable[[], Awaitable[bytes]],
         give_up: Callable[[], None],
+        needs_old_data: Callable[[], bool],
         way: LoadMode,
         rehearses: bool = False,
     ) -> None:
@@ -90,6 +88,7 @@ class FullSync:
         self._loader = loader
         self._connection = connection
         self._give_up = give_up
+        self._needs_old_data = needs_old_data
         self._spool: Spool | None = None
         self._way = LoadMode.DISK if rehearses and way is LoadMode.FLUSH else way
         self._rehearses = rehearses
@@ -114,18 +113,24 @@ class FullSync:
 
     def _open(self, length: int) -> SnapshotSink:
         if self._way is not LoadMode.DISK:
-            self._loading.begin(length, beside=self._way is LoadMode.BESIDE)
-            if self._way is LoadMode.FLUSH:
-                self._log.notice("MASTER <-> REPLICA sync: Flushing old data")
-                self._give_up()
+            self._loading.begin(length, beside=self._way is not LoadMode.EMPTY)
+            self._make_room()
             return self._loader
         self._spool = Spool(self._config[directives.DIR])
         return self._spool
+
+    def _make_room(self) -> None:
+        """Drops the old data as soon as that is allowed."""
+        if self._loading.beside and self._way is not LoadMode.BESIDE and not self._needs_old_data():
+            self._log.notice("MASTER <-> REPLICA sync: Flushing old data")
+            self._loading.stop_serving()
+            self._give_up()
 
     def _counted(self, read: Callable[[], Awaitable[bytes]]) -> Callable[[], Awaitable[bytes]]:
         async def counted() -> bytes:
             data = await read()
             if self._spool is None:
+                self._make_room()
                 self._loading.progress(self.receiver.bytes_read, self._loader.used_memory_bytes)
             return data
 
@@ -139,9 +144,8 @@ class FullSync:
                 if self._rehearses:
                     spool.rewind()
                     await self._loader.rehearse(spool.read)
-                self._log.notice("MASTER <-> REPLICA sync: Flushing old data")
-                self._loading.begin(spool.size_bytes)
-                self._give_up()
+                self._loading.begin(spool.size_bytes, beside=True)
+                self._make_room()
                 self._log.notice("MASTER <-> REPLICA sync: Loading DB in memory")
                 await self._load(spool)
             except (RdbError, HandshakeRefused) as bad:
@@ -154,6 +158,7 @@ class FullSync:
         spool.rewind()
         read_bytes = 0
         while piece := await spool.read():
+            self._make_room()
             read_bytes += len(piece)
             await self._loader.feed(piece)
             self._loading.progress(read_bytes, self._loader.used_memory_bytes)

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import pytest
 
 from node.config.config import Config
-from node.config.table import CLUSTER_ENABLED, REPLICA_REFUSE_EMPTY_PRIMARY
+from node.config.table import CLUSTER_ENABLED, REPL_DISKLESS_LOAD, REPLICA_REFUSE_EMPTY_PRIMARY
 from node.dataset.changes import Changes
 from node.dataset.database import Database, Policy
 from node.persistence.snapshot import StreamPosition
@@ -53,3 +55,33 @@ def test_a_primary_that_returns_empty_and_without_history_has_lost_its_data(
     for number in range(keys):
         databases[1].put(b"%d" % number, 0, b"v")
     assert has_lost_data(config, databases, position) is lost
+
+
+@pytest.mark.parametrize("mode", ["disabled", "flushdb"])
+async def test_the_old_data_is_dropped_as_soon_as_enough_keys_have_arrived(
+    node: Any, primary: Any, snapshot_of: Any, mode: str
+) -> None:
+    """A replica that is nearly full has no memory for both data sets."""
+    node.config.store(REPLICA_REFUSE_EMPTY_PRIMARY, "yes")
+    node.config.store(REPL_DISKLESS_LOAD, mode)
+    node.replication.follow("p", 1)
+    snapshot = snapshot_of({b"%d" % n: bytes(10_000) for n in range(400)})
+    first = await primary.accept()
+    await first.full_sync(snapshot)
+    await first.close()
+    held: list[int] = []
+    node.loading.on_progress.append(lambda: held.append(node.databases[0].count))
+
+    async def send(replid: bytes, file: bytes) -> Any:
+        conversation = await primary.accept()
+        assert node.databases[0].count == 400
+        held.clear()
+        await conversation.greet()
+        await conversation.say(b"+FULLRESYNC %b 5\r\n$%d\r\n" % (replid, len(file)))
+        for at in range(0, len(file), 100_000):
+            await conversation.say(file[at : at + 100_000])
+        return conversation
+
+    await send(b"d" * 40, snapshot_of({b"%d" % n: bytes(300_000) for n in range(3)}))  # too few
+    assert await (await send(b"e" * 40, snapshot)).acknowledged() == 5
+    assert (held[0], held[len(held) // 2], node.databases[0].count) == (400, 0, 400)
