@@ -15,6 +15,7 @@ from node.context import NodeContext
 from node.persistence.aof.service import Aof
 from node.replication.primary import Primary
 
+LAG_BYTES = 8 << 20  # the lags of successive imports would add up until the replica is dropped
 POLL_S = 0.02
 
 
@@ -34,6 +35,8 @@ class ImportAdmission:
         """What a new import has to wait for."""
         if self._primary.replicas.waiting() or self._primary.needed_for_writes():
             return "a replica's full sync"
+        if any(replica.unsent_bytes() > LAG_BYTES for replica in self._primary.replicas):
+            return "a replica to catch up"
         if self._aof.scheduled:
             return "an AOF rewrite"
         return "the cleanup of a failed import" if self._is_cleaning_up() else None

@@ -113,6 +113,18 @@ def test_transactions_and_scripts_stay_in_their_database(move: Move, pulled: boo
     assert call(move.target, "INFO")["sync_full"] == full_syncs
 
 
+def test_an_import_waits_for_a_replica_that_is_far_behind(move: Move) -> None:
+    move.replica.pause()
+    try:
+        for _ in range(50):
+            call(move.target, "SET", move.key, bytes(1_000_000))
+        move.start()
+        wait_until(lambda: "waiting for a replica to catch up" in move.target.log)
+    finally:
+        move.replica.resume()
+    move.wait_for("success")
+
+
 def test_imported_writes_are_not_part_of_a_slow_script(move: Move) -> None:
     script = """redis.set_repl(redis.REPL_NONE)
         while tonumber(redis.call('INFO', 'stats'):match('slot_import_bytes:(%d+)')) < 50000 do end"""
