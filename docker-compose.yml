@@ -6,7 +6,7 @@
 #   SHOAL_PROXY_PORT port of this machine that serves the whole cluster     (7379)
 #   SHOAL_PASSWORD   password for clients and among nodes                   (none)
 #   SHOAL_NET        first three bytes of the network, if these are taken   (172.30.77)
-#   SHOAL_MEMORY     memory limit of each node; half of it is for data      (1g)
+#   SHOAL_MEMORY     memory limit of each node; 80 % of it is for data      (1g)
 
 name: shoal
 
@@ -38,9 +38,12 @@ x-node: &node
     # Transactions there may span shards. They are isolated, but one can run in part if a node fails.
     - --cluster-proxy-transactions
     - "yes"
-    # Half of mem_limit: during a background save, changed pages are copied.
+    # Of mem_limit. The rest is for the process and for the writes that wait for replicas: keep their limit at
+    # about a tenth of it. Below 1g, lower both (docs/memory.md).
     - --maxmemory
-    - 50%
+    - 80%
+    - --client-output-buffer-limit
+    - replica 96mb 64mb 60
     # Clients inside the network are sent to nodes' addresses in it, all others to this name and the published ports.
     - --cluster-preferred-endpoint-type
     - hostname

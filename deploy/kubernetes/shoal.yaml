@@ -114,9 +114,12 @@ spec:
             - "yes"
             - --appendonly
             - "yes"
-            # Half of the memory limit below: during a background save, changed pages are copied.
+            # Of the memory limit below. The rest is for the process and for the writes that wait for replicas:
+            # keep their limit at about a tenth of it (docs/memory.md).
             - --maxmemory
-            - 50%
+            - 80%
+            - --client-output-buffer-limit
+            - replica 96mb 64mb 60
             - --protected-mode
             - "no"
             - --requirepass

@@ -97,7 +97,7 @@ def say_warnings(log: Log, config: Config) -> None:
         log.warning(
             f"WARNING: This container is limited to {human(limit_bytes)} of memory, and maxmemory is not set "
             "below that. At the limit the kernel kills the node: no key is evicted and nothing is saved. "
-            "Set maxmemory 75%, or 50% if the node saves snapshots or has replicas."
+            "Set maxmemory 80%, or less in a container below 1 GB (docs/memory.md)."
         )
 
 

@@ -57,11 +57,12 @@ def test_nodes_understand_their_arguments(compose: Any) -> None:
         assert config[directives.CLUSTER_PREFERRED_ENDPOINT_TYPE] == "hostname"
 
 
-def test_nodes_have_a_memory_limit_and_half_of_it_for_data(compose_with: Callable[..., Any]) -> None:
+def test_nodes_have_a_memory_limit_and_most_of_it_for_data(compose_with: Callable[..., Any]) -> None:
     compose = compose_with({"SHOAL_MEMORY": "4g"})
     for service in compose.nodes.values():
         assert service["mem_limit"] == "4g"
-        assert b"\nmaxmemory 50%\n" in compose.config(service).rewritten(b"")
+        assert b"\nmaxmemory 80%\n" in compose.config(service).rewritten(b"")
+        assert compose.config(service)[directives.CLIENT_OUTPUT_BUFFER_LIMIT].replica[0] == 96 << 20
 
 
 def test_each_node_is_published_on_the_port_it_listens_on(compose: Any) -> None:

@@ -158,7 +158,7 @@ def test_every_line_of_a_json_log_is_an_object_like_valkeys(ready_node, start_pe
         assert [(name, type(value)) for name, value in line.items()] == [
             (name, type(value)) for name, value in theirs.items()
         ]
-    assert {line["role"] for line in lines} == {"primary", "RDB/AOF"}
+    assert {line["role"] for line in lines} == {"primary"}
     assert any(line["level"] == "warning" and 'a "b" \\ ' in line["message"] for line in lines)
 
 

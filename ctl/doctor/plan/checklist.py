@@ -49,7 +49,8 @@ def memory_limit(examination: Examination) -> Iterator[Finding]:
             f"maxmemory is 0 (no limit) on {everywhere(examination, unlimited)}",
             f"{_memory_end(unlimited)} the kernel kills the node, and later its replica too.",
             ids(unlimited),
-            "For a Shoal node with 1 GB or more to itself: ctl cluster set-config maxmemory 80%. "
+            "For a Shoal node with 1 GB or more to itself: ctl cluster set-config maxmemory 80%, "
+            "and keep client-output-buffer-limit for replicas below a tenth of the memory. "
             "A server that forks to save, like Redis or Valkey, needs a size that leaves up to half free.",
         )
     full_stop = examination.where(
