@@ -27,7 +27,7 @@ from node.engine.files.steps cimport ends_step, save_string
 from node.engine.files.writing cimport write_length, write_string, write_time
 from node.engine.hashes.packed cimport (
     AS_HASHTABLE, HAS_EXPIRIES, HASHTABLE_BYTES_MAX, HASHTABLE_FIELDS_MAX, LAST_TRY, PLAIN_HEAD_BYTES, Draft, add_to_draft,
-    begin_draft, choose_template, set_plain_head, write_shared,
+    begin_draft, choose_template, find_name, set_plain_head, write_shared,
 )
 from node.engine.hashes.value cimport (
     BigHash, Cursor, Field, hash_length, hash_type, is_listpack, new_hash, next_expiry, next_field, open_cursor, order_expiries,
@@ -200,7 +200,7 @@ cdef bint _read_small(Elements* fields, Input* data, int code, const Limits* lim
     cdef Field field
     cdef Text name, text
     cdef Draft draft
-    cdef size_t count = 0, expected = fields.count // _width_of(code), size
+    cdef size_t count = 0, expected = fields.count // _width_of(code), size, position
     cdef int flags = 0
     cdef char* end
     cdef Buffer* expiries = &value.more
@@ -220,7 +220,8 @@ cdef bint _read_small(Elements* fields, Input* data, int code, const Limits* lim
         if expected > DRAFT_FIELDS_MAX:
             add_name(&draft.fingerprint, field.name, field.name_size)
             if not is_new(&value.seen, <const char*> &draft.fingerprint.last, sizeof(uint64_t)):
-                return False
+                if find_name(value.bytes.start + PLAIN_HEAD_BYTES, end, True, field.name, field.name_size, &position) != NULL:
+                    return False
         elif not add_to_draft(&draft, value.bytes.start, end, field.name, field.name_size):
             return False
         put_item(put_item(end, field.name, field.name_size), field.text, field.size)

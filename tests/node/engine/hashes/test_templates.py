@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 import random
+import struct
 
 import pytest
 
@@ -93,6 +94,36 @@ def test_restored_hashes_share_names(client, usage, count):
         client.call("RESTORE", number, 0, payload)
     assert usage.users > 20
     assert client.call("HGETALL", 29) == pairs
+
+
+TWINS = [struct.pack("<4f", 1, 2, 3, 4), struct.pack("<4f", 1, -2, -3, -4)]  # their hashes always collide
+
+
+@pytest.mark.parametrize("way", ["at once", "HSET", "HDEL", "RESTORE"])
+def test_names_with_the_same_fingerprint_are_told_apart(client, usage, way):
+    wanted = [*NAMES, TWINS[1]]
+    share(client, usage, [*NAMES, TWINS[0]], "twin")
+    key = "key"
+    if way == "HSET":
+        key = share(client, usage, NAMES)
+        client.call("HSET", key, TWINS[1], 1)
+    elif way == "HDEL":
+        key = share(client, usage, [*wanted, b"last"])
+        client.call("HDEL", key, "last")
+    else:
+        client.call("HSET", key, *ones(wanted))
+    if way == "RESTORE":
+        client.call("RESTORE", key, 0, client.call("DUMP", key), "REPLACE")
+    assert client.call("HKEYS", key) == wanted
+
+
+@pytest.mark.parametrize("count", [1, 60])
+def test_a_restored_hash_with_colliding_names_stays_a_listpack(client, count):
+    names = TWINS + [b"%d" % number for number in range(count)]
+    client.call("HSET", "source", *ones(names))
+    client.call("RESTORE", "copy", 0, client.call("DUMP", "source"))
+    assert client.call("OBJECT", "ENCODING", "copy") == b"listpack"
+    assert client.call("HKEYS", "copy") == names
 
 
 def test_unique_names_get_no_template(client, usage):
