@@ -159,6 +159,18 @@ def test_decimals_keep_their_text_and_add_up_alike(plain: Any) -> None:
     plain.check_sequences(_sums, range(20))
 
 
+def test_decimals_that_redis_prints_differently_add_up_alike_and_keep_their_text(plain: Any) -> None:
+    texts = b"90.325488 90.32548800000001 0.2477875763373001 -93097082030040.37 78897412842180.38".split()
+    plain.start(2)
+    plain.run([("", [b"ARSET", b"a", b"0", *texts])])
+    plain.run([("", [b"AROP", b"a", b"%d" % index, b"%d" % index, b"SUM"]) for index in range(len(texts))])
+    before = plain.ours.call(b"ARSCAN", b"a", b"0", b"9")
+    payload = plain.ours.call(b"DUMP", b"a").split(b"\r\n", 1)[1][:-2]
+    for server in (plain.ours, plain.theirs):
+        assert server.call(b"RESTORE", b"a", b"0", payload, b"REPLACE") == b"+OK\r\n"
+        assert server.call(b"ARSCAN", b"a", b"0", b"9") == before
+
+
 def test_arinfo_reports_the_same_shape(pair: Any) -> None:
     """Of arrays to which elements were added alone."""
     pair.start(2)

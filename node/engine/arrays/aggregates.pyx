@@ -9,10 +9,11 @@ Source: the page of AROP; redis-server 8.8 for which texts are numbers.
 
 from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t, uint64_t
 from libc.stdio cimport snprintf
-from libc.string cimport memcmp, memcpy
+from libc.string cimport memcmp
 
 from node.engine.arrays.cells cimport DIGITS_MAX, PLACES_MAX, is_number, is_scaled, number_of, places_of, read_cell
-from node.engine.arrays.common cimport is_decimal, is_kept_as_double, read_array, read_index
+from node.engine.arrays.common cimport read_array, read_index
+from node.engine.arrays.decimals cimport has_room_for_tag, is_decimal, is_kept_as_double
 from node.engine.arrays.value cimport Walk, next_cells, next_element, open_walk
 from node.engine.command cimport engine_handler
 from node.engine.lists.runs cimport Item, read_text
@@ -50,15 +51,25 @@ cdef struct Number:
 
 
 cdef inline long double _scaled_value(const Item* item) noexcept nogil:
-    """The value of a SCALED item in Redis. Its double prints back the same, unless it ends in a needless zero."""
+    """The value of a SCALED item in Redis.
+
+    Its double prints back the same, unless it ends in a needless zero, or lies almost halfway to the next double.
+    """
     cdef int64_t number = number_of(item)
     cdef size_t places = places_of(item)
     cdef double rounded = <double> number / _double_powers[places]
-    cdef uint64_t bits
-    memcpy(&bits, &rounded, 8)
-    if bits & 3 or (places > 1 and number % 10 == 0):
-        return <long double> number / _powers[places]
-    return rounded
+    cdef long double exact = <long double> number / _powers[places]
+    if not has_room_for_tag(rounded) or (places > 1 and number % 10 == 0):
+        return exact
+    if <double> (exact + (exact - rounded) / 128) == rounded or _prints_back(item[0], rounded):
+        return rounded
+    return exact
+
+
+cdef bint _prints_back(Item item, double value) noexcept nogil:
+    cdef char[DIGITS_MAX] digits
+    read_cell(&item, digits)
+    return is_kept_as_double(&item, value)
 
 
 cdef bint _parse_decimal(const char* text, size_t size, long double* value) noexcept nogil:

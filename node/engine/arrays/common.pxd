@@ -16,7 +16,4 @@ cdef bint read_index(Request request, int arg, uint64_t* index) noexcept nogil
 cdef bint read_limit(Request request, int arg, uint64_t* limit) noexcept nogil
 cdef int reply_index(Request request, uint64_t index) noexcept nogil
 cdef int reply_element(Request request, const Item* item) noexcept nogil
-cdef bint is_decimal(const Item* text) noexcept nogil
-cdef bint is_kept_as_double(const Item* text, double value) noexcept nogil
-cdef size_t write_decimal(char* text, double value) noexcept nogil
 cdef void reply_positions(Request request, const char* record, uint64_t start, uint64_t stop) noexcept nogil

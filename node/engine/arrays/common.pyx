@@ -2,12 +2,10 @@
 """Helpers shared by the array commands: key lookup, parsing indices, replying with indices and elements."""
 
 from libc.stdint cimport UINT64_MAX, int64_t
-from libc.string cimport memcmp, memcpy
 
 from node.engine.arrays.cells cimport DIGITS_MAX, HEAD_BYTES, NO_CELLS, is_number, is_plain, number_of, read_cell
 from node.engine.arrays.value cimport SMALL_ARRAY, Walk, is_array, next_element, open_walk
-from node.engine.core.doubles cimport DOUBLE_BYTES_MAX, write_double
-from node.engine.core.numbers cimport is_integral, parse_integer
+from node.engine.core.numbers cimport parse_integer
 from node.engine.request cimport MISSING, of_type
 from node.engine.streams.ids cimport write_unsigned
 
@@ -114,38 +112,6 @@ cdef int reply_element(Request request, const Item* item) noexcept nogil:
         return request.reply_integer_bulk(number_of(item))
     read_cell(&text, digits)
     return request.reply_bulk(text.text, text.size)
-
-
-cdef bint is_decimal(const Item* text) noexcept nogil:
-    """Whether the text consists of an optional minus sign, digits and exactly one point."""
-    cdef size_t at, points = 0
-    for at in range(text.size != 0 and text.text[0] == c"-", text.size):
-        if text.text[at] == c".":
-            points += 1
-        elif not 48 <= text.text[at] <= 57:
-            return False
-    return points == 1
-
-
-cdef bint is_kept_as_double(const Item* text, double value) noexcept nogil:
-    """Whether Redis stores this decimal as the double `value`: its two low bits are 0 and it prints back the same."""
-    cdef char[DOUBLE_BYTES_MAX + 2] shown
-    cdef uint64_t bits
-    cdef size_t size
-    memcpy(&bits, &value, 8)
-    if bits & 3:
-        return False
-    size = write_decimal(shown, value)
-    return size == text.size and memcmp(shown, text.text, size) == 0
-
-
-cdef size_t write_decimal(char* text, double value) noexcept nogil:
-    """Formats a stored double as Redis does: a whole number gets ".0"."""
-    cdef size_t size = write_double(text, value)
-    if is_integral(value):
-        memcpy(text + size, b".0", 2)
-        size += 2
-    return size
 
 
 cdef void reply_positions(Request request, const char* record, uint64_t start, uint64_t stop) noexcept nogil:

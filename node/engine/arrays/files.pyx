@@ -14,13 +14,13 @@ from libc.string cimport memcpy, memset
 
 from node.engine.files.listpacks cimport Text
 from node.engine.arrays.cells cimport DIGITS_MAX, Args, read_cell
-from node.engine.arrays.common cimport is_decimal, is_kept_as_double, write_decimal
+from node.engine.arrays.decimals cimport is_saved_as_double, write_decimal
 from node.engine.arrays.value cimport (
     NO_INDEX, SMALL_ARRAY, SMALL_CAPACITY, BigArray, Walk, array_count, array_cursor, array_type, new_array, next_element, open_walk,
     put_args, small_value,
 )
 from node.engine.core.buffer cimport Buffer, append, close
-from node.engine.core.doubles cimport DOUBLE_BYTES_MAX, parse_double
+from node.engine.core.doubles cimport DOUBLE_BYTES_MAX
 from node.engine.files.reading cimport (
     Input, read_length, read_string, reply_error, skip_bytes, skip_strings,
 )
@@ -57,7 +57,7 @@ cdef void _save_element(Saving* to, Item* item) noexcept nogil:
     if parse_integer(item.text, item.size, &number) and -1 <= number >> NUMBER_BITS <= 0:
         write_length(out, NUMBER)
         append(out, &number, NUMBER_BYTES)
-    elif is_decimal(item) and parse_double(item.text, item.size, &decimal) and is_kept_as_double(item, decimal):
+    elif is_saved_as_double(item, &decimal):
         write_length(out, DECIMAL)
         append(out, &decimal, NUMBER_BYTES)
     else:
