@@ -151,6 +151,10 @@ def test_every_line_of_a_json_log_is_an_object_like_valkeys(ready_node, start_pe
     peer = start_peer("valkey-9/valkey-server", "--log-format", "json")
     client = node.connect()
     client.call("EVAL", "redis.log(redis.LOG_WARNING, ARGV[1])", 0, 'a "b" \\ \n\t\1 é'.encode() + b"\xff")
+    debugged = node.connect()  # its script logs from a child process
+    debugged.call("SCRIPT", "DEBUG", "YES")
+    debugged.call("EVAL", "redis.log(redis.LOG_WARNING, 'debugged')", 0)
+    debugged.call("continue")
     client.call("BGSAVE")
     lines = [json.loads(line) for line in node.wait_for_log("terminated with success").splitlines()]
     theirs = json.loads(wait_until(lambda: peer.log, "Valkey logs").splitlines()[0])
@@ -158,7 +162,7 @@ def test_every_line_of_a_json_log_is_an_object_like_valkeys(ready_node, start_pe
         assert [(name, type(value)) for name, value in line.items()] == [
             (name, type(value)) for name, value in theirs.items()
         ]
-    assert {line["role"] for line in lines} == {"primary"}
+    assert {line["role"] for line in lines} == {"primary", "RDB/AOF"}
     assert any(line["level"] == "warning" and 'a "b" \\ ' in line["message"] for line in lines)
 
 

@@ -209,8 +209,8 @@ class AofDirectory:
 
         Deletes nothing while a power failure could restore an older manifest that needs those files.
         """
-        history = self.manifest.history
-        if self._sync_failure or not history:
+        history = () if self._sync_failure else self.manifest.history
+        if not history:
             return []
         try:
             self._save_quietly(self.manifest.without_history())
