@@ -113,7 +113,7 @@ class Snapshot:
             if self._spool.readable_bytes:
                 piece = await self._spool.read()
         except OSError as failed:
-            self._stop(f"cannot read the snapshot's temporary file: {failed.strerror or failed}")
+            self._stop(f"cannot read the snapshot's temporary file: {failed.strerror}")
         if self._failure:
             raise SnapshotError(self._failure)
         self._writer.unpark()

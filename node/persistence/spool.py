@@ -1,17 +1,12 @@
-"""A queue of bytes for a slow reader, which moves to disk what exceeds its share of memory.
-
-The file is anonymous, and exists only once it is needed. Threads do all its I/O.
-"""
+"""A queue of bytes for a slow reader, which moves to disk what exceeds its share of memory."""
 
 from __future__ import annotations
 
-import os
-import tempfile
-import threading
 from collections import defaultdict, deque
-from typing import IO
 
 import trio
+
+from node.persistence.spill_file import SpillFile
 
 READ_BYTES = 512 * 1024
 WRITE_BYTES = 1 << 20
@@ -26,30 +21,6 @@ class _Piece:
         self.offset = 0
 
 
-class _File:
-    """For threads, which may outlive the tasks that started them."""
-
-    def __init__(self, directory: str) -> None:
-        self._file: IO[bytes] = tempfile.TemporaryFile(prefix="shoal-spool-", dir=directory, buffering=0)  # noqa: SIM115
-        self._lock = threading.Lock()
-
-    def write(self, offset: int, pieces: list[bytes]) -> None:
-        with self._lock:
-            for piece in pieces:
-                rest = memoryview(piece)
-                while rest:
-                    written = os.pwrite(self._file.fileno(), rest, offset)
-                    rest, offset = rest[written:], offset + written
-
-    def read(self, offset: int, size: int) -> bytes:
-        with self._lock:
-            return b"" if self._file.closed else os.pread(self._file.fileno(), size, offset)
-
-    def close(self) -> None:
-        with self._lock:
-            self._file.close()
-
-
 class Spool:
     """Bytes are read from lane 0. Those that arrive before their turn wait in a higher lane.
 
@@ -57,13 +28,12 @@ class Spool:
     """
 
     def __init__(self, directory: str, memory_bytes_max: int) -> None:
-        self._directory = directory
         self._memory_bytes_max = memory_bytes_max
         self._lanes: defaultdict[int, deque[_Piece]] = defaultdict(deque)
         self._lane_bytes: defaultdict[int, int] = defaultdict(int)
         self._in_memory: dict[_Piece, None] = {}  # oldest first
         self._overflow = trio.lowlevel.ParkingLot()
-        self._file: _File | None = None
+        self._file = SpillFile(directory)
         self.memory_bytes = 0
         self.disk_bytes = 0
 
@@ -98,10 +68,7 @@ class Spool:
             run.append(piece)
             size += piece.size
         if on_disk:
-            assert self._file is not None
-            data = await trio.to_thread.run_sync(self._file.read, run[0].offset, size, abandon_on_cancel=True)
-            if self._file is None or len(data) != size:
-                raise OSError("the temporary file has ended too soon")
+            data = await self._file.read(run[0].offset, size)
             self.disk_bytes -= size
         else:
             data = b"".join([piece.data for piece in run])
@@ -117,12 +84,9 @@ class Spool:
         while True:
             while self.memory_bytes <= self._memory_bytes_max:
                 await self._overflow.park()
-            self._file = self._file or _File(self._directory)
             end = end if self.disk_bytes else 0
             pieces = self._newest(self.memory_bytes - self._memory_bytes_max + WRITE_BYTES)
-            await trio.to_thread.run_sync(
-                self._file.write, end, [piece.data for piece in pieces], abandon_on_cancel=True
-            )
+            await self._file.write(end, [piece.data for piece in pieces])
             for piece in pieces:
                 if piece in self._in_memory:  # else it was read meanwhile
                     del self._in_memory[piece]
@@ -146,6 +110,4 @@ class Spool:
         self._lane_bytes.clear()
         self._in_memory.clear()
         self.memory_bytes = self.disk_bytes = 0
-        file, self._file = self._file, None
-        if file is not None:
-            trio.lowlevel.start_thread_soon(file.close, lambda _outcome: None)
+        self._file.close()

@@ -7,6 +7,7 @@ from node.base.clock cimport Clock
 from node.base.counters cimport Counters
 from node.client.client cimport Client
 from node.client.held cimport ReplyBatch
+from node.client.output cimport Output
 from node.dispatch.dispatcher cimport Dispatcher
 from node.dispatch.propagation cimport TurnWriter
 from node.net.turns cimport ReplyHolder
@@ -37,12 +38,14 @@ cdef class Sender(TurnWriter):
     cdef public bint has_too_few
     cdef public bint is_spill_due
     cdef public uint64_t spilled_until
-    cdef uint64_t _flushed_until, _pinned_from
+    cdef uint64_t _flushed_until, _pinned_from, _pinned_until
+    cdef Output _pinned  # chunks that only the pin still needs
     cdef Stream stream
     cdef Clock _clock
     cdef Counters _stats
 
     cdef int _send(self, bint with_next) except -1 nogil
+    cdef void _free_before(self, uint64_t position) noexcept nogil
     cdef int _send_to(self, Link link, size_t new_bytes, bint with_next) except -1 nogil
     cdef PyObject* _link_of(self, Client client) noexcept nogil
     cdef bint needs_services(self, Client client) noexcept nogil

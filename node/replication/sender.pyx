@@ -13,12 +13,11 @@ From its snapshot until it has caught up, a replica `may_spill`: what it needs b
 
 from cpython.buffer cimport PyBUF_READ
 from cpython.memoryview cimport PyMemoryView_FromMemory
-from libc.stdint cimport UINT64_MAX
 from libc.string cimport strlen
 
 from node.base.borrowed cimport list_item, list_len
 from node.client.held cimport release_batch
-from node.client.output cimport Output, OutputCursor, copy_output, iovec, move_output, output_as_bytes, prepend_output, view_output
+from node.client.output cimport Chunk, OutputCursor, copy_output, iovec, move_output, output_as_bytes, prepend_output, view_output
 from node.client.queue cimport enqueue
 from node.client.topics cimport Interest
 from node.engine.core.buffer cimport append
@@ -26,7 +25,7 @@ from node.engine.core.buffer cimport append
 cdef enum:
     OWN_BYTES = 256 << 10  # of a replica's own output, besides what the turn has added
     OWN_BYTES_MAX = 2 << 20  # with that; one flush sends no more
-    PINNED_PARTS = 512  # fewer than IOV_MAX
+    PINNED_PARTS = 512
     PINNED_BYTES = 16 << 20
 
 cpdef enum:
@@ -132,6 +131,22 @@ cdef class ReplyQueue(ReplyHolder):
         return taken
 
 
+cdef void _move_first_chunk(Output* source, Output* target) noexcept nogil:
+    """Unlike with `move_output`, its bytes keep their address."""
+    cdef Chunk* chunk = source.first
+    cdef size_t size = chunk.end - chunk.start, shared_bytes = 0 if chunk.blob == NULL else size
+    source.first, chunk.next = chunk.next, NULL
+    if source.first == NULL:
+        source.last = NULL
+    (&target.first if target.last == NULL else &target.last.next)[0] = chunk
+    target.last = chunk
+    source.consumed += size
+    source.size -= size
+    source.shared_bytes -= shared_bytes
+    target.size += size
+    target.shared_bytes += shared_bytes
+
+
 cdef class Sender(TurnWriter):
     """Sends the stream to the replicas in every turn.
 
@@ -141,7 +156,6 @@ cdef class Sender(TurnWriter):
 
     def __init__(self, Links replicas not None, Stream stream not None, Clock clock not None, Counters stats not None):
         self.replicas, self.stream, self._clock, self._stats = replicas, stream, clock, stats
-        self._pinned_from = UINT64_MAX
 
     @property
     def offset_held(self):
@@ -174,15 +188,16 @@ cdef class Sender(TurnWriter):
         cdef int count = view_output(&self.stream.unsent, position - self.stream.unsent.consumed, parts, PINNED_PARTS)
         cdef size_t size, left = PINNED_BYTES
         cdef list views = []
-        self._pinned_from = position
         for part in parts[:count]:
             if size := min(part.iov_len, left):
                 views.append(PyMemoryView_FromMemory(<char*> part.iov_base, size, PyBUF_READ))
                 left -= size
+        self._pinned_from, self._pinned_until = position, position + PINNED_BYTES - left
         return views
 
     def unpin(self):
-        self._pinned_from = UINT64_MAX
+        self._pinned_from = self._pinned_until = 0
+        move_output(&self._pinned, NULL, self._pinned.size)
 
     def send_spilled(self, Link link not None, bytes data not None):
         """Sends a replica the bytes at its position, which were read from disk."""
@@ -216,14 +231,28 @@ cdef class Sender(TurnWriter):
                 unspilled_from = min(unspilled_from, max((<Link> link).cursor.position, self.spilled_until))
             else:
                 kept_from = min(kept_from, (<Link> link).cursor.position)
-        self._flushed_until, kept_from = end, min(kept_from, unspilled_from, self._pinned_from)
-        if kept_from > shared.consumed:
-            move_output(shared, NULL, kept_from - shared.consumed)
+        self._flushed_until = end
+        self._free_before(min(kept_from, unspilled_from))
         if end - unspilled_from >= SPILL_BYTES and not self.is_spill_due:
             self.is_spill_due = True
             with gil:
                 self.spill.start_soon()
         return 0
+
+    cdef void _free_before(self, uint64_t position) noexcept nogil:
+        """Pinned chunks are set aside, or a stuck disk would keep all later bytes in memory too."""
+        cdef Output* shared = &self.stream.unsent
+        cdef uint64_t chunk_end
+        while shared.consumed < min(position, self._pinned_until):
+            chunk_end = shared.consumed + shared.first.end - shared.first.start
+            if chunk_end > position:
+                break
+            if chunk_end > self._pinned_from:
+                _move_first_chunk(shared, &self._pinned)
+            else:
+                move_output(shared, NULL, chunk_end - shared.consumed)
+        if position > shared.consumed:
+            move_output(shared, NULL, position - shared.consumed)
 
     cdef int _send_to(self, Link link, size_t new_bytes, bint with_next) except -1 nogil:
         """Refills a replica's own output."""

@@ -10,10 +10,8 @@ If the disk fails or stalls, the stream stays in memory instead.
 
 from __future__ import annotations
 
-import os
-import tempfile
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from dataclasses import dataclass
 from functools import partial
 
 import trio
@@ -22,6 +20,7 @@ from node.config import table as directives
 from node.context import NodeContext
 from node.engine.core.blob import held_bytes
 from node.engine.core.memory import counted_bytes
+from node.persistence.spill_file import SpillFile
 from node.replication.replicas import Replica
 from node.replication.sender import SPILL_BYTES, Sender
 from node.replication.stream import Stream
@@ -36,25 +35,13 @@ HOLD_POLL_S = 0.002
 STALLED_S = 1.0
 
 
+@dataclass(slots=True)
 class _Segment:
-    """A file with the positions from `start` to `end`. Its methods block, and raise OSError."""
+    """A file with the positions from `start` to `end`."""
 
-    def __init__(self, directory: str, start: int) -> None:
-        self.start = self.end = start
-        self._file = tempfile.TemporaryFile(buffering=0, prefix="shoal-sync-", dir=directory)  # noqa: SIM115
-
-    def append(self, parts: list[memoryview]) -> None:
-        """Writes the parts, or as much of them as one system call does."""
-        self._file.seek(self.end - self.start)
-        self.end += os.writev(self._file.fileno(), parts)
-
-    def read(self, position: int, most_bytes: int) -> bytes:
-        self._file.seek(position - self.start)
-        return self._file.read(min(most_bytes, self.end - position))
-
-    def close(self) -> None:
-        with suppress(OSError):  # nobody needs its content
-            self._file.close()
+    file: SpillFile
+    start: int
+    end: int
 
 
 class StreamSpill:
@@ -142,7 +129,7 @@ class StreamSpill:
             has_worked |= await self._send(replica, most_bytes)
         self._draining.intersection_update(self._readers())
         if self._segments and all(each.position >= self._segments[0].end for each in self._readers()):
-            await trio.to_thread.run_sync(self._segments.pop(0).close)
+            self._segments.pop(0).file.close()
             return True
         return has_worked
 
@@ -152,10 +139,11 @@ class StreamSpill:
             return 0
         sender, segments, start = self._sender, self._segments, unspilled.start
         parts, directory = sender.pin(start), self._config[directives.DIR]
+        if not segments or segments[-1].end != start or start - segments[-1].start >= SEGMENT_BYTES:
+            segments.append(_Segment(SpillFile(directory), start, start))
+        segment, size = segments[-1], sum(map(len, parts))
         try:
-            if not segments or segments[-1].end != start or start - segments[-1].start >= SEGMENT_BYTES:
-                segments.append(await trio.to_thread.run_sync(_Segment, directory, start))
-            await trio.to_thread.run_sync(segments[-1].append, parts)
+            await segment.file.write(start - segment.start, parts)
         except OSError as failed:
             self._has_failed = True
             self._log.warning(
@@ -163,11 +151,10 @@ class StreamSpill:
                 "It stays in memory during this full sync, up to the replicas' output buffer limit."
             )
         else:
-            sender.spilled_until = segments[-1].end
-        finally:
-            sender.unpin()
+            sender.spilled_until = segment.end = start + size
+        sender.unpin()  # not after a cancellation, which leaves the thread running
         sender.flush()  # frees the memory
-        return sum(map(len, parts))
+        return size
 
     async def _send(self, replica: Replica, most_bytes: int) -> bool:
         """Sends a replica its next piece, if that is on disk and the replica is ready for it."""
@@ -182,7 +169,7 @@ class StreamSpill:
         segment = next(each for each in self._segments if each.start <= position < each.end)
         self.buffered_bytes = most_bytes
         try:
-            data = await trio.to_thread.run_sync(segment.read, position, most_bytes)
+            data = await segment.file.read(position - segment.start, min(most_bytes, segment.end - position))
         except OSError as failed:
             self._log.warning(
                 f"Disconnecting replica {replica.name}: can't read the replication stream "

@@ -14,7 +14,6 @@ Source: Redis's replication protocol, "disk-less" and "disk-backed" synchronisat
 from __future__ import annotations
 
 import secrets
-import tempfile
 from contextlib import closing
 from typing import Protocol
 
@@ -23,7 +22,9 @@ import trio
 from node.config import table as directives
 from node.context import NodeContext
 from node.persistence.background import PIECE_BYTES, Snapshot, SnapshotError
+from node.persistence.file_writer import STUCK_S
 from node.persistence.snapshot import Snapshots, StreamPosition
+from node.persistence.spill_file import SpillFile
 from node.replication.replicas import Replica
 from node.resp.encode import error
 
@@ -130,18 +131,20 @@ class SnapshotTransfer:
         self._finish(starts_on_ack=True)
 
     async def _through_file(self, head: bytearray, snapshot: Snapshot) -> None:
-        directory = self._config[directives.DIR]
-        async with trio.wrap_file(tempfile.TemporaryFile(prefix="shoal-sync-", dir=directory)) as file:
-            size = await file.write(head)
+        with closing(SpillFile(self._config[directives.DIR])) as file:
+            size, piece = 0, bytes(head)
             head.clear()
-            while piece := await snapshot.read():
-                size += await file.write(piece)
+            while piece:
+                with trio.move_on_after(STUCK_S) as waiting:  # keep-alives stop the replicas from timing out
+                    await file.write(size, [piece])
+                if waiting.cancelled_caught:
+                    raise SnapshotError(f"the disk has not responded for {STUCK_S} seconds")
+                size, piece = size + len(piece), await snapshot.read()
             snapshot.close()
-            await file.seek(0)
             self._log.notice("DB saved on disk")
             await self._send(b"$%d\r\n" % size)
-            for _ in range(0, size, PIECE_BYTES):
-                await self._send(await file.read(PIECE_BYTES))
+            for start in range(0, size, PIECE_BYTES):
+                await self._send(await file.read(start, min(PIECE_BYTES, size - start)))
             self._finish(starts_on_ack=False)
 
     async def _send(self, data: bytes | bytearray) -> None:

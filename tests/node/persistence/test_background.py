@@ -16,9 +16,10 @@ from node.config.table import DIR
 from node.context import NodeContext
 from node.dataset.database import Database
 from node.formats.rdb.file import Key, RdbReader
-from node.persistence import background, spool
+from node.persistence import background
 from node.persistence.background import Snapshot, SnapshotError
 from node.persistence.snapshot import Snapshots
+from node.persistence.spill_file import SpillFile
 
 FOR_EVER_US = 1 << 30
 
@@ -155,7 +156,7 @@ async def test_a_snapshot_fails_if_the_disk_is_stuck(
     overwritten: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     released = threading.Event()
-    monkeypatch.setattr(spool._File, "write", lambda *_: released.wait(60))
+    monkeypatch.setattr(SpillFile, "_write", lambda *_: released.wait(60))
     monkeypatch.setattr(background, "FULL_TIMEOUT_S", 0.01)
     monkeypatch.setattr(background, "FULL_SHARE", 0)
     snapshot = overwritten()

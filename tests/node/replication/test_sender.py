@@ -17,6 +17,7 @@ from node.app.node import Node
 from node.base.state import StateFlag
 from node.config import table as directives
 from node.engine.core.memory import counted_bytes
+from node.persistence.spill_file import SpillFile
 from node.replication import spill
 from node.replication.sender import SPILL_BYTES
 from node.resp.encode import command
@@ -173,8 +174,8 @@ class TestSpill:
     async def test_writes_wait_for_a_slow_disk(
         self, running: None, client: Any, replica: Any, monkeypatch: pytest.MonkeyPatch, end: str
     ) -> None:
-        disk, append, node = threading.Event(), spill._Segment.append, client.node
-        monkeypatch.setattr(spill._Segment, "append", lambda *args: disk.wait() and append(*args))
+        disk, append, node = threading.Event(), SpillFile._write, client.node
+        monkeypatch.setattr(SpillFile, "_write", lambda *args: disk.wait() and append(*args))
         for name, value in (("HOLD_BYTES", MB), ("HOLD_SHARE", 0), ("STALLED_S", 3600)):
             monkeypatch.setattr(spill, name, value)
         await loading(replica)
@@ -194,7 +195,27 @@ class TestSpill:
         finally:
             disk.set()
 
-    @pytest.mark.parametrize("method", ["__init__", "append", "read"])
+    async def test_a_stuck_write_keeps_only_its_own_bytes_in_memory(
+        self, running: None, node: Node, client: Any, new_replica: Any, monkeypatch: pytest.MonkeyPatch
+    ) -> None:
+        disk, pinned = threading.Event(), []
+        monkeypatch.setattr(SpillFile, "_write", lambda *args: pinned.extend(args[2]) or disk.wait())
+        await (online := new_replica()).synced()
+        online.say("REPLCONF", "ACK", 0)
+        syncing = await loading(new_replica())
+        stream = SELECT_0 + write(client, 2 * MB)
+        try:
+            await turn(node)
+            await wait_until_async(lambda: pinned)
+            syncing.server_side.close()
+            stream += write(client, 2 * MB)
+            assert await read(online, len(stream)) == stream
+            assert node.replication.stream.unsent_bytes() == (0, 0)
+            assert b"".join(pinned) in stream
+        finally:
+            disk.set()
+
+    @pytest.mark.parametrize("method", ["_descriptor", "_write", "_read"])
     async def test_a_disk_error(
         self,
         running: None,
@@ -211,14 +232,14 @@ class TestSpill:
         monkeypatch.setattr(node.log, "warning", warnings.append)
         await loading(replica)
         stream = SELECT_0
-        monkeypatch.setattr(spill._Segment, method, fail)
+        monkeypatch.setattr(SpillFile, method, fail)
         for _ in range(2):
             stream += write(client, MB)
             await settle(node)
         received = await read(replica, len(stream))
         assert (
             replica.transport.closed and stream.startswith(received)
-            if method == "read"
+            if method == "_read"
             else received == stream
         )
         assert len(warnings) == 1

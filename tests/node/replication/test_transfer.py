@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import threading
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +15,8 @@ from full_syncs import syncs_finished
 from held_snapshots import HELD_US
 from node.app.node import Node
 from node.config import table as directives
+from node.persistence.spill_file import SpillFile
+from node.replication import transfer
 from node.replication.transfer import SHORT_BYTES
 from node.resp.encode import command
 from waiting import wait_until_async
@@ -106,6 +109,23 @@ async def test_only_a_long_snapshot_needs_a_file(
     assert f"-ERR SYNC failed: cannot use a temporary file in {tmp_path}: No such" in refused.take().decode()
     tmp_path.mkdir()
     assert (await new_replica().synced())[2] == {(0, b"k"): value}
+
+
+async def test_a_stuck_disk_ends_the_sync_and_its_snapshot(
+    running: None, node: Node, client: Any, replica: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    disk = threading.Event()
+    monkeypatch.setattr(SpillFile, "_write", lambda *_: disk.wait())
+    monkeypatch.setattr(transfer, "STUCK_S", 0.01)
+    node.config.store(directives.REPL_DISKLESS_SYNC, False)
+    client.call("SET", "k", random.randbytes(2 * SHORT_BYTES))
+    replica.ask_for_snapshot()
+    try:
+        await syncs_finished(node)
+    finally:
+        disk.set()
+    assert b"-ERR SYNC failed: the disk has not responded" in replica.take()
+    assert not node.snapshots.is_busy
 
 
 async def test_a_stuck_replica_is_dropped_and_the_other_goes_on(
