@@ -179,16 +179,20 @@ class ShutdownManager:
         if aborted.is_set() or self._options.now or not timeout_s or not self._replication.lagging():
             return
         self._log.notice("Waiting for replicas before shutting down.")
-        self._clients.pause(_REASON, INT64_MAX, all_commands=False)
+        self._pause_writes()
         with trio.move_on_after(timeout_s):
             while self._replication.lagging() and not aborted.is_set():
                 with trio.move_on_after(_POLL_S):
                     await aborted.wait()
 
+    def _pause_writes(self) -> None:
+        self._clients.pause(_REASON, INT64_MAX, all_commands=False)
+
     def _prepare(self) -> bool:
         """Runs the steps required before the exit; False if they fail and the node keeps running."""
         for replica in self._replication.lagging():
             self._log.notice(f"Lagging replica {replica}.")
+        self._pause_writes()  # cancelling a snapshot resumes those that wait for it
         try:
             self.save_last(self._options.save)
         except ShutdownError as refused:

@@ -66,6 +66,21 @@ def test_the_writes_run_and_the_file_has_none_of_them(workers):
 
 
 @pytest.mark.extended
+def test_no_waiting_write_is_acknowledged_after_the_final_save():
+    with Node() as node, socket.create_connection(("127.0.0.1", node.port), 60) as writer:
+        size = node.call("SETRANGE", "large", 50_000_000, "x")
+        begin_save(node)
+        writer.sendall(b"PING\r\nAPPEND large x\r\n")
+        assert writer.recv(7) == b"+PONG\r\n"
+        with socket.create_connection(("127.0.0.1", node.port), 60) as admin:
+            admin.sendall(b"SHUTDOWN SAVE\r\n")
+            assert admin.recv(100) == b""
+        is_acknowledged = writer.recv(100) != b""
+        node.restart()
+        assert node.call("STRLEN", "large") == size + is_acknowledged
+
+
+@pytest.mark.extended
 def test_through_a_proxy_port_while_primaries_and_replicas_save():
     config = {"cluster-node-timeout": 60_000, "cluster-proxy-timeout": 120_000}
     with (
