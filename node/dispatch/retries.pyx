@@ -65,7 +65,8 @@ cdef class Retries:
     cdef int serve_left_waiters(self) except -1 nogil:
         while has_items(&self._effects.blocking.left):
             enqueue(&self._effects.ready, dequeue(&self._effects.blocking.left))
-        return self.serve_waiters()
+        self.serve_waiters()
+        return self._effects.log.drain()  # the cron may start a snapshot before this turn ends
 
     cdef int _serve_key(self, const Topic* key) except -1 nogil:
         cdef const Interest* each = key.interests.first
