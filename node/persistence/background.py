@@ -167,13 +167,13 @@ class Snapshot:
             self._stop(f"cannot buffer the snapshot in {self._directory}: {failed.strerror}")
 
     async def _encode(self) -> None:
-        progress_s, memory_bytes = trio.current_time(), 0
+        stuck_s, memory_bytes = 0.0, 0
         while self._tail is not None:
             has_room = self._spool.memory_bytes < self._full_bytes // 2  # the rest is for small writes
             has_worked = has_room and self._step()
             if has_room or self._spool.memory_bytes < memory_bytes:
-                progress_s = trio.current_time()
-            elif trio.current_time() > progress_s + FULL_TIMEOUT_S:
+                stuck_s = 0.0
+            elif stuck_s > FULL_TIMEOUT_S:
                 raise SnapshotError(
                     f"the disk has taken nothing of the snapshot for {FULL_TIMEOUT_S} seconds"
                 )
@@ -182,8 +182,10 @@ class Snapshot:
             if has_worked:
                 await self._serve_clients()
             else:
+                since_s = trio.current_time()
                 with trio.move_on_after(POLL_S):
                     await self._writer.park()
+                stuck_s += min(trio.current_time() - since_s, 1)  # more is a pause of this process
 
     async def _serve_clients(self) -> None:
         """Pauses for up to a slice, by how busy the clients are.

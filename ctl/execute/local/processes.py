@@ -96,7 +96,7 @@ def is_running(process: Process) -> bool:
 def send_signal(process: Process, number: signal.Signals) -> None:
     """Signals the process only if it is still the same one.
 
-    SIGKILL goes to its process group too, or a child that saves a snapshot would go on writing files.
+    SIGKILL goes to its process group too, or a snapshot child of Redis or Valkey would go on writing files.
     """
     if is_running(process):
         with suppress(ProcessLookupError):

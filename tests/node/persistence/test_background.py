@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 import trio
+import trio.testing
 
 from contexts import make_context
 from node.config.table import DIR
@@ -164,6 +165,21 @@ async def test_a_snapshot_fails_if_the_disk_is_stuck(
     released.set()
     with pytest.raises(SnapshotError, match="the disk has taken nothing"):
         await keys_read(snapshot)
+
+
+async def test_a_pause_of_the_process_is_not_taken_for_a_stuck_disk(
+    overwritten: Any, monkeypatch: pytest.MonkeyPatch, mock_clock: trio.testing.MockClock
+) -> None:
+    released, write = threading.Event(), SpillFile._write
+    monkeypatch.setattr(SpillFile, "_write", lambda *args: released.wait(60) and write(*args))
+    monkeypatch.setattr(background, "FULL_SHARE", 0)
+    snapshot = overwritten()
+    for _ in range(3):
+        mock_clock.jump(100)
+        await trio.testing.wait_all_tasks_blocked()
+    released.set()
+    mock_clock.rate = 1
+    assert len(await keys_read(snapshot)) == 2000
 
 
 async def test_a_delay_holds_a_snapshot_open_even_if_writes_force_out_all_keys(
