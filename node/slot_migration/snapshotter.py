@@ -15,7 +15,7 @@ from node.slot_migration.export import Export, MigrationFailed
 from node.slot_migration.feed import ChangeFeed, SupportedCommands, select
 from node.slot_migration.peers import Peers
 
-KIND = "migration"
+SNAPSHOT_KIND = "migration"
 
 
 def slots_content(slots: SlotSet, dialect: RdbDialect) -> Content:
@@ -35,7 +35,7 @@ class Snapshotter:
 
     @property
     def is_running(self) -> bool:
-        return self._snapshots.kind == KIND
+        return self._snapshots.kind == SNAPSHOT_KIND
 
     @asynccontextmanager
     async def snapshot(self, export: Export) -> AsyncIterator[Snapshot]:
@@ -54,7 +54,7 @@ class Snapshotter:
         await self._snapshots.idle()
         if job.ended:  # after this task was woken, and before it ran
             raise MigrationFailed(job.message)
-        snapshot = self._snapshots.start(KIND, slots_content(slots, dialect))
+        snapshot = self._snapshots.start(SNAPSHOT_KIND, slots_content(slots, dialect))
         try:
             supported = SupportedCommands(names, export.lacks) if names else None
             self._feed.begin(slots, export.feed, dialect, supported)
