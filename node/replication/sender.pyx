@@ -222,6 +222,7 @@ cdef class Sender(TurnWriter):
                 self.stream.put(ask, strlen(ask), NULL)
             self.replicas.wants_ack = self.replicas.wants_synced_ack = False
         cdef uint64_t end = shared.consumed + shared.size, kept_from = end, unspilled_from = end
+        cdef uint64_t read_from = end  # the first position at which a syncing replica reads from memory
         for at in range(list_len(self.replicas.all)):
             link = list_item(self.replicas.all, at)
             if not (<Link> link).has_cursor:
@@ -229,11 +230,13 @@ cdef class Sender(TurnWriter):
             self._send_to(<Link> link, end - self._flushed_until, with_next)
             if (<Link> link).may_spill:
                 unspilled_from = min(unspilled_from, max((<Link> link).cursor.position, self.spilled_until))
+                if (<Link> link).cursor.position >= shared.consumed:
+                    read_from = min(read_from, (<Link> link).cursor.position)
             else:
                 kept_from = min(kept_from, (<Link> link).cursor.position)
         self._flushed_until = end
         self._free_before(min(kept_from, unspilled_from))
-        if end - unspilled_from >= SPILL_BYTES and not self.is_spill_due:
+        if read_from < shared.consumed or (end - unspilled_from >= SPILL_BYTES and not self.is_spill_due):
             self.is_spill_due = True
             with gil:
                 self.spill.start_soon()

@@ -245,7 +245,7 @@ class TestSpill:
         assert len(warnings) == 1
         assert os.strerror(errno.EIO) in warnings[0]
 
-    @pytest.mark.parametrize("_round", range(3))
+    @pytest.mark.parametrize("seed", range(3))
     async def test_each_replica_gets_the_stream_at_any_pace(
         self,
         running: None,
@@ -253,27 +253,25 @@ class TestSpill:
         client: Any,
         new_replica: Any,
         monkeypatch: pytest.MonkeyPatch,
-        _round: int,
+        seed: int,
     ) -> None:
         """Replicas come, stall, acknowledge and go at random. The backlog has what they must receive."""
         monkeypatch.setattr(spill, "SEGMENT_BYTES", MB)
         client.call("CONFIG", "SET", "repl-backlog-size", "200mb")
-        stream, offsets = node.replication.stream, {}
+        stream, offsets, rng = node.replication.stream, {}, random.Random(seed)
 
         def check(replica: Any, data: bytes) -> None:
             assert not data or stream.backlog.since(offsets[replica] + 1).startswith(data)
             offsets[replica] += len(data)
 
         for _ in range(100):
-            action = (
-                random.choice(["sync", "continue", "ack", "read", "read", "close"]) if offsets else "sync"
-            )
-            replica = new_replica() if action in ("sync", "continue") else random.choice(list(offsets))
+            action = rng.choice(["sync", "continue", "ack", "read", "read", "close"]) if offsets else "sync"
+            replica = new_replica() if action in ("sync", "continue") else rng.choice(list(offsets))
             if action == "sync":
                 client.call("DEL", "k")
                 offsets[await loading(replica)] = stream.offset
             elif action == "continue":
-                offsets[replica], replica.transport.full = random.randint(0, stream.offset), True
+                offsets[replica], replica.transport.full = rng.randint(0, stream.offset), True
                 replica.say("PSYNC", stream.replid, offsets[replica] + 1)
                 await turn(node)
                 replica.transport.full = False
@@ -281,14 +279,14 @@ class TestSpill:
             elif action == "ack":
                 replica.say("REPLCONF", "ACK", offsets[replica])
             elif action == "read":
-                check(replica, await read(replica, random.randint(0, stream.offset - offsets[replica])))
+                check(replica, await read(replica, rng.randint(0, stream.offset - offsets[replica])))
             replica.transport.full = True
             if action in ("close", "continue"):
                 replica.server_side.close()
                 del offsets[replica]
-            [value_bytes] = random.choices([3000, 70_000, MB + 1], [10, 30, 1])
-            write(client, value_bytes * random.randrange(3), value_bytes)
-            await random.choice([turn, settle])(node)
+            [value_bytes] = rng.choices([3000, 70_000, MB + 1], [10, 30, 1])
+            write(client, value_bytes * rng.randrange(3), value_bytes)
+            await rng.choice([turn, settle])(node)
         for replica, offset in offsets.items():
             check(replica, await read(replica, stream.offset - offset))
             assert offsets[replica] == stream.offset
