@@ -470,7 +470,7 @@ def test_a_background_save_can_be_cancelled(ready_node):
     assert "rdb_bgsave_in_progress:0" in reported
     assert "rdb_last_bgsave_status:ok" in reported
     assert "rdb_changes_since_last_save:1" in reported
-    assert not list(node.directory.glob("*.rdb"))
+    wait_until(lambda: not list(node.directory.glob("*.rdb")), "the thread has removed its file")
     assert client.call("BGSAVE") == b"Background saving started"
     client.call("CONFIG", "SET", "rdb-key-save-delay", 0)
     node.wait_for_log("Background saving terminated with success")

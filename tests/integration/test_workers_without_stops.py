@@ -72,6 +72,7 @@ def test_they_go_on_beside_an_endless_script(ready_node, threaded):
         *threaded, "--busy-reply-threshold", "0", "--maxmemory-policy", "allkeys-lru", "--maxmemory", "2mb"
     )
     slow, client = node.connect(), node.connect()
+    client.call("PING")  # accepting a connection may need the main thread
     script = slow.call(
         "SCRIPT", "LOAD", "redis.call('SET', KEYS[1], 1) redis.log(3, 'begun') while true do end"
     )

@@ -146,9 +146,8 @@ def test_a_node_that_was_down_learns_of_a_creation_and_of_a_drop(start_cluster):
     assert first.ask("FT._LIST") == [b"i"]
     wait_until(lambda: found(first) == KEYS, "the cluster is up")
 
-    wait_until(
-        lambda: cluster.admins[3].info("persistence")["aof_rewrite_in_progress"] == "0", "it has an AOF"
-    )
+    fields = ("aof_rewrite_in_progress", "aof_rewrite_scheduled")
+    wait_until(lambda: {*map(cluster.admins[3].info("persistence").get, fields)} == {"0"}, "it has an AOF")
     for number in range(4):
         cluster.nodes[number].kill()
     for number in (2, 3):  # neither has taken the commands

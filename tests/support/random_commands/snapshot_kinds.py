@@ -34,12 +34,15 @@ def _save(node: Node) -> Taking:
 
 
 def _rewrite(preamble: bytes, node: Node) -> Taking:
-    before = aof_base(node)
+    """It starts again, at an unknown instant, if the cron runs before it has written dropped keys."""
+    before, count = aof_base(node), int(node.info(b"persistence")["aof_rewrites"])
     node.ask([[b"CONFIG", b"SET", b"aof-use-rdb-preamble", preamble], [b"BGREWRITEAOF"]])
     node.wait_until(lambda: node.info(b"persistence")["aof_rewrite_scheduled"] == "0", "it rewrites")
     yield None
     wait_for_snapshots(node)
-    yield None if (base := aof_base(node)) == before else base.read_bytes()
+    assert aof_base(node) != before, "there is no new base"
+    has_restarted = int(node.info(b"persistence")["aof_rewrites"]) > count + 1
+    yield None if has_restarted else aof_base(node).read_bytes()
 
 
 def _sync(node: Node) -> Taking:

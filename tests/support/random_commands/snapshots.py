@@ -188,7 +188,7 @@ class Snapshotting(Nodes):
         if how == RESYNCED:
             Contents(self.primary, current).compare(self.replica)
         elif (snapshot := next(taking)) is None:
-            assert kind == SAVE and self._was_flushed, "there is no new file"  # noqa: PT018
+            assert kind != SAVE or self._was_flushed, "there is no new file"
         else:
             load(self.other, snapshot)
             contents.compare(self.other)
