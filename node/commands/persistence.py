@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from node.base.errors import CommandError
 from node.client.client import Client
+from node.persistence.aof.service import SNAPSHOT_KIND as AOF_KIND
 from node.persistence.saving import SaveError, SnapshotSaver
 from node.persistence.snapshot import Snapshots
 from node.registry.args import SYNTAX
@@ -34,8 +35,6 @@ _ANOTHER_SNAPSHOT = (  # Redis's text, which clients match
 )  # fmt: skip
 def save(saving: SnapshotSaver, _client: Client, _argv: list[bytes]) -> bytes:
     """Saves the data set to disk, blocking all clients."""
-    if saving.in_progress:
-        raise CommandError(_IN_PROGRESS)
     try:
         saving.save_now()
     except SaveError as failed:
@@ -55,11 +54,11 @@ def bgsave(saving: SnapshotSaver, snapshots: Snapshots, client: Client, argv: li
     if operation == b"CANCEL":
         return _cancel(saving)
     schedule = operation == b"SCHEDULE"
-    if saving.in_progress:
+    if saving.is_writing_file:
         raise CommandError(_IN_PROGRESS)
     in_unit = client.in_unit  # half of a transaction must not be saved
     if snapshots.is_busy or in_unit:
-        if not schedule and not in_unit:
+        if snapshots.kind == AOF_KIND and not schedule and not in_unit:
             raise CommandError(_ANOTHER_SNAPSHOT)
         saving.scheduled = True
         return simple(b"Background saving scheduled")

@@ -45,6 +45,7 @@ from node.persistence.files import (
 from node.persistence.snapshot import Snapshots, StreamPosition
 
 SNAPSHOT_KIND = "rdb"
+_RDB_KINDS = (SNAPSHOT_KIND, "sync")
 RETRY_DELAY_S = 5.0
 REMINDER_PERIOD_S = 10.0
 
@@ -114,12 +115,12 @@ class SnapshotSaver:
 
     @property
     def in_progress(self) -> bool:
-        """Whether a snapshot is being written to the file or to replicas."""
-        return self._snapshots.kind in (SNAPSHOT_KIND, "sync")
+        """Whether a save or a full sync is running. A scheduled save counts, as clients poll for its end."""
+        return self.scheduled or self._snapshots.kind in _RDB_KINDS
 
     @property
     def is_writing_file(self) -> bool:
-        return self._writer.current is not None
+        return self._snapshots.kind == SNAPSHOT_KIND
 
     @property
     def changes_since(self) -> int:
@@ -152,7 +153,7 @@ class SnapshotSaver:
 
     def save_now(self) -> None:
         """SAVE: blocks the server. Raises SaveError, with the old file unchanged."""
-        if self.in_progress:
+        if self.is_writing_file:
             raise SaveError("Background save already in progress")
         self._save()
 
@@ -215,6 +216,7 @@ class SnapshotSaver:
     def save_in_background(self) -> None:
         """Starts a save; no other snapshot may be running. Logs and raises SaveError."""
         assert self._nursery is not None, "the node runs"
+        self.scheduled = False
         self._tried_s = time.monotonic()
         self.saves += 1
         path = self.path
@@ -283,7 +285,6 @@ class SnapshotSaver:
         if not self.last_ok and since_try_s < RETRY_DELAY_S:
             return
         if self._is_due() or self.scheduled:
-            self.scheduled = False
             with suppress(SaveError):
                 self.save_in_background()
 
@@ -353,5 +354,5 @@ class SnapshotSaver:
             ("current_fork_perc", 100 * done / max(1, total)),
             ("current_save_keys_processed", done),
             ("current_save_keys_total", total),
-            ("rdb_current_bgsave_time_sec", running_s if self.in_progress else -1),
+            ("rdb_current_bgsave_time_sec", running_s if self._snapshots.kind in _RDB_KINDS else -1),
         ]

@@ -90,7 +90,8 @@ def data_files(directives: Sequence[Directive]) -> list[str]:
 async def copy_data(fleet: Fleet, node: Address, source: Path, target: Path, names: Sequence[str]) -> None:
     """Saves and copies the data files that the running node would load if it started now. Raises CtlError."""
     try:
-        await fleet.call(node, "BGSAVE", "SCHEDULE")
+        while not await _try_bgsave(fleet, node):
+            await trio.sleep(LOOK_EVERY_S)
         while b"rdb_bgsave_in_progress:1" in (info := await _persistence(fleet, node)):
             await trio.sleep(LOOK_EVERY_S)
     except LinkError as error:
@@ -101,6 +102,17 @@ async def copy_data(fleet: Fleet, node: Address, source: Path, target: Path, nam
         raise CtlError(f"{node} cannot save its data", "`ctl cluster doctor` says more.")
     for name in names:
         await trio.to_thread.run_sync(_copy, source / name, target / name)
+
+
+async def _try_bgsave(fleet: Fleet, node: Address) -> bool:
+    """False while another snapshot runs. SCHEDULE would not do: Redis's INFO hides a scheduled save."""
+    try:
+        await fleet.call(node, "BGSAVE")
+    except ReplyError as error:
+        if "already in progress" not in str(error) and "BGSAVE SCHEDULE" not in str(error):
+            raise
+        return False
+    return True
 
 
 async def _persistence(fleet: Fleet, node: Address) -> bytes:

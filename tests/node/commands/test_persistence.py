@@ -58,6 +58,12 @@ class TestBgsave:
         assert saving.scheduled
         assert not started
 
+    def test_behind_a_slot_export_it_is_scheduled_and_shown_as_in_progress(self, client, node, saving):
+        occupy(node.snapshots, "migration")
+        assert client.call("BGSAVE") == client.call("BGSAVE") == b"Background saving scheduled"
+        assert client.call("SAVE") == b"OK"
+        assert b"rdb_bgsave_in_progress:1" in client.call("INFO", "persistence")
+
     def test_what_is_scheduled_can_be_cancelled(self, client, node, saving, started):
         refused = "ERR Background saving is currently not in progress or scheduled"
         assert client.error("BGSAVE", "CANCEL") == refused

@@ -71,12 +71,32 @@ async def test_a_sync_that_waits_is_kept_alive_and_goes_next(
         nursery.start_soon(export)
     await trio.testing.wait_all_tasks_blocked()
     first.close()
-    assert "BGSAVE SCHEDULE" in client.error("BGSAVE")
+    assert "scheduled" in str(client.call("BGSAVE"))
     assert "scheduled" in str(client.call("BGREWRITEAOF"))
     await export()
     assert list(filter(None, kinds)) == ["sync", *["export"] * 6]
     await syncs_finished(node)
     assert [replica.take_snapshot()[2] for replica in replicas] == [{(0, b"k"): b"v"}] * 2
+
+
+async def test_a_sync_refuses_no_save(
+    running: None, node: Node, client: Any, replica: Any, tmp_path: Path
+) -> None:
+    def is_saving() -> bool:
+        return b"rdb_bgsave_in_progress:1" in client.call("INFO", "persistence")
+
+    await hold_sync(node, replica)
+    assert client.call("SAVE") == b"OK"
+    client.call("SET", "k", "later")
+    assert client.call("BGSAVE") == b"Background saving scheduled"
+    node.snapshots.key_delay_us = 0
+    await syncs_finished(node)
+    assert replica.take_snapshot()[2] == {(0, b"k"): b"v"}
+    assert is_saving()
+    node.saving.tick()
+    await wait_until_async(lambda: not is_saving())
+    node.saving.close()
+    assert b"later" in (tmp_path / "dump.rdb").read_bytes()
 
 
 async def test_the_last_replica_to_leave_ends_the_snapshot(

@@ -3,8 +3,12 @@
 from __future__ import annotations
 
 from pathlib import Path
+from typing import Any
+from unittest.mock import AsyncMock
 
-from ctl.execute.local.node_files import DataFiles, data_files, translate, users_file
+from ctl.execute.local.node_files import DataFiles, copy_data, data_files, translate, users_file
+from ctl.snapshot import Address
+from node.resp.client import ReplyError
 
 
 def test_data_are_set_aside_and_brought_back_as_they_were(tmp_path: Path) -> None:
@@ -39,3 +43,16 @@ def test_user_rules_are_translated_in_place(tmp_path: Path) -> None:
     translate([path], "redis 8.8.0")
     assert path.read_text() == "user default on nopass ~* &* +@all\n"
     assert path.stat().st_mode & 0o777 == 0o600
+
+
+async def test_a_copy_waits_for_other_snapshots_and_its_own(tmp_path: Path, autojump_clock: Any) -> None:
+    fleet = AsyncMock()
+    fleet.call.side_effect = [
+        ReplyError("ERR Background save already in progress"),
+        ReplyError("ERR Another child process is active (AOF?): can't BGSAVE right now. Use BGSAVE SCHEDULE"),
+        b"Background saving started",
+        b"rdb_bgsave_in_progress:1 rdb_last_bgsave_status:ok",
+        b"rdb_bgsave_in_progress:0 rdb_last_bgsave_status:ok",
+    ]
+    await copy_data(fleet, Address("127.0.0.1", 7000), tmp_path, tmp_path, [])
+    assert [call.args[1] for call in fleet.call.call_args_list] == ["BGSAVE"] * 3 + ["INFO"] * 2
