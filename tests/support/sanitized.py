@@ -52,7 +52,13 @@ code is several times faster.
 
 RUNS: dict[Allocator, list[str]] = {
     "malloc": ["tests/node/search/index/test_index.py", "tests/node/persistence/aof/test_key_commands.py"],
-    "pages": ["tests/node/engine", "tests/node/dispatch", "tests/node/net"],
+    "pages": [
+        "tests/node/engine",
+        "tests/node/dispatch",
+        "tests/node/net",
+        "tests/node/replication/test_sender.py",
+        "tests/node/persistence/test_background.py",
+    ],
 }
 """These call compiled code in pytest's own process. In the other runs only the nodes are instrumented, so
 that the clients keep their speed.

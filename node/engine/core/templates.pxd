@@ -40,7 +40,7 @@ cdef struct Template:  # its names follow, as items (items.pxd)
 
 
 cdef struct Registry:
-    uint64_t secret  # odd and unpredictable, so nobody can choose names that collide
+    uint64_t secret  # odd and unpredictable; names that collide are merely not shared
     (Template*)[TEMPLATES_MAX] by_number
     (Template*)[1 << CHAIN_BITS] chains  # by fingerprint
     int64_t[TEMPLATES_MAX] users  # records, by number
