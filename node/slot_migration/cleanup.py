@@ -32,7 +32,8 @@ class SlotCleanup:
         self._databases = databases
         self._propagate = propagate
         self._slots: dict[int, Lifted] = {}
-        self._keys: list[bytes] = []  # the remaining keys of `_partition`
+        self._keys: list[bytes] = []  # the remaining keys of one bucket of `_partition`
+        self._next_bucket = 0
         self._partition: Partition | None = None
         self.wanted = trio.Event()
         self.count = 0
@@ -91,7 +92,10 @@ class SlotCleanup:
         lifted = self._slots[slot]
         database, partition = lifted[0]
         if partition is not self._partition:
-            self._partition, self._keys = partition, list(partition)
+            self._partition, self._keys, self._next_bucket = partition, [], 0
+        if not self._keys:
+            self._keys, _ = partition.bucket(self._next_bucket)
+            self._next_bucket += 1
         keys = self._keys
         batch = keys[-DELETE_BATCH:]
         del keys[-DELETE_BATCH:]
@@ -100,7 +104,7 @@ class SlotCleanup:
         if batch:
             self._propagate(database.index, [b"DEL", *batch])
         self.count -= len(batch)
-        if not keys:
+        if not partition:
             self._partition = None
             del lifted[0]
             if not lifted:

@@ -348,6 +348,17 @@ def test_lifted_slots_are_out_of_sight_at_once_and_deleted_by_and_by(
     node.databases[0].check()
 
 
+def test_a_slot_of_many_buckets_is_deleted_completely(
+    client: Any, slot_cleanup: SlotCleanup, propagated: list[list[bytes]]
+) -> None:
+    keys = [b"{a}%d" % number for number in range(20_000)]
+    client.call("MSET", *(arg for key in keys for arg in (key, "v")))
+    slot_cleanup.take(SLOTS)
+    slot_cleanup.finish(SLOTS)
+    assert slot_cleanup.count == 0
+    assert sorted(key for args in propagated for key in args[1:]) == sorted(keys)
+
+
 def test_expiries_of_lifted_keys_end_nothing(
     node: Node, client: Any, slot_cleanup: SlotCleanup, advance: Callable[[int], None]
 ) -> None:
