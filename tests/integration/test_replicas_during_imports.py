@@ -12,8 +12,9 @@ import pytest
 import redis
 
 from gossip.slots import database_slot
+from node.slot_migration.job import MigrationState
 from shoal.testing import Cluster, Server
-from waiting import wait_until
+from waiting import standing_still, wait_until
 
 pytestmark = pytest.mark.extended
 
@@ -113,16 +114,55 @@ def test_transactions_and_scripts_stay_in_their_database(move: Move, pulled: boo
     assert call(move.target, "INFO")["sync_full"] == full_syncs
 
 
-def test_an_import_waits_for_a_replica_that_is_far_behind(move: Move) -> None:
-    move.replica.pause()
-    try:
-        for _ in range(50):
-            call(move.target, "SET", move.key, bytes(1_000_000))
-        move.start()
-        wait_until(lambda: "waiting for a replica to catch up" in move.target.log)
-    finally:
-        move.replica.resume()
+def outrun_replicas(move: Move) -> None:
+    """Writes more to the target than sockets hold, and less than the output limit for replicas."""
+    for _ in range(50):
+        call(move.target, "SET", move.key, bytes(1_000_000))
+
+
+def start_postponed(move: Move, *, pulled: bool) -> None:
+    line = "waiting for a replica to catch up"
+    before = move.target.log.count(line)
+    move.start(pulled=pulled)
+    wait_until(lambda: move.target.log.count(line) > before, "the import waits")
+
+
+@pytest.mark.parametrize(
+    ("pulled", "state"), [(False, MigrationState.ESTABLISHING.value), (True, MigrationState.CONNECTING.value)]
+)
+def test_an_import_waits_for_a_replica_that_is_far_behind(move: Move, pulled: bool, state: str) -> None:
+    with standing_still(move.replica.pid):
+        outrun_replicas(move)
+        start_postponed(move, pulled=pulled)
+        call(move.source, "SET", "moved", 1, db=1)
+        assert latest_job(move.target if pulled else move.source)["state"] == state
     move.wait_for("success")
+    assert call(move.target, "GET", "moved", db=1) == "1"
+
+
+@pytest.mark.parametrize("pulled", [False, True])
+def test_a_replica_that_falls_behind_later_does_not_hold_the_handover(move: Move, pulled: bool) -> None:
+    call(move.target, "CONFIG SET", "repl-timeout", 600)
+    with standing_still(move.replica.pid):
+        with move.under_way(pulled=pulled):
+            outrun_replicas(move)
+        move.wait_for("success")
+
+
+@pytest.mark.parametrize(("pulled", "capability"), [(False, b"psync2"), (True, b"observer")])
+def test_the_wait_for_a_link_that_never_reads_is_bounded(move: Move, pulled: bool, capability: bytes) -> None:
+    """A backup's link is an observer. After SYNC, repl-timeout does not close the link."""
+    with socket.create_connection((move.target.host, move.target.port)) as link:
+        link.sendall(b"REPLCONF capa %b\r\n" % capability)
+        assert link.recv(5) == b"+OK\r\n"
+        link.sendall(b"SYNC\r\n")
+        wait_until(lambda: call(move.target, "INFO")["slave1"]["state"] == "online", not_yet=KeyError)
+        outrun_replicas(move)
+        call(move.target, "CONFIG SET", "repl-timeout", 6)
+        start_postponed(move, pulled=pulled)
+        call(move.target, "CONFIG SET", "repl-timeout", 60)
+        move.wait_for("success")
+        assert max(int(each["omem"]) for each in call(move.target, "CLIENT LIST")) > 8 << 20
 
 
 def test_imported_writes_are_not_part_of_a_slow_script(move: Move) -> None:
