@@ -168,11 +168,11 @@ def _add_cluster_info(info: Info, cluster: Cluster | None, migrations: Migration
         "memory",
         {
             "mem_cluster_links": cluster.bus.unsent_bytes,
-            "mem_cluster_slot_migration_output_buffer": migrations.source.unsent_bytes,
+            "mem_cluster_slot_migration_output_buffer": migrations.source.memory_bytes,
             "mem_cluster_slot_migration_input_buffer": migrations.target.changes_bytes,
             "mem_cluster_slot_migration_input_buffer_peak": Of(migrations.target, "longest_changes_bytes"),
             "mem_cluster_slot_import": migrations.target.changes_bytes,  # Valkey's names for them
-            "mem_cluster_slot_export": migrations.source.unsent_bytes,
+            "mem_cluster_slot_export": migrations.source.memory_bytes,
         },
     )
     info.add(

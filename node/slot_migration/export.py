@@ -6,7 +6,7 @@
 
 *Snapshot.* A node takes one snapshot at a time, so the export may have to wait, and sends keep-alives
 meanwhile. Then the slots' keys of one instant are sent as commands, as fast as the target reads. From that
-instant, changes to the slots are buffered; they follow the snapshot.
+instant, changes to the slots are queued, on disk beyond SPILL_BYTES; they follow the snapshot.
 
 *Convergence.* Writers that outrun the target are slowed down (`node.slot_migration.throttle`). The source
 puts probes between the changes, and the target echoes each once it has applied everything before it. When the
@@ -57,6 +57,7 @@ from gossip.slots import SlotSet
 from node.base.integers import parse_integer
 from node.config.special_kinds import BufferLimit
 from node.observe.stats import Stats
+from node.persistence.spool import Spool
 from node.resp.encode import command
 from node.resp.request import RequestParser
 from node.resp.stream import BufferedStream, LinkError, connect
@@ -67,6 +68,8 @@ from node.slot_migration.throttle import Throttle
 
 CONNECT_TIMEOUT_S = 5.0
 SEND_BYTES = 256 * 1024
+BATCH_BYTES = 64 * 1024  # the spool's overhead for each piece exceeds a small change
+SPILL_BYTES = 1 << 20
 PROBE_BYTES = 64 * 1024  # of changes between two probes; a pause may start with such a backlog
 PREVENTED_S = 0.05
 RETRY_S = 0.05  # between two pauses, halved each time
@@ -126,6 +129,7 @@ class ExportDeps(Protocol):
     def lag_max_bytes(self) -> int: ...
     def catch_up_ms(self) -> int: ...
     def buffer_limit(self) -> BufferLimit: ...
+    def directory(self) -> str: ...
     def timeout_s(self) -> float: ...
     def snapshot(self, export: Export) -> AbstractAsyncContextManager[Snapshot]: ...
     def stop_feeding(self, export: Export) -> None: ...
@@ -148,10 +152,9 @@ class Export:
     def __init__(self, job: MigrationJob, node: ExportDeps) -> None:
         self.job = job
         self._node = node
-        self._queue: list[bytes] = []
-        self._queued_bytes = 0
-        self._held_back: list[bytes] | None = None  # changes that follow the snapshot
-        self._held_bytes = 0
+        self._spool = Spool(node.directory(), SPILL_BYTES)  # what follows the snapshot
+        self._batch = bytearray()  # follows the spool
+        self._queued_bytes = 0  # in both, or being sent
         self._started_ms = self._contact_ms = 0.0
         self._soft_since_ms = 0.0
         self._something = trio.Event()
@@ -174,15 +177,15 @@ class Export:
         return self._node.now_ms() - self._granted_ms
 
     @property
-    def unsent_bytes(self) -> int:
-        """The size of the changes waiting to be sent."""
-        return self._held_bytes + self._queued_bytes
+    def memory_bytes(self) -> int:
+        """The size of the unsent changes that are not on disk."""
+        return self._queued_bytes - self._spool.disk_bytes
 
     # Calls from the node
 
     def feed(self, data: bytes) -> None:
         """Queues an encoded change to the migrating slots."""
-        self._append(data)
+        self._queue_up(data)
         self._throttle.fed(len(data))
         if self._throttle.fed_bytes - self._probed_bytes >= PROBE_BYTES:
             self._probe()
@@ -191,21 +194,12 @@ class Export:
         """Asks the target to report when it has applied the changes so far."""
         if self._peer_is_ours:
             self._probed_bytes = self._throttle.fed_bytes
-            self._append(protocol.message(b"ACK", b"%d" % self._probed_bytes))
+            self._queue_up(protocol.message(b"ACK", b"%d" % self._probed_bytes))
 
     def _hold_writers(self) -> None:
         if not self.job.ended:
             self._node.throttle(self.job.slots)
             self._probe()
-
-    def _append(self, data: bytes) -> None:
-        if self._held_back is not None:
-            self._held_back.append(data)
-            self._held_bytes += len(data)
-            if self._held_bytes > SEND_BYTES:
-                self._check_limit(self._held_bytes)
-        else:
-            self._queue_up(data)
 
     def lacks(self, name: bytes) -> None:
         """Fails the export, because the target lacks the command of a change."""
@@ -214,14 +208,22 @@ class Export:
         )
 
     def _queue_up(self, data: bytes) -> None:
-        self._queue.append(data)
+        if len(self._batch) + len(data) < BATCH_BYTES:
+            self._batch += data
+        else:
+            self._spool_batch()
+            self._spool.append(data)
         self._queued_bytes += len(data)
         self._something.set()
         if self._queued_bytes > SEND_BYTES:
             self._check_limit(self._queued_bytes)
 
+    def _spool_batch(self) -> None:
+        self._spool.append(bytes(self._batch))
+        self._batch.clear()
+
     def _check_limit(self, size: int) -> None:
-        """Enforces client-output-buffer-limit, as for a replica."""
+        """Enforces client-output-buffer-limit, as for a replica. Changes on disk count too."""
         limit = self._node.buffer_limit()
         if limit.soft_bytes and size > limit.soft_bytes:
             self._soft_since_ms = self._soft_since_ms or self._node.now_ms()
@@ -283,14 +285,30 @@ class Export:
             link = await self._open()
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._throttle.run)
+                nursery.start_soon(self._spill)
                 for task in (self._read, self._watch_target, self._send):
                     nursery.start_soon(self._until_failure, task, link, nursery.cancel_scope)
         finally:
             self._node.stop_feeding(self)
+            self._spool.close()
+            self._queued_bytes = 0
             if self._link is not None:
                 await self._link.aclose()
         if self._failure is not None:
             raise self._failure
+
+    async def _spill(self) -> None:
+        try:
+            await self._spool.spill()
+        except OSError as failed:
+            await self._disk_failed(failed)
+
+    async def _disk_failed(self, failed: OSError) -> None:
+        """Fails the export, but not while the target may have taken the slots."""
+        await self._until(lambda: self.job.state is not MigrationState.GRANTED)
+        self.end(
+            MigrationState.FAILED, f"Failed to buffer changes in {self._node.directory()}: {failed.strerror}"
+        )
 
     async def _open(self) -> TargetLink:
         """Returns the link, once the target is ready for the snapshot."""
@@ -365,7 +383,6 @@ class Export:
         await stream.send(protocol.message(b"ACK") + protocol.message(b"CAPA", protocol.CAPABILITY))
 
     async def _send_snapshot(self, link: TargetLink) -> None:
-        self._held_back = []
         async with self._node.snapshot(self) as snapshot:
             self._to(MigrationState.SNAPSHOTTING)
             self.job.keys = snapshot.key_count
@@ -374,23 +391,23 @@ class Export:
                     await send_in_time(link, piece, self._node.timeout_s())
                     self._count_sent(len(piece))
         await send_in_time(link, protocol.message(b"SNAPSHOT-EOF"), self._node.timeout_s())
-        held, self._held_back = self._held_back, None
-        for data in held:
-            self._queue_up(data)
-        self._held_bytes = 0
         if self.job.state is MigrationState.SNAPSHOTTING:
             self._to(MigrationState.STREAMING)
 
     async def _write(self, link: TargetLink) -> None:
         """Sends what is queued, until the end."""
         while True:
-            while not self._queue:
+            while not self._queued_bytes:
                 if self.job.ended:
                     return
                 self._something = trio.Event()
                 await self._something.wait()
-            data = b"".join(self._queue)
-            self._queue.clear()
+            self._spool_batch()
+            try:
+                data = await self._spool.read()
+            except OSError as failed:
+                await self._disk_failed(failed)
+                return
             for at in range(0, len(data), SEND_BYTES):
                 await link.send(data[at : at + SEND_BYTES])
                 self._queued_bytes -= min(SEND_BYTES, len(data) - at)

@@ -134,9 +134,9 @@ class MigrationSource:
         export = RedisExport(job, self, Channel(client, self._loop.end_turn), functions)
         self._start(export)
 
-    def unsent_bytes(self) -> int:
-        """The size of the changes waiting to be sent to targets."""
-        return sum(each.unsent_bytes for each in self._exports.values()) if self._exports else 0
+    def memory_bytes(self) -> int:
+        """The size of the changes that wait in memory to be sent to targets."""
+        return sum(each.memory_bytes for each in self._exports.values()) if self._exports else 0
 
     def add_channel(self, client: Client, name: bytes) -> None:
         """RDBCHANNEL: makes this connection the snapshot's channel. Raises CommandError."""
@@ -238,6 +238,9 @@ class MigrationSource:
 
     def buffer_limit(self) -> BufferLimit:
         return self._config[directives.CLIENT_OUTPUT_BUFFER_LIMIT].replica
+
+    def directory(self) -> str:
+        return self._config[directives.DIR]
 
     def timeout_s(self) -> float:
         return float(self._config[directives.REPL_TIMEOUT])

@@ -113,6 +113,9 @@ def test_writes_during_the_snapshot_interleave_its_slots_and_databases(
     reach(source, "snapshotting")
     on_each(source, keys[::3], "RPUSH", "later")
     on_each(source, keys[1::3], "LPOP", 1)
+    for number in range(8 // len(databases)):
+        on_each(source, keys[:10], "RPUSH", f"{number}{VALUE}")
+    wait_until(lambda: source.client.info()["mem_cluster_slot_export"] < 2 << 20, "the writes are on disk")
     expected = on_each(source, keys, "LRANGE", 0, -1)
     source.client.config_set("rdb-key-save-delay", 0)
     assert outcome(source)["state"] == "success"

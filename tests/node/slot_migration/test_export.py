@@ -17,9 +17,11 @@ from node.observe.stats import Stats
 from node.resp.encode import command as encode
 from node.resp.request import RequestParser
 from node.resp.stream import BufferedStream
-from node.slot_migration.export import Export
+from node.slot_migration.export import BATCH_BYTES, SPILL_BYTES, Export
 from node.slot_migration.job import MigrationJob, MigrationState
 from node.slot_migration.protocol import message
+
+pytestmark = pytest.mark.usefixtures("disk")
 
 SLOTS = SlotSet([1, 2, 3])
 LARGE = encode([b"SET", b"large", b"v" * 300_000])
@@ -75,6 +77,9 @@ class FakeNode:
 
     def buffer_limit(self) -> BufferLimit:
         return self.limit
+
+    def directory(self) -> str:
+        return "/data"
 
     def timeout_s(self) -> float:
         return 10.0
@@ -529,3 +534,80 @@ async def test_more_changes_than_a_replica_may_have_waiting_end_it(
 
     await source.play(target)
     assert "output buffer limit" in source.job.message
+
+
+async def feed_during_snapshot(source: Source, changes: list[bytes]) -> None:
+    """Feeds changes while the export cannot send them, and checks that its memory stays bounded."""
+    source.fake.snapshot_wait_s = 5
+    await source.peer.expect(b"ESTABLISH")
+    await source.peer.send(b"+OK\r\n")
+    await source.peer.expect(b"CAPA")
+    for change in changes:
+        source.export.feed(change)
+        await trio.sleep(0.001)
+        if source.job.ended:
+            return
+        assert source.export.memory_bytes <= SPILL_BYTES + BATCH_BYTES
+
+
+async def test_changes_wait_on_disk_and_precede_the_pause(
+    source: Source, disk: Any, autojump_clock: Any
+) -> None:
+    sizes = [1, 30_000, 5, 70_000, 40_000] * 20 + [2_500_000, 1]
+    changes = [[b"SET", b"%d" % number, b"v" * size] for number, size in enumerate(sizes)]
+
+    async def target(peer: Peer) -> None:
+        await feed_during_snapshot(source, [encode(change) for change in changes])
+        await peer.say(b"CAPA", b"shoal-1")
+        for args in ([b"SET", b"a"], [b"SET", b"b"], [b"SNAPSHOT-EOF"]):
+            await peer.expect(*args)
+        await peer.say(b"REQUEST-PAUSE")
+        for change in changes:
+            assert "hold writes" not in source.held
+            await peer.expect(*change)
+        await peer.expect(b"PAUSED", b"1")
+        source.export.taken_over()
+
+    await source.play(target)
+    assert source.job.state is MigrationState.SUCCESS
+    assert disk.is_closed
+
+
+async def test_changes_on_disk_count_for_the_throttle_and_the_limit(
+    source: Source, disk: Any, autojump_clock: Any
+) -> None:
+    source.fake.limit = BufferLimit(4 << 20, 0, 0)
+    await source.play(lambda _peer: feed_during_snapshot(source, [LARGE] * 14))
+    assert "throttle" in source.held
+    assert "output buffer limit" in source.job.message
+    assert disk.is_closed
+
+
+@pytest.mark.parametrize("operation", ["write", "read"])
+async def test_a_disk_error_fails_the_export(
+    source: Source, disk: Any, autojump_clock: Any, operation: str
+) -> None:
+    disk.failing = operation
+    await source.play(lambda _peer: feed_during_snapshot(source, [LARGE] * 5))
+    assert source.job.state is MigrationState.FAILED
+    assert source.job.message == "Failed to buffer changes in /data: Input/output error"
+
+
+async def test_a_disk_error_after_the_grant_does_not_reopen_the_slots(
+    source: Source, disk: Any, autojump_clock: Any
+) -> None:
+    disk.failing, disk.write_s = "write", 3
+
+    async def target(peer: Peer) -> None:
+        await peer.greet(ours=False)
+        source.export.feed(encode([b"SET", b"large", bytes(4 * SPILL_BYTES)]))
+        await peer.expect(b"SET", b"large")
+        await peer.say(b"REQUEST-PAUSE")
+        await peer.expect(b"PAUSED")
+        await peer.say(b"REQUEST-FAILOVER")
+        await trio.sleep(5)
+        assert source.job.state is MigrationState.GRANTED
+        source.export.taken_over()
+
+    await source.play(target)
+    assert source.job.state is MigrationState.SUCCESS

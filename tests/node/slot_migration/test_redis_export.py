@@ -18,6 +18,8 @@ from node.resp.stream import ConnectionLost
 from node.slot_migration.job import MigrationJob, MigrationState
 from node.slot_migration.redis_export import RedisExport
 
+pytestmark = pytest.mark.usefixtures("disk")
+
 SLOTS = SlotSet([1, 2, 3])
 CHANGE = b"*2\r\n$4\r\nINCR\r\n$1\r\na\r\n"
 
@@ -90,6 +92,9 @@ class FakeNode:
 
     def buffer_limit(self) -> BufferLimit:
         return BufferLimit(0, 0, 0)
+
+    def directory(self) -> str:
+        return "/data"
 
     def timeout_s(self) -> float:
         return 10.0
