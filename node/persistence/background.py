@@ -20,7 +20,8 @@ from node.persistence.spool import Spool
 
 PIECE_BYTES = 512 * 1024
 SLICE_S = 0.001
-PAUSE_FACTOR = 4  # a round trip takes about so many times the server's work
+PAUSE_S = 0.002  # at most, between two slices
+PAUSE_FACTOR = 8  # a round trip takes up to so many times the server's work
 POLL_S = 0.005  # for keys that writes have forced out, while the walk stands still
 READ_AHEAD_BYTES = 1 << 20
 SPILL_BYTES = 3 << 20
@@ -188,14 +189,14 @@ class Snapshot:
                 stuck_s += min(trio.current_time() - since_s, 1)  # more is a pause of this process
 
     async def _serve_clients(self) -> None:
-        """Pauses for up to a slice, by how busy the clients are.
+        """Pauses for longer the busier the clients are.
 
         Merely yielding would give a client that waits for each reply one request per slice.
         """
         stats, (requests, turns_ns) = self._stats, self._served
         self._served = stats.commands_processed, stats.turns_ns
         busy_s = (stats.turns_ns - turns_ns) / 1e9 if stats.commands_processed > requests else 0
-        await trio.sleep(min(max(PAUSE_FACTOR * busy_s, 0), SLICE_S))
+        await trio.sleep(min(max(PAUSE_FACTOR * busy_s, 0), PAUSE_S))
 
     def _step(self) -> bool:
         """Works for one slice; False if there is nothing to do now."""

@@ -4,7 +4,7 @@
 
 The keys have values of 100 bytes, and clients overwrite them at random. A server, with its threads and
 children, has one core, and the clients have another. Memory is the peak of the proportional set size above
-that before the save. Reading it delays the server, so it has a round of its own.
+that before any save. Reading it delays the server, so it has a round of its own.
 """
 
 from __future__ import annotations
@@ -160,20 +160,21 @@ def measure(name: str, keys: int, rounds: int) -> Iterator[tuple[str, Figures]]:
             server.start()
             client = Client(server.port)
             fill(client, keys)
+            pid = int(client.info("server")["process_id"])
+            before = memory_bytes(pid)
             for load, shape in LOADS.items():
                 with writing(server, keys, *shape):
-                    extra = extra_memory(client)
+                    extra = peak_bytes(client, pid) / before - 1
                     took_s, rates = zip(*(bgsave(client) for _ in range(rounds)), strict=True)
                 yield load, Figures(statistics.median(took_s), statistics.median(rates), extra)
         finally:
             server.stop()
 
 
-def extra_memory(client: Client) -> float:
-    pid = int(client.info("server")["process_id"])
+def peak_bytes(client: Client, pid: int) -> int:
     sizes = [memory_bytes(pid)]
     bgsave(client, lambda: sizes.append(memory_bytes(pid)))
-    return max(sizes) / sizes[0] - 1
+    return max(sizes)
 
 
 def on_cpu(number: int) -> list[str]:

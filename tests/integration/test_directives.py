@@ -155,6 +155,7 @@ def test_every_line_of_a_json_log_is_an_object_like_valkeys(ready_node, start_pe
     debugged.call("SCRIPT", "DEBUG", "YES")
     debugged.call("EVAL", "redis.log(redis.LOG_WARNING, 'debugged')", 0)
     debugged.call("continue")
+    node.wait_for_log("debugged")
     client.call("BGSAVE")
     lines = [json.loads(line) for line in node.wait_for_log("terminated with success").splitlines()]
     theirs = json.loads(wait_until(lambda: peer.log, "Valkey logs").splitlines()[0])
