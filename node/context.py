@@ -22,7 +22,7 @@ from node.observe.log import Log
 from node.observe.stats import Stats
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(eq=False, repr=False, frozen=True, slots=True, kw_only=True)
 class NodeContext:
     """Each field is the same object for as long as the node runs, so a service may keep a reference to it."""
 

@@ -28,7 +28,7 @@ class DenialContext(Enum):
     MODULE = b"module"
 
 
-@dataclass(slots=True)
+@dataclass(eq=False, repr=False, slots=True)
 class AclLogEntry:
     """An entry of ACL LOG. Times are Unix time; `client` is the line of CLIENT LIST."""
 

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 DISABLED = b"ERR This instance has cluster support disabled"
 
 
-@dataclass
+@dataclass(eq=False, repr=False)
 class ClusterAccess:
     """Gives commands the services of cluster mode.
 

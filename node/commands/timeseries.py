@@ -44,7 +44,7 @@ Row = tuple[bytes, int, bytes, bytes]
 _ORDER = itemgetter(2, 0)
 
 
-@dataclass
+@dataclass(eq=False, repr=False)
 class LabelQuery:
     """A query of time series by their labels.
 

@@ -86,7 +86,7 @@ class CommandLine(NamedTuple):
     version: bool = False
 
 
-@dataclass(slots=True)
+@dataclass(eq=False, repr=False, slots=True)
 class StartupConfig:
     """A loaded configuration. `others` holds the lines that other parts of the node handle, by first
     argument: user, loadmodule, rename-command, sentinel, and module.name. `given` has the directives

@@ -16,7 +16,7 @@ PART = b"SHOAL-PART"
 COUNTED, REPORTED = 1, 2
 
 
-@dataclass(slots=True)
+@dataclass(eq=False, repr=False, slots=True)
 class KeyScope:
     """The keys that a node's part covers. The parts of one answer have no key in common.
 

@@ -34,7 +34,7 @@ _KEY = b"value"
 _SLOT = key_slot(_KEY)
 
 
-@dataclass(slots=True)
+@dataclass(eq=False, repr=False, slots=True)
 class OwningKey:
     """The key that holds a collection; `deadline_ms` is its expiry time."""
 

@@ -48,7 +48,7 @@ Settings = Callable[[bytes], Mapping[bytes, bytes]]
 """Maps a module's name to the values for its settings, keyed by full name (`module.setting`)."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(eq=False, repr=False, frozen=True, slots=True)
 class LoadedModule:
     """A loaded module."""
 

@@ -24,7 +24,7 @@ _KEPT_MS = 100
 ACTIVE_MS = 512  # as in redis-server
 
 
-@dataclass(slots=True, eq=False)
+@dataclass(eq=False, repr=False, slots=True)
 class BufferTotals:
     """Totals for a group of clients: how many are replicas, and their buffered bytes."""
 

@@ -134,7 +134,7 @@ class DerivedProperties(NamedTuple):
     short_args: int  # all requests of up to this many arguments take about the same short time
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, repr=False)
 class CommandSpec:
     """A declaration. `name` is upper case (`CONTAINER|SUB`), `arity` counts the name (negative: at least)."""
 
@@ -171,7 +171,8 @@ class CommandSpec:
     @cached_property
     def names_keys(self) -> bool:
         """Whether requests have real keys, not just arguments that are routed to a slot like keys."""
-        return self.find_keys is not None or any(not spec.flags & KeyFlag.NOT_KEY for spec in self.keys)
+        not_key = int(KeyFlag.NOT_KEY)  # operators of enums are slow
+        return self.find_keys is not None or any(not int(spec.flags) & not_key for spec in self.keys)
 
     def acl_categories(self) -> list[str]:
         """The declared categories and those implied by the flags, each with its `@`, in no special order."""

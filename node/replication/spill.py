@@ -35,7 +35,7 @@ HOLD_POLL_S = 0.002
 STALLED_S = 1.0
 
 
-@dataclass(slots=True)
+@dataclass(eq=False, repr=False, slots=True)
 class _Segment:
     """A file with the positions from `start` to `end`."""
 

@@ -15,12 +15,10 @@ from collections.abc import Callable
 from node.registry.command import Command
 from node.registry.spec import Flag, Trait
 
-_TOKEN = re.compile(
-    rb"""\s+ | --\[(?P<a>=*)\[.*?\](?P=a)\] | --[^\n\r]* | \A\#![^\n]*
+# Compiled on first use, to keep the start short.
+_TOKEN = rb"""(?xs) \s+ | --\[(?P<a>=*)\[.*?\](?P=a)\] | --[^\n\r]* | \A\#![^\n]*
     | (?P<token> \[(?P<b>=*)\[.*?\](?P=b)\] | "(?:\\.|[^"\\])*" | '(?:\\.|[^'\\])*'
-    | \.?\d[\d.]*(?:[eE][+-])?\w* | \w+ | \.{1,3} | [=~<>]= | . )""",
-    re.VERBOSE | re.DOTALL,
-)
+    | \.?\d[\d.]*(?:[eE][+-])?\w* | \w+ | \.{1,3} | [=~<>]= | . )"""
 _TEXT_BYTES_MAX = 65536
 _APIS = (b"redis", b"server")
 _CALLS = (b"call", b"pcall")
@@ -66,7 +64,7 @@ class _Tokens:
     """A script's tokens, between empty ones."""
 
     def __init__(self, text: bytes) -> None:
-        self.tokens = [b"", *[found["token"] for found in _TOKEN.finditer(text) if found["token"]], b""]
+        self.tokens = [b"", *[found["token"] for found in re.finditer(_TOKEN, text) if found["token"]], b""]
         self._after: dict[int, int] = {}  # what follows the closing bracket, by opening bracket
         opened: list[int] = []
         for at, token in enumerate(self.tokens):

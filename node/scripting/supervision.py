@@ -41,7 +41,7 @@ _KILLED = b"ERR Script killed by user with SCRIPT KILL..."
 _LEFT = b"ERR The script was stopped before it wrote anything, because the server was asked to shut down"
 
 
-@dataclass
+@dataclass(eq=False, repr=False)
 class ScriptDeps:
     """What scripts need from the parts that are created later, and what the compiled calls ask."""
 

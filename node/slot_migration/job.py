@@ -64,7 +64,7 @@ def ranges_text(slots: SlotSet) -> str:
     return " ".join(f"{first}-{last}" for first, last in slots.ranges())
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, repr=False)
 class MigrationJob:
     """A migration as operators see it.
 

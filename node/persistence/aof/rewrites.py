@@ -24,7 +24,7 @@ _MINUTE_S = 60
 _LONGEST_S = 3600
 
 
-@dataclass(slots=True)
+@dataclass(eq=False, repr=False, slots=True)
 class NewBase:
     """The file of a rewrite that began in `state`. A change of state cancels the rewrite."""
 
@@ -81,7 +81,7 @@ class BackOff:
         return True
 
 
-@dataclass(slots=True)
+@dataclass(eq=False, repr=False, slots=True)
 class RewriteFigures:
     """Rewrite statistics for INFO; a duration is -1 if there was no such rewrite."""
 
