@@ -35,6 +35,7 @@ cdef enum:
     USED = 7
 
     SAFE_BYTES = 6  # of a stored number, including its tag byte; the sum of a page of these is exact
+    SAFE_PLACES = 2  # such a decimal misses the middle of two doubles by at least 1/50 of their distance
     EXACT_DIGITS = 18  # any integer with this many digits is exact, and so is ten to this power
     SHOWN_BYTES_MAX = 64
 
@@ -50,26 +51,22 @@ cdef struct Number:
     bint is_integer
 
 
-cdef inline long double _scaled_value(const Item* item) noexcept nogil:
-    """The value of a SCALED item in Redis.
+cdef inline bint _read_scaled(const Item* item, long double* value) noexcept nogil:
+    """Finds the value of a SCALED item in Redis; False if only printing its double can tell.
 
-    Its double prints back the same, unless it ends in a needless zero, or lies almost halfway to the next double.
+    The double prints back the same, unless the decimal ends in a needless zero, or lies almost halfway to the next double.
     """
     cdef int64_t number = number_of(item)
     cdef size_t places = places_of(item)
     cdef double rounded = <double> number / _double_powers[places]
-    cdef long double exact = <long double> number / _powers[places]
     if not has_room_for_tag(rounded) or (places > 1 and number % 10 == 0):
-        return exact
-    if <double> (exact + (exact - rounded) / 128) == rounded or _prints_back(item[0], rounded):
-        return rounded
-    return exact
-
-
-cdef bint _prints_back(Item item, double value) noexcept nogil:
-    cdef char[DIGITS_MAX] digits
-    read_cell(&item, digits)
-    return is_kept_as_double(&item, value)
+        value[0] = <long double> number / _double_powers[places]
+        return True
+    value[0] = rounded
+    if places <= SAFE_PLACES:
+        return True
+    cdef long double exact = <long double> number / _double_powers[places]
+    return <double> (exact + (exact - rounded) / 128) == rounded
 
 
 cdef bint _parse_decimal(const char* text, size_t size, long double* value) noexcept nogil:
@@ -98,8 +95,8 @@ cdef bint _read_number(Item* item, Number* number) noexcept nogil:
     if is_number(item):
         number.integer = number_of(item)
         return True
-    if is_scaled(item):
-        number.value, number.is_integer = _scaled_value(item), False
+    if is_scaled(item) and _read_scaled(item, &number.value):
+        number.is_integer = False
         return True
     read_cell(item, digits)
     if parse_integer(item.text, item.size, &number.integer):
@@ -220,16 +217,16 @@ cdef void _add_decimals(Walk* walk, long double* total) noexcept nogil:
     cdef const unsigned char* end
     cdef const char* at
     cdef const char* next_at
-    cdef long double sum
+    cdef long double sum, value
     cdef Item item
     while walk.left or next_cells(walk):
         size, at, sum = walk.cells.run.sizes + walk.nth, walk.at, total[0]
         end = size + walk.left
         while size < end:
             next_at = read_text(size[0], at, &item)
-            if not is_scaled(&item):
+            if not is_scaled(&item) or not _read_scaled(&item, &value):
                 break
-            sum += _scaled_value(&item)
+            sum += value
             at = next_at
             size += 1
         walk.at, walk.left, walk.nth, total[0] = at, end - size, size - walk.cells.run.sizes, sum
