@@ -92,11 +92,15 @@ cdef class Slots:
     cdef int next_with_table(self, int slot, int end) noexcept nogil:
         """The first slot from `slot` on that has a table; `end` if there is none before it. It needs no lock."""
         cdef Table** page
+        cdef Py_ssize_t first, at
         while slot < end:
             page = <Table**> peek_pointer(&self.pages[slot >> PAGE_BITS])
-            if peek_pointer(&page[slot & (PAGE_SLOTS - 1)]) != NULL:
-                return slot
-            slot = (slot | (PAGE_SLOTS - 1) if page == _nothing else slot) + 1
+            first = slot & ~(PAGE_SLOTS - 1)
+            if page != _nothing:
+                for at in range(slot - first, PAGE_SLOTS):
+                    if peek_pointer(&page[at]) != NULL:
+                        return min(<int> (first + at), end)
+            slot = <int> first + PAGE_SLOTS
         return end
 
     cdef void _put(self, int slot, Table* table) noexcept nogil:
