@@ -28,7 +28,8 @@ ROUND_MS = 100
 SLICE_S = 0.002
 FREE_SLICE_S = 0.001
 EFFORT_SLICE_S = 0.0005  # what each further step of active-expire-effort adds
-EXPIRE_BATCH = 32
+EXPIRE_KEYS_BATCH = 128
+EXPIRE_BATCH = 32  # hashes, and fields of each
 EXPIRE_PAUSE_MS = 4
 EXPIRE_GATHER_MS = 50
 LATE_S = 0.1
@@ -202,7 +203,7 @@ class Cron:
 
 def _expire_some(database: Database, now_ms: int) -> bool:
     """Removes a batch; False when nothing was due."""
-    found = bool(database.expiries and database.expire_due(now_ms, EXPIRE_BATCH))
+    found = bool(database.expiries and database.expire_due(now_ms, EXPIRE_KEYS_BATCH))
     if database.field_expiries.at and database.expire_due_fields(now_ms, EXPIRE_BATCH):
         found = True
     return found
