@@ -74,7 +74,9 @@ cdef class Dispatcher(CallStack):
 
     def for_worker(self):
         effects = self.effects.for_worker()
-        cdef Dispatcher dispatcher = Dispatcher(self.table, self.stats, self.clients, self._timers, self.checks, effects, self.observers)
+        cdef Dispatcher dispatcher = Dispatcher(
+            self.table, self.stats, self.clients, self._timers, self.checks, effects, self.observers
+        )
         dispatcher.containment = self.containment
         dispatcher._eviction = WorkerEviction(
             self.checks.deps.eviction, self._clock, self.stats, dispatcher.lock_set, effects, dispatcher.retries

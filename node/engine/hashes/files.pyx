@@ -55,8 +55,10 @@ cdef enum:
     TEMPLATE_ARRAY = 31
     VALKEY_HASH = VALKEYS | 22
 
-    TIME_MAX_MS = 0xFFFFFFFFFFFE
     DRAFT_FIELDS_MAX = 48  # among more, `is_new` finds duplicates faster
+
+cdef enum:  # alone, or the constants above would be unsigned too
+    TIME_MAX_MS = 0xFFFFFFFFFFFE
 
 
 # Saving

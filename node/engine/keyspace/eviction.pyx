@@ -322,7 +322,8 @@ cdef int _next_slot(KeyEvictor evictor, Keyspace db, Draws* draws) noexcept nogi
     if _try_lock(evictor, slots[3]) and (table := table_at(db.slots, slots[3])) != NULL:
         prefetch(table.directory[0])
         prefetch(<char*> table.directory[0] + 64)
-    if _try_lock(evictor, slots[1]) and (table := table_at(db.slots, slots[1])) != NULL and table.directory[0].capacity <= SMALL_BUCKET:
+    table = table_at(db.slots, slots[1]) if _try_lock(evictor, slots[1]) else NULL
+    if table != NULL and table.directory[0].capacity <= SMALL_BUCKET:
         for at in range(table.directory[0].capacity):
             if table.directory[0].entries[at]:
                 prefetch(record_at(&table.directory[0].entries[at]))
