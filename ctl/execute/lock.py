@@ -14,6 +14,9 @@ A shard may refuse or pause writes, and the change may be the remedy for that. c
 connection, or when it has been idle for a lease. Each ctl first sets its key or its claim, and then looks for
 those of others, so at least one of two sees the other. The key is written as soon as that is possible again.
 
+A full cache may evict the key. The holder makes a claim at its next renewal; until then, another ctl can take
+the lock, and the first one stops if it sees that.
+
 Guaranteed: if two ctl processes reach the same primary of that slot, only one works. `check` is called before
 every command that changes something. It raises as soon as the lease may have expired by ctl's own clock, or
 the key has been seen with another owner. Not guaranteed: a failover of that primary may lose the key before
@@ -76,7 +79,7 @@ class LockLostError(CtlError):
 
 
 class UnwritableError(CtlError):
-    """The key's primary has refused a write, or not answered it in time."""
+    """The key's primary has refused a write, not answered it in time, or evicted the key."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -266,6 +269,8 @@ class Lock:
         asked = trio.current_time()
         try:
             found = await self._extend_key()
+            if found is None and trio.current_time() < self._sure_until and await self._key.evicts():
+                raise UnwritableError("the key was evicted")
         except UnwritableError:
             asked = trio.current_time()
             await self._key.claim(self._owner)
@@ -325,6 +330,11 @@ class LockKey:
             )
             if int(idle_s) <= math.ceil(self._lease_s)
         ]
+
+    async def evicts(self) -> bool:
+        """Whether the key's primary has evicted any keys. Raises LinkError."""
+        [reply] = await self.fleet.pipeline(self._at, [("INFO", "stats")], timeout_s=self._timeout_s)
+        return isinstance(reply, bytes) and re.search(rb"\bevicted_keys:[1-9]", reply) is not None
 
     async def claim(self, owner: LockOwner) -> None:
         """Makes or renews a claim. Raises LinkError, or ReplyError if ctl may not make or see claims."""

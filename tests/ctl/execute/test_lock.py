@@ -12,7 +12,7 @@ from redis import Redis
 
 from ctl.errors import CtlError
 from ctl.execute.fleet import Credentials
-from ctl.execute.lock import KEY, LEASE_S, Lease, Lock, LockedError, LockLostError, LockOwner, locked
+from ctl.execute.lock import KEY, LEASE_S, MARK, Lease, Lock, LockedError, LockLostError, LockOwner, locked
 from ctl.snapshot import Address
 from gossip.slots import key_slot
 from node.resp.client import TimedOut
@@ -148,6 +148,24 @@ async def test_a_key_of_the_user_under_that_name_is_left_alone(three: Any, args:
     assert "is in use and is not ctl's lock" in error.text
     assert await three.call(node, "PTTL", KEY) == -1
     await three.call(node, "DEL", KEY)
+
+
+@pytest.mark.extended
+async def test_the_holder_keeps_a_lock_whose_key_is_evicted(three: Any) -> None:
+    node = await _keeper(three)
+    async with taking(three, node_count=100) as lock:
+        with Redis(node.host, node.port) as client:
+            try:
+                client.config_set("maxmemory-policy", "volatile-lru", "maxmemory", 1)
+                await wait_until_async(lambda: client.info("stats")["evicted_keys"], "the key is evicted")
+                await wait_until_async(
+                    lambda: lock.lost or any(MARK in each["name"] for each in client.client_list()),
+                    "the lock is renewed",
+                )
+                lock.check()
+            finally:
+                client.config_set("maxmemory-policy", "noeviction", "maxmemory", 0)
+                client.config_resetstat()
 
 
 async def test_a_stalled_holder_regains_the_lock(three: Any) -> None:
