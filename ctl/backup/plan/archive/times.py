@@ -1,0 +1,151 @@
+"""Times as users write them, and whether an archive can restore them.
+
+A restore to the wrong hour looks like a success, so nothing is guessed. A time without a zone may be local,
+as in a node's log, or UTC, as in a backup's name. A time without a date may be on any day of the archive.
+Either is accepted only if all readings agree.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from datetime import UTC, date, datetime, time, timedelta, tzinfo
+from itertools import pairwise
+
+from ctl.backup.plan.archive.index import ArchiveIndex, StartingPoint
+from ctl.errors import CtlError, UsageError
+from ctl.text import one_line
+
+UNIT_SECONDS = {"s": 1, "m": 60, "h": 3600, "d": 86_400, "w": 604_800}
+TIME_FORMS = "2026-07-01T14:30:00Z, '2026-07-01 16:30+02:00', '10m ago', a Unix time or latest"
+
+_EPOCH = datetime.fromtimestamp(0, UTC)
+_MILLISECOND = timedelta(milliseconds=1)
+_SHOWN_CANDIDATES = 6
+_AMOUNT = r"(\d{1,9}(?:\.\d+)?) ?(s|m|h|d|w|(?:sec|second|min|minute|hour|day|week)s?) ?"
+_AGO = re.compile(rf"(?:{_AMOUNT})+ago")
+_UNIX = re.compile(r"@?(?:(?P<ms>\d{13})|(?P<seconds>\d{10})(?:\.(?P<fraction>\d+))?)")
+_DATE = re.compile(r"\d{4}-\d\d-\d\d")
+_CLOCK = re.compile(
+    r"(?:(?P<date>\d{4}-?\d\d-?\d\d)[Tt ])?"
+    r"(?P<clock>\d?\d:\d\d(?::\d\d(?:[.,]\d+)?)?|(?<=T)\d{6}(?:[.,]\d+)?)"
+    r" ?(?:(?P<utc>(?i:Z|UTC|GMT))|(?P<offset>[+-]\d\d(?::?[0-5]\d)?))?"
+)
+
+
+def format_time(time_ms: int) -> str:
+    """`2026-07-01T14:30:00.250Z`, which `parse_time` reads back exactly."""
+    return _datetime(time_ms).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+
+
+def parse_time(text: str, now_ms: int, index: ArchiveIndex, local_zone: tzinfo | None = None) -> int:
+    """Returns Unix milliseconds. `local_zone` defaults to the machine's.
+
+    Raises UsageError if the time is invalid or ambiguous, CtlError for `latest` in an empty archive.
+    """
+    text = " ".join(text.split())
+    if text == "latest":
+        return restorable_range(index)[1]
+    if text == "now":
+        return now_ms
+    if _AGO.fullmatch(text):
+        ago_s = sum(float(number) * UNIT_SECONDS[unit[0]] for number, unit in re.findall(_AMOUNT, text))
+        return max(0, now_ms - round(ago_s * 1000))
+    if found := _UNIX.fullmatch(text):
+        return int(found["ms"] or found["seconds"] + (found["fraction"] or "").ljust(3, "0")[:3])
+    first_ms = index.periods[0].first_ms if index.periods else now_ms
+    try:
+        return _parse_calendar_time(text, range(first_ms, now_ms + 1), local_zone)
+    except (ValueError, OverflowError):
+        raise UsageError(f"'{one_line(text)}' is not a valid time", f"Write {TIME_FORMS}.") from None
+
+
+def _parse_calendar_time(text: str, archived_ms: range, local_zone: tzinfo | None) -> int:
+    if _DATE.fullmatch(text):
+        day = date.fromisoformat(text)
+        raise _ambiguous(text, "it has no time of day", [f"{day}T00:00:00Z", f"{day}T23:59:59Z"])
+    if (found := _CLOCK.fullmatch(text)) is None:
+        raise ValueError(text)
+    padding = "0" if found["clock"][1] == ":" else ""
+    clock = time.fromisoformat(padding + found["clock"] + ("Z" if found["utc"] else found["offset"] or ""))
+    by_zone = [
+        _on_day(date.fromisoformat(found["date"]), clock, zone)
+        if found["date"]
+        else _on_any_day(archived_ms, clock, zone)
+        for zone in ([clock.tzinfo] if clock.tzinfo else [local_zone, UTC])
+    ]
+    candidates = {time_ms: written for each in by_zone for time_ms, written in each.items()}
+    if len(candidates) == 1:
+        return next(iter(candidates))
+    reasons = ["it has no time zone"] if by_zone[0].keys() != by_zone[-1].keys() else []
+    if any(len(each) > 1 for each in by_zone):
+        reasons.append("the clocks changed at that hour" if found["date"] else "it has no date")
+    latest = sorted(candidates)[-_SHOWN_CANDIDATES:]
+    raise _ambiguous(text, " and ".join(reasons), (candidates[time_ms] for time_ms in latest))
+
+
+def _on_day(day: date, clock: time, zone: tzinfo | None) -> dict[int, str]:
+    """Each reading, with an unambiguous way to write it. There are two at an hour when the clocks change."""
+    readings = {}
+    for fold in (0, 1):
+        moment = datetime.combine(day, clock.replace(fold=fold), zone).astimezone(UTC)
+        written = moment.astimezone(zone).isoformat().replace("+00:00", "Z")
+        readings[(moment - _EPOCH) // _MILLISECOND] = written
+    return readings
+
+
+def _on_any_day(archived_ms: range, clock: time, zone: tzinfo | None) -> dict[int, str]:
+    """The readings since the archive began; if there are none, those of today."""
+    first, today = (_datetime(ms).astimezone(zone).date() for ms in (archived_ms.start, archived_ms.stop))
+    return {
+        time_ms: written
+        for days in range((today - first).days + 1)
+        for time_ms, written in _on_day(first + timedelta(days), clock, zone).items()
+        if time_ms in archived_ms
+    } or _on_day(today, clock, zone)
+
+
+def _datetime(time_ms: int) -> datetime:
+    return _EPOCH + time_ms * _MILLISECOND
+
+
+def _ambiguous(text: str, reason: str, candidates: Iterable[str]) -> UsageError:
+    return UsageError(f"'{text}' is ambiguous: {reason}", f"Did you mean {' or '.join(candidates)} ?")
+
+
+def restorable_range(index: ArchiveIndex) -> tuple[int, int]:
+    """The earliest and the latest restorable time. Raises CtlError if there is none."""
+    if not index.periods or not index.starting_points:
+        raise CtlError(
+            "the archive has no restorable time yet",
+            "Wait until `ctl cluster backup --follow` has finished its first backup.",
+        )
+    return index.periods[0].first_ms, index.periods[-1].last_ms
+
+
+def starting_point_for(index: ArchiveIndex, time_ms: int, now_ms: int) -> StartingPoint:
+    """Where a restore to `time_ms` begins. Raises CtlError, with the nearest restorable times as its hint."""
+    (first_ms, last_ms), asked = restorable_range(index), format_time(time_ms)
+    if time_ms < first_ms:
+        raise CtlError(
+            f"{asked} is before the start of the archive",
+            f"Use --at {format_time(first_ms)} for the earliest restorable time.",
+        )
+    if time_ms > last_ms:
+        raise CtlError(
+            f"{asked} is {'in the future' if time_ms > now_ms else 'after the end of the archive'}",
+            f"The archive ends at {format_time(last_ms)} (--at latest).",
+        )
+    for before, after in pairwise(index.periods):
+        if before.last_ms < time_ms < after.first_ms:
+            raise CtlError(
+                f"{asked} is in a gap of the archive: {after.gap}",
+                f"Use --at {format_time(before.last_ms)} or --at {format_time(after.first_ms)} instead.",
+            )
+    return last_starting_point(index, time_ms)
+
+
+def last_starting_point(index: ArchiveIndex, time_ms: int) -> StartingPoint:
+    """The last one at or before `time_ms`, or else the first."""
+    points = index.starting_points
+    return next((each for each in reversed(points) if each.time_ms <= time_ms), points[0])

@@ -1,0 +1,109 @@
+import re
+from zoneinfo import ZoneInfo
+
+import pytest
+
+from ctl.backup.plan.archive.index import ArchiveIndex, Period, StartingPoint
+from ctl.backup.plan.archive.times import format_time, parse_time, starting_point_for
+from ctl.errors import CtlError, UsageError
+
+HOUR = 3_600_000
+NOON = 1_782_907_200_000  # 2026-07-01T12:00:00Z
+NOW = NOON + 3 * HOUR
+INDEX = ArchiveIndex(
+    starting_points=(StartingPoint("first", 1, NOON - 20 * HOUR), StartingPoint("second", 5, NOON)),
+    periods=(Period(NOON - 20 * HOUR, NOON - HOUR, ""), Period(NOON, NOON + HOUR, "ctl was stopped")),
+)
+
+
+def parse(text, zone="Europe/Berlin", now_ms=NOW):
+    return parse_time(text, now_ms, INDEX, ZoneInfo(zone))
+
+
+def candidates(error):
+    return re.findall(r"\d{4}-\S+", error.value.hint)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "2026-07-01T12:00:00Z", "2026-07-01 14:00+02:00", "2026-07-01 7:00:00 -0500", "2026-07-01 12:00 utc",
+        "2026-07-01T120000Z", "20260701T120000Z", "2026-07-01T12:00:00,000999999Z", "12:00Z", "3h ago",
+        "2h60m ago", "2.5 hours 30 min ago", "1782907200", "@1782907200.0009", "1782907200000",
+    ],
+)  # fmt: skip
+def test_forms(text):
+    assert parse(text) == NOON
+
+
+def test_latest_is_the_end_of_the_archive():
+    assert (parse("latest"), parse("now")) == (NOON + HOUR, NOW)
+    with pytest.raises(CtlError, match="no restorable time yet"):
+        parse_time("latest", NOW, ArchiveIndex())
+
+
+def test_every_millisecond_round_trips():
+    assert all(parse(format_time(time_ms)) == time_ms for time_ms in range(NOON, NOON + 1000))
+    assert parse("1782907200.25") == NOON + 250
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "", "10m", "5ms ago", "1 month ago", "1M ago", "1430", "20260701", "2026-02-30T10:00Z", "25:00Z",
+        "12:00 CST", "12:00+25", "07/01/2026 12:00Z", "0001-01-01T00:00+05", "9999-12-31T23:59-05",
+    ],
+)  # fmt: skip
+def test_invalid_times(text):
+    with pytest.raises(UsageError, match="not a valid time"):
+        parse(text)
+
+
+def test_a_machine_on_utc_needs_no_zone():
+    assert parse("2026-07-01 12:00", "UTC") == parse("12:00", "UTC") == NOON
+    assert parse("23:00", "UTC") == NOON - 13 * HOUR
+
+
+@pytest.mark.parametrize(
+    ("text", "reason", "expected"),
+    [
+        ("2026-07-01 12:00", "no time zone", ["2026-07-01T12:00:00+02:00", "2026-07-01T12:00:00Z"]),
+        ("12:00Z", "no date", ["2026-07-01T12:00:00Z", "2026-07-02T12:00:00Z"]),
+        ("2026-07-01", "no time of day", ["2026-07-01T00:00:00Z", "2026-07-01T23:59:59Z"]),
+        (
+            "2026-10-25 02:30",
+            "clocks changed",
+            ["2026-10-25T02:30:00+02:00", "2026-10-25T02:30:00+01:00", "2026-10-25T02:30:00Z"],
+        ),
+        (
+            "2026-03-29 02:30",
+            "clocks changed",
+            ["2026-03-29T01:30:00+01:00", "2026-03-29T03:30:00+02:00", "2026-03-29T02:30:00Z"],
+        ),
+    ],
+)
+def test_an_ambiguous_time_shows_its_candidates(text, reason, expected):
+    with pytest.raises(UsageError, match=f"ambiguous.*{reason}") as error:
+        parse(text, now_ms=NOW + 24 * HOUR)
+    assert candidates(error) == expected
+    assert len(set(map(parse, expected))) == len(expected)
+
+
+@pytest.mark.parametrize(("hours", "backup"), [(-20, "first"), (-1, "first"), (0, "second"), (1, "second")])
+def test_both_ends_of_a_period_are_restorable(hours, backup):
+    assert starting_point_for(INDEX, NOON + hours * HOUR, NOW).backup == backup
+
+
+@pytest.mark.parametrize(
+    ("time_ms", "text", "nearest"),
+    [
+        (NOON - 20 * HOUR - 1, "before the start", [NOON - 20 * HOUR]),
+        (NOON - 1, "in a gap.*ctl was stopped", [NOON - HOUR, NOON]),
+        (NOON + HOUR + 1, "after the end", [NOON + HOUR]),
+        (NOW + 1, "in the future", [NOON + HOUR]),
+    ],
+)
+def test_an_unrestorable_time_names_the_nearest(time_ms, text, nearest):
+    with pytest.raises(CtlError, match=text) as error:
+        starting_point_for(INDEX, time_ms, NOW)
+    assert list(map(parse, candidates(error))) == nearest
