@@ -161,3 +161,8 @@ def test_a_history_that_is_not_linearizable_fails_in_every_order(servers: Server
     assert not is_linearizable(write, old._replace(replies=b"*2\r\n$1\r\n1\r\n$-1\r\n")), "half of a write"
     increment = Operation(0, [[b"INCR", b"a"]], b":1\r\n", 10, 20)
     assert not is_linearizable(increment, increment._replace(client=1)), "a lost update"
+    size = Operation(1, [[b"DBSIZE"]], b":0\r\n", 15, 30)
+    assert violation([write, size], model) is None
+    assert not is_linearizable(write, size._replace(invoked_ns=25)), "a stale count"
+    assert not is_linearizable(write, size._replace(replies=b":1\r\n")), "a count of half a write"
+    assert violation([write, size._replace(client=0)], model), "a count without the client's own write"

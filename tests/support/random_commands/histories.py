@@ -8,17 +8,21 @@ A history is linearizable if its operations have an order with two properties (H
 Searching for that order is expensive, but checking one is cheap. So the node proposes it: with a threshold
 of 0, its slow log lists every command while that still holds its slots. The log need not be trusted. Any
 order with both properties proves the history linearizable, and a wrong one can only make the check fail.
+
+A DBSIZE outside a transaction holds no slot, so the log may list it after writes that are still in progress.
+Its count may lack the last whole operations of other clients, but none that had returned.
 """
 
 from __future__ import annotations
 
 import random
+import re
 import time
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
 from functools import partial
-from itertools import chain, groupby, islice
+from itertools import accumulate, chain, groupby, islice
 from typing import Any, NamedTuple
 
 from random_commands import scripts
@@ -34,6 +38,7 @@ from wire import SETTLED, SETTLED_REPLY, Wire, packed
 CLIENTS = 12
 _MARK, _MARK_REPLY = [b"PING", b"end of an operation"], b"$19\r\nend of an operation\r\n"
 _NULLS = (b"$-1\r\n", b"*-1\r\n", b"_\r\n")
+_DBSIZE = [[b"DBSIZE"]]
 _SHARE_OF_CONTENDED = 0.4
 _SHOWN_OPERATIONS = 15
 
@@ -106,6 +111,7 @@ def _contended(rng: random.Random, unique: bytes) -> list[Step]:
         [[[b"MGET", one, other, third]]],
         [[[b"RENAME", one, other]]],
         [transfer],
+        [_DBSIZE] * (rng.random() < 0.2),
         [[[b"WATCH", third]], [[b"GET", third]], transfer],
         *[[[[b"EVAL", *rng.choice(_SWAPS), one, other]]]] * 2,
         [[[b"LPUSH", source, unique]], [[b"RPOP", target]]],
@@ -204,8 +210,34 @@ def _too_late(order: Sequence[Operation]) -> Iterator[tuple[int, str]]:
 
 
 def _other_replies(order: Sequence[Operation], model: Node) -> Iterator[tuple[int, str]]:
+    for at, replies in _replay(order, model).items():
+        if replies == order[at].replies or not disagreement(order[at].step, order[at].replies, replies):
+            continue
+        if order[at].step != _DBSIZE or int(order[at].replies[1:]) not in _possible_sizes(order, at, model):
+            yield at, f"one thread replies {replies!r:.400}"
+
+
+def _possible_sizes(order: Sequence[Operation], at: int, model: Node) -> set[int]:
+    """The replies of the DBSIZE `at`, if it comes before the last operations of some other clients."""
+    probe = [[b"CLIENT", b"INFO"], [b"INFO", b"keyspace"]]
+    replies = _replay([each._replace(step=[*each.step, *probe]) for each in order], model)
+    database = re.findall(rb" db=(\d+)", replies[at])[-1]
+    size, changes = 0, defaultdict(list)
+    for earlier in filter(replies.__contains__, range(at)):
+        found = re.search(rb"\ndb%b:keys=(\d+)" % database, replies[earlier].rpartition(b"# Keyspace")[2])
+        before, size = size, int(found[1]) if found else 0
+        if order[earlier].client != order[at].client and order[earlier].returned_ns >= order[at].invoked_ns:
+            changes[order[earlier].client].append(size - before)
+    sizes = {size}
+    for own in changes.values():
+        sizes |= {each - unseen for each in sizes for unseen in accumulate(reversed(own))}
+    return sizes
+
+
+def _replay(order: Sequence[Operation], model: Node) -> dict[int, bytes]:
     """A BLMOVE that has timed out is left out: it has found its source empty at some earlier time."""
     _reset(model)
+    replies: dict[int, bytes] = {}
     with ExitStack() as stack:
         wires = [Wire(model.port, model.log) for _ in range(CLIENTS)]
         for wire in wires:
@@ -216,6 +248,5 @@ def _other_replies(order: Sequence[Operation], model: Node) -> Iterator[tuple[in
         for client, group in groupby(replayed, lambda at: order[at].client):
             run = list(group)
             expected = _exchange(wires[client], _encoded([order[at].step for at in run]))
-            for at, replies in zip(run, expected, strict=True):
-                if replies != order[at].replies and disagreement(order[at].step, order[at].replies, replies):
-                    yield at, f"one thread replies {replies!r:.400}"
+            replies.update(zip(run, expected, strict=True))
+    return replies
