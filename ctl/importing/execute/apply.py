@@ -15,15 +15,15 @@ from dataclasses import dataclass, field
 
 import hiredis
 
+from ctl.backup.execute.keys import KeyFinder
 from ctl.backup.execute.restore.load import FunctionLoader
+from ctl.backup.plan import stream as rules
 from ctl.backup.plan.restore import CHOOSE_DATABASE, DatabaseMap, RestoreResult
+from ctl.backup.plan.stream import Argv, CommandInfo, title_of
 from ctl.errors import CtlError
 from ctl.execute.lock import KEY
 from ctl.importing.execute.journal import ImportJournal
 from ctl.importing.execute.target import DatabaseReplacedError, LiveTarget, ResyncError
-from ctl.sources.execute.keys import KeyFinder
-from ctl.sources.plan import stream as rules
-from ctl.sources.plan.stream import Argv, CommandInfo, title_of
 from node.resp.client import Reply, ReplyError
 
 _FATAL_ERRORS = ("OOM", "NOPERM", "NOREPLICAS", "MISCONF")

@@ -13,6 +13,7 @@ from functools import partial
 
 import trio
 
+from ctl.backup.execute.keys import commands_of
 from ctl.backup.execute.restore.indexes import IndexLoader
 from ctl.backup.execute.restore.load import FunctionLoader, KeyLoader, RdbFeeder
 from ctl.backup.execute.restore.run import databases_of, pieces_of
@@ -30,7 +31,6 @@ from ctl.importing.execute.run import ImportOptions, read_servers, require_comma
 from ctl.importing.execute.users import copy_users, give_user
 from ctl.plan.optional_types import command_for
 from ctl.snapshot import Address
-from ctl.sources.execute.keys import commands_of
 from ctl.sources.plan.origin import DataSource
 from node.formats.rdb.errors import RdbError
 from node.formats.rdb.foreign import CODES

@@ -20,6 +20,7 @@ from functools import partial
 
 import trio
 
+from ctl.backup.execute.keys import find_keys
 from ctl.backup.execute.restore.compaction_rules import is_series
 from ctl.backup.execute.restore.load import BATCH_KEYS, KeyLoader, RdbFeeder
 from ctl.backup.execute.take import TransferMeter
@@ -35,7 +36,6 @@ from ctl.importing.execute.run import ImportOptions, knows_deadlines
 from ctl.importing.execute.target import CHANGING, LiveLoader, ResyncError, delete_keys
 from ctl.plan.engines import SHOAL_AS_REPLICA
 from ctl.snapshot import Address, parse_info
-from ctl.sources.execute.keys import find_keys
 from ctl.text import name_of
 from gossip.slots import key_slot
 from node.resp.client import BufferedStream, LinkError, Reply, ReplyError, TimedOut, encode_command

@@ -19,6 +19,7 @@ from functools import partial
 
 import trio
 
+from ctl.backup.execute.keys import commands_of
 from ctl.backup.execute.restore.load import FunctionLoader
 from ctl.backup.execute.restore.run import databases_of, stoppable
 from ctl.backup.execute.take import TransferMeter
@@ -39,7 +40,6 @@ from ctl.importing.execute.users import copy_users
 from ctl.importing.plan import RESUME
 from ctl.plan.findings.imports import EXPIRY_ON
 from ctl.snapshot import Address, ClusterSnapshot
-from ctl.sources.execute.keys import commands_of
 from ctl.sources.plan.origin import DataSource
 from ctl.text import count, listed, name_of
 from ctl.verify.execute.comparison import Comparison

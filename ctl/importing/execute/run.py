@@ -19,12 +19,14 @@ from functools import partial
 
 import trio
 
+from ctl.backup.execute.keys import commands_of
 from ctl.backup.execute.restore.load import FunctionLoader, KeyLoader, RdbFeeder, libraries_in
 from ctl.backup.execute.restore.run import RestoreTarget, databases_of, stoppable, target_of
 from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.backup import TransferProgress, changed, choose_sources
 from ctl.backup.plan.restore import DatabaseMap, RestorePlan, RestoreResult
 from ctl.backup.plan.selection import KeySelection
+from ctl.backup.plan.stream import CommandInfo
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.call import call_each
 from ctl.execute.context import primary_addresses
@@ -43,9 +45,7 @@ from ctl.plan.optional_types import command_for
 from ctl.plan.steps import PlanError
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info
 from ctl.sources.execute.defaults import check_defaults
-from ctl.sources.execute.keys import commands_of
 from ctl.sources.plan.origin import DataSource
-from ctl.sources.plan.stream import CommandInfo
 from ctl.text import count, name_of
 from node.resp.client import Client, LinkError, Reply, ReplyError
 

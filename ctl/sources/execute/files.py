@@ -2,8 +2,8 @@
 manifest.
 
 Everything is read before anything is written, so what is missing, damaged or cannot be imported is reported
-first. Commands are replayed on this machine (`ctl.sources.execute.replay`). The cluster gets only the keys
-that result, so importing a file again changes nothing.
+first. Commands are replayed on this machine (`ctl.backup.execute.restore.replay`). The cluster gets only the
+keys that result, so importing a file again changes nothing.
 
 A crash, or copying the files of a server that is still writing, truncates the last file in the middle of a
 command. Like a server, ctl imports the complete commands and reports the truncation.
@@ -19,18 +19,18 @@ from functools import partial
 from pathlib import Path
 from typing import IO
 
+from ctl.backup.execute.restore.replay import replay
 from ctl.backup.execute.restore.run import unreadable
 from ctl.backup.execute.restore.trial import temporary_home
 from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.backup import MANIFEST, TransferProgress
 from ctl.backup.plan.selection import KeySelection
+from ctl.backup.plan.stream import IGNORED, Argv, database, databases
 from ctl.errors import CtlError, UsageError
 from ctl.execute.rdb import READ_BYTES, Cutter, Entry, Item
 from ctl.plan.findings.finding import count
 from ctl.plan.optional_types import TypeCount
-from ctl.sources.execute.replay import replay
 from ctl.sources.plan.origin import DataSource, FileContents
-from ctl.sources.plan.stream import IGNORED, Argv, database, databases
 from node.formats.aof_manifest import Manifest, ManifestError, parse
 from node.formats.aof_scan import AofFormatError, AofScanner, CommandBatch, ends_in_zeros
 from node.formats.rdb.errors import RdbError, RdbTruncatedError

@@ -8,10 +8,10 @@ import pytest
 
 from ctl.backup.plan.restore import DatabaseMap
 from ctl.backup.plan.selection import EVERYTHING, KeySelection
+from ctl.backup.plan.stream import CommandInfo, check_commands, command_table, databases, pop_and_push, split
 from ctl.importing.plan import plan_import
 from ctl.plan.steps import PlanError
 from ctl.sources.plan.origin import DataSource
-from ctl.sources.plan.stream import CommandInfo, check_commands, command_table, databases, pop_and_push, split
 
 THREE = KeySelection(databases=((3, 0),))
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from ctl.backup.plan.stream import Argv, CommandInfo, command_table, title_of
 from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import refused
 from ctl.snapshot import Address
-from ctl.sources.plan.stream import Argv, CommandInfo, command_table, title_of
 from node.resp.client import Reply, ReplyError
 
 TIMEOUT_S = 30.0

@@ -10,13 +10,13 @@ import re
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
+from ctl.backup.execute.keys import commands_of
 from ctl.backup.execute.restore import trial
+from ctl.backup.plan.stream import SLOT_DELETING, check_commands, title_of
 from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet
 from ctl.execute.local.node_conf import Directive
 from ctl.snapshot import parse_info
-from ctl.sources.execute.keys import commands_of
-from ctl.sources.plan.stream import SLOT_DELETING, check_commands, title_of
 from ctl.text import count, name_of
 from node.resp.client import LinkError, ReplyError
 
