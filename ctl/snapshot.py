@@ -373,6 +373,12 @@ class ClusterSnapshot:
         return min(backups, key=lambda last: last.age_s, default=None)
 
     @cached_property
+    def archive_lag_s(self) -> float | None:
+        """The lag of the archive of changes, by the node that has the latest report; None without one."""
+        lags = [float(lag) for view in self.views if (lag := view.info.get("archive_lag_seconds"))]
+        return min(lags, default=None)
+
+    @cached_property
     def unsharded(self) -> range:
         """The numbers of the databases that are unsharded on any node; `check` reports a disagreement."""
         return max((view.unsharded for view in self.views), key=len, default=range(0))

@@ -405,6 +405,7 @@ class Admin:
                 self._handshake.forget(member)
         state.forgotten.clear()
         state.last_backup, state.voter_set = None, NEVER_NAMED
+        state.archived_until_ms = 0
         if hard:
             state.current_epoch = state.last_vote_epoch = me.config_epoch = 0
             state.rename(me, random_node_id(ctx.rng))

@@ -617,6 +617,15 @@ class Core:
             ctx.save()
             return ctx.state.last_backup
 
+    def note_archive(self, until_ms: int, now_ms: int) -> None:
+        """Records how far the archive of changes reaches; 0 retires it. Reports come all the time, so only
+        the first and the retirement cause a save. After a crash, the lag may be overstated until the next.
+        """
+        with self._input(now_ms) as ctx:
+            if bool(until_ms) != bool(ctx.state.archived_until_ms):
+                ctx.save()
+            ctx.state.archived_until_ms = until_ms
+
     def adopt_keys(self, slots: SlotSet, now_ms: int) -> None:
         """Make the configuration agree with the slots whose keys were loaded from disk. Once, at start."""
         with self._input(now_ms):
@@ -718,8 +727,8 @@ class Core:
 
     @property
     def unsaved(self) -> bool:
-        """Whether a save has been put off (`gossip.context`); the adapter saves before it exits."""
-        return self._ctx.unsaved
+        """Whether a save has been put off (`gossip.context`, `note_archive`); the adapter saves on exit."""
+        return self._ctx.unsaved or bool(self.state.archived_until_ms)
 
     @property
     def has_local_effects(self) -> bool:

@@ -14,7 +14,8 @@ Redis and Valkey skip: one line per node for what it announces, and the slots th
     vars shoal-announced <id>,client-ipv4=203.0.113.5,client-tcp-port=7001
     vars currentEpoch 7 shoal-given 0-99,200 shoal-taken <id>:0-99,200/<id>:7 lastVoteEpoch 6
 
-The time of the last backup is there too, if one was reported: `shoal-backup 1782874800:93600`. And
+The time of the last backup is there too, if one was reported: `shoal-backup 1782874800:93600`. So is
+the time that an archive of changes reaches, in milliseconds: `shoal-archived 1782874800000`.
 `shoal-unsharded yes` says that the node's data was written with `cluster-unsharded-databases`.
 `shoal-candidates <id>,…` and `shoal-open-votes <id>:<epoch>,…` list the elections whose results the node
 awaits (`gossip.candidacy`).
@@ -88,6 +89,7 @@ _OPEN_VOTES = "shoal-open-votes"
 _LEAVING = "shoal-leaving"
 _TAKEN = "shoal-taken"
 _BACKUP = "shoal-backup"
+_ARCHIVED = "shoal-archived"
 _UNSHARDED = "shoal-unsharded"
 _VOTERS = "shoal-voters"
 _PROMISED = "shoal-promised"
@@ -96,6 +98,7 @@ _ENROLLED = "shoal-enrolled"
 _ANNOUNCED = "vars shoal-announced "
 _SLOT = "shoal-slot"
 _ADDED = f"vars {_SLOT} "
+_OWN_VARS = (_GIVEN, _LEAVING, _TAKEN, _WHOLE, _CANDIDATES, _OPEN_VOTES, _BACKUP, _ARCHIVED, _UNSHARDED)
 _EPOCHS = {"currentepoch": "currentEpoch", "lastvoteepoch": "lastVoteEpoch"}
 
 _slot_change = re.compile(r"([0-9]{1,5}):([^:]*):([^:]*):([^:]*)").fullmatch
@@ -169,6 +172,7 @@ class NodesConf:
     promised: int = 0
     accepted: Proposal | None = None
     enrolled: frozenset[tuple[NodeId, NodeId]] = frozenset()
+    archived_until_ms: int = 0
 
     @property
     def myself(self) -> NodeRecord:
@@ -209,6 +213,8 @@ def _file(lines: list[str], conf: NodesConf) -> bytes:
         variables += f" {_OPEN_VOTES} " + ",".join(f"{node}:{epoch}" for node, epoch in conf.open_votes)
     if conf.last_backup:
         variables += f" {_BACKUP} {conf.last_backup.at_s}:{conf.last_backup.max_age_s}"
+    if conf.archived_until_ms:
+        variables += f" {_ARCHIVED} {conf.archived_until_ms}"
     if conf.has_unsharded:
         variables += f" {_UNSHARDED} yes"
     lines.append(f"{variables} lastVoteEpoch {conf.last_vote_epoch}\n")
@@ -310,6 +316,7 @@ def parse(data: bytes) -> NodesConf:
     candidates: list[NodeId] = []
     open_votes: list[tuple[NodeId, int]] = []
     last_backup: Backup | None = None
+    archived_until_ms = 0
     has_unsharded = False
     records: dict[int, NodeRecord] = {}
     announced: dict[int, str] = {}
@@ -325,11 +332,7 @@ def parse(data: bytes) -> NodesConf:
         elif line.startswith(f"vars {_VOTERS} "):
             voters_line = number
         elif line.lower().startswith("vars "):
-            variables = _parse_vars(
-                number,
-                line,
-                (*_EPOCHS, _GIVEN, _LEAVING, _TAKEN, _WHOLE, _CANDIDATES, _OPEN_VOTES, _BACKUP, _UNSHARDED),
-            )
+            variables = _parse_vars(number, line, (*_EPOCHS, *_OWN_VARS))
             given |= _parse_commas(number, variables.pop(_GIVEN, ""))
             leaving |= _parse_by_node(number, variables.pop(_LEAVING, ""))
             taken |= _parse_by_node(number, variables.pop(_TAKEN, ""))
@@ -337,6 +340,7 @@ def parse(data: bytes) -> NodesConf:
             candidates += [_parse_id(number, n) for n in variables.pop(_CANDIDATES, "").split(",") if n]
             open_votes += _parse_votes(number, variables.pop(_OPEN_VOTES, ""))
             last_backup = _parse_backup(number, variables.pop(_BACKUP, ""))
+            archived_until_ms = _parse_number(number, "archive time", variables.pop(_ARCHIVED, "0"))
             has_unsharded = variables.pop(_UNSHARDED, "") == "yes"
             epochs |= {name: _parse_number(number, _EPOCHS[name], text) for name, text in variables.items()}
             if number == last and "currentepoch" in epochs and "lastvoteepoch" in variables:
@@ -361,6 +365,7 @@ def parse(data: bytes) -> NodesConf:
         candidates=frozenset(candidates),
         open_votes=tuple(open_votes),
         last_backup=last_backup,
+        archived_until_ms=archived_until_ms,
         changes=tuple(changes),
         has_unsharded=has_unsharded,
     )
@@ -628,6 +633,7 @@ def dump(state: ClusterState) -> bytes:
         candidates=state.candidates,
         open_votes=tuple(state.open_votes.items()),
         last_backup=state.last_backup,
+        archived_until_ms=state.archived_until_ms,
         has_unsharded=state.has_unsharded,
         voter_set=state.voter_set,
         promised=state.promised,
@@ -741,6 +747,7 @@ def load(data: bytes, now_ms: int, rng: Random) -> ClusterState:
     for change in conf.changes:
         _apply(state, change)
     state.last_backup, state.has_unsharded = conf.last_backup, conf.has_unsharded
+    state.archived_until_ms = conf.archived_until_ms
     state.voter_set = conf.voter_set
     state.promised, state.accepted = conf.promised, conf.accepted
     state.candidates = conf.candidates.intersection(members)

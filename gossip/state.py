@@ -69,6 +69,7 @@ class ClusterState:
         self.importing: dict[int, Member] = {}
         self.whole = ""  # the value of `Host.whole` when we last acknowledged something as a replica
         self.last_backup: Backup | None = None
+        self.archived_until_ms = 0  # the Unix time that ctl's archive of changes reaches; 0: no archive
         self.has_unsharded = False  # whether our data was written with cluster-unsharded-databases
         self.current_epoch = 0
         self.last_vote_epoch = 0

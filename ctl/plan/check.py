@@ -67,6 +67,7 @@ CHECKS: tuple[Check, ...] = (
     voters.few_voters,
     voters.unfinished_change,
     backups.old_backup,
+    backups.archive_behind,
     imports.import_mode,
     drift.config_drift,
     drift.function_drift,

@@ -61,6 +61,8 @@ def summary(
         parts.append(plural(len(snapshot.named_voters), "voter"))
     if (last := snapshot.last_backup) is not None:
         parts.append(f"last backup {span(last.age_s)} ago")
+    if snapshot.archive_lag_s is not None:
+        parts.append(f"archive lag {span(snapshot.archive_lag_s)}")
     if absent:
         parts.append(f"{plural(absent, 'node')} not answering")
     return line.append("".join(f" · {part}" for part in parts))

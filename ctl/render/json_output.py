@@ -57,6 +57,7 @@ def cluster(snapshot: ClusterSnapshot) -> dict[str, Json]:
         "slots_covered": SLOT_COUNT - len(snapshot.uncovered),
         "slots_uncovered": ranges(snapshot.uncovered),
         "last_backup": last_backup(snapshot),
+        "archive_lag_s": snapshot.archive_lag_s,
         "current_epoch": max((view.current_epoch for view in snapshot.views), default=0),
         "proxy_urls": proxy_urls(snapshot),
         "unsharded_databases": [{"db": db, "slot": database_slot(db)} for db in snapshot.unsharded],

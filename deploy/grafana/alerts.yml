@@ -67,6 +67,11 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "the last good backup is {{ $value | humanizeDuration }} old", runbook: "docs/runbook.md#shoalbackuptooold"}
+      - alert: ShoalArchiveBehind
+        expr: min(redis_archive_lag_seconds) > 60
+        for: 2m
+        labels: {severity: warning}
+        annotations: {summary: "the archive of changes is {{ $value | humanizeDuration }} behind", runbook: "docs/runbook.md#shoalarchivebehind"}
       - alert: ShoalConnectionsRejected
         expr: increase(redis_rejected_connections_total[5m]) > 0
         for: 0m

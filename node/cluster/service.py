@@ -164,6 +164,8 @@ class Cluster:
         context.config.on_change_of(FOLLOWED, self._settings_changed)
         context.config.store(directives.CLUSTER_LAST_BACKUP, state.last_backup or ())
         context.config.on_change(directives.CLUSTER_LAST_BACKUP, self._record_backup)
+        context.config.store(directives.CLUSTER_ARCHIVED_UNTIL, state.archived_until_ms)
+        context.config.on_change(directives.CLUSTER_ARCHIVED_UNTIL, self._record_archive)
         self._state = state
         context.loop.periodic_hooks.append(self.wake)
         context.loop.before_sleep.append(self.end_of_turn)
@@ -382,6 +384,12 @@ class Cluster:
             lambda core, now_ms: core.note_backup(Backup(*values) if values else None, now_ms)
         )
         self._config.store(directives.CLUSTER_LAST_BACKUP, recorded or ())
+
+    def _record_archive(self, until_ms: int) -> None:
+        """A time in the future counts as now, or a fast clock would hide the archiver's death."""
+        until_ms = min(until_ms, self.unix_ms(self.now_ms()))
+        self.order(lambda core, now_ms: core.note_archive(until_ms, now_ms))
+        self._config.store(directives.CLUSTER_ARCHIVED_UNTIL, until_ms)
 
     # Carrying out the core's effects
 

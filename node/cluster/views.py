@@ -183,11 +183,14 @@ def copies_info(cluster: Cluster) -> Iterator[tuple[str, str]]:
         )
 
 
-def backup_info(cluster: Cluster) -> Iterator[tuple[str, int]]:
-    """Fields of INFO: when the last good backup was taken, if one was reported."""
+def backup_info(cluster: Cluster) -> Iterator[tuple[str, int | str]]:
+    """Fields of INFO: the last good backup and the archive's lag, if ctl has reported them."""
     if (last := cluster.core.state.last_backup) is not None:
         yield "last_backup_time", last.at_s
         yield "last_backup_max_age", last.max_age_s
+    if until_ms := cluster.core.state.archived_until_ms:
+        lag_ms = max(0, cluster.unix_ms(cluster.now_ms()) - until_ms)
+        yield "archive_lag_seconds", f"{lag_ms / 1000:.3f}"
 
 
 class LinkView(NamedTuple):

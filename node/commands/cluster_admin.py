@@ -13,7 +13,7 @@ from node.base.faults import FOR_MS_MAX, Faults
 from node.base.integers import parse_integer
 from node.client.client import Client
 from node.commands.cluster_access import ClusterAccess
-from node.config.table import CLUSTER_LAST_BACKUP
+from node.config.table import CLUSTER_ARCHIVED_UNTIL, CLUSTER_LAST_BACKUP
 from node.observe.log import Log
 from node.registry.args import SYNTAX, integer, within
 from node.registry.spec import ADMIN, LOADING, NO_ASYNC_LOADING, NOSCRIPT, STALE, Route, command
@@ -150,6 +150,7 @@ def reset(access: ClusterAccess, search: Search, _client: Client, argv: list[byt
         raise CommandError(SYNTAX)
     cluster.order(lambda core, now_ms: core.reset(now_ms, hard=wanted == b"HARD"))
     access.config.store(CLUSTER_LAST_BACKUP, ())
+    access.config.store(CLUSTER_ARCHIVED_UNTIL, 0)
     if search.catalog and search.exchange is not None:
         search.exchange().forget()
     return OK

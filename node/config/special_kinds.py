@@ -433,3 +433,21 @@ class BackupTime(ValueKind[tuple[int, ...]]):
 
     def describe(self) -> str:
         return "<unix time> <seconds>"
+
+
+class ArchiveTime(ValueKind[int]):
+    """A Unix time in milliseconds, or 0. Kept in nodes.conf, never in the configuration file."""
+
+    def parse(self, args: Sequence[bytes], _old: int, /) -> int:
+        if not (args[0].isdigit() and len(args[0]) <= 14):
+            raise ConfigError("argument must be a Unix time in milliseconds, or 0")
+        return int(args[0])
+
+    def format(self, value: int) -> bytes:
+        return b"%d" % value
+
+    def lines(self, _name: bytes, _value: int, _default: int, /) -> list[FileLine]:
+        return []
+
+    def describe(self) -> str:
+        return "<unix time in milliseconds>"

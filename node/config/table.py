@@ -26,6 +26,7 @@ from node.config.directive import Directive
 from node.config.kinds import INT_MAX, LONG_MAX, UINT_MAX, ULONG_MAX, IntegerOrAuto, MemoryOrShare, Number
 from node.config.special_kinds import (
     Addresses,
+    ArchiveTime,
     BackupTime,
     BufferLimit,
     Directory,
@@ -824,6 +825,13 @@ CLUSTER_LAST_BACKUP = special(
     "When the last good backup was taken, and how old it may become, for INFO (Shoal's own).",
     hidden=True,
     volatile=True,
+)
+CLUSTER_ARCHIVED_UNTIL = special(
+    "cluster-archived-until",
+    ArchiveTime(),
+    0,
+    "The time that the archive of changes reaches, for INFO; 0 if there is none (Shoal's own).",
+    hidden=True,
 )
 CLUSTER_BLACKLIST_TTL = integer(
     "cluster-blacklist-ttl", 60, "Seconds for which a forgotten node is ignored.", high=LONG_MAX

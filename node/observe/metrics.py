@@ -52,6 +52,7 @@ _GAUGES = {
     "rdb_last_cow_size": "rdb_last_cow_size_bytes",
     "last_backup_time": "last_backup_timestamp_seconds",
     "last_backup_max_age": "last_backup_max_age_seconds",
+    "archive_lag_seconds": "archive_lag_seconds",
     "aof_enabled": "aof_enabled",
     "aof_rewrite_in_progress": "aof_rewrite_in_progress",
     "aof_rewrite_scheduled": "aof_rewrite_scheduled",

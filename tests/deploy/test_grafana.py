@@ -82,11 +82,27 @@ tests:
             exp_annotations:
               summary: the last good backup is 1h 10m 0s old
               runbook: docs/runbook.md#shoalbackuptooold
+  - interval: 1m
+    input_series:
+      - series: redis_archive_lag_seconds{{instance="a"}}
+        values: "900+60x15 stale"
+      - series: redis_archive_lag_seconds{{instance="b"}}
+        values: "0.3x9 60+60x5 stale"
+    alert_rule_test:
+      - {{eval_time: 12m, alertname: ShoalArchiveBehind}}
+      - eval_time: 14m
+        alertname: ShoalArchiveBehind
+        exp_alerts:
+          - exp_labels: {{severity: warning}}
+            exp_annotations:
+              summary: the archive of changes is 5m 0s behind
+              runbook: docs/runbook.md#shoalarchivebehind
+      - {{eval_time: 17m, alertname: ShoalArchiveBehind}}
 """
 
 
-def test_an_old_backup_is_reported(root: Path, tmp_path: Path) -> None:
-    """By the node that knows of the latest one."""
+def test_an_old_backup_and_a_lagging_archive_are_reported(root: Path, tmp_path: Path) -> None:
+    """By the node that has the latest report."""
     rules = root / "deploy" / "grafana" / "alerts.yml"
     (tmp_path / "late.yml").write_text(LATE.format(rules=rules))
     tested = subprocess.run(

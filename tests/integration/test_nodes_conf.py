@@ -11,6 +11,7 @@ import hiredis
 import pytest
 
 from node.cluster.service import SYNC_AFTER_S
+from waiting import wait_until
 
 
 def _owner(node):
@@ -193,6 +194,33 @@ def test_the_last_backup_is_known_after_a_restart(owner, ready_node):
     assert client.call("CLUSTER", "RESET") == b"OK"
     assert "last_backup_time" not in _info(client)
     assert client.call("CONFIG", "GET", "cluster-last-backup")[1] == b""
+
+
+@pytest.mark.parametrize(("stop", "saved"), [(signal.SIGTERM, b"2000"), (signal.SIGKILL, b"1000")])
+def test_only_the_first_archive_report_and_a_shutdown_are_saved(owner, ready_node, stop, saved):
+    client = owner.connect()
+    for until_ms in (1000, 2000):
+        assert client.call("CONFIG", "SET", "cluster-archived-until", until_ms) == b"OK"
+    owner.process.send_signal(stop)
+    owner.process.wait()
+    client = ready_node(*_same_directory(owner)).connect()
+    assert client.call("CONFIG", "GET", "cluster-archived-until")[1] == saved
+    assert abs(float(_info(client)["archive_lag_seconds"]) - time.time()) < 60
+    assert client.call("CLUSTER", "RESET") == b"OK"
+    assert "archive_lag_seconds" not in _info(client)
+
+
+def test_the_archive_lag_grows_until_it_is_retired(owner, ready_node):
+    """Even if the last report came from a clock that is far ahead."""
+    client = owner.connect()
+    for wrong in ("-1", "soon", "", "9" * 5000):
+        assert isinstance(client.call("CONFIG", "SET", "cluster-archived-until", wrong), hiredis.ReplyError)
+    assert client.call("CONFIG", "SET", "cluster-archived-until", "9" * 14) == b"OK"
+    wait_until(lambda: float(_info(client)["archive_lag_seconds"]) > 0, "the lag grows")
+    assert client.call("CONFIG", "SET", "cluster-archived-until", 0) == b"OK"
+    owner.process.kill()
+    owner.process.wait()
+    assert "archive_lag_seconds" not in _info(ready_node(*_same_directory(owner)).connect())
 
 
 def _info(client):

@@ -42,6 +42,7 @@ function showTotals(look) {
   total("clients", count(sum("clients", primaries)));
   total("nodes", count(look.nodes.length));
   if (look.last_backup) total("last backup", `${span(look.last_backup.age_s)} ago`);
+  if (Number.isFinite(look.archive_lag_s)) total("archive lag", span(look.archive_lag_s));
 }
 
 // The state follows the list of findings: those of the latest poll, and those of the latest inspection.

@@ -306,6 +306,7 @@ CHECKS: tuple[Check, ...] = (
     replication.unconfirmed_writes,
     replication.replica_count,
     backups.old_backup,
+    backups.archive_behind,
     backups.no_backup,
 )
 CHECKLIST: tuple[ChecklistItem, ...] = (

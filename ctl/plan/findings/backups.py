@@ -1,4 +1,4 @@
-"""The age of the last good backup, which nodes know if a backup schedule has reported it to them."""
+"""The age of the last good backup and the archive's lag, which nodes know if ctl has reported them."""
 
 from __future__ import annotations
 
@@ -7,6 +7,8 @@ from collections.abc import Iterator
 from ctl.inspection import Inspection
 from ctl.plan.findings.finding import Finding
 from ctl.text import span
+
+MAX_ARCHIVE_LAG_S = 60
 
 
 def old_backup(inspection: Inspection) -> Iterator[Finding]:
@@ -18,6 +20,19 @@ def old_backup(inspection: Inspection) -> Iterator[Finding]:
             f"the last good backup is {span(last.age_s)} old, and should be at most {span(last.max_age_s)}",
             "Backups are failing or not running. A restore now would lose more data than planned.",
             action="Check the log of the scheduled job, then run its ctl cluster backup",
+        )
+
+
+def archive_behind(inspection: Inspection) -> Iterator[Finding]:
+    lag_s = inspection.snapshot.archive_lag_s
+    if lag_s is not None and lag_s > MAX_ARCHIVE_LAG_S:
+        yield Finding(
+            "warning",
+            "archive-behind",
+            f"the archive of changes is {span(lag_s)} behind",
+            "The archiver is down, or cannot read or store the changes. They may not be restorable.",
+            action="Check the log of ctl cluster backup --follow. If it was stopped for good: "
+            "ctl cluster call CONFIG SET cluster-archived-until 0",
         )
 
 

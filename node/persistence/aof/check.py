@@ -35,6 +35,8 @@ Usage: shoal-node check-aof [--fix | --salvage] [--truncate-to-timestamp SECONDS
 
   --fix      cut off the incomplete tail left by a crash
   --salvage  cut at the first damage, wherever it is; lists what would be lost first, and keeps a copy
+  --truncate-to-timestamp
+             cut off the commands after this Unix time; needs an AOF written with aof-timestamp-enabled
 """
 BLOCK_BYTES = 1 << 20
 

@@ -77,6 +77,7 @@ def test_alerts_name_only_what_is_exported(client, node, tmp_path):
     lines = b"cluster-enabled yes\ndir %b\n" % bytes(tmp_path)
     member = Node(load(CommandLine(options=lines)).config)
     member.config.set_many([(b"cluster-last-backup", b"1782874800 93600")], is_loading=False)
+    member.config.set_many([(b"cluster-archived-until", b"1000")], is_loading=False)
     assert names <= exported(node) | exported(member)
     assert samples(member)["redis_cluster_state", ""] == 0
     assert samples(member)["redis_cluster_known_nodes", ""] == 1

@@ -120,3 +120,5 @@ def test_the_page_shows_the_age_of_the_last_backup(
     browser.until("document.querySelector('#findings').innerText.includes('backup is 3 days old')")
     ctl(*taken, f"{int(time.time()) - 7300} 93600")
     browser.until("document.querySelector('#totals').innerText.includes('2 h ago')")
+    ctl("call", "CONFIG", "SET", "cluster-archived-until", f"{int(time.time()) - 7300}000")
+    browser.until("document.querySelector('#totals').innerText.includes('archive lag\\n2 h')")

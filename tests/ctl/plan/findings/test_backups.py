@@ -1,4 +1,4 @@
-"""ctl.plan.findings.backups: how old the last backup is, by the clocks of the nodes."""
+"""ctl.plan.findings.backups: the age of the last backup and the archive's lag, by the clocks of the nodes."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import Any
 
 from ctl.inspection import Inspection
 from ctl.plan.check import condition
-from ctl.plan.findings.backups import no_backup, old_backup
+from ctl.plan.findings.backups import archive_behind, no_backup, old_backup
 from ctl.render import json_output
 from ctl.snapshot import ClusterSnapshot
 
@@ -53,3 +53,23 @@ def test_without_a_schedule_none_is_too_old(clusters: Any) -> None:
 def test_nodes_without_a_backup_record_give_a_hint(clusters: Any) -> None:
     assert [found.severity for found in no_backup(Inspection(cluster(clusters, None)))] == ["info"]
     assert not list(no_backup(Inspection(cluster(clusters))))  # of servers that have no such field
+
+
+def archived(clusters: Any, *lags_s: float) -> Any:
+    specs = clusters.three_shards()
+    for spec, lag_s in zip(specs, lags_s, strict=False):
+        spec.info["archive_lag_seconds"] = str(lag_s)
+    return clusters.build(*specs)
+
+
+def test_a_node_that_missed_reports_does_not_raise_the_lag(clusters: Any) -> None:
+    snapshot = archived(clusters, 900, 0.25)
+    assert json_output.cluster(snapshot)["archive_lag_s"] == 0.25
+    assert condition(snapshot) == "ok"
+
+
+def test_a_lagging_archive_is_a_warning(clusters: Any) -> None:
+    snapshot = archived(clusters, 900, 300)
+    [found] = archive_behind(Inspection(snapshot))
+    assert (found.code, found.text) == ("archive-behind", "the archive of changes is 5 min behind")
+    assert condition(snapshot) == "warning"
