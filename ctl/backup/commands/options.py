@@ -8,6 +8,7 @@ from typing import Any, TypeVar
 
 import click
 
+from ctl.backup.execute.archive.writer import STORE_EVERY_S, ArchiveSettings
 from ctl.backup.execute.store import FILE_TIMEOUT_S, ObjectStore
 from ctl.backup.plan.series import Retention
 from ctl.errors import UsageError
@@ -41,6 +42,35 @@ def keep_options(function: Decorated) -> Decorated:
 
 def keep_of(options: Mapping[str, Any]) -> Retention:
     return Retention(*(options[f"keep_{name}"] or 0 for name in ("last", "daily", "weekly", "monthly")))
+
+
+def archive_options(function: Decorated) -> Decorated:
+    """Adds the options that `archive_settings_of` reads."""
+    keep = click.option(
+        "--keep-changes",
+        type=seconds,
+        metavar="TIME",
+        help="With --follow, how far back changes are kept.  [default: to the oldest backup]",
+    )
+    upload = click.option(
+        "--store-every",
+        type=seconds,
+        metavar="TIME",
+        help="With --follow, how often changes are put into the store.  [default: 1m]",
+    )
+    return keep(upload(function))
+
+
+def archive_settings_of(options: Mapping[str, Any]) -> ArchiveSettings:
+    """Raises UsageError for an option that would have no effect."""
+    for name in ("keep_changes", "store_every"):
+        if options[name] and not options["follow"]:
+            raise UsageError(
+                f"--{name.replace('_', '-')} is for --follow", "Add it, or leave the option out."
+            )
+    if options["store_every"] and not options["store_with"]:
+        raise UsageError("--store-every needs a store", "Give --store-with COMMAND.")
+    return ArchiveSettings(options["keep_changes"], options["store_every"] or STORE_EVERY_S)
 
 
 def store_options(function: Decorated) -> Decorated:

@@ -17,11 +17,21 @@ import os
 import re
 import secrets
 import shutil
+import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from ctl.backup.plan.backup import DAMAGED, MANIFEST, NAME_A_BACKUP, BackupError, Manifest, from_json, to_json
+from ctl.backup.plan.backup import (
+    DAMAGED,
+    MANIFEST,
+    NAME_A_BACKUP,
+    BackupError,
+    Manifest,
+    ShardFile,
+    from_json,
+    to_json,
+)
 from ctl.errors import CtlError, UsageError
 from ctl.execute.rdb import READ_BYTES
 
@@ -152,6 +162,22 @@ def new_directory(directory: Path) -> Iterator[tuple[Path, Callable[[Manifest], 
         yield temporary, commit
 
 
+def write_atomically(path: Path, data: bytes) -> None:
+    """Creates or replaces a private file, durably. Raises OSError."""
+    descriptor, name = tempfile.mkstemp(prefix=f".{path.name}.", dir=path.parent)
+    temporary = Path(name)
+    try:
+        with open(descriptor, "wb") as file:
+            file.write(data)
+            file.flush()
+            os.fsync(descriptor)
+        temporary.rename(path)
+    except OSError:
+        temporary.unlink(missing_ok=True)
+        raise
+    sync_directory(path.parent)
+
+
 def sync_directory(directory: Path) -> None:
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
@@ -204,24 +230,27 @@ def _no_manifest(directory: Path) -> BackupError:
 def verify(directory: Path, manifest: Manifest, on_bytes: Callable[[int], None] = lambda _: None) -> None:
     """Reads every file and compares size and checksum. Raises BackupError at the first mismatch."""
     for shard in manifest.shards:
-        path = directory / shard.file
-        summed, size_bytes = hashlib.sha256(), 0
-        try:
-            with path.open("rb") as file:
-                while piece := file.read(READ_BYTES):
-                    summed.update(piece)
-                    size_bytes += len(piece)
-                    on_bytes(len(piece))
-        except FileNotFoundError as error:
-            raise BackupError(
-                f"{shard.file} is missing: slots {shard.slots} are not in the backup", DAMAGED
-            ) from error
-        except OSError as error:
-            raise BackupError(f"cannot read {path}: {error.strerror}") from error
-        if size_bytes != shard.size_bytes:
-            how = "truncated" if size_bytes < shard.size_bytes else "changed"
-            raise BackupError(
-                f"{shard.file} has {size_bytes:,} bytes, not {shard.size_bytes:,}: it was {how}", DAMAGED
-            )
-        if summed.hexdigest() != shard.sha256:
-            raise BackupError(f"{shard.file} was changed: its checksum does not match", DAMAGED)
+        verify_file(directory / shard.file, shard, on_bytes)
+
+
+def verify_file(path: Path, shard: ShardFile, on_bytes: Callable[[int], None] = lambda _: None) -> None:
+    summed, size_bytes = hashlib.sha256(), 0
+    try:
+        with path.open("rb") as file:
+            while piece := file.read(READ_BYTES):
+                summed.update(piece)
+                size_bytes += len(piece)
+                on_bytes(len(piece))
+    except FileNotFoundError as error:
+        raise BackupError(
+            f"{shard.file} is missing: slots {shard.slots} are not in the backup", DAMAGED
+        ) from error
+    except OSError as error:
+        raise BackupError(f"cannot read {path}: {error.strerror}") from error
+    if size_bytes != shard.size_bytes:
+        how = "truncated" if size_bytes < shard.size_bytes else "changed"
+        raise BackupError(
+            f"{shard.file} has {size_bytes:,} bytes, not {shard.size_bytes:,}: it was {how}", DAMAGED
+        )
+    if summed.hexdigest() != shard.sha256:
+        raise BackupError(f"{shard.file} was changed: its checksum does not match", DAMAGED)

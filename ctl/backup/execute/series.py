@@ -18,7 +18,7 @@ from contextlib import contextmanager
 from dataclasses import asdict
 from pathlib import Path
 
-from ctl.backup.execute.files import read_manifest, sync_directory
+from ctl.backup.execute.files import read_manifest, write_atomically
 from ctl.backup.plan.backup import MANIFEST, BackupError
 from ctl.backup.plan.series import RECORD, BackupStatus, SavedBackup
 from ctl.errors import CtlError, UsageError
@@ -26,16 +26,22 @@ from ctl.errors import CtlError, UsageError
 LOCK = ".lock"
 
 
+class FolderLockedError(CtlError):
+    """Another ctl holds the lock."""
+
+
 @contextmanager
-def locked(folder: Path) -> Iterator[None]:
+def locked(
+    folder: Path, name: str = LOCK, activity: str = "adding a backup", hint: str = "Wait for it to finish."
+) -> Iterator[None]:
     """Locks the folder and creates it if needed, but not its parent, which may be an unmounted disk. Raises
-    CtlError while another ctl is adding a backup.
+    CtlError. Each activity has a lock file of its own `name`.
     """
     if not folder.parent.is_dir():
         raise UsageError(f"{folder.parent} is not a directory", "Create it first.")
     try:
         folder.mkdir(mode=0o700, exist_ok=True)
-        descriptor = os.open(folder / LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        descriptor = os.open(folder / name, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     except FileExistsError:
         raise UsageError(f"{folder} is a file", "Backups need a folder.") from None
     except OSError as error:
@@ -46,7 +52,7 @@ def locked(folder: Path) -> Iterator[None]:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             who = lock.read(200).strip() or "another ctl"
-            raise CtlError(f"{who} is adding a backup to {folder}", "Wait for it to finish.") from None
+            raise FolderLockedError(f"{who} is {activity} to {folder}", hint) from None
         lock.truncate(0)
         lock.write(f"process {os.getpid()} on {socket.gethostname()}")
         lock.flush()
@@ -92,16 +98,9 @@ _FIELDS = {"stored": bool, "tested_at": str, "failure": str}
 
 def write_record(directory: Path, record: BackupStatus) -> None:
     """Writes the record atomically. Raises CtlError."""
-    temporary = directory / f".{RECORD}.{secrets.token_hex(4)}"
     try:
-        with temporary.open("x") as file:
-            file.write(json.dumps(asdict(record), indent=1) + "\n")
-            file.flush()
-            os.fsync(file.fileno())
-        temporary.rename(directory / RECORD)
-        sync_directory(directory)
+        write_atomically(directory / RECORD, (json.dumps(asdict(record), indent=1) + "\n").encode())
     except OSError as error:
-        temporary.unlink(missing_ok=True)
         reason = (error.strerror or str(error)).lower()
         raise CtlError(f"cannot write {directory / RECORD}: {reason}", "The backup itself exists.") from error
 

@@ -38,12 +38,12 @@ class ObjectStore:
     async def put(self, directory: Path, manifest: Manifest) -> None:
         """Copies a backup to the store. Raises CtlError."""
         for file in _files(manifest):
-            await self._run(self.store, "store", directory.name, file, directory / file)
+            await self.put_file(directory.name, file, directory / file)
 
     async def take_away(self, name: str, manifest: Manifest) -> None:
         """Removes a backup from the store. Raises CtlError."""
         for file in reversed(_files(manifest)):
-            await self._run(self.remove, "remove", name, file, None)
+            await self.remove_file(name, file)
 
     async def take_away_rest(self, name: str, manifest: Manifest) -> dict[str, CtlError]:
         """Continues an interrupted `take_away`. Returns the errors by file instead of raising them, since
@@ -52,18 +52,27 @@ class ObjectStore:
         errors = {}
         for file in reversed(_files(manifest)):
             try:
-                await self._run(self.remove, "remove", name, file, None)
+                await self.remove_file(name, file)
             except CtlError as error:
                 errors[file] = error
         return errors
 
     async def get(self, name: str, directory: Path) -> Manifest:
         """Fills the empty `directory` with the backup. Raises CtlError."""
-        await self._run(self.fetch, "fetch", name, MANIFEST, directory / MANIFEST)
+        await self.get_file(name, MANIFEST, directory / MANIFEST)
         manifest = read_manifest(directory)
         for shard in manifest.shards:
-            await self._run(self.fetch, "fetch", name, shard.file, directory / shard.file)
+            await self.get_file(name, shard.file, directory / shard.file)
         return manifest
+
+    async def put_file(self, name: str, file: str, path: Path) -> None:
+        await self._run(self.store, "store", name, file, path)
+
+    async def get_file(self, name: str, file: str, path: Path) -> None:
+        await self._run(self.fetch, "fetch", name, file, path)
+
+    async def remove_file(self, name: str, file: str) -> None:
+        await self._run(self.remove, "remove", name, file, None)
 
     async def _run(self, command: str, verb: str, name: str, file: str, path: Path | None) -> None:
         if not command:

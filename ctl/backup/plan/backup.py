@@ -262,7 +262,7 @@ def to_json(manifest: Manifest) -> dict[str, Any]:
         "shards": [asdict(shard) for shard in manifest.shards],
     }
     document["notes"] = list(manifest.notes)
-    return {**document, "checksum": _checksum(document)}
+    return {**document, "checksum": checksum_of(document)}
 
 
 def from_json(text: str) -> Manifest:
@@ -286,7 +286,7 @@ def from_json(text: str) -> Manifest:
             f"{MANIFEST} has format {number}, this ctl reads up to {UNSHARDED_FORMAT}",
             "It was made by a newer ctl: restore with that one.",
         )
-    if document.get("checksum") != _checksum(document):
+    if document.get("checksum") != checksum_of(document):
         raise BackupError(f"{MANIFEST} was changed: its checksum does not match", DAMAGED)
     names = Manifest.__dataclass_fields__
     known = {name: value for name, value in document.items() if name in names}
@@ -301,7 +301,7 @@ def from_json(text: str) -> Manifest:
         raise BackupError(f"{MANIFEST} has missing or invalid fields ({error})", DAMAGED) from error
 
 
-def _checksum(document: Json) -> str:
+def checksum_of(document: Json) -> str:
     body = {name: value for name, value in document.items() if name != "checksum"}
     text = json.dumps(body, sort_keys=True, separators=(",", ":"), ensure_ascii=False)
     return hashlib.sha256(text.encode()).hexdigest()

@@ -1,0 +1,95 @@
+"""An archive's files on disk, as both the writer and the reader see them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
+from pathlib import Path
+
+from ctl.backup.execute.series import is_here, locked, read_all
+from ctl.backup.plan.archive.catalog import INDEX, REPLACE_INDEX, Catalog, decode_catalog
+from ctl.backup.plan.archive.index import CHANGES, ArchiveIndex, StartingPoint
+from ctl.backup.plan.archive.records import Record
+from ctl.backup.plan.archive.segment import NewerFormatError, SegmentCodec
+from ctl.backup.plan.backup import BackupError
+from ctl.errors import CtlError
+
+SEGMENTS = "[0-9]" * 12 + ".log"
+
+
+def archive_lock(folder: Path) -> AbstractContextManager[None]:
+    return locked(folder, f".{CHANGES}.lock", "archiving changes", "Stop it, or use another folder.")
+
+
+@contextmanager
+def writing(directory: Path) -> Iterator[None]:
+    """Turns an OSError into a CtlError."""
+    try:
+        yield
+    except OSError as error:
+        reason = (error.strerror or str(error)).lower()
+        raise CtlError(f"cannot write to {directory}: {reason}", "What was archived is intact.") from error
+
+
+def read_file(path: Path) -> bytes | None:
+    """None if the file does not exist. Raises CtlError."""
+    try:
+        return path.read_bytes()
+    except (FileNotFoundError, NotADirectoryError):
+        return None
+    except OSError as error:
+        raise CtlError(f"cannot read {path}: {(error.strerror or str(error)).lower()}") from error
+
+
+def has_archive(folder: Path) -> bool:
+    return read_file(folder / CHANGES / INDEX) is not None or any((folder / CHANGES).glob(SEGMENTS))
+
+
+def read_catalog(folder: Path) -> Catalog | None:
+    """None if the folder has no archive. Raises CtlError."""
+    if not has_archive(folder):
+        return None
+    if (data := read_file(folder / CHANGES / INDEX)) is None:
+        raise BackupError(f"{CHANGES}/{INDEX} is missing", REPLACE_INDEX)
+    return decode_catalog(data)
+
+
+def usable_points(folder: Path, index: ArchiveIndex) -> list[StartingPoint]:
+    """The starting points whose backups still exist, and have failed no test."""
+    good = {
+        each.name
+        for each in read_all(folder)[0]
+        if not each.record.failure and (each.record.stored or is_here(folder, each))
+    }
+    return [each for each in index.starting_points if each.backup in good]
+
+
+def scan_open_segment(
+    catalog: Catalog, data: bytes | None, on_record: Callable[[Record], None]
+) -> tuple[SegmentCodec, str]:
+    """Returns the codec after the last intact record, and the damage that follows, if any."""
+    codec = SegmentCodec(catalog.name, catalog.open_segment)
+    if data is None:
+        return codec, f"segment {codec.name} is missing"
+    try:
+        for record in codec.decode(data, is_sealed=False):
+            on_record(record)
+    except NewerFormatError:
+        raise
+    except BackupError as error:
+        return codec, error.text
+    return codec, ""
+
+
+def require_current(folder: Path, catalog: Catalog) -> None:
+    """Raises BackupError if the log has gone on beyond the catalog, which must then be an old copy."""
+    numbers = sorted(int(path.stem) for path in (folder / CHANGES).glob(SEGMENTS))
+    if not numbers or numbers[-1] <= catalog.open_segment:
+        return
+    following = SegmentCodec(catalog.name, catalog.open_segment + 1)
+    is_being_sealed = (
+        numbers[-2:] == [catalog.open_segment, catalog.open_segment + 1]
+        and read_file(folder / CHANGES / following.name) == following.header()
+    )
+    if not is_being_sealed:
+        raise BackupError(f"{CHANGES}/{INDEX} is older than the segments beside it", REPLACE_INDEX)

@@ -1,0 +1,225 @@
+"""Reads an archive as it was when it was opened, from its folder, its store or both.
+
+It takes no lock. The archiver only appends, and a file that it drops from the folder is in the store by then.
+"""
+
+from __future__ import annotations
+
+import os
+import tempfile
+from collections import defaultdict
+from collections.abc import AsyncIterator, Iterator
+from contextlib import ExitStack, asynccontextmanager, suppress
+from dataclasses import replace
+from functools import cached_property
+from pathlib import Path
+
+import trio
+
+from ctl.backup.execute.archive.folder import (
+    has_archive,
+    read_catalog,
+    read_file,
+    require_current,
+    scan_open_segment,
+    usable_points,
+    writing,
+)
+from ctl.backup.execute.files import partial_directory, read_manifest, verify_file
+from ctl.backup.execute.series import read_record
+from ctl.backup.execute.store import HINTS, ObjectStore
+from ctl.backup.plan.archive.catalog import INDEX, Catalog, decode_catalog, is_archive_name, is_file_name
+from ctl.backup.plan.archive.index import CHANGES, ArchiveIndex, StartingPoint
+from ctl.backup.plan.archive.records import Checkpoint, Record
+from ctl.backup.plan.archive.segment import DAMAGED, SegmentCodec, segment_name
+from ctl.backup.plan.backup import MANIFEST, BackupError, Manifest, ShardFile
+from ctl.errors import CtlError, UsageError
+
+
+class NotFetchedError(UsageError):
+    """A file is in a store, and there is no command to fetch it."""
+
+
+@asynccontextmanager
+async def open_archive(folder: Path, store: ObjectStore) -> AsyncIterator[Archive]:
+    """Opens the folder's archive. If it has none, opens the stored archive that has the folder's name, or
+    else the latest stored one. Fetched files are removed on exit. Raises CtlError.
+    """
+    with ExitStack() as stack:
+        copies = _Copies(folder, store, stack)
+        if has_archive(folder):
+            yield await trio.to_thread.run_sync(_open_local, folder, copies)
+            return
+        hint = "Give the folder of `ctl cluster backup --follow`, or --fetch-with COMMAND if it is lost."
+        if not store.fetch:
+            raise UsageError(f"{folder} has no archive of changes", hint)
+        try:
+            path = await copies.fetch(folder.name if is_archive_name(folder.name) else CHANGES, INDEX)
+        except CtlError as error:
+            raise CtlError(f"{folder} has no archive of changes, and {error.text}") from error
+        catalog = decode_catalog(read_file(path) or b"")
+        yield Archive(folder, copies, catalog, catalog.index, None)
+
+
+def _open_local(folder: Path, copies: _Copies) -> Archive:
+    catalog, data = _read_consistently(folder)
+    index = catalog.index
+
+    def on_record(record: Record) -> None:
+        nonlocal index
+        if isinstance(record, Checkpoint):
+            index = index.with_checkpoint(record)
+
+    codec, damage = scan_open_segment(catalog, data, on_record)
+    index = replace(index.restricted_to(usable_points(folder, index)), damage=damage)
+    return Archive(folder, copies, catalog, index, (data or b"")[: codec.size_bytes])
+
+
+def _read_consistently(folder: Path) -> tuple[Catalog, bytes | None]:
+    """The catalog and its open segment. Starts again if the archiver seals that one meanwhile."""
+    while (catalog := read_catalog(folder)) is not None:
+        data = read_file(folder / CHANGES / segment_name(catalog.open_segment))
+        try:
+            require_current(folder, catalog)
+        except BackupError:
+            if read_catalog(folder) == catalog:
+                raise
+        else:
+            return catalog, data
+    raise BackupError(f"{folder / CHANGES} was removed")
+
+
+class _Copies:
+    """Temporary copies of stored files. Each is fetched once."""
+
+    def __init__(self, folder: Path, store: ObjectStore, stack: ExitStack) -> None:
+        self._folder, self._store, self._stack = folder, store, stack
+        self._locks: dict[Path, trio.Lock] = defaultdict(trio.Lock)
+        self._complete: set[Path] = set()
+
+    @cached_property
+    def _directory(self) -> Path:
+        """Preferably on the backups' disk, since the temporary directory is often small."""
+        for beside in (self._folder / CHANGES, self._folder.absolute().parent / CHANGES):
+            with suppress(CtlError):  # missing or read-only
+                return self._stack.enter_context(partial_directory(beside))
+        return Path(self._stack.enter_context(tempfile.TemporaryDirectory(prefix="shoal-archive-")))
+
+    def _path(self, name: str, file: str) -> Path:
+        with writing(self._folder):
+            (self._directory / name).mkdir(mode=0o700, exist_ok=True)
+        return self._directory.absolute() / name / file
+
+    async def fetch(self, name: str, file: str) -> Path:
+        if not self._store.fetch:
+            raise NotFetchedError(f"{name}/{file} is in a store", HINTS["fetch"])
+        path = self._path(name, file)
+        async with self._locks[path]:
+            if path not in self._complete:
+                path.unlink(missing_ok=True)
+                await self._store.get_file(name, file, path)
+                self._complete.add(path)
+        return path
+
+    def pin(self, path: Path) -> Path | None:
+        """A name for a local file that stays valid if the archiver drops it; None if it is gone already."""
+        link = self._path(f"local-{path.parent.name}", path.name)
+        with suppress(OSError):  # linked before, gone, or no hard link is possible
+            os.link(path, link)
+        return next((each for each in (link, path) if each.exists()), None)
+
+    def discard(self) -> None:
+        while self._complete:
+            self._complete.pop().unlink(missing_ok=True)
+
+
+class Archive:
+    """`index` has only the times that a usable backup leads to. Methods raise CtlError."""
+
+    def __init__(
+        self, folder: Path, copies: _Copies, catalog: Catalog, index: ArchiveIndex, tail: bytes | None
+    ) -> None:
+        """`tail` is the intact part of the open segment; None if only the store is left."""
+        self.index = index
+        self.catalog = catalog
+        self._folder, self._copies, self._tail = folder, copies, tail
+
+    def records(self, point: StartingPoint) -> AsyncIterator[Record]:
+        """The log from `point` on. Damage is raised only when it is reached."""
+        return _Records(self, point.segment)
+
+    async def segment(self, number: int) -> Iterator[Record]:
+        codec = SegmentCodec(self.catalog.name, number)
+        if number == self.catalog.open_segment:
+            return self._open_segment(codec)
+        data = await trio.to_thread.run_sync(read_file, self._folder / CHANGES / codec.name)
+        if data is None:
+            data = await trio.to_thread.run_sync(read_file, await self._fetch(codec.name, number))
+        return codec.decode(data or b"", is_sealed=True)
+
+    def _open_segment(self, codec: SegmentCodec) -> Iterator[Record]:
+        if self._tail:
+            yield from codec.decode(self._tail, is_sealed=False)
+        if self.index.damage:
+            raise BackupError(self.index.damage, DAMAGED)
+
+    async def _fetch(self, file: str, segment: int) -> Path:
+        if segment >= self.catalog.first_local:
+            latest = read_catalog(self._folder) or self.catalog
+            if segment < latest.first_segment:
+                raise CtlError(f"{CHANGES}/{file} has just expired", "Choose a later time.")
+            if segment >= latest.first_local:
+                raise BackupError(f"{CHANGES}/{file} is missing", DAMAGED)
+        return await self._copies.fetch(self.catalog.name, file)
+
+    async def manifest(self, point: StartingPoint) -> Manifest:
+        if self._tail is None:
+            return read_manifest((await self._copies.fetch(point.backup, MANIFEST)).parent)
+        return read_manifest(self._folder / point.backup)
+
+    async def base_file(self, point: StartingPoint, shard: ShardFile) -> Path:
+        """The verified file of a shard of the point's backup, or of a Resync. It must not be modified."""
+        if shard.file.startswith("resync-"):
+            return await self.resync_file(shard)
+        directory = self._folder / point.backup
+        path = self._copies.pin(directory / shard.file)
+        if path is None and (self._tail is None or read_record(directory).stored):
+            path = await self._copies.fetch(point.backup, shard.file)
+        hint = f"After `ctl cluster backup --verify {self._folder}`, restores skip this backup."
+        return await _verified(path or directory / shard.file, shard, point.backup, hint)
+
+    async def resync_file(self, shard: ShardFile) -> Path:
+        if not is_file_name(shard.file):
+            raise BackupError(f"the archive has an invalid file name: {shard.file!r}", DAMAGED)
+        segment = self.catalog.resyncs.get(shard.file, self.catalog.open_segment)
+        path = self._copies.pin(self._folder / CHANGES / shard.file) or await self._fetch(shard.file, segment)
+        return await _verified(path, shard, CHANGES, DAMAGED)
+
+    def discard_copies(self) -> None:
+        """Frees the space of the files fetched so far."""
+        self._copies.discard()
+
+
+async def _verified(path: Path, shard: ShardFile, directory: str, hint: str) -> Path:
+    try:
+        await trio.to_thread.run_sync(verify_file, path, shard, lambda _: trio.from_thread.check_cancelled())
+    except BackupError as error:
+        raise BackupError(f"{directory}: {error.text}", hint) from error
+    return path
+
+
+class _Records(AsyncIterator[Record]):
+    """Not a generator, so that a caller can stop early without closing it."""
+
+    def __init__(self, archive: Archive, first_segment: int) -> None:
+        self._archive = archive
+        self._next_segment = first_segment
+        self._records: Iterator[Record] = iter(())
+
+    async def __anext__(self) -> Record:
+        while (record := next(self._records, None)) is None:
+            if self._next_segment > self._archive.catalog.open_segment:
+                raise StopAsyncIteration
+            self._records = await self._archive.segment(self._next_segment)
+            self._next_segment += 1
+        return record

@@ -1,0 +1,143 @@
+"""What happens to sealed segments: they move to the store, and are removed when no backup needs them.
+
+    changes-2026-07-01T030000Z-5f3a9c1e/FILE   an archive in the store, with its index
+    changes/index.json                         a copy of the latest archive's index
+
+A store cannot be listed, and a failed fetch does not prove that an object is absent. So each archive has a
+directory of its own, where no later one can overwrite it. An index is stored after the files that it adds,
+and before the removal of those that it drops.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+
+import trio
+
+from ctl.backup.execute.archive.folder import SEGMENTS, usable_points, writing
+from ctl.backup.execute.files import write_atomically
+from ctl.backup.execute.store import ObjectStore
+from ctl.backup.plan.archive.catalog import INDEX, Catalog, encode_catalog, oldest_needed
+from ctl.backup.plan.archive.index import CHANGES, ArchiveIndex
+from ctl.errors import CtlError
+from ctl.render.formatting import plural
+
+Report = Callable[[str], None]
+
+
+class SealedSegments:
+    """Owns the catalog. The caller holds the archive's lock. Methods raise CtlError, and can be retried."""
+
+    def __init__(self, folder: Path, catalog: Catalog, store: ObjectStore, report: Report) -> None:
+        self.catalog = catalog
+        self._folder = folder
+        self._directory = folder / CHANGES
+        self._store = store
+        self._report = report
+        self._stored_index: ArchiveIndex | None = None
+        self._committing, self._uploading, self._pruning = trio.Lock(), trio.Lock(), trio.Lock()
+
+    async def commit(self, change: Callable[[Catalog], Catalog]) -> None:
+        async with self._committing:
+            if (catalog := change(self.catalog)) != self.catalog:
+                await self._write(self._directory / INDEX, catalog)
+                self.catalog = catalog
+
+    async def _write(self, path: Path, catalog: Catalog) -> None:
+        with writing(self._directory):
+            await trio.to_thread.run_sync(write_atomically, path, encode_catalog(catalog))
+
+    async def upload(self) -> None:
+        """Moves the sealed segments to the store, if there is one."""
+        if not self._store.store:
+            return
+        async with self._uploading:
+            catalog = self.catalog
+            for segment in range(max(catalog.first_local, catalog.first_segment), catalog.open_segment):
+                await self._upload_segment(segment)
+            await self._upload_index(catalog)
+            await self.commit(lambda latest: replace(latest, stored_ms=catalog.sealed_ms))
+            await trio.to_thread.run_sync(self._drop_local, self.catalog.first_local)
+
+    async def _upload_segment(self, segment: int) -> None:
+        for file in self.catalog.files_of(segment):
+            if await trio.Path(self._directory / file).exists():
+                await self._store.put_file(self.catalog.name, file, self._directory / file)
+            else:  # waiting for it would keep all later changes out of the store
+                self._report(f"{CHANGES}/{file} is missing, and was not stored.")
+
+        def stored(catalog: Catalog) -> Catalog:
+            first = catalog.first_stored if catalog.first_stored < catalog.first_local else segment
+            return replace(catalog, first_stored=first, first_local=segment + 1)
+
+        await self.commit(stored)
+
+    async def _upload_index(self, catalog: Catalog) -> None:
+        points = await trio.to_thread.run_sync(usable_points, self._folder, catalog.index)
+        index = catalog.index.restricted_to(points)
+        if not points or index == self._stored_index:
+            return
+        path = self._directory / f".stored-{INDEX}"
+        await self._write(path, replace(catalog, index=index, first_local=catalog.open_segment))
+        for name in (catalog.name, CHANGES):
+            await self._store.put_file(name, INDEX, path)
+        await trio.Path(path).unlink()
+        self._stored_index = index
+
+    def _drop_local(self, first_kept: int) -> None:
+        paths = [
+            self._directory / file for file, number in self.catalog.resyncs.items() if number < first_kept
+        ]
+        with writing(self._directory):
+            paths += [path for path in self._directory.glob(SEGMENTS) if int(path.stem) < first_kept]
+            for path in paths:
+                path.unlink(missing_ok=True)
+
+    async def prune(self, since_ms: int = 0) -> None:
+        """Removes the changes before the oldest backup, and those needed only for times before `since_ms`."""
+        async with self._pruning:
+            async with self._uploading:
+                index = self.catalog.index
+                present = [each for each in index.starting_points if (self._folder / each.backup).exists()]
+                usable = await trio.to_thread.run_sync(usable_points, self._folder, index)
+                if (point := oldest_needed(present, usable, since_ms)) is None:
+                    return
+                await self.commit(lambda catalog: catalog.cut_at(point))
+                await trio.to_thread.run_sync(self._drop_local, point.segment)
+            if self._store.store:
+                await self.upload()
+                await self._remove_stored()
+            await self.commit(_without_removed_resyncs)
+
+    async def _remove_stored(self) -> None:
+        """Many commands fail for a file that an interrupted run has removed. So a failure is tolerated if a
+        later removal succeeds; otherwise the next run tries again.
+        """
+        catalog = self.catalog
+        first, end = catalog.first_stored, min(catalog.first_segment, catalog.first_local)
+        if first < end and not self._store.remove:
+            self._report("Old changes stay in the store: there is no --remove-with.")
+            first = end
+        errors = []
+        for segment in range(first, end):
+            for file in catalog.files_of(segment):
+                try:
+                    await self._store.remove_file(catalog.name, file)
+                    first = segment + file.endswith(".log")
+                except CtlError as error:
+                    errors.append(error.text)
+        if first > catalog.first_stored:
+            await self.commit(lambda latest: replace(latest, first_stored=first))
+        if errors:
+            self._report(f"{plural(len(errors), 'old file')} may still be in the store: {errors[0]}")
+
+
+def _without_removed_resyncs(catalog: Catalog) -> Catalog:
+    kept = {
+        file: segment
+        for file, segment in catalog.resyncs.items()
+        if segment >= catalog.first_segment or catalog.first_stored <= segment < catalog.first_local
+    }
+    return replace(catalog, resyncs=kept)

@@ -1,0 +1,297 @@
+"""Appends records to an archive.
+
+Sealing takes three durable steps: the end mark, the next segment's header, the catalog. Until the last one
+the segment counts as open, and a restart cuts it back to its last record and continues it.
+"""
+
+from __future__ import annotations
+
+import os
+import secrets
+import time
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+import trio
+
+from ctl.backup.execute.archive.folder import (
+    archive_lock,
+    read_catalog,
+    read_file,
+    require_current,
+    scan_open_segment,
+    usable_points,
+    writing,
+)
+from ctl.backup.execute.archive.sealed import Report, SealedSegments
+from ctl.backup.execute.files import partial_directory, sync_directory, write_atomically
+from ctl.backup.execute.store import ObjectStore
+from ctl.backup.plan.archive.catalog import INDEX, Catalog, encode_catalog
+from ctl.backup.plan.archive.index import CHANGES, ArchiveIndex, StartingPoint
+from ctl.backup.plan.archive.lineage import Lineage
+from ctl.backup.plan.archive.records import Checkpoint, Chunk, Record, Resync
+from ctl.backup.plan.archive.segment import SegmentCodec, segment_name
+from ctl.backup.plan.series import name_at
+from ctl.errors import CtlError
+
+STORE_EVERY_S = 60.0
+RETRY_S = 10.0
+PRUNE_EVERY_S = 3600.0
+LAST_UPLOAD_S = 10.0
+
+
+@dataclass(frozen=True, slots=True)
+class ArchiveSettings:
+    keep_changes_s: float | None = None
+    store_every_s: float = STORE_EVERY_S
+    segment_bytes: int = 16 << 20
+
+
+@asynccontextmanager
+async def open_writer(
+    folder: Path, store: ObjectStore, report: Report, settings: ArchiveSettings | None = None
+) -> AsyncIterator[ArchiveWriter]:
+    """Creates or continues the folder's archive. `report` gets warnings, as sentences. Raises CtlError."""
+    with archive_lock(folder):
+        with writing(folder / CHANGES):
+            writer = await trio.to_thread.run_sync(
+                ArchiveWriter, folder, store, report, settings or ArchiveSettings()
+            )
+        try:
+            yield writer
+        finally:
+            with trio.CancelScope(shield=True):
+                await writer.close()
+
+
+def _create(folder: Path) -> Catalog:
+    catalog = Catalog(f"{CHANGES}-{name_at(round(time.time() * 1000), ())}-{secrets.token_hex(4)}")
+    codec = SegmentCodec(catalog.name, catalog.open_segment)
+    with partial_directory(folder / CHANGES) as directory:
+        write_atomically(directory / codec.name, codec.header())
+        write_atomically(directory / INDEX, encode_catalog(catalog))
+        directory.rename(folder / CHANGES)
+    sync_directory(folder)
+    return catalog
+
+
+class ArchiveWriter:
+    """Tasks may share it. Methods raise CtlError; after a failed write, the archive must be opened again.
+
+    `lineage` is that of the latest starting point. Like `last_checkpoint`, it includes unflushed records.
+    """
+
+    def __init__(self, folder: Path, store: ObjectStore, report: Report, settings: ArchiveSettings) -> None:
+        catalog = read_catalog(folder) or _create(folder)
+        require_current(folder, catalog)
+        self.lineage = Lineage.from_json(catalog.lineage)
+        self.last_checkpoint = catalog.last_checkpoint
+        self.pending_bytes = 0
+        self._folder, self._directory = folder, folder / CHANGES
+        self._store, self._report, self._settings = store, report, settings
+        self._sealed = SealedSegments(folder, catalog, store, report)
+        self._lock = trio.Lock()
+        self._failure: CtlError | None = None
+        self._pending: list[Record] = []
+        self._index = catalog.index
+        self._unsealed_resyncs: list[str] = []
+        self._codec = self._recover(catalog)
+        self._flushed = self.last_checkpoint
+
+    def _recover(self, catalog: Catalog) -> SegmentCodec:
+        path = self._directory / segment_name(catalog.open_segment)
+        data = read_file(path)
+        codec, damage = scan_open_segment(catalog, data, self._track)
+        if damage:
+            self._report(f"The archive continues from its last intact record: {damage}.")
+            if data:
+                write_atomically(path.with_suffix(f".damaged-{secrets.token_hex(4)}"), data)
+        write_atomically(path, (data or b"")[: codec.size_bytes] or codec.header())
+        resyncs = {*catalog.resyncs, *self._unsealed_resyncs}
+        for pattern in (".*.json*", ".*.log.*", "resync-*.rdb"):
+            for leftover in self._directory.glob(pattern):
+                if leftover.name not in resyncs:
+                    leftover.unlink()
+        return codec
+
+    @property
+    def index(self) -> ArchiveIndex:
+        """All that was logged, whether or not its backups still exist."""
+        return self._sealed.catalog.retained(self._index)
+
+    async def usable_points(self) -> list[StartingPoint]:
+        return await trio.to_thread.run_sync(usable_points, self._folder, self._sealed.catalog.index)
+
+    @property
+    def archived_until_ms(self) -> int:
+        """The time from which the lag counts; 0 before the first starting point."""
+        return self._sealed.catalog.archived_until_ms(self._flushed.time_ms if self._flushed else 0)
+
+    def new_resync_path(self) -> Path:
+        """Where to write the file of a Resync, and fsync it, before appending the record."""
+        return self._directory / f"resync-{secrets.token_hex(8)}.rdb"
+
+    def append(self, record: Record) -> None:
+        self._pending.append(record)
+        self._track(record)
+        if isinstance(record, Chunk):
+            self.pending_bytes += len(record.data)
+
+    def _track(self, record: Record) -> None:
+        self.lineage.add(record)
+        if isinstance(record, Resync):
+            self._unsealed_resyncs.append(record.shard.file)
+        elif isinstance(record, Checkpoint):
+            self._index = self._index.with_checkpoint(record)
+            self.last_checkpoint = record
+
+    async def flush(self) -> None:
+        """Makes the appended records durable."""
+        async with self._exclusively():
+            if self._codec.size_bytes + self.pending_bytes >= self._settings.segment_bytes:
+                await self._seal()
+            elif self._pending:
+                await self._write(seal=False)
+
+    async def seal(self) -> int:
+        """Begins a new segment unless the open one is empty, and returns its number.
+
+        Records that are appended during the call may be in either segment.
+        """
+        async with self._exclusively():
+            await self._seal()
+            return self._sealed.catalog.open_segment
+
+    async def add_starting_point(self, point: StartingPoint, lineage: Lineage) -> None:
+        """`lineage` has the backup's files and all records since. The point's checkpoint is appended."""
+        self.lineage = lineage.with_ends_of(self.lineage)
+        self._index = replace(self._index, starting_points=(*self._index.starting_points, point))
+        await self.seal()
+
+    @asynccontextmanager
+    async def _exclusively(self) -> AsyncIterator[None]:
+        async with self._lock:
+            if self._failure is not None:
+                raise self._failure
+            try:
+                with trio.CancelScope(shield=True), writing(self._directory):
+                    yield
+            except CtlError as error:
+                self._failure = error  # the segment may end in part of a frame
+                raise
+
+    async def _seal(self) -> None:
+        if self._codec.is_empty and not self._pending and self.index == self._sealed.catalog.index:
+            return
+        # Records that arrive during the waits below belong to the next segment.
+        index, lineage, checkpoint = self._index, self.lineage.to_json(), self.last_checkpoint
+        resyncs = dict.fromkeys(self._unsealed_resyncs, self._sealed.catalog.open_segment)
+        self._unsealed_resyncs = []
+        await self._write(seal=True)
+        number = self._sealed.catalog.open_segment + 1
+        self._codec = SegmentCodec(self._sealed.catalog.name, number)
+        await trio.to_thread.run_sync(
+            write_atomically, self._directory / self._codec.name, self._codec.header()
+        )
+
+        def sealed(catalog: Catalog) -> Catalog:
+            return replace(
+                catalog,
+                index=catalog.retained(index),
+                open_segment=number,
+                store_every_ms=round(self._settings.store_every_s * 1000) if self._store.store else 0,
+                resyncs=catalog.resyncs | resyncs,
+                lineage=lineage,
+                last_checkpoint=checkpoint,
+            )
+
+        await self._sealed.commit(sealed)
+
+    async def _write(self, *, seal: bool) -> None:
+        records, checkpoint = self._pending, self.last_checkpoint
+        self._pending, self.pending_bytes = [], 0
+
+        def write() -> None:
+            for record in records:
+                if isinstance(record, Resync):
+                    (self._directory / record.shard.file).chmod(0o600)
+                    sync_directory(self._directory)
+            # Opened each time, so that a removed folder is an error and not a silent loss.
+            with (self._directory / self._codec.name).open("r+b", buffering=1 << 18) as file:
+                if file.seek(0, os.SEEK_END) != self._codec.size_bytes:
+                    raise OSError(f"another program has changed {self._codec.name}")
+                file.writelines(map(self._codec.encode, records))
+                if seal:
+                    file.write(self._codec.end_mark())
+                file.flush()
+                os.fsync(file.fileno())
+
+        await trio.to_thread.run_sync(write)
+        self._flushed = checkpoint
+
+    async def upload(self) -> None:
+        """Seals the open segment, and brings the store up to date if there is one."""
+        await self.seal()
+        await self._sealed.upload()
+
+    async def prune(self) -> None:
+        """Applies the retention. A failure is only reported, since the next call catches up."""
+        keep_s, since_ms = self._settings.keep_changes_s, 0
+        if keep_s is not None and self._flushed is not None:
+            since_ms = self._flushed.time_ms - round(keep_s * 1000)
+        try:
+            await self._sealed.prune(since_ms)
+        except CtlError as error:
+            self._report(f"Old changes were not removed: {error.text}")
+
+    async def upload_forever(self) -> None:
+        """Uploads and prunes in the background. Failures are reported and retried."""
+        async with trio.open_nursery() as nursery:
+            if self._store.store:
+                nursery.start_soon(self._keep_uploading)
+            while True:
+                await trio.sleep(min(PRUNE_EVERY_S, self._settings.keep_changes_s or PRUNE_EVERY_S))
+                await self.prune()
+
+    async def _keep_uploading(self) -> None:
+        every_s, failure = self._settings.store_every_s, ""
+        while True:
+            due = trio.current_time() + every_s
+            try:
+                await self.upload()
+            except CtlError as error:
+                if error.text != failure:
+                    self._report(f"Changes stay in the folder until the store works again: {error.text}")
+                failure = error.text
+                await trio.sleep(min(every_s, RETRY_S))
+                continue
+            if failure:
+                self._report("The store works again.")
+            failure = ""
+            with trio.move_on_at(due):
+                await self._store_falls_behind()
+
+    async def _store_falls_behind(self) -> None:
+        """Returns early for the first checkpoint after a long gap, which would otherwise count as lag."""
+        while True:
+            await trio.sleep(1)
+            behind_ms = self._flushed.time_ms - self._sealed.catalog.stored_ms if self._flushed else 0
+            if behind_ms > 1000 * self._settings.store_every_s:
+                return
+
+    async def close(self) -> None:
+        """Seals the log, so that any truncation shows, and gives the store a little time to catch up."""
+        if self._failure is not None:
+            return
+        await self.seal()
+        reason = f"the store took more than {LAST_UPLOAD_S:g} s"
+        with trio.move_on_after(LAST_UPLOAD_S):
+            try:
+                await self._sealed.upload()
+            except CtlError as error:
+                reason = error.text
+            else:
+                return
+        self._report(f"The latest changes are only in the folder, and the next run stores them: {reason}")

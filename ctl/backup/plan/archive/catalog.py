@@ -1,0 +1,115 @@
+"""`index.json`: what an archive's sealed segments contain, and where they are.
+
+Replacing this file commits every change to an archive, except for appends to the open segment.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Sequence
+from dataclasses import asdict, astuple, dataclass, field, replace
+
+from ctl.backup.plan.archive.index import CHANGES, ArchiveIndex, Period, StartingPoint
+from ctl.backup.plan.archive.lineage import Lineage
+from ctl.backup.plan.archive.records import Checkpoint
+from ctl.backup.plan.archive.segment import FORMAT, KIND, NewerFormatError, checkpoint_of, segment_name
+from ctl.backup.plan.backup import BackupError, Json, checksum_of
+
+INDEX = "index.json"
+REPLACE_INDEX = f"Replace it with a current copy, or move `{CHANGES}` away. The backups do not depend on it."
+
+is_archive_name = re.compile(rf"{CHANGES}-[\dTZ-]+-[0-9a-f]{{8}}").fullmatch
+is_file_name = re.compile(r"\w[\w.-]*").fullmatch
+
+
+@dataclass(frozen=True, slots=True)
+class Catalog:
+    """`name` is unique, and is the archive's directory in a store.
+
+    The log runs from `first_segment` to `open_segment`. The store has the segments in
+    `range(first_stored, first_local)`, and can restore up to `stored_ms`; `store_every_ms` is 0 without one.
+    `resyncs` gives the segment of each Resync's file, which is stored and removed with it. A restart
+    continues from `lineage` and `last_checkpoint`.
+    """
+
+    name: str
+    index: ArchiveIndex = field(default_factory=ArchiveIndex)
+    first_segment: int = 1
+    open_segment: int = 1
+    first_stored: int = 1
+    first_local: int = 1
+    stored_ms: int = 0
+    store_every_ms: int = 0
+    resyncs: dict[str, int] = field(default_factory=dict)
+    lineage: Json = field(default_factory=lambda: Lineage().to_json())
+    last_checkpoint: Checkpoint | None = None
+
+    @property
+    def sealed_ms(self) -> int:
+        return self.last_checkpoint.time_ms if self.last_checkpoint else 0
+
+    def files_of(self, segment: int) -> list[str]:
+        return [*(file for file, number in self.resyncs.items() if number == segment), segment_name(segment)]
+
+    def cut_at(self, point: StartingPoint) -> Catalog:
+        """Gives up the time before `point`."""
+        cut = replace(self, first_segment=point.segment)
+        return replace(cut, index=cut.retained(self.index))
+
+    def retained(self, index: ArchiveIndex) -> ArchiveIndex:
+        """The part of `index` that has not been cut."""
+        kept = [each for each in index.starting_points if each.segment >= self.first_segment]
+        return index.restricted_to(kept) if kept else index
+
+    def archived_until_ms(self, flushed_ms: int) -> int:
+        """The time from which the lag counts, given that of the last checkpoint on disk. It stands still once
+        the store is two uploads behind, and is 0 before the first starting point.
+        """
+        if not self.index.starting_points:
+            return 0
+        if not self.store_every_ms:
+            return flushed_ms
+        stored_ms = self.stored_ms or self.index.starting_points[0].time_ms
+        return min(flushed_ms, stored_ms + 2 * self.store_every_ms)
+
+
+def oldest_needed(
+    present: Sequence[StartingPoint], usable: Sequence[StartingPoint], since_ms: int
+) -> StartingPoint | None:
+    """Where the log must begin to restore all times from `since_ms` on; None if no backup is left.
+
+    A backup that is present but not usable may be repaired, so that alone does not cost it its changes.
+    """
+    if old_enough := [each for each in usable if each.time_ms <= since_ms]:
+        return old_enough[-1]
+    return present[0] if present else None
+
+
+def encode_catalog(catalog: Catalog) -> bytes:
+    document = {"format": FORMAT, "kind": KIND, **asdict(catalog)}
+    document["last_checkpoint"] = catalog.last_checkpoint and astuple(catalog.last_checkpoint)
+    return json.dumps({**document, "checksum": checksum_of(document)}, separators=(",", ":")).encode()
+
+
+def decode_catalog(data: bytes) -> Catalog:
+    """Raises BackupError."""
+    try:
+        document = json.loads(data)
+        if document["kind"] != KIND:
+            raise ValueError("it is not the index of an archive")
+        if document["format"] > FORMAT:
+            raise NewerFormatError(f"{CHANGES}/{INDEX}", document["format"])
+        if document["checksum"] != checksum_of(document):
+            raise ValueError("the checksum does not match")
+        fields = {name: document[name] for name in Catalog.__dataclass_fields__}
+        points = tuple(StartingPoint(**each) for each in fields["index"]["starting_points"])
+        fields["index"] = ArchiveIndex(points, tuple(Period(**each) for each in fields["index"]["periods"]))
+        fields["last_checkpoint"] = fields["last_checkpoint"] and checkpoint_of(fields["last_checkpoint"])
+        if not all(
+            map(is_file_name, [fields["name"], *fields["resyncs"], *(each.backup for each in points)])
+        ):
+            raise ValueError("invalid file name")
+        return Catalog(**fields)
+    except (ValueError, KeyError, TypeError) as error:
+        raise BackupError(f"{CHANGES}/{INDEX} is damaged: {error}", REPLACE_INDEX) from error
