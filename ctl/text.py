@@ -97,6 +97,8 @@ def quoted(word: str) -> str:
     escaped = word.replace("\\", "\\\\").replace("'", "\\'")
     # In a shell, \x9b means a byte, not a character.
     escaped = re.sub("[\x80-\x9f]", lambda found: f"\\u{ord(found[0]):04x}", escaped)
+    # Python decodes the invalid UTF-8 bytes of an argument as surrogates.
+    escaped = re.sub("[\udc80-\udcff]", lambda found: f"\\x{ord(found[0]) & 0xFF:02x}", escaped)
     return f"$'{one_line(escaped)}'"
 
 

@@ -49,6 +49,17 @@ async def find_keys(
     return found
 
 
+async def written_keys(fleet: Fleet, node: Address, commands: Sequence[Argv]) -> list[list[bytes] | None]:
+    """The keys that each command writes; None if the node does not understand it. Raises LinkError."""
+    questions = [(b"COMMAND", b"GETKEYSANDFLAGS", *argv) for argv in commands]
+    return [
+        None
+        if isinstance(reply, ReplyError) and "no key arguments" not in reply.text
+        else _parsed(reply).written
+        for reply in await fleet.pipeline(node, questions, timeout_s=TIMEOUT_S)
+    ]
+
+
 def _parsed(reply: Reply) -> KeyFinder:
     keys = KeyFinder([], [])
     for item in reply if isinstance(reply, list) else ():

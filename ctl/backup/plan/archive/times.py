@@ -10,9 +10,12 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 from datetime import UTC, date, datetime, time, timedelta, tzinfo
+from functools import lru_cache
 from itertools import pairwise
+from typing import NamedTuple
 
-from ctl.backup.plan.archive.index import ArchiveIndex, StartingPoint
+from ctl.backup.plan.archive.index import ArchiveIndex, Period, StartingPoint
+from ctl.backup.plan.backup import BackupError
 from ctl.errors import CtlError, UsageError
 from ctl.text import one_line
 
@@ -33,6 +36,24 @@ _CLOCK = re.compile(
 )
 
 
+class TimeRange(NamedTuple):
+    since_ms: int
+    until_ms: int
+
+    def overlaps(self, before_ms: int, after_ms: int | None) -> bool:
+        """Whether an event between two checkpoints may be in the range."""
+        return before_ms <= self.until_ms and (after_ms is None or after_ms > self.since_ms)
+
+
+class Gap(NamedTuple):
+    """Both ends can be restored, but no time between them."""
+
+    before_ms: int
+    after_ms: int
+    reason: str
+
+
+@lru_cache(maxsize=4)  # a key's history repeats each time for all changes between two checkpoints
 def format_time(time_ms: int) -> str:
     """`2026-07-01T14:30:00.250Z`, which `parse_time` reads back exactly."""
     return _datetime(time_ms).isoformat(timespec="milliseconds").replace("+00:00", "Z")
@@ -45,6 +66,7 @@ def parse_time(text: str, now_ms: int, index: ArchiveIndex, local_zone: tzinfo |
     """
     text = " ".join(text.split())
     if text == "latest":
+        require_intact(index)
         return restorable_range(index)[1]
     if text == "now":
         return now_ms
@@ -110,17 +132,62 @@ def _datetime(time_ms: int) -> datetime:
 
 
 def _ambiguous(text: str, reason: str, candidates: Iterable[str]) -> UsageError:
-    return UsageError(f"'{text}' is ambiguous: {reason}", f"Did you mean {' or '.join(candidates)} ?")
+    return UsageError(f"'{text}' is ambiguous: {reason}", f"Write {' or '.join(candidates)} instead.")
+
+
+def require_intact(index: ArchiveIndex) -> None:
+    """Raises BackupError if damage hides the end of the archive."""
+    if index.damage:
+        hint = (
+            f"Times up to {format_time(index.periods[-1].last_ms)} are not affected." if index.periods else ""
+        )
+        raise BackupError(index.damage, hint)
 
 
 def restorable_range(index: ArchiveIndex) -> tuple[int, int]:
     """The earliest and the latest restorable time. Raises CtlError if there is none."""
     if not index.periods or not index.starting_points:
+        require_intact(index)
         raise CtlError(
             "the archive has no restorable time yet",
             "Wait until `ctl cluster backup --follow` has finished its first backup.",
         )
     return index.periods[0].first_ms, index.periods[-1].last_ms
+
+
+def parse_range(since: str | None, until: str | None, now_ms: int, index: ArchiveIndex) -> TimeRange:
+    """The part of the archive between --since and --until. Raises CtlError if there is none."""
+    first_ms, last_ms = restorable_range(index)
+    since_ms = first_ms if since is None else parse_time(since, now_ms, index)
+    until_ms = last_ms if until is None else parse_time(until, now_ms, index)
+    if since and until and since_ms > until_ms:
+        raise UsageError("--since is later than --until")
+    if until is None or until_ms > last_ms:
+        require_intact(index)
+    if since_ms > last_ms or until_ms < first_ms:
+        which = "--since is after the end" if since_ms > last_ms else "--until is before the start"
+        raise CtlError(
+            f"{which} of the archive",
+            f"It covers {format_time(first_ms)} to {format_time(last_ms)} (latest).",
+        )
+    return TimeRange(max(since_ms, first_ms), min(until_ms, last_ms))
+
+
+def periods_in(index: ArchiveIndex, times: TimeRange) -> list[Period]:
+    """Cut to the range."""
+    return [
+        Period(max(each.first_ms, times.since_ms), min(each.last_ms, times.until_ms), each.gap)
+        for each in index.periods
+        if each.first_ms <= times.until_ms and each.last_ms >= times.since_ms
+    ]
+
+
+def gaps_in(index: ArchiveIndex, times: TimeRange) -> list[Gap]:
+    return [
+        Gap(before.last_ms, after.first_ms, after.gap)
+        for before, after in pairwise(index.periods)
+        if before.last_ms < times.until_ms and after.first_ms > times.since_ms
+    ]
 
 
 def starting_point_for(index: ArchiveIndex, time_ms: int, now_ms: int) -> StartingPoint:
@@ -132,16 +199,16 @@ def starting_point_for(index: ArchiveIndex, time_ms: int, now_ms: int) -> Starti
             f"Use --at {format_time(first_ms)} for the earliest restorable time.",
         )
     if time_ms > last_ms:
+        require_intact(index)
         raise CtlError(
             f"{asked} is {'in the future' if time_ms > now_ms else 'after the end of the archive'}",
             f"The archive ends at {format_time(last_ms)} (--at latest).",
         )
-    for before, after in pairwise(index.periods):
-        if before.last_ms < time_ms < after.first_ms:
-            raise CtlError(
-                f"{asked} is in a gap of the archive: {after.gap}",
-                f"Use --at {format_time(before.last_ms)} or --at {format_time(after.first_ms)} instead.",
-            )
+    for gap in gaps_in(index, TimeRange(time_ms, time_ms)):
+        raise CtlError(
+            f"{asked} is in a gap of the archive: {gap.reason}",
+            f"Use --at {format_time(gap.before_ms)} or --at {format_time(gap.after_ms)} instead.",
+        )
     return last_starting_point(index, time_ms)
 
 

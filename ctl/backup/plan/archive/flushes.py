@@ -1,0 +1,133 @@
+"""The flushes in an archive. A client flushes a cluster shard by shard, so those commands are grouped."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+
+from ctl.backup.plan.archive.intervals import Interval, LoggedCommand, cached_slots
+from ctl.backup.plan.archive.records import Checkpoint, Position
+from ctl.backup.plan.stream import FLUSHING, database
+from gossip.slots import SlotSet
+
+GROUP_WITHIN_MS = 5000
+
+
+@dataclass(slots=True)
+class Flush:
+    """FLUSHALL, FLUSHDB or SWAPDB, once on each of some shards; or FLUSHSLOT, for a run of slot flushes.
+
+    No shard had run it at `before`, and all had at `after`, which is None at the end of the log. `cuts` has
+    each shard's position just before the command, by its node ID in `before`. It lacks the shards that were
+    copied anew in between. `lost` are the shards where a failover has undone the command.
+    """
+
+    command: str
+    databases: tuple[int, ...]
+    before: Checkpoint
+    after: Checkpoint | None = None
+    slots: SlotSet = field(default_factory=SlotSet)
+    shards: set[str] = field(default_factory=set)
+    lost: set[str] = field(default_factory=set)
+    cuts: dict[str, Position] = field(default_factory=dict)
+
+    @property
+    def empties_databases(self) -> bool:
+        return self.command in ("FLUSHALL", "FLUSHDB")
+
+    @property
+    def before_ms(self) -> int:
+        return self.before.time_ms
+
+    @property
+    def after_ms(self) -> int | None:
+        return self.after.time_ms if self.after else None
+
+    @property
+    def cluster_shard_count(self) -> int:
+        return max(len(self.shards), sum(bool(each.slots) for each in self.before.shards))
+
+
+def flushed_databases(command: LoggedCommand) -> tuple[int, ...]:
+    """The databases that a flush is limited to; empty if it concerns all."""
+    if command.name == b"flushdb":
+        assert isinstance(command.db, int), command
+        return (command.db,)
+    return tuple(sorted(map(database, command.argv[1:]))) if command.name == b"swapdb" else ()
+
+
+def flushed_slots(command: LoggedCommand, interval: Interval) -> SlotSet:
+    """The slots whose data the command flushes; empty for other commands, and for a migration's cleanup."""
+    named = _named_slots(command)
+    if not named and not _is_database_flush(command):
+        return named
+    before = _owned(command, interval, interval.before)
+    after = _owned(command, interval, interval.after or interval.before)
+    if named:
+        return named & before & after
+    return before | after if before or interval.has_gap else SlotSet()
+
+
+def _is_database_flush(command: LoggedCommand) -> bool:
+    return command.name in FLUSHING or command.name == b"swapdb"
+
+
+def _named_slots(command: LoggedCommand) -> SlotSet:
+    if command.name == b"cluster" and command.argv[1].lower() == b"flushslot":
+        return SlotSet([int(command.argv[2])])
+    return slot_ranges(command.argv[3:] if command.name == b"trimslots" else ())
+
+
+def slot_ranges(args: Iterable[bytes]) -> SlotSet:
+    """Parses pairs of a first and a last slot."""
+    bounds = list(map(int, args))
+    return SlotSet.from_ranges(zip(bounds[::2], bounds[1::2], strict=True))
+
+
+def _owned(command: LoggedCommand, interval: Interval, checkpoint: Checkpoint) -> SlotSet:
+    states = interval.streams.states(checkpoint)
+    return SlotSet.joined(cached_slots(state.slots) for shard, state in states if shard == command.shard)
+
+
+class FlushGrouper:
+    """Turns intervals into flushes, oldest first."""
+
+    def __init__(self) -> None:
+        self._open: deque[Flush] = deque()
+
+    def add(self, interval: Interval) -> Iterator[Flush]:
+        """Yields the flushes that no further shard can join."""
+        while self._open and not _is_recent(self._open[0], interval):
+            yield self._open.popleft()
+        for command in interval.commands:
+            if slots := flushed_slots(command, interval):
+                flush = self._group_of(command, interval)
+                flush.after = interval.after
+                flush.slots |= slots
+                flush.shards.add(command.shard)
+                if command.is_lost:
+                    flush.lost.add(command.shard)
+                if state := dict(interval.streams.states(flush.before)).get(command.shard):
+                    flush.cuts.setdefault(state.node_id, command.start)
+
+    def finish(self) -> list[Flush]:
+        return list(self._open)
+
+    def _group_of(self, command: LoggedCommand, interval: Interval) -> Flush:
+        is_by_slot, databases = not _is_database_flush(command), flushed_databases(command)
+        title = "FLUSHSLOT" if is_by_slot else command.name.decode().upper()
+        for flush in self._open:
+            has_room = is_by_slot or command.shard not in flush.shards
+            if (
+                has_room
+                and (flush.command, flush.databases) == (title, databases)
+                and _is_recent(flush, interval)
+            ):
+                return flush
+        self._open.append(Flush(title, databases, interval.before))
+        return self._open[-1]
+
+
+def _is_recent(flush: Flush, interval: Interval) -> bool:
+    return interval.before.time_ms - (flush.after or flush.before).time_ms <= GROUP_WITHIN_MS
