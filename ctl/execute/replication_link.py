@@ -8,18 +8,21 @@ node buffers no writes for us. If the node lacks that option, we close the link 
 before acknowledging anything, so it sends nothing else either. The node sees us as a temporary extra replica
 that never counts for WAIT or min-replicas-to-write.
 
+`read_stream` reads the writes that follow a snapshot, or a partial resync (`continue_link`).
+
 Source: Redis's replication protocol; PSYNC's and REPLCONF's pages; redis-cli --rdb.
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import suppress
 from dataclasses import dataclass
 
 import trio
 
 from ctl.errors import CtlError, UnreachableError
-from ctl.execute.fleet import Fleet, primary_exception
+from ctl.execute.fleet import Fleet, concurrently, primary_exception
 from ctl.execute.gather import refused
 from ctl.snapshot import Address
 from node.formats.rdb.errors import RdbError
@@ -35,9 +38,13 @@ from node.resp.client import (
 from node.resp.snapshot import SnapshotFrame
 
 PIECE_BYTES = 256 * 1024
+ACK_EVERY_S = 1.0
+FIRST_ACK_S = 0.01
+SILENCE_MIN_S = 30.0
+"""An idle primary pings its replicas only every ten seconds."""
 CAPABILITIES = ("capa", "eof", "capa", "psync2", "capa", "observer")
 """Shoal does not count an observer as a copy of its data. Other servers ignore that capability."""
-_NOT_NOW = (b"-NOMASTERLINK", b"-LOADING", b"-MASTERDOWN")
+_NOT_NOW = (b"-NOMASTERLINK", b"-LOADING", b"-MASTERDOWN", b"-BUSY")
 
 
 class SyncRefusedError(CtlError):
@@ -63,6 +70,7 @@ class ReplicationLink:
     """A connection on which ctl acts as a replica.
 
     Made by `open_link`. Read `position`, then all of `snapshot()`, then (unless rdb-only) `stream`.
+    A link made by `continue_link` has no snapshot.
     """
 
     def __init__(
@@ -132,28 +140,102 @@ async def open_link(
     """
     client = await fleet.connect(node)
     try:
-        options = [[*CAPABILITIES]]
-        options += [["version", version]] * bool(version) + [["rdb-only", "1"]] * snapshot_only
-        for args in options:
-            try:
-                await client.call("REPLCONF", *args)
-            except ReplyError as error:
-                # A node that does not know rdb-only still sends a snapshot.
-                if error.code in ("NOPERM", "NOAUTH"):
-                    raise SyncRefusedError(node, error.text) from error
-        await client.stream.send(encode_command(["PSYNC", "?", "-1"]))
-        line = b""
-        while not line:
-            line = await _line(client.stream, timeout_s)
+        await _introduce(client, node, version, *[("rdb-only", "1")] * snapshot_only)
+        line = await _psync(client, node, "?", -1, timeout_s)
         args = line.decode(errors="replace").split()
-        if line.startswith(b"-"):
-            raise SyncRefusedError(node, line[1:].decode(errors="replace"), passing=line.startswith(_NOT_NOW))
         if args[0] != "+FULLRESYNC" or len(args) != 3 or not args[2].isdecimal():
             raise SyncRefusedError(node, f"it answered PSYNC with {line[:60]!r}")
         return ReplicationLink(fleet, client, node, ReplicationPosition(args[1], int(args[2])), timeout_s)
     except BaseException:
         await client.aclose()
         raise
+
+
+async def continue_link(
+    fleet: Fleet, node: Address, position: ReplicationPosition, *, timeout_s: float, version: str
+) -> ReplicationLink:
+    """Asks for the writes after `position`. The link's own position has the node's current replication ID.
+
+    Raises the errors of `open_link`; SyncRefusedError also if the node's backlog lacks those writes.
+    """
+    client = await fleet.connect(node)
+    try:
+        await _introduce(client, node, version)
+        line = await _psync(client, node, position.replication_id, position.offset + 1, timeout_s)
+        answer, _, new_id = line.decode(errors="replace").partition(" ")
+        if answer != "+CONTINUE":
+            raise SyncRefusedError(node, "its backlog lacks the requested writes", passing=True)
+        position = ReplicationPosition(new_id or position.replication_id, position.offset)
+        return ReplicationLink(fleet, client, node, position, timeout_s)
+    except BaseException:
+        await client.aclose()
+        raise
+
+
+async def start_backlog(fleet: Fleet, node: Address, *, timeout_s: float) -> None:
+    """Makes a node that has had no replica record its writes, by asking for a snapshot without keys.
+
+    Raises the errors of `open_link`.
+    """
+    async with await fleet.connect(node) as client:
+        await _introduce(client, node, "", ("rdb-only", "1"), ("rdb-filter-only", "functions"))
+        with trio.move_on_after(0.1):  # the backlog exists at once; only the snapshot may be delayed
+            await _psync(client, node, "?", -1, timeout_s)
+
+
+async def read_stream(
+    stream: BufferedStream,
+    on_data: Callable[[bytes], Awaitable[None]],
+    acknowledged: Callable[[], int],
+    *,
+    timeout_s: float,
+    gather_s: float,
+) -> None:
+    """Passes on a link's writes and acknowledges an offset, until it raises LinkError.
+
+    After a short read it lets writes collect for `gather_s`, since larger pieces cost less per byte.
+    """
+    silence_s = max(timeout_s, SILENCE_MIN_S)
+
+    async def receive() -> None:
+        while True:
+            with trio.move_on_after(silence_s) as silence:
+                data = await stream.read_some(PIECE_BYTES)
+            if silence.cancelled_caught:
+                raise TimedOut(stream.peer, f"sent nothing for {silence_s:g} s")
+            await on_data(data)
+            if len(data) < PIECE_BYTES // 16:
+                await trio.sleep(gather_s)
+
+    async def acknowledge() -> None:
+        pause_s = FIRST_ACK_S  # after a snapshot, the stream starts only with an acknowledgement
+        with suppress(ConnectionLost):  # `receive` raises it, after the node's last bytes
+            while True:
+                await stream.send(encode_command(["REPLCONF", "ACK", acknowledged()]))
+                await trio.sleep(pause_s)
+                pause_s = min(2 * pause_s, ACK_EVERY_S)
+
+    await concurrently([acknowledge, receive])
+
+
+async def _introduce(client: Client, node: Address, version: str, *options: tuple[str, str]) -> None:
+    for args in (CAPABILITIES, *[("version", version)] * bool(version), *options):
+        try:
+            await client.call("REPLCONF", *args)
+        except ReplyError as error:
+            # A node that does not know an option still serves the link.
+            if error.code in ("NOPERM", "NOAUTH"):
+                raise SyncRefusedError(node, error.text) from error
+
+
+async def _psync(client: Client, node: Address, replication_id: str, offset: int, timeout_s: float) -> bytes:
+    await client.stream.send(encode_command(["PSYNC", replication_id, offset]))
+    line = b""
+    while not line:
+        line = await _line(client.stream, timeout_s)
+    if line.startswith(b"-"):
+        raise SyncRefusedError(node, line[1:].decode(errors="replace"), passing=line.startswith(_NOT_NOW))
+    return line
 
 
 async def _line(stream: BufferedStream, timeout_s: float) -> bytes:

@@ -26,10 +26,17 @@ from ctl.backup.execute.restore.load import BATCH_KEYS, KeyLoader, RdbFeeder
 from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.restore import RestoreResult
 from ctl.errors import CtlError
-from ctl.execute.fleet import Fleet, concurrently
+from ctl.execute.fleet import Fleet
 from ctl.execute.gather import refused
 from ctl.execute.rdb import READ_BYTES, Entry
-from ctl.execute.replication_link import CAPABILITIES, link_errors, open_link
+from ctl.execute.replication_link import (
+    ReplicationPosition,
+    SyncRefusedError,
+    continue_link,
+    link_errors,
+    open_link,
+    read_stream,
+)
 from ctl.execute.slots.slot_move import Command
 from ctl.importing.execute.apply import ApplyContext, SourceDatabase, StreamApplier
 from ctl.importing.execute.run import ImportOptions, knows_deadlines
@@ -38,16 +45,12 @@ from ctl.plan.engines import SHOAL_AS_REPLICA
 from ctl.snapshot import Address, parse_info
 from ctl.text import name_of
 from gossip.slots import key_slot
-from node.resp.client import BufferedStream, LinkError, Reply, ReplyError, TimedOut, encode_command
+from node.resp.client import BufferedStream, LinkError, Reply, ReplyError, TimedOut
 
-ACK_EVERY_S = 1.0
-FIRST_ACK_S = 0.01
 STREAM_BYTES_MAX = 1 << 30
 CHUNK_BYTES = 256 * 1024
 GATHER_S = 0.01
 """How long commands collect once all are applied. Longer pipelines cost much less per command."""
-SILENCE_MIN_S = 30.0
-"""An idle source pings its replicas only every ten seconds."""
 
 
 class SourceFollower(AsyncExitStack):
@@ -97,7 +100,13 @@ class SourceFollower(AsyncExitStack):
             stream = link.stream
             while True:
                 try:
-                    await concurrently([partial(self._acknowledge, stream), partial(self._receive, stream)])
+                    await read_stream(
+                        stream,
+                        self._receive,
+                        lambda: self.settled,
+                        timeout_s=timeout_s,
+                        gather_s=GATHER_S / 5,
+                    )
                 except LinkError:
                     if not self.may_reconnect:
                         raise
@@ -105,43 +114,29 @@ class SourceFollower(AsyncExitStack):
                 await trio.sleep(GATHER_S)
                 stream = await self._reconnect()
 
-    async def _receive(self, stream: BufferedStream) -> None:
-        timeout_s = max(self._order.timeout_s, SILENCE_MIN_S)
-        with trio.move_on_after(timeout_s) as silence:
-            while True:
-                data = await stream.read_some(CHUNK_BYTES)
-                silence.deadline = trio.current_time() + timeout_s
-                self.received += len(data)
-                self._waiting.append(data)
-                self._more.set()
-                if self.received - self._applied > STREAM_BYTES_MAX:
-                    raise CtlError(
-                        f"{self.node} receives writes faster than the cluster can apply them",
-                        "Try again when the source is less busy.",
-                    )
-                if len(data) < CHUNK_BYTES // 16:
-                    await trio.sleep(GATHER_S / 5)
-        raise TimedOut(stream.peer, f"sent nothing for {timeout_s:g} s")
-
-    async def _acknowledge(self, stream: BufferedStream) -> None:
-        """Often at first: a source starts its stream at the first one after its snapshot has ended."""
-        pause_s = FIRST_ACK_S
-        while True:
-            await stream.send(encode_command(["REPLCONF", "ACK", self.settled]))
-            await trio.sleep(pause_s)
-            pause_s = min(2 * pause_s, ACK_EVERY_S)
+    async def _receive(self, data: bytes) -> None:
+        self.received += len(data)
+        self._waiting.append(data)
+        self._more.set()
+        if self.received - self._applied > STREAM_BYTES_MAX:
+            raise CtlError(
+                f"{self.node} receives writes faster than the cluster can apply them",
+                "Try again when the source is less busy.",
+            )
 
     async def _reconnect(self) -> BufferedStream:
-        client = await self.enter_async_context(await self._fleet.connect(self.node))
-        options = (CAPABILITIES, ("version", SHOAL_AS_REPLICA))
-        await client.pipeline([("REPLCONF", *each) for each in options])
-        await client.stream.send(encode_command(["PSYNC", self._replication_id, self.received + 1]))
-        with trio.move_on_after(self._order.timeout_s):
-            answer, _, new_id = (await client.stream.read_line()).partition(b" ")
-            if answer == b"+CONTINUE":
-                self._replication_id = new_id.decode() or self._replication_id
-                return client.stream
-        raise ResyncError(f"lost the connection to {self.node}, and its backlog lacks the writes since then")
+        position = ReplicationPosition(self._replication_id, self.received)
+        try:
+            link = await continue_link(
+                self._fleet, self.node, position, timeout_s=self._order.timeout_s, version=SHOAL_AS_REPLICA
+            )
+        except (SyncRefusedError, TimedOut) as error:
+            raise ResyncError(
+                f"lost the connection to {self.node}, and its backlog lacks the writes since then"
+            ) from error
+        self.push_async_callback(link.aclose)
+        self._replication_id = link.position.replication_id
+        return link.stream
 
     # Applying
 
