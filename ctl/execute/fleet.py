@@ -6,6 +6,7 @@ Each database gets its own connection too, so a connection never changes its sel
 
 from __future__ import annotations
 
+import os
 import resource
 import shlex
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
@@ -36,6 +37,13 @@ class Credentials:
     user: str | None = None
     password: str | None = None
     tls: TlsOptions | None = None
+
+
+def login_state(credentials: Credentials) -> object:
+    """A value that changes when passwords or certificates are rotated."""
+    tls = credentials.tls
+    paths = filter(None, (tls.ca_file, tls.certificate, tls.key) if tls else ())
+    return credentials, [os.path.getmtime(path) for path in paths if os.path.exists(path)]
 
 
 def for_redis_cli(credentials: Credentials) -> str:

@@ -39,7 +39,7 @@ async def ask(fleet: Fleet, address: Address, *info_sections: str) -> NodeView:
     """
     infos = [("INFO", *info_sections), *([("INFO", "cluster")] if info_sections else [])]
     replies = await fleet.pipeline(address, [("CLUSTER", "NODES"), ("CLUSTER", "INFO"), *infos])
-    nodes, state, *info = map(_text, replies)
+    nodes, state, *info = map(reply_text, replies)
     return NodeView(address, parse_cluster_nodes(nodes), parse_info(state), parse_info("\n".join(info)))
 
 
@@ -249,7 +249,8 @@ def _first_sentence(text: str) -> str:
     return sentence if len(sentence) < 200 else sentence[:199] + "…"
 
 
-def _text(reply: Reply) -> str:
+def reply_text(reply: Reply) -> str:
+    """Raises the reply if it is an error, and ValueError if it is not a string."""
     if isinstance(reply, ReplyError):
         raise reply
     if not isinstance(reply, bytes):

@@ -7,7 +7,6 @@ again, and checks the pause. So two autopilots never repeat each other's work.
 from __future__ import annotations
 
 import math
-import os
 import random
 import time
 import traceback
@@ -33,7 +32,7 @@ from ctl.errors import CtlError
 from ctl.execute.autopilot_status import Publisher, publishing
 from ctl.execute.change import ChangeTarget
 from ctl.execute.create import create_local, join
-from ctl.execute.fleet import DEFAULT_TIMEOUT_S, Fleet, as_ctl_errors
+from ctl.execute.fleet import DEFAULT_TIMEOUT_S, Fleet, as_ctl_errors, login_state
 from ctl.execute.journal import AUTOPILOT, remove_stale
 from ctl.execute.local.cluster import load
 from ctl.execute.lock import LockedError, claimed
@@ -120,20 +119,14 @@ class Autopilot:
 
     async def _rounds(self, is_done: Callable[[CtlError | None], bool]) -> None:
         while True:
-            login = self._login()
+            login = login_state(self._where.credentials)
             credentials = self._where.credentials
             async with Fleet(credentials) as self._fleet, publishing(credentials) as self._publisher:
                 self._report = replace(self._report, who=self._publisher.who)
-                while self._login() == login:
+                while login_state(self._where.credentials) == login:
                     if is_done(await self._guarded_round()):
                         return
                     await trio.sleep(self._delay_s())
-
-    def _login(self) -> object:
-        """A value that changes when passwords or certificates are rotated."""
-        tls = self._where.credentials.tls
-        paths = filter(None, (tls.ca_file, tls.certificate, tls.key) if tls else ())
-        return self._where.credentials, [os.path.getmtime(path) for path in paths if os.path.exists(path)]
 
     def _delay_s(self) -> float:
         if self._errors:

@@ -2,27 +2,43 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Mapping
+from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import click
+import trio
 
 from ctl.backup.commands.check import check_folder, check_one, list_folder, show_one
-from ctl.backup.commands.options import keep_of, keep_options, seconds, store_of, store_options
+from ctl.backup.commands.options import (
+    archive_options,
+    archive_settings_of,
+    keep_of,
+    keep_options,
+    seconds,
+    store_of,
+    store_options,
+)
 from ctl.backup.commands.series import BackupLoop
+from ctl.backup.execute.archive.archiver import ArchiveJob, archive
 from ctl.backup.execute.files import check_new, remove_abandoned
 from ctl.backup.execute.schedule import RestoreTest, Schedule
 from ctl.backup.execute.series import is_folder_of_backups
 from ctl.backup.execute.store import ObjectStore
 from ctl.backup.execute.take import BackupRequest, plan_backup, take_backup
+from ctl.backup.plan.archive.events import Event
 from ctl.backup.plan.backup import Manifest
-from ctl.backup.plan.series import SavedBackup
+from ctl.backup.plan.series import DAY_S, SavedBackup
 from ctl.backup.render import report as show
+from ctl.backup.render.archiver import event_line
 from ctl.backup.render.page import backup_page
 from ctl.commands.common import ENDS, Verb, json_option, run, target, target_options
 from ctl.commands.report_files import html_option, require_writable, write_pages
 from ctl.errors import UsageError
+from ctl.execute.fleet import concurrently
 from ctl.execute.local.cluster import server_command
 from ctl.render import json_output
 from ctl.render.console import say, stdout
@@ -37,6 +53,7 @@ EXAMPLE = "ctl cluster backup /backups --keep-daily 7 --keep-weekly 4 --test-res
 @click.option("--from-replicas", is_flag=True, help="Read the data from replicas, not primaries.")
 @click.option("--test-restore", is_flag=True, help="Restore it into temporary nodes, and compare.")
 @click.option("--server", metavar="CMD", help="Server program for --test-restore.  [default: Shoal]")
+@click.option("--follow", is_flag=True, help="Keep archiving every change, for `restore --at`.")
 @keep_options
 @click.option("--every", type=seconds, metavar="TIME", help="Repeat until Ctrl-C, every 90m, 6h, 1d.")
 @click.option(
@@ -47,6 +64,7 @@ EXAMPLE = "ctl cluster backup /backups --keep-daily 7 --keep-weekly 4 --test-res
     "[default: twice --every, or 26h]",
 )
 @store_options
+@archive_options
 @click.option("--verify", "verify_only", is_flag=True, help="Only check what is in DIR.")
 @click.option("--list", "list_only", is_flag=True, help="Only list the backups in DIR.")
 @click.option("--dry-run", is_flag=True, help="Show which node would provide what.")
@@ -70,12 +88,21 @@ def command(where: Path, **options: Any) -> None:
 
     With --keep-…, --every or --store-with, DIR is a folder with a series of backups, each named
     by its time. Old ones are removed only after a new one has succeeded.
+
+    With --follow, ctl runs until it is stopped. It adds a backup to the series every day (or --every), and
+    archives all changes in between, so that `ctl cluster restore DIR --at TIME` can restore any moment.
     """
     where = Path(where.absolute())
-    keep, store = keep_of(options), store_of(options)
+    keep, store, settings = keep_of(options), store_of(options), archive_settings_of(options)
     test = RestoreTest(server_command(options["server"]), store) if options["test_restore"] else None
     if options["server"] and test is None:
         raise UsageError("--server is for --test-restore", "Add it, or leave --server out.")
+    every_s = options["every"]
+    max_age_s = options["max_age"] or (2 * every_s if every_s else DAILY_S)
+    schedule = Schedule(where, keep, store, test, max_age_s)
+    if options["follow"]:
+        _follow(ArchiveJob(partial(_request, where, options), schedule, every_s or DAY_S, settings), options)
+        return
     if options["verify_only"] or options["list_only"]:
         _only_look(where, test, store, options)
         return
@@ -85,19 +112,45 @@ def command(where: Path, **options: Any) -> None:
         check_new(where)
     if options["html"] is not None:
         require_writable([options["html"]])
-    cluster = target(options["addr"], options["directory"], options["user"], options["password"])
-    ask = BackupRequest(
-        cluster.seeds, cluster.credentials, where, options["from_replicas"], options["timeout"]
-    )
+    ask = _request(where, options)
     if options["dry_run"]:
         _show_sources(ask, as_json=options["as_json"])
     elif repeats:
-        every_s = options["every"]
-        max_age_s = options["max_age"] or (2 * every_s if every_s else DAILY_S)
-        schedule = Schedule(where, keep, store, test, max_age_s)
         BackupLoop(ask, schedule, every_s, options["html"], options["as_json"]).run()
     else:
         _take_one(ask, test, options["html"], as_json=options["as_json"])
+
+
+def _request(where: Path, options: Mapping[str, Any]) -> BackupRequest:
+    cluster = target(options["addr"], options["directory"], options["user"], options["password"])
+    return BackupRequest(
+        cluster.seeds, cluster.credentials, where, options["from_replicas"], options["timeout"]
+    )
+
+
+def _follow(job: ArchiveJob, options: Mapping[str, Any]) -> None:
+    others = {"verify_only": "--verify", "list_only": "--list", "dry_run": "--dry-run", "html": "--html"}
+    for name, option in others.items():
+        if options[name]:
+            raise UsageError(f"{option} cannot be combined with --follow", "Leave one of them out.")
+
+    def log(event: Event) -> None:
+        say(event_line(event, round(time.time() * 1000), job.schedule.folder, as_json=options["as_json"]))
+
+    stop = trio.Event()
+
+    async def work() -> None:
+        with trio.CancelScope(shield=True):
+            await archive(job, log, stop)
+
+    async def stop_on_signal() -> None:
+        try:
+            await trio.sleep_forever()
+        finally:
+            stop.set()
+
+    with suppress(KeyboardInterrupt):  # a signal is the normal way to end
+        run(lambda: concurrently([work, stop_on_signal]), ends=ENDS)
 
 
 def _only_look(where: Path, test: RestoreTest | None, store: ObjectStore, options: Mapping[str, Any]) -> None:

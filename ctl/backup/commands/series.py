@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import time
 from dataclasses import dataclass
 from pathlib import Path
 
 import trio
 
-from ctl.backup.execute.schedule import Schedule, add_backup
-from ctl.backup.execute.series import read_all
+from ctl.backup.execute.schedule import RETRY_S, Schedule, add_backup, due_in_s
 from ctl.backup.execute.take import BackupRequest
 from ctl.backup.render import report as show
 from ctl.backup.render.page import backup_page
@@ -18,8 +16,6 @@ from ctl.commands.report_files import write_pages
 from ctl.errors import CtlError, UsageError
 from ctl.render.console import say, stdout
 from ctl.text import json_text, span
-
-RETRY_S = 600.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,29 +36,18 @@ class BackupLoop:
         if self.every_s is None:
             self._once()
             return
-        wait_s = self._due_in_s(self.every_s)
+        wait_s = due_in_s(self.schedule.folder, self.every_s)
         while True:
             if wait_s and not self._wait(wait_s):
                 return
             try:
                 self._once()
-                wait_s = self._due_in_s(self.every_s)
+                wait_s = due_in_s(self.schedule.folder, self.every_s)
             except UsageError:
                 raise
             except CtlError as error:
                 self._report_failure(error)
                 wait_s = min(self.every_s, RETRY_S)
-
-    def _due_in_s(self, every_s: float) -> float:
-        """Seconds until the next backup: at most `every_s`, even if the clock is wrong. They count from the
-        folder's latest backup, so a restart neither adds nor skips one.
-        """
-        if not self.schedule.folder.is_dir():
-            return 0.0
-        last = max(read_all(self.schedule.folder)[0], key=lambda each: each.manifest.number, default=None)
-        if last is None or not last.manifest.number:
-            return 0.0
-        return min(every_s, max(0.0, last.manifest.started_ms / 1000 + every_s - time.time()))
 
     def _wait(self, seconds: float) -> bool:
         """Returns False if a signal interrupted the wait."""

@@ -8,7 +8,7 @@ again.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
@@ -40,6 +40,7 @@ from ctl.snapshot import Address
 from node.resp.client import LinkError, ReplyError
 
 OnProgress = Callable[[TransferProgress], None]
+RETRY_S = 600.0
 LEFT = "The backup is complete here, and the next run stores it. No older backup was removed."
 
 
@@ -105,8 +106,27 @@ class Schedule:
     max_age_s: float
 
 
-async def add_backup(ask: BackupRequest, schedule: Schedule, on_progress: OnProgress) -> ScheduleResult:
-    """Adds one backup to a series. `ask.directory` is not used. Raises CtlError."""
+def due_in_s(folder: Path, every_s: float) -> float:
+    """Seconds until the next backup: at most `every_s`, even if the clock is wrong. They count from the
+    folder's latest backup, so a restart neither adds nor skips one.
+    """
+    if not folder.is_dir():
+        return 0.0
+    last = max(read_all(folder)[0], key=lambda each: each.manifest.number, default=None)
+    if last is None or not last.manifest.number:
+        return 0.0
+    return min(every_s, max(0.0, last.manifest.started_ms / 1000 + every_s - time.time()))
+
+
+async def add_backup(
+    ask: BackupRequest,
+    schedule: Schedule,
+    on_progress: OnProgress,
+    on_taken: Callable[[str, Manifest], Awaitable[None]] | None = None,
+) -> ScheduleResult:
+    """Adds one backup to a series. `ask.directory` is not used. `on_taken` gets its name before it is stored,
+    and before any other is removed. Raises CtlError.
+    """
     folder = schedule.folder
     with locked(folder):
         left = remove_abandoned(folder)
@@ -114,6 +134,8 @@ async def add_backup(ask: BackupRequest, schedule: Schedule, on_progress: OnProg
         name = name_at(round(time.time() * 1000), (each.name for each in folder.iterdir()))
         ask = replace(ask, directory=folder / name, number=next_number(there))
         added = ScheduleResult(name, await take_backup(ask, on_progress))
+        if on_taken is not None:
+            await on_taken(name, added.manifest)
         added.notes += [f"Removed {path}, left by an interrupted run." for path in left]
         added.notes += [f"Damaged, and left alone: {each}." for each in damaged]
         series = series_of([*there, SavedBackup(name, added.manifest)], added.manifest.nodes)

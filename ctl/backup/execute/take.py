@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, aclosing
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import partial
@@ -160,6 +160,26 @@ async def _take(
         return manifest
 
 
+async def take_shard(fleet: Fleet, source: ShardSource, path: Path, timeout_s: float) -> ShardFile:
+    """Writes the snapshot of one shard to `path`. Raises CtlError, and then leaves nothing on disk."""
+    assert source.giver.view is not None, "a giver answers"
+    settings, _ = await _settings(fleet, ClusterSnapshot((source.giver.view,)))
+    async with aclosing(await _open(fleet, source, timeout_s)) as link:
+        taker = ShardWriter(source, link, path.name, trio.current_time())
+        try:
+            await taker.take(path.parent, TransferMeter(lambda _: None, ""))
+        except BaseException:
+            path.unlink(missing_ok=True)
+            raise
+    return taker.shard(settings)
+
+
+async def _open(fleet: Fleet, source: ShardSource, timeout_s: float) -> ReplicationLink:
+    version = replica_version(source.giver.server)  # to get its native format
+    with link_errors(source.address, NOTHING_KEPT):
+        return await open_link(fleet, source.address, timeout_s=timeout_s, version=version)
+
+
 async def _settings(
     fleet: Fleet, snapshot: ClusterSnapshot
 ) -> tuple[dict[str, dict[str, str]], tuple[str, ...]]:
@@ -177,11 +197,9 @@ async def _open_all(
     takers: dict[int, ShardWriter] = {}
 
     async def ask(number: int, source: ShardSource) -> None:
-        version = replica_version(source.giver.server)  # to get its native format
-        with link_errors(source.address, NOTHING_KEPT):
-            link = await open_link(fleet, source.address, timeout_s=timeout_s, version=version)
+        link = await _open(fleet, source, timeout_s)
         stack.push_async_callback(link.aclose)
-        takers[number] = ShardWriter(source, link, number, trio.current_time())
+        takers[number] = ShardWriter(source, link, f"shard-{number:02d}.rdb", trio.current_time())
 
     await concurrently(partial(ask, number, source) for number, source in enumerate(sources))
     return [takers[number] for number in range(len(sources))]
@@ -190,13 +208,13 @@ async def _open_all(
 class ShardWriter:
     """Writes one shard's snapshot into its file, and counts what is in it."""
 
-    def __init__(self, source: ShardSource, link: ReplicationLink, number: int, cut_at: float) -> None:
+    def __init__(self, source: ShardSource, link: ReplicationLink, file: str, cut_at: float) -> None:
         self.source = source
         self.cut_at = cut_at
         self.tally = ShardCounts()
         self.libraries: set[bytes] = set()
         self._link = link
-        self._file = f"shard-{number:02d}.rdb"
+        self._file = file
         self._cutter = Cutter(payloads=False)
         self._slots: SlotSet = source.primary.line.slots
         self._has_unsharded = bool(source.giver.view and source.giver.view.unsharded)

@@ -171,8 +171,7 @@ def choose_sources(snapshot: ClusterSnapshot, *, replicas: bool) -> tuple[ShardS
             continue
         giver: Member | None = primary
         if replicas:
-            able = [r for r in snapshot.replicas_of(primary.node_id) if r.healthy and r.link_state == "up"]
-            giver = max(able, key=lambda r: r.replication_offset or 0, default=None)
+            giver = best_replica(snapshot, primary)
             if giver is None:
                 raise PlanError(
                     f"{primary.name} has no replica in sync with it", "Leave --from-replicas out."
@@ -185,6 +184,11 @@ def choose_sources(snapshot: ClusterSnapshot, *, replicas: bool) -> tuple[ShardS
             )
         sources.append(ShardSource(primary, giver))
     return tuple(sources)
+
+
+def best_replica(snapshot: ClusterSnapshot, primary: Member) -> Member | None:
+    able = [r for r in snapshot.replicas_of(primary.node_id) if r.healthy and r.link_state == "up"]
+    return max(able, key=lambda r: r.replication_offset or 0, default=None)
 
 
 def opened(snapshot: ClusterSnapshot) -> str | None:

@@ -47,7 +47,6 @@ class Lineage:
                 self._extend(replication_id, parent.offset, parent.offset)
             case Resync(shard):
                 self._bases.append(shard)
-                self._extend(shard.replication_id, shard.offset, shard.offset)
 
     def add_bases(self, bases: Iterable[ShardFile]) -> None:
         self._bases += bases

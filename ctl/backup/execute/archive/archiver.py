@@ -1,0 +1,248 @@
+"""`backup --follow`: runs the links, the rounds of checkpoints, the backups and the uploads side by side.
+
+Once it has started, only a log that cannot be written stops it. Everything else is reported and retried.
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass, replace
+
+import trio
+
+from ctl.backup.execute.archive.follower import PrimaryFollower
+from ctl.backup.execute.archive.lag import report_lag_forever
+from ctl.backup.execute.archive.recorder import Recorder
+from ctl.backup.execute.archive.topology import PATIENCE_S, Topology
+from ctl.backup.execute.archive.writer import ArchiveSettings, ArchiveWriter, open_writer
+from ctl.backup.execute.schedule import RETRY_S, Schedule, add_backup, due_in_s
+from ctl.backup.execute.series import read_all
+from ctl.backup.execute.take import BackupRequest
+from ctl.backup.plan.archive.checkpoints import GAP_MS, InvalidRoundError
+from ctl.backup.plan.archive.events import OnEvent, Problem, Stopped
+from ctl.backup.plan.archive.following import own_cluster
+from ctl.backup.plan.archive.records import Checkpoint
+from ctl.backup.plan.backup import choose_sources
+from ctl.errors import CtlError, StoppedByUserError, UsageError
+from ctl.execute.fleet import Fleet, as_ctl_errors, login_state
+from ctl.execute.gather import gather, pause_after
+from ctl.snapshot import ClusterSnapshot
+from ctl.text import span
+
+ROUND_S = 0.1
+ROUND_ATTEMPTS = 5
+STOP_S = 3.0
+"""How long a stopping archiver waits for its last checkpoint."""
+
+
+@dataclass(frozen=True, slots=True)
+class ArchiveJob:
+    """`locate` is called again and again, since a local cluster's nodes and password may change."""
+
+    locate: Callable[[], BackupRequest]
+    schedule: Schedule
+    every_s: float
+    settings: ArchiveSettings
+
+
+async def archive(job: ArchiveJob, on_event: OnEvent, stop: trio.Event) -> None:
+    """Archives until `stop` is set, and then logs a last checkpoint. Raises CtlError."""
+    ask, folder = job.locate(), job.schedule.folder
+    async with Fleet(ask.credentials) as fleet:
+        snapshot = await gather(fleet, ask.seeds, patience_s=PATIENCE_S)
+
+    def warn(text: str) -> None:
+        on_event(Problem(text))
+
+    async with open_writer(folder, job.schedule.store, warn, job.settings) as writer:
+        await Archiver(job, writer, _archived_cluster(job, writer, snapshot), on_event).run(stop)
+    on_event(Stopped(writer.last_checkpoint.time_ms if writer.last_checkpoint else None))
+
+
+def _archived_cluster(job: ArchiveJob, writer: ArchiveWriter, snapshot: ClusterSnapshot) -> ClusterSnapshot:
+    """Raises UsageError if the folder's archive is that of another cluster."""
+    if writer.last_checkpoint is None:
+        return snapshot
+    folder, latest = job.schedule.folder, [each.backup for each in writer.index.starting_points[-1:]]
+    known = {each.node_id for each in writer.last_checkpoint.shards}
+    known.update(*(each.manifest.nodes for each in read_all(folder)[0] if each.name in latest))
+    ours = own_cluster(snapshot, known)
+    if not ours.views:
+        raise UsageError(f"{folder} has the archive of another cluster", "Give each cluster its own folder.")
+    return ours
+
+
+class Archiver:
+    def __init__(
+        self, job: ArchiveJob, writer: ArchiveWriter, snapshot: ClusterSnapshot, on_event: OnEvent
+    ) -> None:
+        self._job = job
+        self._writer = writer
+        self._on_event = on_event
+        self._ask = job.locate()
+        self._recorder = Recorder(writer, on_event)
+        self._topology = Topology(Fleet(self._ask.credentials), self._ask.seeds, snapshot)
+        self._followers: dict[str, PrimaryFollower] = {}
+        self._started_ms = _now_ms()
+
+    async def run(self, stop: trio.Event) -> None:
+        """Returns after `stop` is set."""
+        with as_ctl_errors():
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._recorder.flush_forever)
+                nursery.start_soon(self._writer.upload_forever)
+                nursery.start_soon(self._stay_logged_in)
+                nursery.start_soon(self._topology.refresh_forever)
+                nursery.start_soon(self._back_up_forever)
+                while not stop.is_set():
+                    self._update_followers(nursery)
+                    await self._propose_checkpoint()
+                    await pause_after(self._topology.reports.values(), ROUND_S)
+                    await self._recorder.log_checkpoints()
+                await self._log_last_checkpoint()
+                nursery.cancel_scope.cancel()
+
+    def _warn(self, text: str) -> None:
+        self._on_event(Problem(text))
+
+    # Connections
+
+    def _update_followers(self, nursery: trio.Nursery) -> None:
+        primaries = self._topology.primaries
+        for node_id in self._followers.keys() - primaries.keys():
+            self._followers.pop(node_id).scope.cancel()
+        for node_id in primaries.keys() - self._followers.keys():
+            follower = PrimaryFollower(
+                primaries[node_id], self._topology, self._recorder, self._ask, self._on_event
+            )
+            self._followers[node_id] = follower
+            nursery.start_soon(follower.run)
+
+    async def _stay_logged_in(self) -> None:
+        """Reports the lag, and replaces the connections when the password or a certificate changes."""
+        while True:
+            async with self._topology.fleet as fleet, trio.open_nursery() as nursery:
+                nursery.start_soon(
+                    report_lag_forever,
+                    fleet.credentials,
+                    self._topology.addresses,
+                    lambda: self._writer.archived_until_ms or self._started_ms,
+                    self._warn,
+                )
+                self._topology.fleet = await self._next_login()
+                nursery.cancel_scope.cancel()
+            while self._followers:
+                self._followers.popitem()[1].scope.cancel()
+
+    async def _next_login(self) -> Fleet:
+        login = login_state(self._ask.credentials)
+        while True:
+            await trio.sleep(1)
+            with suppress(CtlError):  # the record or a certificate is being replaced
+                self._ask = self._job.locate()
+                self._topology.seeds = self._ask.seeds
+                if login_state(self._ask.credentials) != login:
+                    return Fleet(self._ask.credentials)
+
+    # Checkpoints
+
+    async def _propose_checkpoint(self) -> Checkpoint | None:
+        timeline = self._recorder.timeline
+        for _ in range(ROUND_ATTEMPTS):
+            started = trio.current_time()
+            try:
+                shards = await self._topology.read_round()
+            except InvalidRoundError as error:
+                timeline.note_obstacle(str(error))
+                await trio.sleep(ROUND_S / 10)
+                continue
+            now_ms, within_ms = _now_ms(), math.ceil((trio.current_time() - started) * 1000) + 1
+            if within_ms <= GAP_MS:
+                return timeline.propose(shards, now_ms, within_ms)
+        return None
+
+    async def _log_last_checkpoint(self) -> None:
+        timeline = self._recorder.timeline
+        with trio.move_on_after(STOP_S):
+            final = await self._propose_checkpoint()
+            while final and timeline.last and timeline.last.time_ms < final.time_ms:
+                await trio.sleep(ROUND_S / 10)
+                await self._recorder.log_checkpoints(skip_idle=False)
+
+    # Backups
+
+    async def _back_up_forever(self) -> None:
+        failures = 0
+        while True:
+            points = self._writer.index.starting_points[-1:]
+            try:
+                with as_ctl_errors():
+                    if not failures:
+                        await self._wait_until_due()
+                    await self._back_up()
+                failures = 0
+            except StoppedByUserError as error:
+                self._on_event(Problem(error.text, error.hint))
+                return
+            except CtlError as error:
+                was_taken = self._writer.index.starting_points[-1:] != points
+                wait_s = min(RETRY_S if was_taken else 2**failures, RETRY_S, self._job.every_s)
+                failures += 1
+                self._on_event(
+                    Problem(f"the backup failed: {error.text}", f"Trying again in {span(wait_s)}.")
+                )
+                await trio.sleep(wait_s)
+
+    async def _wait_until_due(self) -> None:
+        """A backup is due at once if there is none for the log to start from."""
+        with trio.move_on_after(due_in_s(self._job.schedule.folder, self._job.every_s)):
+            while set(self._writer.index.starting_points[-1:]) & set(await self._writer.usable_points()):
+                await trio.sleep(60)
+
+    async def _back_up(self) -> None:
+        await self._wait_for_sources()
+        await self._recorder.begin_backup()
+        if self._ask.from_replicas:
+            await self._wait_for_sources()
+        added = await add_backup(
+            self._request(), self._job.schedule, lambda _: None, self._recorder.accept_backup
+        )
+        self._on_event(added)
+        await self._writer.prune()
+
+    def _request(self) -> BackupRequest:
+        return replace(self._ask, seeds=self._topology.addresses())
+
+    async def _wait_for_sources(self) -> None:
+        """Waits until a backup can be taken that the log continues: every shard is followed, and its source
+        has what was logged so far.
+        """
+        goals: dict[str, int] = {}
+        warn_at = trio.current_time() + 2
+        while reason := await self._backup_obstacle(goals):
+            if trio.current_time() > warn_at:
+                self._warn(f"the backup has to wait: {reason}")
+                warn_at = trio.current_time() + RETRY_S
+            await pause_after(self._topology.snapshot.views, 2 * ROUND_S)
+
+    async def _backup_obstacle(self, goals: dict[str, int]) -> str:
+        self._topology.refresh_soon()
+        try:
+            sources = choose_sources(self._topology.snapshot, replicas=self._ask.from_replicas)
+        except CtlError as error:
+            return error.text
+        for source in sources:
+            follower = self._followers.get(source.primary.node_id)
+            if follower is None or follower.end is None:
+                return self._recorder.timeline.obstacle or f"there is no link to {source.primary.name}"
+            goal = goals.setdefault(follower.end.replication_id, follower.end.offset)
+            if not source.giver.is_primary and (source.giver.replication_offset or 0) < goal:
+                return f"{source.giver.name} is behind its primary"
+        return ""
+
+
+def _now_ms() -> int:
+    return math.ceil(time.time() * 1000)

@@ -1,0 +1,54 @@
+"""What a running archiver reports."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import TypeAlias
+
+from ctl.backup.plan.backup import ShardFile
+from ctl.backup.plan.series import ScheduleResult
+
+
+@dataclass(frozen=True, slots=True)
+class Following:
+    node: str
+    offset: int
+
+
+@dataclass(frozen=True, slots=True)
+class Resynced:
+    shard: ShardFile
+
+
+@dataclass(frozen=True, slots=True)
+class Archiving:
+    """The first checkpoint of this run, or after a stall."""
+
+    since_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class Gap:
+    after_ms: int
+    before_ms: int
+    reason: str
+
+
+@dataclass(frozen=True, slots=True)
+class Problem:
+    """A failure that the archiver outlasts."""
+
+    text: str
+    hint: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Stopped:
+    """`until_ms` is the last time that can be restored; None if there is none."""
+
+    until_ms: int | None
+
+
+Event: TypeAlias = Following | Resynced | Archiving | Gap | Problem | Stopped | ScheduleResult
+OnEvent: TypeAlias = Callable[[Event], None]
