@@ -33,12 +33,13 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} has no link to its primary", runbook: "docs/runbook.md#shoalreplicanotlinked"}
       - alert: ShoalReplicaBehind
-        expr: redis_connected_slave_lag_seconds > 10
+        expr: redis_connected_slave_lag_seconds{slave_port!="0"} > 10
         for: 2m
         labels: {severity: warning}
         annotations: {summary: "a replica of {{ $labels.instance }} is {{ $value }} s behind", runbook: "docs/runbook.md#shoalreplicabehind"}
       - alert: ShoalNoReplica
-        expr: redis_connected_slaves == 0 and on (instance) redis_instance_info{role="master"}
+        # A link with port 0 belongs to ctl's archiver, which cannot take over.
+        expr: redis_connected_slaves and on (instance) redis_instance_info{role="master"} unless on (instance) redis_connected_slave_offset_bytes{slave_port!="0"}
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} has no replica", runbook: "docs/runbook.md#shoalnoreplica"}

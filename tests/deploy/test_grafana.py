@@ -99,14 +99,39 @@ tests:
               runbook: docs/runbook.md#shoalarchivebehind
       - {{eval_time: 17m, alertname: ShoalArchiveBehind}}
 """
+ONLY_AN_ARCHIVER = """
+rule_files: [{rules}]
+evaluation_interval: 1m
+tests:
+  - interval: 1m
+    input_series:
+      - {{series: 'redis_instance_info{{instance="a",role="master"}}', values: 1x20}}
+      - {{series: 'redis_connected_slaves{{instance="a"}}', values: 2x4 1x15}}
+      - {{series: 'redis_connected_slave_offset_bytes{{instance="a",slave_port="0"}}', values: 9x20}}
+      - {{series: 'redis_connected_slave_offset_bytes{{instance="a",slave_port="7001"}}', values: 9x4 stale}}
+    alert_rule_test:
+      - {{eval_time: 14m, alertname: ShoalNoReplica}}
+      - eval_time: 16m
+        alertname: ShoalNoReplica
+        exp_alerts:
+          - exp_labels: {{severity: warning, instance: a}}
+            exp_annotations: {{summary: a has no replica, runbook: "docs/runbook.md#shoalnoreplica"}}
+"""
+
+
+def run_rule_tests(tests: str, root: Path, tmp_path: Path) -> None:
+    (tmp_path / "tests.yml").write_text(tests.format(rules=root / "deploy" / "grafana" / "alerts.yml"))
+    tested = subprocess.run(
+        [program("promtool"), "test", "rules", tmp_path / "tests.yml"],
+        capture_output=True, text=True, check=False,
+    )  # fmt: skip
+    assert tested.returncode == 0, tested.stderr + tested.stdout
 
 
 def test_an_old_backup_and_a_lagging_archive_are_reported(root: Path, tmp_path: Path) -> None:
     """By the node that has the latest report."""
-    rules = root / "deploy" / "grafana" / "alerts.yml"
-    (tmp_path / "late.yml").write_text(LATE.format(rules=rules))
-    tested = subprocess.run(
-        [program("promtool"), "test", "rules", tmp_path / "late.yml"],
-        capture_output=True, text=True, check=False,
-    )  # fmt: skip
-    assert tested.returncode == 0, tested.stderr + tested.stdout
+    run_rule_tests(LATE, root, tmp_path)
+
+
+def test_an_archiver_does_not_count_as_a_replica(root: Path, tmp_path: Path) -> None:
+    run_rule_tests(ONLY_AN_ARCHIVER, root, tmp_path)
