@@ -71,6 +71,21 @@ SCENARIOS = {
         [Client("registers"), Client("queue", proxy=True, unsharded=True)],
         [[Event("destroy-primary")]],
     ),
+    "restores across planned changes": Scenario(
+        Setup(shards=2, tls=True, restricted=True, indexes=2, archive="1d"),
+        [Client("mirror", proxy=True), Client("mirror", unsharded=True, seed=1), Client("spread-bank")],
+        [
+            [Event("reshard")],
+            [Event("failover")],
+            [Event("reshard-by-key", shard=1), Event("kill-archiver", after_s=0.3)],
+            [Event("add-shard")],
+        ],
+    ),
+    "restores across faults": Scenario(
+        Setup(durable=True, workers=3, archive="10s"),
+        [Client("mirror"), Client("registers"), Client("queue", proxy=True, unsharded=True)],
+        [[Event("kill-ahead")], [Event("kill-shard", shard=1), Event("kill-archiver", for_s=1)]],
+    ),
 }
 
 

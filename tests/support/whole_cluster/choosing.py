@@ -31,7 +31,21 @@ def scenario_of(seed: int, rounds: int = 8) -> Scenario:
         setup = _self_healing(rng, setup)
     clients = [_client(rng, name) for name in ("mirror", "registers", *rng.sample(sorted(WORKLOADS), 6))]
     probes = (rng.choice(sorted(PROBES)),)  # one that fails would disturb the next
-    return Scenario(setup, clients, [_round(rng, setup) for _ in range(rounds)], probes)
+    scenario = Scenario(setup, clients, [_round(rng, setup) for _ in range(rounds)], probes)
+    return _archived(rng, scenario) if seed % 5 else scenario
+
+
+def _archived(rng: Random, scenario: Scenario) -> Scenario:
+    """It draws last, so that the rest of a seed's scenario is the same with and without an archiver."""
+
+    def kill() -> Event:
+        return Event("kill-archiver", after_s=round(rng.random(), 2), for_s=rng.choice((0, 0, 1, 3)))
+
+    return replace(
+        scenario,
+        setup=replace(scenario.setup, archive=rng.choice(("1d", "10s"))),
+        rounds=[[*events, kill()] if rng.random() < 0.3 else events for events in scenario.rounds],
+    )
 
 
 def _setup(rng: Random) -> Setup:

@@ -23,7 +23,7 @@ _CONNECTIONS_MAX = 300
 
 
 @contextmanager
-def _about(what: str) -> Iterator[None]:
+def about(what: str) -> Iterator[None]:
     try:
         yield
     except AssertionError as failed:
@@ -79,7 +79,7 @@ def compare_imported_files(operator: Operator, original: DataSet) -> None:
     has_aof = (setup.aof or setup.durable) and not setup.renamed
     existing = "--skip-existing" if setup.indexes else "--replace"  # each file has all the indexes
     for turn, name in product(range(turns), ("dump.rdb", "appendonlydir") if has_aof else ("dump.rdb",)):
-        with _about(f"the import of {name}"):
+        with about(f"the import of {name}"):
             with deployment.connect(deployment.proxy_port) as cluster:
                 cluster.call("FLUSHALL")
             for number, folders in enumerate(shards, turn):
@@ -96,13 +96,13 @@ def compare_refilled(deployment: Deployment, original: DataSet) -> None:
 def _read_shard(shard: Shard, primary: Inspector, *replicas: Inspector) -> DataSet:
     """Writes are paused, because those of a client that has hung up may still be on their way."""
     primary.call("CLIENT", "PAUSE", 60_000, "WRITE")
-    with _about(f"the primary at {primary.name}"):
+    with about(f"the primary at {primary.name}"):
         original, offset = read_data_set(primary), primary.offset()
         for database, key in original:
             slot = database_slot(database) if database else key_slot(key)
             assert slot in shard.slots, f"it has {key!r} in database {database}, but not slot {slot}"
     for replica in replicas:
-        with _about(f"the replica at {replica.name}"):
+        with about(f"the replica at {replica.name}"):
             wait_until(lambda replica=replica: replica.offset() >= offset, "it has caught up")
             compare(original, read_data_set(replica))
     primary.call("CLIENT", "UNPAUSE")
@@ -113,10 +113,10 @@ def _compare_files(node: Inspector, original: DataSet) -> None:
     wait_until(lambda: {*map(node.info("persistence").get, _SNAPSHOT_FIELDS)} == {"0"}, "no snapshot runs")
     node.call("SAVE")
     if node.info("persistence")["aof_enabled"] == "1":
-        with _about(f"the AOF of {node.name}"):
+        with about(f"the AOF of {node.name}"):
             node.call("DEBUG", "LOADAOF")
             compare_alive(original, read_data_set(node))
-    with _about(f"the RDB of {node.name}"):
+    with about(f"the RDB of {node.name}"):
         node.call("DEBUG", "RELOAD", "NOSAVE")
         compare_alive(original, read_data_set(node))
 

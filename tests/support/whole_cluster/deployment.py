@@ -46,7 +46,7 @@ class Deployment:
         self.planned_effects = planned_effects
         self.effects = Effects.NONE
         self.outages = Outages()
-        self._log = log
+        self._certificates, self._log = certificates, log
         self.user = "app" if setup.restricted else "default"
         self.passwords = dict.fromkeys([self.user, *_USERS], FIRST_PASSWORD)
         self.passwords["default"] = FIRST_PASSWORD if setup.restricted else ""
@@ -68,6 +68,10 @@ class Deployment:
         self.witnesses: list[Server] = []
         self.servers: dict[int, Server] = {}
         self.proxy_port = 0
+
+    def another(self, setup: Setup) -> Deployment:
+        """One without events, which shares the log."""
+        return Deployment(setup, Effects.NONE, self._certificates, self._log)
 
     def _common_config(self) -> dict:
         config = {

@@ -148,6 +148,14 @@ class Action:
         time.sleep(self._rng.uniform(0, 2))  # a repair begins after the grace period
         self._operator.autopilot.kill_and_restart()
 
+    def kill_archiver(self) -> None:
+        archiver = self._operator.archiver
+        assert archiver.process.poll() is None, f"the archiver has exited:\n{archiver.output[-1500:]}"
+        self._deployment.note("kill the archiver")
+        archiver.kill()
+        time.sleep(self._event.for_s)
+        archiver.start()
+
     def backup(self) -> None:
         options = self._rng.choice(((), ("--from-replicas",))) if self._deployment.setup.replicas else ()
         self._operator.change("backup", self._operator.directory / f"backup-{time.monotonic_ns()}", *options)
@@ -341,6 +349,7 @@ EVENTS = {
     ),
     "kill-witness": Kind(Action.kill_witness, Effects.FAULT, 3, suits=lambda setup: setup.witness),
     "kill-autopilot": Kind(Action.kill_autopilot, Effects.NONE, 3, suits=_has_autopilot),
+    "kill-archiver": Kind(Action.kill_archiver, Effects.NONE, suits=lambda setup: bool(setup.archive)),
     "destroy-primary": Kind(partial(Action.destroy, choose=Action._primary), _LOSES, 7, suits=_has_autopilot),
     "destroy-replica": Kind(
         partial(Action.destroy, choose=Action._replica), Effects.FAULT, 4, suits=_has_autopilot
@@ -354,9 +363,14 @@ EVENTS = {
 }
 
 
+def on_cluster(events: Iterable[Event]) -> list[Event]:
+    """The archiver only observes, so its death is no excuse for anything that the cluster does."""
+    return [event for event in events if event.kind != "kill-archiver"]
+
+
 def effects_of(events: Iterable[Event], setup: Setup) -> Effects:
     """Together with another event any fault can lose writes: its node may just have become a primary."""
-    each = [EVENTS[event.kind].effects for event in events]
+    each = [EVENTS[event.kind].effects for event in on_cluster(events)]
     effects = reduce(or_, each, Effects.NONE)
     if setup.durable:
         return effects & ~Effects.ANY_LOSS

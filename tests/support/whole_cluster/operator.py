@@ -6,10 +6,12 @@ import math
 import threading
 import time
 from contextlib import suppress
+from functools import cached_property
 from pathlib import Path
 
 import psutil
 
+from archiving import Archiver
 from shoal.testing import Server
 from shoal.testing.forks import Fork, ctl_server
 from waiting import PAUSE_MAX_S, wait_until
@@ -40,6 +42,11 @@ class Operator:
         self.changing = threading.Lock()  # ctl refuses a second change while one is running
         self.starting = threading.Lock()  # held by whoever may start or stop a node's process
         self.new_password: tuple[str, str] | None = None  # a user's, while it is being rotated
+
+    @cached_property
+    def archiver(self) -> Archiver:
+        options = "--dir", self.deployment.cluster.directory, "--every", self.deployment.setup.archive
+        return Archiver(self.directory / "archive", *options)
 
     def choose_spare(self) -> None:
         """The node that the next round may remove: an added primary, or a replica that has a sibling."""

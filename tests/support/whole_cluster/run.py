@@ -20,9 +20,10 @@ from waiting import wait_until
 from whole_cluster.copies import compare_imported_files, compare_refilled, read_cluster, verify_replicas
 from whole_cluster.deployment import Deployment
 from whole_cluster.effects import Effects
-from whole_cluster.events import EVENTS, Action, NotApplicableError, effects_of
+from whole_cluster.events import EVENTS, Action, NotApplicableError, effects_of, on_cluster
 from whole_cluster.operator import CtlFailedError, Operator
 from whole_cluster.probes import Proxied, Single, observe
+from whole_cluster.restores import Restores
 from whole_cluster.scenario import Event, Scenario
 from whole_cluster.session import NotExecutedError, Session, UnknownOutcomeError
 from whole_cluster.workloads import WORKLOADS
@@ -72,8 +73,20 @@ class _Run:
         self._scenario, self._operator, self._deployment = scenario, operator, operator.deployment
         self._steps: dict[Workload, list[Callable[[], None]]] = {}
         self._unfinished: list[Effects] = []
+        self._restores: Restores | None = None
 
     def play(self) -> None:
+        with self._checking("archive"), ExitStack() as stack:
+            if self._scenario.setup.archive:
+                stack.enter_context(self._operator.archiver)
+                self._restores = Restores(self._operator, Random(repr(self._scenario)))
+            self._play_rounds()
+            self._stage("files", self._check_files)
+            if self._restores:
+                self._stage("restores", self._restores.compare)
+        self._probe()
+
+    def _play_rounds(self) -> None:
         with ExitStack() as stack:
             stack.callback(self._dismiss_clients)
             if self._scenario.setup.autopilot:
@@ -83,7 +96,11 @@ class _Run:
                     self._stage("set-up", self._start_afresh)
                 self._stage("recovery", self._play_round, events)
                 self._stage("copies", self._check_at_rest)
-        self._stage("files", self._check_files)
+                if self._restores:
+                    self._stage("archive", self._restores.record, f"round {self.outcome.rounds}")
+                    self._stage("resyncs", self._restores.check_resyncs, events)
+
+    def _probe(self) -> None:
         for name in () if self.outcome.failures else self._scenario.probes:
             with self._checking(f"{name} on the single server"):
                 expected = observe(name, Single, self._deployment)
@@ -154,7 +171,7 @@ class _Run:
         clients = [(workload, step, ended) for workload, steps in self._steps.items() for step in steps]
         with _in_threads(self._repeat, clients):
             try:
-                with _in_threads(self._cause, [(event, len(events) == 1) for event in events]):
+                with _in_threads(self._cause, [(event, len(on_cluster(events)) == 1) for event in events]):
                     pass
                 self._operator.recover(self._unfinished)
             finally:
