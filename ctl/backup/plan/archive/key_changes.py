@@ -50,6 +50,7 @@ class KeyTracker:
             return []
         old_owner, old_importers = self._holders(interval, interval.before)
         owner, importers = self._holders(interval, interval.after or interval.before)
+        self._imports.pop(old_owner, None)  # a failover may have lost the mark of its end
         by_shard: dict[str, list[LoggedCommand]] = defaultdict(list, {old_owner: []})
         for command in interval.commands:
             by_shard[command.shard].append(command)
@@ -64,10 +65,10 @@ class KeyTracker:
             self._copies & importers or self._copies & {owner} if interval.after else set(self._copies)
         )
         for shard, commands in by_shard.items():
-            if commands and commands[-1].name in _DELETING:
+            if (at := _final_deletion(commands)) is not None:
                 self._copies.discard(shard)
                 if receivers - {shard}:
-                    commands.pop()
+                    del commands[at]
         self._copies.discard(owner)
         shards = sorted(by_shard, key=lambda shard: (shard != old_owner, shard == owner))
         before_ms, after_ms = interval.before.time_ms, interval.after_ms
@@ -100,8 +101,8 @@ class KeyTracker:
                 self._copies.discard(shard)
             else:
                 self._copies.add(shard)
-                if kept and kept[-1].name in _DELETING:  # the key has moved away and back
-                    kept.pop()
+                if (at := _final_deletion(kept)) is not None:  # the key has moved away and back
+                    del kept[at]
         return kept
 
     def _is_flushed(self, command: LoggedCommand, interval: Interval) -> bool:
@@ -118,8 +119,14 @@ class KeyTracker:
             del self._imports[shard]
 
 
+def _final_deletion(commands: Sequence[LoggedCommand]) -> int | None:
+    """The index of the last command that names the key, if that is a deletion."""
+    at = next((at for at in reversed(range(len(commands))) if commands[at].name not in KEYLESS), None)
+    return at if at is not None and commands[at].name in _DELETING else None
+
+
 def _import_mark(argv: Argv) -> tuple[bytes, SlotSet]:
-    """The atomic import that a primary reports to its replicas, if any, and the slots that it still awaits."""
+    """The atomic import that a primary reports to its replicas, if any, and the slots that it awaits."""
     match argv[1:]:
         case [b"SYNCSLOTS", b"ESTABLISH", *args]:
             bounds = takewhile(bytes.isdigit, args[args.index(b"SLOTSRANGE") + 1 :])

@@ -1,10 +1,11 @@
 import re
+from dataclasses import replace
 from zoneinfo import ZoneInfo
 
 import pytest
 
 from ctl.backup.plan.archive.index import ArchiveIndex, Period, StartingPoint
-from ctl.backup.plan.archive.times import format_time, parse_time, starting_point_for
+from ctl.backup.plan.archive.times import format_time, gaps_in, parse_range, parse_time, periods_in, starting_point_for
 from ctl.errors import CtlError, UsageError
 
 HOUR = 3_600_000
@@ -107,3 +108,32 @@ def test_an_unrestorable_time_names_the_nearest(time_ms, text, nearest):
     with pytest.raises(CtlError, match=text) as error:
         starting_point_for(INDEX, time_ms, NOW)
     assert list(map(parse, candidates(error))) == nearest
+
+
+def test_a_range_is_cut_to_the_archive():
+    times = parse_range("210m ago", "now", NOW, INDEX)
+    assert times == (NOON - HOUR // 2, NOON + HOUR)
+    assert periods_in(INDEX, times) == [INDEX.periods[1]]
+    assert gaps_in(INDEX, times) == [(NOON - HOUR, NOON, "ctl was stopped")]
+    assert gaps_in(INDEX, parse_range("3h ago", None, NOW, INDEX)) == []
+
+
+@pytest.mark.parametrize(
+    ("since", "until", "text"),
+    [("1h ago", None, "after the end"), (None, "2d ago", "before the start"), ("3h ago", "4h ago", "later")],
+)
+def test_an_empty_range_is_an_error(since, until, text):
+    with pytest.raises(CtlError, match=text):
+        parse_range(since, until, NOW, INDEX)
+
+
+def test_a_damaged_end_is_not_taken_for_the_latest_time():
+    index = replace(INDEX, damage="wrong checksum")
+    assert starting_point_for(index, NOON, NOW).backup == "second"
+    assert parse_range(None, "3h ago", NOW, index).until_ms == NOON
+    with pytest.raises(CtlError, match="wrong checksum"):
+        parse_time("latest", NOW, index)
+    with pytest.raises(CtlError, match="wrong checksum"):
+        starting_point_for(index, NOW, NOW)
+    with pytest.raises(CtlError, match="wrong checksum"):
+        parse_range(None, None, NOW, index)
