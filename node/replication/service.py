@@ -370,7 +370,9 @@ class Replication:
             f"{replica.name} reported offset {offset - replica.ack_offset} behind master, "
             f"lag={replica.lag_s(now_ms)}, state={replica.state.value}"
             for replica in self.primary.replicas
-            if replica.acknowledges and not replica.snapshot_only and replica.ack_offset < offset
+            if replica.acknowledges
+            and not (replica.snapshot_only or replica.is_observer)
+            and replica.ack_offset < offset
         ]
         if behind and offset != self._asked_offset:
             self._asked_offset = offset

@@ -54,7 +54,7 @@ def replica_lag(inspection: Inspection) -> Iterator[Finding]:
             if not (name.startswith("slave") and name[5:].isdecimal()):
                 continue
             fields = dict(pair.split("=", 1) for pair in line.split(",") if "=" in pair)
-            if fields.get("state") != "online":
+            if fields.get("state") != "online" or fields.get("port") == "0":  # a tool, such as the archiver
                 continue
             behind, silent_s = offset - int(fields.get("offset", offset)), int(fields.get("lag", "0"))
             if (backlog and behind > backlog * BACKLOG_SHARE) or silent_s >= LAG_LIMIT_S:
