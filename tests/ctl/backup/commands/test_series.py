@@ -18,11 +18,10 @@ import pytest
 from redis import Redis
 from redis.cluster import RedisCluster
 
-from ctl.backup.commands.series import BackupLoop
 from ctl.backup.execute import series
 from ctl.backup.execute import take as backup
 from ctl.backup.execute.restore import trial as restore_trial
-from ctl.backup.execute.schedule import Schedule
+from ctl.backup.execute.schedule import due_in_s
 from ctl.execute import shell
 from ctl.execute.local import cluster as local
 from waiting import wait_until, wait_until_async
@@ -289,8 +288,7 @@ def test_a_clock_that_jumped_delays_no_backup(
     monkeypatch.undo()
     last = source.json("status")["last_backup"]
     assert 0 <= last["age_s"] < 100  # nodes go by their own clocks
-    repeating = BackupLoop(*[None, Schedule(folder, *[None] * 4), 60.0, None, False])  # type: ignore[arg-type]
-    assert repeating._due_in_s(60.0) == 60.0
+    assert due_in_s(folder, 60.0) == 60.0
     new = take(source, folder, "--keep-last", "1")
     assert backups(folder) == [new]
     assert new < late
