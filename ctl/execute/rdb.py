@@ -11,8 +11,9 @@ version is read as long as it holds no new types.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
+from pathlib import Path
 from typing import NamedTuple, TypeAlias
 
 from ctl.plan.optional_types import ARRAY, EXPIRING_FIELDS
@@ -28,6 +29,7 @@ from node.formats.rdb.file import (
     Aux,
     Function,
     RdbReader,
+    SlotImport,
     Stored,
 )
 from node.formats.rdb.foreign import ModuleAux
@@ -93,6 +95,8 @@ class Cutter:
         self._after_end: list[bytes] = []
         self.stream_db = 0
         """The database that is selected when the replication stream after this snapshot starts."""
+        self.importing: set[int] = set()
+        """The slots that Valkey was importing atomically; known before the first key."""
 
     @property
     def version(self) -> int:
@@ -116,6 +120,14 @@ class Cutter:
     def close(self) -> Iterator[Item]:
         return self._items(self._reader.close())
 
+    def read(self, path: Path, on_bytes: Callable[[int], None] = lambda _: None) -> Iterator[Item]:
+        """The items of a whole file. Also raises OSError."""
+        with path.open("rb") as file:
+            while piece := file.read(READ_BYTES):
+                on_bytes(len(piece))
+                yield from self.feed(piece)
+        yield from self.close()
+
     def _items(self, items: Iterable[records.Item]) -> Iterator[Item]:
         for item in items:
             if type(item) is Stored:
@@ -128,6 +140,8 @@ class Cutter:
                 yield Catalog(item.value)
             elif type(item) is Aux and item.name == b"repl-stream-db" and item.value.isdigit():
                 self.stream_db = int(item.value)
+            elif type(item) is SlotImport:
+                self.importing |= item.slots
             elif type(item) is ModuleAux:
                 yield item
 

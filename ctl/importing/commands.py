@@ -13,6 +13,7 @@ from typing import Any
 import click
 
 from ctl.backup.commands.restore import existing_of, finish, wanted
+from ctl.backup.commands.selection import selection_of
 from ctl.backup.execute.restore.run import RestoreTarget
 from ctl.backup.plan.restore import RestorePlan
 from ctl.backup.render import report as show
@@ -40,7 +41,6 @@ from ctl.render.console import say, stdout
 from ctl.render.terminal import warn
 from ctl.sources.commands import (
     is_path,
-    selection_of,
     source_address,
     source_credentials,
     source_options,

@@ -31,9 +31,7 @@ def plan_import(
     """The plan of an import. `table` has the commands that the cluster knows, if they are needed. It
     `resumes` if an earlier live import has left a journal. Raises PlanError if it is not possible.
     """
-    for db, goal in databases.selection.databases:
-        if goal >= databases.count:
-            raise PlanError(f"--db {db}:{goal} needs database {goal}, {databases.limit}")
+    databases.check()
     others = sorted(db for db in origin.databases if databases.goal(db) is None)
     if not databases.selection.databases and others:
         text = f"{origin.title} has keys in database {others[0]}, {databases.limit}"

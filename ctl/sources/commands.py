@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 
 import click
 
-from ctl.backup.plan.selection import KeySelection, parse_databases
+from ctl.backup.commands.selection import selection_options
 from ctl.commands.addresses import address
 from ctl.commands.common import option_or_url, tls_options
 from ctl.errors import UsageError
@@ -25,27 +25,14 @@ _OPTIONS = (
         "--source-password", envvar="SHOAL_SOURCE_PASSWORD", show_envvar=True, help="Password at the source."
     ),
     click.option("--source-tls", is_flag=True, help="Use TLS to the source, with the files given for --tls."),
-    click.option("--match", metavar="PATTERN", multiple=True, help="Only keys that match. Repeatable."),
-    click.option("--exclude", metavar="PATTERN", multiple=True, help="No keys that match. Repeatable."),
-    click.option(
-        "--db",
-        metavar="N[:M]",
-        multiple=True,
-        help="Only the source's database N, as the cluster's M (default 0). Repeatable.",
-    ),
 )
 
 
 def source_options(function: F) -> F:
+    function = selection_options(function)
     for option in reversed(_OPTIONS):
         function = option(function)
     return function
-
-
-def selection_of(options: dict[str, Any]) -> KeySelection:
-    """Reads which keys and databases the options select. Raises UsageError."""
-    patterns, excluded = (tuple(map(os.fsencode, options[name])) for name in ("match", "exclude"))
-    return KeySelection(patterns, excluded, parse_databases(options["db"]))
 
 
 def source_credentials(options: dict[str, Any]) -> Credentials:

@@ -8,6 +8,7 @@ from typing import Any
 
 import click
 
+from ctl.backup.commands.selection import selection_of
 from ctl.backup.plan.backup import TransferProgress
 from ctl.backup.render.report import transfer_progress
 from ctl.commands.common import ENDS, Verb, json_option, run, target, target_options
@@ -16,7 +17,6 @@ from ctl.render import json_output
 from ctl.render.console import say
 from ctl.sources.commands import (
     is_path,
-    selection_of,
     source_address,
     source_credentials,
     source_options,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from pathlib import Path
 from typing import Any
 
@@ -9,12 +10,15 @@ import click
 
 from ctl.backup.commands.check import check
 from ctl.backup.commands.options import fetch_option, store_of
+from ctl.backup.commands.point_in_time import is_point_in_time, point_in_time_options, rebuilt
+from ctl.backup.commands.selection import selection_of, selection_options
 from ctl.backup.execute.files import partial_directory, read_manifest
 from ctl.backup.execute.restore.run import RestoreTarget, look_at, restore
 from ctl.backup.execute.series import is_folder_of_backups, is_here, read_all, read_record
 from ctl.backup.execute.store import ObjectStore
+from ctl.backup.plan.archive.index import CHANGES
 from ctl.backup.plan.backup import BackupError
-from ctl.backup.plan.restore import Existing, RestorePlan, RestoreResult
+from ctl.backup.plan.restore import Existing, RestorePlan, RestoreResult, RestoreSource, backup_source
 from ctl.backup.plan.series import SavedBackup, latest_good
 from ctl.backup.render import report as show
 from ctl.commands.common import (
@@ -32,10 +36,13 @@ from ctl.errors import EXIT_FAILED, CtlError, UsageError
 from ctl.render import json_output
 from ctl.render.console import say, stderr, stdout
 from ctl.render.formatting import plural
+from ctl.text import count
 
 
 @click.command("restore", cls=Verb, example="ctl cluster restore ../backup-1 --replace")
 @click.argument("where", metavar="DIR", type=click.Path(path_type=Path))
+@point_in_time_options
+@selection_options
 @click.option("--replace", is_flag=True, help="Replace existing keys.")
 @click.option("--skip-existing", is_flag=True, help="Keep existing keys.")
 @click.option("--dry-run", is_flag=True, help="Only check the backup and the cluster.")
@@ -47,22 +54,40 @@ from ctl.render.formatting import plural
 def command(where: Path, replace: bool, skip_existing: bool, dry_run: bool, **options: Any) -> None:
     """Restore a backup into a cluster of any shape.
 
-    DIR is a backup, or a folder of them: then the latest good one is restored. It is checked completely
-    first. The cluster has to be empty unless --replace or --skip-existing says which values to keep. To
-    continue an interrupted restore, run it again with one of them.
+    DIR is a backup, or a folder of them: then the latest good one is restored. --at and --before-flush need
+    the folder of `backup --follow`. Everything is checked before the first key is written.
+
+    The cluster has to be empty unless --replace or --skip-existing says which values to keep; a pattern
+    implies --skip-existing. No key is deleted.
     """
-    as_json = options["as_json"]
-    existing = existing_of(replace=replace, skip=skip_existing)
+    as_json, selection = options["as_json"], selection_of(options)
+    existing = existing_of(replace=replace, skip=skip_existing or (selection.filters_keys and not replace))
     cluster = target(options["addr"], options["directory"], options["user"], options["password"])
     into = RestoreTarget(cluster.seeds, cluster.credentials, existing, options["ignore_maxmemory"])
-    where = found(Path(where.absolute()), store_of(options))
-    manifest = check(where, as_json=as_json)
-    plan = run(lambda: look_at(into, manifest))
+    if is_point_in_time(options):
+        source = rebuilt(where.absolute(), into, selection, options)
+    else:
+        source = _checked_backup(where.absolute(), store_of(options), as_json=as_json)
+    plan = run(lambda: look_at(into, source, selection))
     if not wanted(plan, dry_run=dry_run, yes=options["yes"], as_json=as_json):
         return
     with show.transfer_progress(quiet=as_json) as on_progress:
-        outcome = run(lambda: restore(into, where, manifest, on_progress))
+        outcome = run(lambda: restore(into, source, on_progress, selection), ends=ENDS)
+    if options["before_flush"] and outcome.existing:
+        outcome.notes.append(
+            f"{count(outcome.existing, 'key', 'was')} written again after the flush, and kept. A counter or "
+            "a collection among them lacks its earlier content; --match KEY --replace restores that instead."
+        )
     finish(outcome, as_json=as_json)
+
+
+def _checked_backup(where: Path, store: ObjectStore, *, as_json: bool) -> RestoreSource:
+    directory = found(where, store)
+    source = backup_source(directory, check(directory, as_json=as_json))
+    if (where / CHANGES).is_dir():
+        note = "The folder also has an archive of changes. To include them, add --at TIME or --at latest."
+        return dataclasses.replace(source, notes=(*source.notes, note))
+    return source
 
 
 def found(where: Path, store: ObjectStore) -> Path:

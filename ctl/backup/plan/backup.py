@@ -26,12 +26,20 @@ UNSHARDED_FORMAT = 2
 """Of a backup with keys of unsharded databases. A ctl that knows none would skip those keys as foreign."""
 UNSHARDED = "cluster-unsharded-databases"
 MANIFEST = "manifest.json"
+TYPE_DEFAULTS = (
+    "bf-error-rate", "bf-initial-size", "bf-expansion-factor", "cf-initial-size", "cf-bucket-size",
+    "cf-max-iterations", "cf-expansion-factor", "ts-retention-policy", "ts-duplicate-policy",
+    "ts-chunk-size-bytes", "ts-ignore-max-time-diff", "ts-ignore-max-val-diff", "ts-compaction-policy",
+)  # fmt: skip
+REPLAY_SETTINGS = (*TYPE_DEFAULTS, "stream-idmp-duration", "stream-idmp-maxsize", "hll-sparse-max-bytes")
+"""The result of a propagated command may depend on these."""
 # Directives that control how data is stored; the others concern the host, not the data.
 KEPT_SETTINGS = (
     "maxmemory", "maxmemory-policy", "appendonly", "appendfsync", "save", "notify-keyspace-events",
     "hash-max-listpack-entries", "hash-max-listpack-value", "list-max-listpack-size", "list-compress-depth",
     "set-max-intset-entries", "zset-max-listpack-entries", "zset-max-listpack-value",
     "cluster-node-timeout", "cluster-require-full-coverage", "cluster-allow-reads-when-down",
+    *REPLAY_SETTINGS,
 )  # fmt: skip
 
 Json: TypeAlias = Mapping[str, Any]

@@ -8,11 +8,13 @@ survives. ctl never chooses.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Literal
 
-from ctl.backup.plan.backup import Manifest
+from ctl.backup.plan.archive.times import format_time
+from ctl.backup.plan.backup import Manifest, OwnedKeyFilter
 from ctl.backup.plan.selection import KeySelection
 from ctl.inspection import user_digest
 from ctl.plan.findings.finding import count
@@ -38,6 +40,12 @@ class DatabaseMap:
         goal = self.selection.target_db(db)
         return goal if goal is not None and 0 <= goal < self.count else None
 
+    def check(self) -> None:
+        """Raises PlanError if --db names a database that the cluster lacks."""
+        for db, goal in self.selection.databases:
+            if goal >= self.count:
+                raise PlanError(f"--db {db}:{goal} needs database {goal}, {self.limit}")
+
     @property
     def limit(self) -> str:
         """Why a database may have no counterpart in the cluster, as the end of a sentence."""
@@ -47,12 +55,38 @@ class DatabaseMap:
 
 
 @dataclass(frozen=True, slots=True)
+class SourceFile:
+    """An RDB file, and which of its keys count."""
+
+    path: Path
+    owned: OwnedKeyFilter
+
+
+@dataclass(frozen=True, slots=True)
+class RestoreSource:
+    """The files of a backup, or of the moment `time_ms` in an archive.
+
+    `title`, `lines` and `notes` go into the plan. `databases` have keys, and `users` is as in a manifest.
+    """
+
+    title: str
+    lines: tuple[str, ...]
+    files: tuple[SourceFile, ...]
+    size_bytes: int
+    databases: frozenset[int]
+    notes: tuple[str, ...]
+    users: Mapping[str, str]
+    time_ms: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
 class RestorePlan:
     """The plan as shown to the user: a title, what will be done, and the risks."""
 
     title: str
     lines: tuple[str, ...]
     risks: tuple[str, ...]
+    time_ms: int | None = None
 
 
 @dataclass
@@ -64,7 +98,8 @@ class RestoreResult:
     `definitions` says the same of search indexes, aliases and dictionaries, and `skipped` of all else.
     `filtered` counts the keys that the patterns exclude, and `users` names the ACL users that were copied.
     `others` counts each "key" and "command" in databases that were not requested. `torn` says where a file
-    was truncated. `closed` are the sources that refuse writes after a cut-over.
+    was truncated. `closed` are the sources that refuse writes after a cut-over. `time_ms` is the restored
+    point in time.
     """
 
     restored: int = 0
@@ -91,6 +126,7 @@ class RestoreResult:
     keys_in_cluster: int = 0
     verified: bool = False
     took_ms: int = 0
+    time_ms: int | None = None
     closed: tuple[Address, ...] = ()
     notes: list[str] = field(default_factory=list)
 
@@ -120,41 +156,73 @@ class RestoreResult:
             self.conflicts.append(key)
 
 
+def backup_source(directory: Path, manifest: Manifest) -> RestoreSource:
+    line = (
+        f"{count(manifest.keys, 'key')}, {manifest.size_bytes:,} bytes, of "
+        f"{count(len(manifest.shards), 'shard')}, taken {manifest.made_at}"
+    )
+    return RestoreSource(
+        title="restore a backup",
+        lines=(line,),
+        files=tuple(SourceFile(directory / shard.file, shard.ownership) for shard in manifest.shards),
+        size_bytes=manifest.size_bytes,
+        databases=frozenset(int(db) for shard in manifest.shards for db in shard.databases),
+        notes=manifest.notes,
+        users=manifest.users,
+    )
+
+
 def plan_restore(
-    manifest: Manifest, snapshot: ClusterSnapshot, existing: Existing, own_keys: int, databases: DatabaseMap
+    source: RestoreSource,
+    snapshot: ClusterSnapshot,
+    existing: Existing,
+    own_keys: int,
+    databases: DatabaseMap,
 ) -> RestorePlan:
     """Plans a restore.
 
     Raises PlanError if the cluster cannot take the backup. `own_keys` counts ctl's own keys there.
     """
-    check_databases({int(db) for shard in manifest.shards for db in shard.databases}, databases)
+    check_databases(source.databases, databases)
     keys = check_target(snapshot, existing, own_keys)
     targets = [member for member in snapshot.primaries if member.line.slots]
-    risks = [*manifest.notes, *at_risk(keys, existing, "backup")]
-    lines = (
-        f"{count(manifest.keys, 'key')}, {manifest.size_bytes:,} bytes, of "
-        f"{count(len(manifest.shards), 'shard')}, taken {manifest.made_at}",
-        f"into {count(len(targets), 'primary')}: {', '.join(member.name for member in targets)}",
+    risks = [*source.notes, *at_risk(keys, existing, "backup")]
+    risks += [
+        f"The backup has no keys in database {db}."
+        for db, _ in databases.selection.databases
+        if db not in source.databases
+    ]
+    lines = list(source.lines)
+    if selected := str(databases.selection):
+        lines.append(f"limited by {selected}")
+    lines.append(f"into {count(len(targets), 'primary')}: {', '.join(member.name for member in targets)}")
+    return RestorePlan(source.title, tuple(lines), tuple(risks), source.time_ms)
+
+
+def how_to_continue(source: RestoreSource, existing: Existing) -> str:
+    """A time such as `latest` would mean another moment, and --skip-existing narrows --before-flush."""
+    replaces = existing == "replace" or (existing == "refuse" and source.time_ms is not None)
+    at = "" if source.time_ms is None else f" --at {format_time(source.time_ms)}"
+    return (
+        f"To continue, run the same restore again with {'--replace' if replaces else '--skip-existing'}{at}."
     )
-    return RestorePlan("restore a backup", lines, tuple(risks))
 
 
-def absent_users(manifest: Manifest, there: Users) -> Sequence[str]:
+def absent_users(source: RestoreSource, there: Users) -> Sequence[str]:
     """A sentence about ACL users of the backed-up cluster that are missing or different in this one."""
     digests = {name: user_digest(rules) for name, rules in there.items()}
-    absent = [name for name, digest in manifest.users.items() if digests.get(name) != digest]
+    absent = [name for name, digest in source.users.items() if digests.get(name) != digest]
     if not absent:
         return []
     return [f"Backups do not contain ACL users. These are missing or different here: {', '.join(absent)}."]
 
 
-def check_databases(filled: set[int], databases: DatabaseMap) -> None:
-    """Raises PlanError unless the cluster has all the databases in `filled`."""
-    if others := sorted(db for db in filled if databases.goal(db) is None):
-        raise PlanError(
-            f"there are keys in database {others[0]}, {databases.limit}",
-            "`ctl cluster import FILE --db N` takes one database out of a file or a server.",
-        )
+def check_databases(filled: frozenset[int], databases: DatabaseMap) -> None:
+    """Raises PlanError unless the cluster has the selected databases, by default all in `filled`."""
+    databases.check()
+    others = sorted(db for db in filled if databases.goal(db) is None)
+    if others and not databases.selection.databases:
+        raise PlanError(f"there are keys in database {others[0]}, {databases.limit}", CHOOSE_DATABASE)
 
 
 def check_target(snapshot: ClusterSnapshot, existing: Existing, own_keys: int) -> int:

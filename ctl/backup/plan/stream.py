@@ -34,6 +34,7 @@ _ARGUMENTS_PER_KEY = {b"del": 1, b"unlink": 1, b"mset": 2, b"msetnx": 2, b"ts.ma
 _SPECIAL = {b"select", b"function", b"swapdb", b"move", b"copy", b"smove"}.union(
     IGNORED, FLUSHING, LIST_MOVES, _ARGUMENTS_PER_KEY
 )
+_SUGGESTING = frozenset({b"_ft.sugadd", b"_ft.sugdel"})  # Redis's internal names, which COMMAND omits
 _NEVER_REPLAYED = frozenset(
     {b"migrate", b"config", b"module", b"acl", b"client", b"reset", b"quit", b"hello"}
 )
@@ -112,13 +113,15 @@ def entries_read(argv: Argv) -> int:
     return int(given[-1]) if given and given[-1].isdigit() else 0
 
 
-def check_commands(title: str, commands: Mapping[bytes, int], table: Mapping[bytes, CommandInfo]) -> None:
+def check_commands(
+    title: str, commands: Mapping[bytes, int], table: Mapping[bytes, CommandInfo], hint: str = ""
+) -> None:
     """Raises PlanError unless a node with this `table` may replay a file's commands. They must not reach
     beyond its data.
     """
     for name, number in sorted(commands.items()):
-        if DEFINING(name) or moves_slots(name):
+        if DEFINING(name) or moves_slots(name) or name in _SUGGESTING:
             continue
         if name not in table or name in _NEVER_REPLAYED or table[name].flags & {b"admin", b"pubsub"}:
             why = "which cannot be imported" if name in table else "which the cluster does not know"
-            raise PlanError(f"{title} has {title_of(name)} ({count(number, 'time')}), {why}")
+            raise PlanError(f"{title} has {title_of(name)} ({count(number, 'time')}), {why}", hint)

@@ -11,6 +11,7 @@ from pathlib import Path
 from rich.console import Console
 from rich.text import Text
 
+from ctl.backup.plan.archive.times import format_time
 from ctl.backup.plan.backup import Manifest, ShardFile, ShardSource, TransferProgress, slots_text, to_json
 from ctl.backup.plan.restore import CONFLICTS_KEPT, RestorePlan, RestoreResult
 from ctl.backup.plan.series import SavedBackup, ScheduleResult
@@ -206,7 +207,17 @@ def print_restore(console: Console, plan: RestorePlan) -> None:
 
 
 def restore_document(plan: RestorePlan) -> dict[str, Json]:
-    return {"title": plan.title, "plan": list(plan.lines), "risks": list(plan.risks), "done": False}
+    return {
+        "title": plan.title,
+        "plan": list(plan.lines),
+        "risks": list(plan.risks),
+        "done": False,
+        **_moment(plan.time_ms),
+    }
+
+
+def _moment(time_ms: int | None) -> dict[str, Json]:
+    return {} if time_ms is None else {"at": format_time(time_ms)}
 
 
 def outcome_document(outcome: RestoreResult) -> dict[str, Json]:
@@ -237,6 +248,7 @@ def outcome_document(outcome: RestoreResult) -> dict[str, Json]:
         "refuse_writes": [str(node) for node in outcome.closed],
         "notes": list(outcome.notes),
         "took_ms": outcome.took_ms,
+        **_moment(outcome.time_ms),
     }
 
 

@@ -18,7 +18,6 @@ from functools import partial
 import trio
 
 from ctl.backup.execute.restore.load import BATCH_KEYS, KeyLoader, refused_key
-from ctl.backup.plan.backup import OwnedKeyFilter
 from ctl.backup.plan.restore import Existing, RestoreResult
 from ctl.backup.plan.selection import KeySelection
 from ctl.errors import UnreachableError
@@ -200,7 +199,7 @@ class LiveLoader(KeyLoader):
         self._journal = journal
         self._replaces_own = existing == "replace"
 
-    async def add(self, entries: Iterable[Entry], owned: OwnedKeyFilter | None = None) -> None:
+    async def add(self, entries: Iterable[Entry]) -> None:
         by_db: dict[int, list[Entry]] = defaultdict(list)
         for entry in entries:
             if entry.key in self._own_keys[entry.db] and not self._replaces_own:
@@ -213,4 +212,4 @@ class LiveLoader(KeyLoader):
             replaced = self._own_keys[db].intersection(keys)
             self._own_keys[db] -= replaced
             await delete_keys(self.routes, db, list(replaced))  # the new value may be expired, or refused
-            await super().add(some, owned)
+            await super().add(some)

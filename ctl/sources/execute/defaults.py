@@ -5,16 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 
+from ctl.backup.plan.backup import TYPE_DEFAULTS
 from ctl.errors import CtlError
 from ctl.execute.call import call_each
 from ctl.execute.fleet import Credentials, Fleet
 from ctl.snapshot import Address
-
-DIRECTIVES = (
-    "bf-error-rate", "bf-initial-size", "bf-expansion-factor", "cf-initial-size", "cf-bucket-size",
-    "cf-max-iterations", "cf-expansion-factor", "ts-retention-policy", "ts-duplicate-policy",
-    "ts-chunk-size-bytes", "ts-ignore-max-time-diff", "ts-ignore-max-val-diff", "ts-compaction-policy",
-)  # fmt: skip
 
 
 async def check_defaults(
@@ -42,7 +37,7 @@ async def defaults_of(seeds: Sequence[Address], credentials: Credentials) -> dic
 
 async def _settings(fleet: Fleet, nodes: Sequence[Address], *more: str) -> set[tuple[str, str]]:
     found: set[tuple[str, str]] = set()
-    for answer in await call_each(fleet, nodes, ("CONFIG", "GET", *DIRECTIVES, *more)):
+    for answer in await call_each(fleet, nodes, ("CONFIG", "GET", *TYPE_DEFAULTS, *more)):
         if isinstance(answer.reply, list):
             texts = [_normalized(each) for each in answer.reply]
             found.update(zip(texts[::2], texts[1::2], strict=True))

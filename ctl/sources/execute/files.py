@@ -19,13 +19,13 @@ from functools import partial
 from pathlib import Path
 from typing import IO
 
-from ctl.backup.execute.restore.replay import replay
+from ctl.backup.execute.restore.replay import replay_node
 from ctl.backup.execute.restore.run import unreadable
 from ctl.backup.execute.restore.trial import temporary_home
 from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.backup import MANIFEST, TransferProgress
 from ctl.backup.plan.selection import KeySelection
-from ctl.backup.plan.stream import IGNORED, Argv, database, databases
+from ctl.backup.plan.stream import IGNORED, SLOT_DELETING, Argv, check_commands, database, databases
 from ctl.errors import CtlError, UsageError
 from ctl.execute.rdb import READ_BYTES, Cutter, Entry, Item
 from ctl.plan.findings.finding import count
@@ -129,13 +129,14 @@ async def inspect_files(
             contents = FileContents(survey.snapshot, len(files), tally.keys.total(), torn=survey.torn)
             if survey.commands:
                 TransferMeter(on_progress, "replaying").add(0)
-                result, skipped = await replay(
-                    title, aof, survey.commands, 1 + max(survey.databases), await defaults()
-                )
-                snapshot, tally = Path(shutil.move(result, scratch)), _KeyCounter()
+                is_clustered = not SLOT_DELETING.isdisjoint(survey.commands)
+                async with replay_node(1 + max(survey.databases), is_clustered=is_clustered) as node:
+                    check_commands(title, survey.commands, node.table)
+                    result = await node.replay(title, aof, await defaults())
+                    snapshot, tally = Path(shutil.move(result.snapshot, scratch)), _KeyCounter()
                 await TransferMeter(on_progress, "counting").in_thread(partial(tally.read, snapshot))
                 number = survey.commands.total()
-                contents = replace(contents, snapshot=snapshot, commands=number, skipped=skipped)
+                contents = replace(contents, snapshot=snapshot, commands=number, skipped=result.failures)
     except OSError as error:
         if error.filename is not None and Path(error.filename) in files:
             raise unreadable(error.filename, error) from error

@@ -20,7 +20,7 @@ from dataclasses import dataclass, field
 
 import trio
 
-from ctl.backup.execute.restore.compaction_rules import NEEDS_ONE_SLOT, SERIES, source_of
+from ctl.backup.execute.restore.compaction_rules import NEEDS_ONE_SLOT, SERIES, RuleTracker, source_of
 from ctl.backup.execute.restore.indexes import IndexLoader
 from ctl.backup.execute.restore.reencode import WAYS, Reencoder, is_unreadable, rewritten
 from ctl.backup.plan.backup import OwnedKeyFilter
@@ -32,6 +32,7 @@ from ctl.execute.lock import KEY
 from ctl.execute.rdb import Catalog, Cutter, Entry, Item, Library, functions_payload
 from ctl.execute.routes import RoutedReply, SlotRouter
 from ctl.execute.slots.slot_move import Command
+from ctl.plan.optional_types import EXPIRING_FIELDS
 from ctl.snapshot import Address
 from ctl.text import name_of
 from node.formats.rdb.foreign import ModuleAux
@@ -70,6 +71,7 @@ class KeyLoader:
         self.outcome = outcome
         self.expiring = 0
         self.keeps_expired = False
+        self.series = RuleTracker()
         self._existing = existing
         self._on_written = on_written
         self._refits = Reencoder()
@@ -92,18 +94,15 @@ class KeyLoader:
         for queue in self._queues.values():
             await queue.aclose()
 
-    async def add(self, entries: Iterable[Entry], owned: OwnedKeyFilter | None = None) -> None:
+    async def add(self, entries: Iterable[Entry]) -> None:
         """Queues the entries, and waits while too many are pending. Each key goes into the database that its
-        entry names. It is skipped if it is not among the `owned`.
+        entry names.
         """
         now_ms = 0 if self.keeps_expired else time.time() * 1000
         outcome = self.outcome
         for entry in entries:
             if entry.expire_at_ms is not None and entry.expire_at_ms <= now_ms:
                 outcome.expired += 1
-                continue
-            if owned is not None and not owned.has(entry.db, entry.key):
-                outcome.foreign += 1
                 continue
             if entry.key == KEY:
                 continue
@@ -112,6 +111,8 @@ class KeyLoader:
             if source is not None and self.routes.slot_of(entry.db, source) != slot:
                 rule = f"compaction rule from {name_of(source)!r} to {name_of(entry.key)!r}"
                 outcome.skipped[rule] = NEEDS_ONE_SLOT
+            elif source is not None:
+                self.series.rules.append((entry.db, source, entry.key))
             address = self.routes.owner(slot)
             batch = self._batches.get((address, entry.db))
             if batch is None:
@@ -145,7 +146,9 @@ class KeyLoader:
                 if reply != b"OK" and not self._known(entry, reply, again=answer.again):
                     continue
                 self.outcome.restored += 1
-                self.expiring += entry.expire_at_ms is not None
+                if entry.kind == SERIES:
+                    self.series.written.add((entry.db, entry.key))
+                self.expiring += entry.expire_at_ms is not None or entry.kind == EXPIRING_FIELDS
                 self.outcome.size_bytes += _size_bytes(entry)
             self._on_written(batch.size_bytes, len(batch.entries))
 
@@ -359,6 +362,10 @@ class RdbFeeder:
                 elif not self._has_catalog:
                     self._functions.indexes.leave_out()
                 self._has_catalog |= isinstance(item, Catalog)
+            elif item.key == KEY:
+                continue
+            elif owned is not None and not owned.has(item.db, item.key):
+                self._loader.outcome.foreign += 1
             elif is_filtered and not selection.matches(item.key):
                 self._loader.outcome.filtered += 1
             elif (goal := self._databases.goal(item.db)) is not None:
@@ -368,4 +375,4 @@ class RdbFeeder:
                 raise CtlError(text, CHOOSE_DATABASE)
             else:
                 self._loader.outcome.others[item.db, "key"] += 1
-        await self._loader.add(entries, owned)
+        await self._loader.add(entries)

@@ -17,13 +17,17 @@ import trio
 
 from ctl.backup.execute.restore.load import FunctionLoader, KeyLoader, RdbFeeder
 from ctl.backup.execute.take import TransferMeter
-from ctl.backup.plan.backup import BackupError, Manifest, OwnedKeyFilter, TransferProgress
+from ctl.backup.plan.backup import BackupError, TransferProgress
 from ctl.backup.plan.restore import (
     DatabaseMap,
     Existing,
     RestorePlan,
     RestoreResult,
+    RestoreSource,
+    SourceFile,
     absent_users,
+    check_target,
+    how_to_continue,
     plan_restore,
 )
 from ctl.backup.plan.selection import EVERYTHING, KeySelection
@@ -57,18 +61,29 @@ class RestoreTarget:
     ignore_maxmemory: bool = False
 
 
-async def look_at(into: RestoreTarget, manifest: Manifest) -> RestorePlan:
+async def check_cluster(into: RestoreTarget, selection: KeySelection) -> None:
+    """Raises CtlError if the cluster cannot take any backup, which is worth knowing before a long replay."""
+    async with Fleet(into.credentials) as fleet:
+        snapshot = await gather(fleet, into.seeds)
+        check_target(snapshot, into.existing, 0)
+        (await databases_of(fleet, snapshot, selection)).check()
+
+
+async def look_at(into: RestoreTarget, source: RestoreSource, selection: KeySelection) -> RestorePlan:
     """Plans the restore. Raises CtlError if it is not possible."""
     async with Fleet(into.credentials) as fleet:
         snapshot = await gather(fleet, into.seeds)
-        databases = await databases_of(fleet, snapshot, EVERYTHING)
-        plan = plan_restore(manifest, snapshot, into.existing, 0, databases)
+        databases = await databases_of(fleet, snapshot, selection)
+        plan = plan_restore(source, snapshot, into.existing, 0, databases)
         there = await shared_users(fleet, [view.address for view in snapshot.views])
-        return replace(plan, risks=(*plan.risks, *absent_users(manifest, there)))
+        return replace(plan, risks=(*plan.risks, *absent_users(source, there)))
 
 
 async def restore(
-    into: RestoreTarget, directory: Path, manifest: Manifest, on_progress: Callable[[TransferProgress], None]
+    into: RestoreTarget,
+    source: RestoreSource,
+    on_progress: Callable[[TransferProgress], None],
+    selection: KeySelection = EVERYTHING,
 ) -> RestoreResult:
     """Restores a backup.
 
@@ -76,32 +91,28 @@ async def restore(
     """
     outcome = RestoreResult()
     async with target_of(into, "restore") as (routes, snapshot):
-        databases = await databases_of(routes.fleet, snapshot, EVERYTHING)
-        plan_restore(manifest, snapshot, into.existing, LOCK_KEYS, databases)
-        meter = TransferMeter(on_progress, count(len(manifest.shards), "shard"), manifest.size_bytes)
+        databases = await databases_of(routes.fleet, snapshot, selection)
+        plan_restore(source, snapshot, into.existing, LOCK_KEYS, databases)
+        meter = TransferMeter(on_progress, count(len(source.files), "shard"), source.size_bytes)
         loader = KeyLoader(routes, into.existing, outcome, lambda _, keys: meter.add(0, keys))
-
-        functions = FunctionLoader(routes, into.existing, outcome)
+        # Restoring some of the keys must not roll back functions and indexes that the others rely on.
+        functions = FunctionLoader(routes, into.existing if selection == EVERYTHING else "skip", outcome)
 
         async def read_all() -> None:
             await concurrently(
-                partial(
-                    _read,
-                    directory / shard.file,
-                    RdbFeeder(loader, functions, databases),
-                    shard.ownership,
-                    meter,
-                )
-                for shard in manifest.shards
+                partial(_read, file, RdbFeeder(loader, functions, databases), meter) for file in source.files
             )
 
         async def work() -> None:
             await loader.run(read_all)
+            outcome.notes += loader.series.notes()
             await verify_counts(into, loader, meter)
 
-        option = "--replace" if into.existing == "replace" else "--skip-existing"
-        await stoppable(work, outcome, f"To continue, run the same restore again with {option}.")
+        await stoppable(work, outcome, how_to_continue(source, into.existing))
         outcome.took_ms = round((trio.current_time() - meter.started) * 1000)
+    if source.time_ms is not None:
+        outcome.time_ms, outcome.foreign = source.time_ms, 0  # replayed files overlap by design
+        outcome.notes += source.notes
     return outcome
 
 
@@ -138,11 +149,11 @@ async def stoppable(work: Callable[[], Awaitable[None]], outcome: RestoreResult,
         raise
 
 
-async def _read(path: Path, reading: RdbFeeder, owned: OwnedKeyFilter, meter: TransferMeter) -> None:
+async def _read(file: SourceFile, reading: RdbFeeder, meter: TransferMeter) -> None:
     try:
-        await reading.feed(pieces_of(path, meter), owned)
+        await reading.feed(pieces_of(file.path, meter), file.owned)
     except RdbError as error:
-        raise BackupError(f"{path.name} is damaged: {error}") from error
+        raise BackupError(f"{file.path.name} is damaged: {error}") from error
 
 
 async def pieces_of(

@@ -17,8 +17,8 @@ import secrets
 import shutil
 import tempfile
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import aclosing, asynccontextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from contextlib import aclosing, asynccontextmanager, contextmanager
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -28,6 +28,7 @@ import trio
 from ctl.backup.execute.restore.run import RestoreTarget, pieces_of, restore
 from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.backup import BackupError, Manifest, ShardFile, TransferProgress
+from ctl.backup.plan.restore import backup_source
 from ctl.errors import CtlError, StoppedByUserError, UnreachableError
 from ctl.execute.fleet import Credentials, Fleet, concurrently, primary_exception
 from ctl.execute.local import cluster as local
@@ -100,7 +101,7 @@ async def _restore(
     into = RestoreTarget((pair.restored,), pair.credentials, "refuse")
     try:
         try:
-            outcome = await restore(into, directory, part, on_progress)
+            outcome = await restore(into, backup_source(directory, part), on_progress)
         except BaseExceptionGroup as group:
             raise primary_exception(group) from None
     except (UnreachableError, StoppedByUserError):
@@ -137,6 +138,17 @@ def _require_memory(manifest: Manifest) -> None:
 async def temporary_home() -> AsyncIterator[Path]:
     """A folder for the nodes, locked while they are needed."""
     await _sweep()
+    with temporary_folder() as home:
+        try:
+            yield home
+        finally:
+            with trio.CancelScope(shield=True):
+                await _end(home)
+
+
+@contextmanager
+def temporary_folder() -> Iterator[Path]:
+    """A private folder in TMPDIR. If ctl is killed, the next `temporary_home` removes it."""
     try:
         hidden = Path(tempfile.mkdtemp(prefix=f".{PREFIX}"))  # from another ctl's sweep, until it is locked
         lock = os.open(hidden, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
@@ -147,8 +159,7 @@ async def temporary_home() -> AsyncIterator[Path]:
     try:
         yield home
     finally:
-        with trio.CancelScope(shield=True):
-            await _end(home)
+        shutil.rmtree(home, ignore_errors=True)
         os.close(lock)
 
 
@@ -157,7 +168,8 @@ async def start_temporary_node(
 ) -> LocalCluster:
     """Starts a Shoal node in a `temporary_home`, and waits until it has loaded `rdb`. Raises CtlError."""
     password = secrets.token_hex(16)
-    credentials, extra = Credentials(None, password), [*dict([*_directives(password), *directives]).items()]
+    credentials, given = Credentials(None, password), dict(directives)
+    extra = [*(each for each in _directives(password) if each[0] not in given), *directives]
     with reserved(HOST, 1, range(FIRST_PORT, PORT_MAX)) as port:
         cluster = LocalCluster(home, HOST, OWN_SERVER, (LocalNode(port),), "creating", False, credentials)
         directory = cluster.node_directory(cluster.nodes[0])
@@ -211,7 +223,7 @@ async def _start(home: Path, port: int, file: Path, shard: ShardFile, server: tu
     cluster = local.launch(cluster, cluster.nodes)
     async with Fleet(credentials) as fleet:
         await local.wait_ready(cluster, cluster.nodes[1:], fleet, timeout_s=START_TIMEOUT_S)
-        await serve_all_slots(fleet, restored)
+        await _serve_all_slots(fleet, restored)
         try:
             await local.wait_ready(cluster, cluster.nodes[:1], fleet, timeout_s=START_TIMEOUT_S)
         except CtlError as error:
@@ -239,7 +251,7 @@ def _clustered(databases: int) -> list[Directive]:
     return [("cluster-databases", str(databases))] if databases > 1 else []
 
 
-async def serve_all_slots(fleet: Fleet, node: Address) -> None:
+async def _serve_all_slots(fleet: Fleet, node: Address) -> None:
     await fleet.call(node, "CLUSTER", "ADDSLOTSRANGE", 0, SLOT_COUNT - 1)
     with trio.move_on_after(START_TIMEOUT_S):
         while b"cluster_state:ok" not in _bytes(await fleet.call(node, "CLUSTER", "INFO")):

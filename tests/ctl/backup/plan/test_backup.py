@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -20,7 +21,7 @@ from ctl.backup.plan.backup import (
     slots_text,
     to_json,
 )
-from ctl.backup.plan.restore import CONFLICTS_KEPT, DatabaseMap, RestoreResult, plan_restore
+from ctl.backup.plan.restore import CONFLICTS_KEPT, DatabaseMap, RestoreResult, backup_source, plan_restore
 from ctl.backup.plan.selection import EVERYTHING
 from ctl.plan.steps import PlanError
 from gossip.slots import key_slot
@@ -147,24 +148,46 @@ def test_a_nonempty_cluster_needs_a_conflict_policy(clusters: Any) -> None:
     specs[0].info["db0"] = "keys=5,expires=0,avg_ttl=0"
     snapshot = clusters.build(*specs)
     assert "it has 4 keys" in refusal(
-        lambda: plan_restore(manifest(), snapshot, "refuse", 1, DatabaseMap(EVERYTHING))
+        lambda: plan_restore(
+            backup_source(Path(), manifest()), snapshot, "refuse", 1, DatabaseMap(EVERYTHING)
+        )
     )
-    assert plan_restore(manifest(), snapshot, "refuse", 5, DatabaseMap(EVERYTHING)).risks == ("a note",)
-    assert "replaced" in plan_restore(manifest(), snapshot, "replace", 0, DatabaseMap(EVERYTHING)).risks[-1]
-    assert "are kept" in plan_restore(manifest(), snapshot, "skip", 0, DatabaseMap(EVERYTHING)).risks[-1]
+    assert plan_restore(
+        backup_source(Path(), manifest()), snapshot, "refuse", 5, DatabaseMap(EVERYTHING)
+    ).risks == ("a note",)
+    assert (
+        "replaced"
+        in plan_restore(
+            backup_source(Path(), manifest()), snapshot, "replace", 0, DatabaseMap(EVERYTHING)
+        ).risks[-1]
+    )
+    assert (
+        "are kept"
+        in plan_restore(
+            backup_source(Path(), manifest()), snapshot, "skip", 0, DatabaseMap(EVERYTHING)
+        ).risks[-1]
+    )
 
 
 def test_other_databases_are_refused(clusters: Any) -> None:
     snapshot = clusters.build(*clusters.three_shards())
     said = refusal(
         lambda: plan_restore(
-            manifest(databases={"0": 1, "3": 2}), snapshot, "refuse", 0, DatabaseMap(EVERYTHING)
+            backup_source(Path(), manifest(databases={"0": 1, "3": 2})),
+            snapshot,
+            "refuse",
+            0,
+            DatabaseMap(EVERYTHING),
         )
     )
     assert "database 3, and a cluster has only database 0" in said
     there = manifest(databases={"0": 1, "3": 2})
-    assert plan_restore(there, snapshot, "replace", 0, DatabaseMap(EVERYTHING, 4)).risks
-    said = refusal(lambda: plan_restore(there, snapshot, "replace", 0, DatabaseMap(EVERYTHING, 3)))
+    assert plan_restore(
+        backup_source(Path(), there), snapshot, "replace", 0, DatabaseMap(EVERYTHING, 4)
+    ).risks
+    said = refusal(
+        lambda: plan_restore(backup_source(Path(), there), snapshot, "replace", 0, DatabaseMap(EVERYTHING, 3))
+    )
     assert "database 3, and the cluster has 3" in said
 
 
@@ -172,7 +195,9 @@ def test_an_unhealthy_cluster_is_refused(clusters: Any) -> None:
     specs = clusters.three_shards()
     specs[2].answers = False
     assert "does not answer" in refusal(
-        lambda: plan_restore(manifest(), clusters.build(*specs), "refuse", 0, DatabaseMap(EVERYTHING))
+        lambda: plan_restore(
+            backup_source(Path(), manifest()), clusters.build(*specs), "refuse", 0, DatabaseMap(EVERYTHING)
+        )
     )
 
 

@@ -1,0 +1,99 @@
+"""`ctl cluster restore --at` and `--before-flush`: their options, and the data that they select."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+import click
+
+from ctl.backup.commands.options import Decorated, store_of
+from ctl.backup.execute.archive.history import find_flush
+from ctl.backup.execute.archive.reader import open_archive
+from ctl.backup.execute.restore.rebuild import Rebuilder, ReplayOptions
+from ctl.backup.execute.restore.run import RestoreTarget, check_cluster
+from ctl.backup.execute.restore.trial import temporary_folder
+from ctl.backup.plan.archive.times import TIME_FORMS, parse_time, starting_point_for
+from ctl.backup.plan.restore import RestoreSource
+from ctl.backup.plan.selection import KeySelection
+from ctl.backup.render import report as show
+from ctl.commands.common import ENDS, run
+from ctl.errors import UsageError
+from ctl.execute.local.node_conf import quoted
+
+_OPTIONS = (
+    click.option("--at", metavar="TIME", help=f"Restore the data of this moment: {TIME_FORMS}."),
+    click.option(
+        "--before-flush",
+        is_flag=True,
+        help="Restore the data just before the latest FLUSHALL or FLUSHDB, or the first one after --at.",
+    ),
+    click.option(
+        "--loadmodule",
+        metavar="'PATH [ARG…]'",
+        multiple=True,
+        help="A Shoal module whose commands are in the archive. Repeatable.",
+    ),
+    click.option(
+        "--rename-command",
+        nargs=2,
+        metavar="NAME NEW",
+        multiple=True,
+        help="A command that the archived nodes had renamed. Repeatable.",
+    ),
+)
+
+
+def point_in_time_options(function: Decorated) -> Decorated:
+    for option in reversed(_OPTIONS):
+        function = option(function)
+    return function
+
+
+def is_point_in_time(options: Mapping[str, Any]) -> bool:
+    """Whether the options ask for an archive. Raises UsageError."""
+    if options["at"] is not None or options["before_flush"]:
+        return True
+    if options["loadmodule"] or options["rename_command"]:
+        raise UsageError("--loadmodule and --rename-command need --at or --before-flush")
+    return False
+
+
+def rebuilt(
+    folder: Path, into: RestoreTarget, selection: KeySelection, options: Mapping[str, Any]
+) -> RestoreSource:
+    """Rebuilds the requested moment, in files that are removed when ctl exits. Raises CtlError."""
+    now_ms = time.time_ns() // 1_000_000
+    replay = ReplayOptions(
+        tuple(map(_module_directive, options["loadmodule"])),
+        {os.fsencode(new).lower(): os.fsencode(name).lower() for name, new in options["rename_command"]},
+    )
+    scratch = click.get_current_context().with_resource(temporary_folder())
+
+    async def rebuild() -> RestoreSource:
+        async with open_archive(folder, store_of(options)) as archive:
+            at_ms = None if options["at"] is None else parse_time(options["at"], now_ms, archive.index)
+            flush = await find_flush(archive, at_ms) if options["before_flush"] else None
+            at_ms = flush.before.time_ms if flush else at_ms
+            assert at_ms is not None
+            point = starting_point_for(archive.index, at_ms, now_ms)
+            await check_cluster(into, selection)
+            rebuilder = Rebuilder(archive, point, scratch, replay, on_progress)
+            if flush is None:
+                return await rebuilder.at(at_ms)
+            # Elsewhere, a missing key was deleted on purpose.
+            return await rebuilder.before(flush, only_flushed=into.existing == "skip")
+
+    with show.transfer_progress(quiet=options["as_json"]) as on_progress:
+        return run(rebuild, ends=ENDS)
+
+
+def _module_directive(text: str) -> str:
+    """The temporary node has a working directory of its own. Raises UsageError."""
+    path, _, arguments = (text, "", "") if os.path.isfile(text) else text.partition(" ")
+    if not os.path.isfile(path):
+        raise UsageError(f"the module {path!r} is not a file", "Give its path on this machine.")
+    return " ".join([quoted(os.path.abspath(path)), *arguments.splitlines()])

@@ -1,0 +1,142 @@
+"""Turns a shard's archived replication stream into an append-only file.
+
+A replica hides the keys of an atomic slot migration until its primary reports the outcome. Here they are
+written at once, and the migration's messages are dropped. The checkpoint's slots decide which keys count,
+so it does not matter whether an import was still running, had failed, or had not yet reported its success.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, deque
+from collections.abc import Iterable, Iterator, Mapping
+from itertools import takewhile
+from operator import itemgetter
+from pathlib import Path
+
+import hiredis
+
+from ctl.backup.execute.restore.load import restore_command
+from ctl.backup.plan.archive.lineage import Extent, ReplayPath
+from ctl.backup.plan.archive.records import Chunk
+from ctl.backup.plan.backup import BackupError
+from ctl.backup.plan.stream import FLUSHING, IGNORED, Argv, database, databases
+from ctl.execute.rdb import Cutter, Entry
+from gossip.slots import key_slot
+from node.formats.aof_scan import AofFormatError, AofScanner, CommandBatch
+from node.formats.rdb.errors import RdbError
+from node.resp.client import encode_command
+
+_DROPPED = IGNORED - {b"multi", b"exec"}
+_WITH_DATABASES = frozenset({b"swapdb", b"move", b"copy"})
+_INSPECTED = _DROPPED | _WITH_DATABASES | FLUSHING | {b"select", b"cluster"}
+_DROP_SEARCH_DEFINITIONS = (b"FT._MERGE", b"")
+
+
+class ChangeFile:
+    """The commands that lead from the snapshot `base` to the end of `path`.
+
+    `original_names` undoes rename-command, by lower-case new name. The methods raise BackupError, OSError.
+    """
+
+    def __init__(
+        self, aof: Path, base: Path, path: ReplayPath, original_names: Mapping[bytes, bytes]
+    ) -> None:
+        self.aof = aof
+        self.base = base
+        self.shard = path.base
+        self.commands: Counter[bytes] = Counter()
+        self.databases = {0, *map(int, path.base.databases)}
+        self._missing = deque(each for each in path.extents if each.start < each.end)
+        self._original_names = original_names
+        self._inspected = _INSPECTED.union(original_names)
+        self._scanner = AofScanner(skips_empty_lines=True)
+        self._selected = 0
+
+    def begin(self) -> None:
+        """Writes what a node ignores in the snapshot: keys in transit, and the selected database."""
+        cutter = Cutter()
+        with self.aof.open("wb") as file:
+            try:
+                for entry in _keys_in_transit(self.base, cutter):
+                    file.write(encode_command([b"SELECT", entry.db]))
+                    file.write(encode_command(restore_command(entry, replace=True)))
+            except RdbError as error:
+                raise BackupError(f"{self.base.name} is damaged: {error}") from error
+            self._selected = cutter.stream_db
+            self.databases.add(self._selected)
+            file.write(encode_command([b"SELECT", self._selected]))
+
+    def add(self, chunk: Chunk) -> int:
+        """Takes the part of `chunk` that comes next on the path, and returns its size."""
+        if not self._missing:
+            return 0
+        wanted, first = self._missing[0], chunk.start.offset
+        if chunk.start.replication_id != wanted.replication_id or first > wanted.start:
+            return 0
+        data = chunk.data[wanted.start - first : wanted.end - first]
+        self._missing.popleft()
+        if wanted.start + len(data) < wanted.end:
+            self._missing.appendleft(Extent(wanted.replication_id, wanted.start + len(data), wanted.end))
+        try:
+            with self.aof.open("ab") as file:
+                batches = (each for each in self._scanner.feed(data) if isinstance(each, CommandBatch))
+                file.writelines(map(self._encoded, batches))
+        except AofFormatError as error:
+            raise BackupError(f"the archived stream {wanted.replication_id} is damaged: {error}") from error
+        if not self._missing and self._scanner.rest:
+            raise BackupError(f"the archived stream {wanted.replication_id} ends in the middle of a command")
+        return len(data)
+
+    def _encoded(self, batch: CommandBatch) -> bytes:
+        """Most batches are copied as they are."""
+        names, data = Counter(map(itemgetter(0), batch.commands)), bytes(batch.data)
+        if not self._inspected.isdisjoint(map(bytes.lower, names)):
+            commands = list(self._translated(batch.commands))
+            names = Counter(map(itemgetter(0), commands))
+            data = b"".join(hiredis.pack_command(tuple(argv)) for argv in commands)
+        for name, number in names.items():
+            self.commands[name.lower()] += number
+        return data
+
+    def _translated(self, commands: Iterable[list[bytes]]) -> Iterator[Argv]:
+        for argv in commands:
+            name = argv[0].lower()
+            if name in self._inspected:
+                name = argv[0] = self._original_names.get(name, name)
+                yield from self._inspect(name, argv)
+            else:
+                yield argv
+
+    def _inspect(self, name: bytes, argv: Argv) -> list[Argv]:
+        if name in _DROPPED:
+            return []
+        if name == b"cluster":
+            return _slot_deletions(argv)
+        if name == b"select":
+            self._selected = database(argv[-1])
+        self.databases |= databases(argv, self._selected)
+        flushes_indexes = name == b"flushall" or (name == b"flushdb" and self._selected == 0)
+        if flushes_indexes and not self.shard.server.startswith("shoal"):  # Shoal propagates their removal
+            return [argv, _DROP_SEARCH_DEFINITIONS]
+        return [argv]
+
+
+def _slot_deletions(argv: Argv) -> list[Argv]:
+    """What a CLUSTER command does to keys. An import replaces any leftovers in its slots."""
+    match [arg.lower() for arg in argv[1:]]:
+        case [b"flushslot", *_]:
+            return [argv]
+        case [b"syncslots", b"establish", *options] if b"slotsrange" in options:
+            bounds = list(takewhile(bytes.isdigit, options[options.index(b"slotsrange") + 1 :]))
+            return [(b"TRIMSLOTS", b"RANGES", b"%d" % (len(bounds) // 2), *bounds)]
+    return []
+
+
+def _keys_in_transit(base: Path, cutter: Cutter) -> Iterator[Entry]:
+    """The keys of running imports, which Valkey saves. Without any, only the head of the file is read."""
+    for item in cutter.read(base):
+        if type(item) is Entry:
+            if not cutter.importing:
+                return
+            if key_slot(item.key) in cutter.importing:
+                yield item

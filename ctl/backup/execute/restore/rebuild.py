@@ -1,0 +1,259 @@
+"""Rebuilds the data of a past moment from an archive, as RDB files for an ordinary restore.
+
+    read the log: the checkpoint, and each shard's path to it → read it again: one AOF for each shard
+    → replay the shards one at a time → count the keys
+
+All this happens on this machine, before anything is written to the cluster.
+"""
+
+from __future__ import annotations
+
+import shutil
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+import trio
+
+from ctl.backup.execute.archive.history import flushes
+from ctl.backup.execute.archive.reader import Archive
+from ctl.backup.execute.restore.changes import ChangeFile
+from ctl.backup.execute.restore.replay import ReplayNode, replay_node
+from ctl.backup.execute.restore.trial import KEY_BYTES
+from ctl.backup.execute.take import TransferMeter
+from ctl.backup.plan.archive.flushes import Flush
+from ctl.backup.plan.archive.index import StartingPoint
+from ctl.backup.plan.archive.lineage import Lineage, ReplayPath
+from ctl.backup.plan.archive.moment import NEARBY_FLUSHES_MS, Moment, moment_at, moment_before, open_slots
+from ctl.backup.plan.archive.records import Checkpoint, Chunk, ShardState
+from ctl.backup.plan.archive.times import TimeRange, restorable_range
+from ctl.backup.plan.backup import (
+    REPLAY_SETTINGS,
+    UNSHARDED,
+    BackupError,
+    Manifest,
+    OwnedKeyFilter,
+    TransferProgress,
+    slots_of,
+)
+from ctl.backup.plan.restore import RestoreSource, SourceFile
+from ctl.backup.plan.stream import check_commands
+from ctl.errors import CtlError
+from ctl.execute.lock import KEY
+from ctl.execute.rdb import Cutter, Entry
+from ctl.text import count
+from node.base.free_memory import free_bytes
+
+UNKNOWN_COMMAND = (
+    "Nothing was written. If the nodes had a module or a renamed command, add --loadmodule PATH or "
+    "--rename-command NAME NEW."
+)
+OTHER_TMPDIR = "Nothing was written. Set TMPDIR to a folder with more room."
+
+
+@dataclass(frozen=True, slots=True)
+class ReplayOptions:
+    """The archived cluster's loadmodule directives, and its commands' names by lower-case new name."""
+
+    modules: tuple[str, ...]
+    original_names: Mapping[bytes, bytes]
+
+
+@dataclass(frozen=True, slots=True)
+class Rebuilder:
+    """Writes its files into `scratch`, a folder in TMPDIR. The methods raise CtlError."""
+
+    archive: Archive
+    point: StartingPoint
+    scratch: Path
+    options: ReplayOptions
+    on_progress: Callable[[TransferProgress], None]
+
+    async def at(self, time_ms: int) -> RestoreSource:
+        lineage, checkpoint = await self._read_log(time_ms)
+        return await self._rebuild(moment_at(checkpoint), lineage)
+
+    async def before(self, flush: Flush, *, only_flushed: bool) -> RestoreSource:
+        lineage, _ = await self._read_log(flush.after_ms)
+        until_ms = min(flush.before_ms + NEARBY_FLUSHES_MS, restorable_range(self.archive.index)[1])
+        around = TimeRange(flush.before_ms - NEARBY_FLUSHES_MS, until_ms)
+        nearby: list[Flush] = []
+        with suppress(BackupError):  # damage elsewhere in the log does not affect this restore
+            nearby = [each async for each in flushes(self.archive, around)]
+        return await self._rebuild(moment_before(flush, nearby, only_flushed=only_flushed), lineage)
+
+    async def _rebuild(self, moment: Moment, lineage: Lineage) -> RestoreSource:
+        manifest = await self.archive.manifest(self.point)
+        paths = [_path_to(lineage, shard) for shard in moment.shards]
+        has_unsharded = any(path.base.has_unsharded for path in paths)
+        _require_room(paths, self.scratch)
+        try:
+            changes = await self._write_changes(paths)
+            snapshots = await self._replay_all(changes, manifest, has_unsharded)
+            size_bytes = sum(snapshot.stat().st_size for snapshot in snapshots)
+            files, keys = await TransferMeter(self.on_progress, "counting", size_bytes).in_thread(
+                partial(_select_keys, moment, snapshots, has_unsharded)
+            )
+        except OSError as error:
+            raise CtlError(
+                f"cannot write to {self.scratch.parent}: {error.strerror}", OTHER_TMPDIR
+            ) from error
+        commands = count(sum(each.commands.total() for each in changes), "command")
+        origin = f"{count(keys.total(), 'key')}, from the backup {self.point.backup} and {commands}"
+        return RestoreSource(
+            title="restore a point in time",
+            lines=(*moment.lines, origin),
+            files=files,
+            size_bytes=size_bytes,
+            databases=frozenset(keys),
+            notes=moment.notes,
+            users=manifest.users,
+            time_ms=moment.time_ms,
+        )
+
+    async def _read_log(self, until_ms: int | None) -> tuple[Lineage, Checkpoint]:
+        """Reads up to the last checkpoint at or before `until_ms`, or else to the end."""
+        lineage = Lineage((await self.archive.manifest(self.point)).shards)
+        meter, last = TransferMeter(self.on_progress, "checking the archive"), None
+        async for record in self.archive.records(self.point):
+            lineage.add(record)
+            if isinstance(record, Chunk):
+                meter.add(len(record.data))
+            elif isinstance(record, Checkpoint):
+                if until_ms is None or record.time_ms <= until_ms:
+                    last = record
+                if last is not None and until_ms is not None and record.time_ms >= until_ms:
+                    return lineage, last
+        if last is None or until_ms is not None:
+            raise BackupError("the archive is damaged: its log does not cover that time")
+        return lineage, last
+
+    async def _write_changes(self, paths: Sequence[ReplayPath]) -> list[ChangeFile]:
+        files: list[ChangeFile] = []
+        by_stream: dict[str, set[ChangeFile]] = defaultdict(set)
+        for number, path in enumerate(paths):
+            TransferMeter(self.on_progress, f"checking snapshot {number + 1} of {len(paths)}").add(0)
+            base = await self.archive.base_file(self.point, path.base)
+            file = ChangeFile(self.scratch / f"{number}.aof", base, path, self.options.original_names)
+            await trio.to_thread.run_sync(file.begin)
+            files.append(file)
+            for extent in path.extents:
+                by_stream[extent.replication_id].add(file)
+        meter = TransferMeter(self.on_progress, "reading changes", sum(map(_changes_bytes, paths)))
+        async for record in self.archive.records(self.point):
+            if isinstance(record, Chunk):
+                meter.add(sum(file.add(record) for file in by_stream[record.start.replication_id]))
+            if meter.size_bytes == meter.size_total:
+                return files
+        raise BackupError("the archive is damaged: its changes are out of order")
+
+    async def _replay_all(
+        self, changes: Sequence[ChangeFile], manifest: Manifest, has_unsharded: bool
+    ) -> list[Path]:
+        extra = [
+            ("import-mode", "yes"),  # so that the restore can count the keys that have expired since
+            (UNSHARDED, "yes" if has_unsharded else "no"),
+            *(("loadmodule", module) for module in self.options.modules),
+        ]
+        database_count = 1 + max((db for each in changes for db in each.databases), default=0)
+        snapshots = []
+        async with replay_node(database_count, is_clustered=True, extra=extra) as node:
+            commands = sum((each.commands for each in changes), Counter[bytes]())
+            check_commands("the archive", commands, node.table, UNKNOWN_COMMAND)
+            for number, file in enumerate(changes, 1):
+                TransferMeter(self.on_progress, f"replaying shard {number} of {len(changes)}").add(0)
+                snapshots.append(await _replay(node, file, manifest))
+        return snapshots
+
+
+async def _replay(node: ReplayNode, file: ChangeFile, manifest: Manifest) -> Path:
+    title = f"the shard of {file.shard.source_address}"
+    settings = manifest.shards[0].settings | file.shard.settings
+    defaults = {name: settings[name] for name in REPLAY_SETTINGS if name in settings}
+    result = await node.replay(title, file.aof, defaults, file.base)
+    for command, why in result.failures.items():
+        raise CtlError(
+            f"{title} cannot be replayed: {command} failed: {why}",
+            "Nothing was written. Choose a time before that command, or after the next backup.",
+        )
+    return result.snapshot.replace(file.aof.with_suffix(".rdb"))
+
+
+def _path_to(lineage: Lineage, shard: ShardState) -> ReplayPath:
+    if (path := lineage.path_to(shard.position)) is None:
+        raise BackupError(f"the archive is damaged: changes of node {shard.node_id} are missing")
+    return path
+
+
+def _changes_bytes(path: ReplayPath) -> int:
+    return sum(extent.end - extent.start for extent in path.extents)
+
+
+def _require_room(paths: Sequence[ReplayPath], scratch: Path) -> None:
+    """Raises CtlError unless the largest shard fits into memory, and all files into TMPDIR."""
+    needed = max((path.base.size_bytes + KEY_BYTES * path.base.keys for path in paths), default=0)
+    if (free := free_bytes()) is not None and needed > free:
+        raise CtlError(
+            f"the replay needs about {needed >> 20:,} MB of memory, and {free >> 20:,} MB are free",
+            "Nothing was written. Run ctl on a machine that can hold the largest shard.",
+        )
+    needed = sum(path.base.size_bytes + _changes_bytes(path) for path in paths)
+    if needed > (free := shutil.disk_usage(scratch).free):
+        raise CtlError(
+            f"the replay needs about {needed >> 20:,} MB in {scratch.parent}, and {free >> 20:,} MB are free",
+            OTHER_TMPDIR,
+        )
+
+
+class _ShardKeys(OwnedKeyFilter):
+    """A shard's own keys, and those that it has received key by key and that are not `taken` elsewhere."""
+
+    def __init__(
+        self,
+        shard: ShardState,
+        databases: Sequence[int],
+        taken: set[tuple[int, bytes]],
+        *,
+        has_unsharded: bool,
+    ) -> None:
+        super().__init__(slots_of(shard.slots), has_unsharded=has_unsharded)
+        self._importing = OwnedKeyFilter(slots_of(shard.importing), has_unsharded=has_unsharded)
+        self._databases = databases
+        self._taken = taken
+
+    def has(self, db: int, key: bytes) -> bool:
+        if self._databases and db not in self._databases:
+            return False
+        return super().has(db, key) or (self._importing.has(db, key) and (db, key) not in self._taken)
+
+
+def _select_keys(
+    moment: Moment,
+    snapshots: Sequence[Path],
+    has_unsharded: bool,
+    on_bytes: Callable[[int], None],
+) -> tuple[tuple[SourceFile, ...], Counter[int]]:
+    """Decides which keys of each file count, and counts them by database.
+
+    If both ends of a move have a key, the owner's is the one that clients saw.
+    """
+    shards, in_slots = moment.shards, partial(OwnedKeyFilter, has_unsharded=has_unsharded)
+    moving = open_slots(shards)
+    at_owners: set[tuple[int, bytes]] = set()
+    for shard, snapshot in zip(shards, snapshots, strict=True):
+        if slots := slots_of(shard.slots) & moving:
+            at_owners.update(_keys_in(SourceFile(snapshot, in_slots(slots)), lambda _: on_bytes(0)))
+    files = tuple(
+        SourceFile(snapshot, _ShardKeys(shard, moment.databases, at_owners, has_unsharded=has_unsharded))
+        for shard, snapshot in zip(shards, snapshots, strict=True)
+    )
+    return files, Counter(db for file in files for db, _ in _keys_in(file, on_bytes))
+
+
+def _keys_in(file: SourceFile, on_bytes: Callable[[int], None]) -> Iterator[tuple[int, bytes]]:
+    for item in Cutter(payloads=False).read(file.path, on_bytes):
+        if type(item) is Entry and item.key != KEY and file.owned.has(item.db, item.key):
+            yield item.db, item.key

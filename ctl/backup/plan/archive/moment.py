@@ -1,0 +1,103 @@
+"""The moment that a restore rebuilds: how far each stream is replayed, and which slots are taken from it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+
+from ctl.backup.plan.archive.flushes import Flush
+from ctl.backup.plan.archive.records import Checkpoint, ShardState
+from ctl.backup.plan.archive.times import format_time
+from ctl.backup.plan.backup import slots_of, slots_text
+from ctl.text import count
+from gossip.slots import SlotSet
+
+NEARBY_FLUSHES_MS = 600_000
+
+
+@dataclass(frozen=True, slots=True)
+class Moment:
+    """`time_ms` is that of a checkpoint at or before all positions. `lines` and `notes` go into the plan.
+
+    If there are `databases`, the others are left out.
+    """
+
+    time_ms: int
+    shards: tuple[ShardState, ...]
+    lines: tuple[str, ...]
+    notes: tuple[str, ...] = ()
+    databases: tuple[int, ...] = ()
+
+
+def moment_at(checkpoint: Checkpoint) -> Moment:
+    line = f"as of {format_time(checkpoint.time_ms)}, all shards within {max(checkpoint.within_ms, 1):,} ms"
+    return Moment(checkpoint.time_ms, checkpoint.shards, (line,))
+
+
+def moment_before(flush: Flush, nearby: Sequence[Flush], *, only_flushed: bool) -> Moment:
+    """Each flushed shard right up to its flush, and all other slots at the checkpoint before.
+
+    Shards flush at different times, so a moving key may be on neither side of those cuts. Slots that were
+    moving therefore come from the checkpoint too. `only_flushed` leaves out what the flush did not touch.
+    """
+    before, time = flush.before, format_time(flush.before.time_ms)
+    moving = _moving_slots(before, flush.after or before)
+    exact = [
+        ShardState(each.node_id, flush.cuts[each.node_id], slots_text(slots))
+        for each in before.shards
+        if each.node_id in flush.cuts and (slots := slots_of(each.slots) - moving)
+    ]
+    flushed = flush.slots | open_slots(each for each in before.shards if each.node_id in flush.cuts)
+    covered = SlotSet.joined(slots_of(each.slots) for each in exact)
+    rest = (flushed if only_flushed else SlotSet.all()) - covered
+    others = [_limited(each, rest) for each in before.shards]
+    lines = [f"up to {_described(flush)}"]
+    if only_flushed and (flush.databases or flushed != SlotSet.all()):
+        lines.append("only the flushed shards and databases")
+    elif flushed != SlotSet.all():
+        lines.append(f"the other shards as of {time}")
+    notes = _other_flushes(flush, nearby)
+    if inexact := flushed - covered:
+        notes.append(
+            f"{count(len(inexact), 'slot')} changed nodes meanwhile: writes after {time} are missing."
+        )
+    shards = (*exact, *(each for each in others if each.slots or each.importing))
+    return Moment(before.time_ms, shards, tuple(lines), tuple(notes), flush.databases if only_flushed else ())
+
+
+def open_slots(shards: Iterable[ShardState]) -> SlotSet:
+    """The slots that these shards were receiving key by key."""
+    return SlotSet(slot for each in shards for slot in slots_of(each.importing))
+
+
+def _moving_slots(before: Checkpoint, after: Checkpoint) -> SlotSet:
+    """The slots that were open, or changed owners."""
+    later = {each.node_id: each.slots for each in after.shards if each.slots}
+    moved = [slots_of(each.slots) - slots_of(later.get(each.node_id, "")) for each in before.shards]
+    return SlotSet.joined(moved) | open_slots((*before.shards, *after.shards))
+
+
+def _limited(shard: ShardState, slots: SlotSet) -> ShardState:
+    owned, importing = (slots_text(slots_of(text) & slots) for text in (shard.slots, shard.importing))
+    return replace(shard, slots=owned, importing=importing)
+
+
+def _described(flush: Flush) -> str:
+    database = "".join(f" of database {db}" for db in flush.databases)
+    shards = f"{len(flush.shards)} of {count(flush.cluster_shard_count, 'shard')}"
+    return f"the {flush.command}{database} on {shards} after {format_time(flush.before.time_ms)}"
+
+
+def _other_flushes(flush: Flush, nearby: Sequence[Flush]) -> list[str]:
+    """After two flushes in a row, the data before the second is rarely what the user wants."""
+    others = [
+        each
+        for each in nearby
+        if each.empties_databases and set(each.cuts.values()).isdisjoint(flush.cuts.values())
+    ]
+    earlier = [each for each in others if each.before.time_ms <= flush.before.time_ms]
+    later = others[len(earlier) :]
+    return [
+        f"There is also {_described(each)}. To undo that one, give its time with --at."
+        for each in (*earlier[-1:], *later[:1])
+    ]
