@@ -20,7 +20,7 @@ from ctl.backup.execute.archive.reader import open_archive
 from ctl.backup.execute.store import ObjectStore
 from ctl.backup.plan.archive.index import ArchiveIndex
 from ctl.backup.plan.archive.records import Record
-from ctl.backup.plan.backup import BackupError
+from ctl.errors import CtlError
 from shoal.testing.forks import Fork, ctl_server
 from waiting import TIMEOUT_S, wait_until
 
@@ -105,6 +105,6 @@ class Archiver:
             return max((each.last_ms for each in self.index().periods if each.last_ms > time_ms), default=0)
 
         try:
-            return wait_until(later_ms, "the archive catches up", not_yet=BackupError)
+            return wait_until(later_ms, "the archive catches up", not_yet=CtlError)
         except AssertionError as failed:
             raise AssertionError(f"{failed}\n{self.output[-3000:]}") from failed

@@ -59,6 +59,8 @@ class EventPrinter:
         self._as_json = as_json
         self._noun, self._plural = ("flush", "flushes") if key is None else ("change", "changes")
         self._count = 0
+        self._last_ms = 0
+        self._count_at_last = 0
         self._held = f'{{\n  "{self._plural}": ['  # the last line of JSON, which may still need a comma
 
     def add(self, events: Sequence[Event]) -> None:
@@ -72,6 +74,8 @@ class EventPrinter:
                     lines.append(_gap_line(self._gaps.popleft()))
                 lines.append(f"{format_time(event.before_ms)}  {self._text(event)}")
             self._count += 1
+            self._count_at_last = self._count_at_last + 1 if event.before_ms == self._last_ms else 1
+            self._last_ms = event.before_ms
         say("\n".join(lines))
 
     def finish(self, restore: str | None) -> None:
@@ -84,7 +88,9 @@ class EventPrinter:
         found = f"{self._count:,} {self._noun if self._count == 1 else self._plural}"
         say(f"{found} from {format_time(self._times.since_ms)} to {format_time(self._times.until_ms)}")
         if restore:
-            _print_restore(f"To restore the state before the last {self._noun}:", restore)
+            together = f"{self._count_at_last:,} {self._plural}, which have the same time"
+            last = self._noun if self._count_at_last == 1 else together
+            _print_restore(f"To bring back what existed before the last {last}:", restore)
 
     def _text(self, event: Event) -> str:
         if isinstance(event, Flush):
