@@ -12,7 +12,7 @@ from typing import Any
 import click
 import trio
 
-from ctl.backup.commands.check import check_folder, check_one, list_folder, show_one
+from ctl.backup.commands.check import AgeLimits, check_folder, check_one, list_folder, show_one
 from ctl.backup.commands.options import (
     archive_options,
     archive_settings_of,
@@ -24,6 +24,7 @@ from ctl.backup.commands.options import (
 )
 from ctl.backup.commands.series import BackupLoop
 from ctl.backup.execute.archive.archiver import ArchiveJob, archive
+from ctl.backup.execute.archive.folder import has_archive
 from ctl.backup.execute.files import check_new, remove_abandoned
 from ctl.backup.execute.schedule import RestoreTest, Schedule
 from ctl.backup.execute.series import is_folder_of_backups
@@ -67,6 +68,12 @@ EXAMPLE = "ctl cluster backup /backups --keep-daily 7 --keep-weekly 4 --test-res
 @archive_options
 @click.option("--verify", "verify_only", is_flag=True, help="Only check what is in DIR.")
 @click.option("--list", "list_only", is_flag=True, help="Only list the backups in DIR.")
+@click.option(
+    "--max-lag",
+    type=seconds,
+    metavar="TIME",
+    help="With --list, fail if the archive of changes is further behind.",
+)
 @click.option("--dry-run", is_flag=True, help="Show which node would provide what.")
 @click.option(
     "--timeout",
@@ -103,6 +110,8 @@ def command(where: Path, **options: Any) -> None:
     if options["follow"]:
         _follow(ArchiveJob(partial(_request, where, options), schedule, every_s or DAY_S, settings), options)
         return
+    if options["max_lag"] and not options["list_only"]:
+        raise UsageError("--max-lag is for --list", "Add it, or leave --max-lag out.")
     if options["verify_only"] or options["list_only"]:
         _only_look(where, test, store, options)
         return
@@ -158,15 +167,19 @@ def _only_look(where: Path, test: RestoreTest | None, store: ObjectStore, option
     as_json, option = options["as_json"], "--list" if options["list_only"] else "--verify"
     if options["from_replicas"] or options["dry_run"] or options["every"] or keep_of(options):
         raise UsageError(f"{option} does not take a backup", "Leave out the options for taking one.")
-    html, is_folder = options["html"], options["list_only"] or is_folder_of_backups(where)
+    html, is_folder = (
+        options["html"],
+        options["list_only"] or is_folder_of_backups(where) or has_archive(where),
+    )
     if html is not None and is_folder:
         raise UsageError("--html shows one backup", f"Name it: ctl cluster backup --verify {where}/NAME")
     if html is not None:
         require_writable([html])
+    limits = AgeLimits(options["max_age"], options["max_lag"])
     if options["list_only"]:
-        list_folder(where, options["max_age"], as_json=as_json)
+        list_folder(where, limits, as_json=as_json)
     elif is_folder:
-        check_folder(where, store, test, options["max_age"], as_json=as_json)
+        check_folder(where, store, test, limits, as_json=as_json)
     else:
         _check_max_age(options)
         _write_page(html, check_one(where, test, as_json=as_json), where, as_json=as_json)

@@ -4,24 +4,29 @@ from __future__ import annotations
 
 import time
 from contextlib import ExitStack, suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
 import click
 
+from ctl.backup.execute.archive.folder import has_archive
+from ctl.backup.execute.archive.verify import summarize, verify_archive
 from ctl.backup.execute.files import partial_directory, read_manifest, verify
 from ctl.backup.execute.schedule import RestoreTest
 from ctl.backup.execute.series import is_here, read_all, read_record, write_record
 from ctl.backup.execute.store import ObjectStore
 from ctl.backup.execute.take import TransferMeter
+from ctl.backup.plan.archive.summary import ArchiveSummary
 from ctl.backup.plan.backup import BackupError, Manifest
 from ctl.backup.plan.series import PARTLY_REMOVED, SavedBackup, latest_good
 from ctl.backup.render import report as show
+from ctl.backup.render.archive import archive_document, print_archive
 from ctl.commands.common import ENDS, run
 from ctl.errors import EXIT_FAILED
 from ctl.render import json_output
 from ctl.render.console import say, stdout
+from ctl.text import count, span
 
 
 def check(where: Path, *, as_json: bool) -> Manifest:
@@ -76,26 +81,50 @@ def _test(where: Path, test: RestoreTest, *, as_json: bool) -> int:
         return run(lambda: test.run(where.parent, taken, on_progress), ends=ENDS)[1]
 
 
-def list_folder(folder: Path, max_age_s: float | None, *, as_json: bool) -> None:
-    """Exits with status 1 if a backup is damaged, or the latest good one is older than `max_age_s`."""
+@dataclass(frozen=True, slots=True)
+class AgeLimits:
+    """The maximum age of the latest good backup, and of the latest archived change."""
+
+    max_age_s: float | None
+    max_lag_s: float | None
+
+
+def list_folder(folder: Path, limits: AgeLimits, *, as_json: bool) -> None:
+    archive = run(partial(summarize, folder)) if has_archive(folder) else None
+    _show_folder(folder, archive, limits, as_json=as_json)
+
+
+def _show_folder(folder: Path, archive: ArchiveSummary | None, limits: AgeLimits, *, as_json: bool) -> None:
+    """Exits with status 1 if anything is damaged or too old."""
+    max_age_s, lag_s = limits.max_age_s, archive.lag_s if archive else None
+    lagging = limits.max_lag_s is not None and (lag_s is None or lag_s > limits.max_lag_s)
     (backups, wrong), now_s = read_all(folder), time.time()
     backups.sort(key=lambda each: (each.manifest.number, each.manifest.started_ms))
     last = latest_good(backups)
     too_old = max_age_s is not None and (last is None or now_s - last.manifest.started_ms / 1000 > max_age_s)
     if as_json:
-        say(json_output.text({**show.series_document(backups, wrong), "too_old": too_old}))
+        changes = {"changes": archive_document(archive) if archive else None, "lagging": lagging}
+        say(json_output.text({**show.series_document(backups, wrong), "too_old": too_old, **changes}))
     elif backups or wrong:
         show.print_series(stdout(), backups, wrong, now_s)
     else:
         say(f"no backups in {folder}")
+    if archive and not as_json:
+        print_archive(stdout(), archive)
+    if lagging and not as_json:
+        say(
+            f"ctl: the archive is {span(lag_s)} behind" if lag_s else "ctl: no changes can be restored",
+            err=True,
+        )
     if too_old and not as_json:
         say("ctl: the last good backup is too old" if last else "ctl: there is no good backup", err=True)
-    if too_old or wrong or any(each.record.failure for each in backups):
+    is_damaged = wrong or any(each.record.failure for each in backups) or (archive and archive.damage)
+    if too_old or lagging or is_damaged:
         click.get_current_context().exit(EXIT_FAILED)
 
 
 def check_folder(
-    folder: Path, store: ObjectStore, test: RestoreTest | None, max_age_s: float | None, *, as_json: bool
+    folder: Path, store: ObjectStore, test: RestoreTest | None, limits: AgeLimits, *, as_json: bool
 ) -> None:
     """Checks each backup in the folder and records any damage, so that `restore` and --keep-… skip it.
     Backups in a store are checked only if there is a command to fetch them.
@@ -122,4 +151,15 @@ def check_folder(
         if test is not None and not failure:
             with suppress(BackupError):  # the backup's record reports the failure
                 _test(where, test, as_json=as_json)
-    list_folder(folder, max_age_s, as_json=as_json)
+    archive = _check_archive(folder, store, as_json=as_json) if has_archive(folder) else None
+    _show_folder(folder, archive, limits, as_json=as_json)
+
+
+def _check_archive(folder: Path, store: ObjectStore, *, as_json: bool) -> ArchiveSummary:
+    with show.transfer_progress(quiet=as_json) as on_progress:
+        archive, unchecked = run(
+            lambda: verify_archive(folder, store, TransferMeter(on_progress, "checking changes")), ends=ENDS
+        )
+    if unchecked:
+        say(f"ctl: {count(unchecked, 'segment')} in the store not checked: give --fetch-with", err=True)
+    return archive

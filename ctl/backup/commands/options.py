@@ -10,12 +10,12 @@ import click
 
 from ctl.backup.execute.archive.writer import STORE_EVERY_S, ArchiveSettings
 from ctl.backup.execute.store import FILE_TIMEOUT_S, ObjectStore
+from ctl.backup.plan.archive.times import UNIT_SECONDS
 from ctl.backup.plan.series import Retention
 from ctl.errors import UsageError
 
 Decorated = TypeVar("Decorated", bound=Callable[..., object])
 
-_SECONDS = {"s": 1.0, "m": 60.0, "h": 3600.0, "d": 86_400.0, "w": 604_800.0}
 _duration = re.compile(r"(\d+(?:\.\d+)?)([smhdw])").fullmatch
 
 
@@ -24,7 +24,7 @@ def seconds(text: str | float) -> float:
     found = _duration(text) if isinstance(text, str) else None
     if found is None or not float(found[1]):
         raise click.BadParameter(f"{text!r} is not a duration. Write 90m, 6h or 1d.")
-    return float(found[1]) * _SECONDS[found[2]]
+    return float(found[1]) * UNIT_SECONDS[found[2]]
 
 
 def keep_options(function: Decorated) -> Decorated:

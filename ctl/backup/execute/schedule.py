@@ -17,6 +17,7 @@ from pathlib import Path
 
 import trio
 
+from ctl.backup.execute.archive.retention import needed_backups, prune_stopped_archive
 from ctl.backup.execute.files import partial_directory, remove_abandoned, verify
 from ctl.backup.execute.restore.trial import try_restore
 from ctl.backup.execute.series import drop_files, is_here, locked, read_all, remove, write_record
@@ -203,6 +204,9 @@ async def _remove_old(series: Sequence[SavedBackup], schedule: Schedule, added: 
     only if the command has worked for some other file in this run.
     """
     going, store = outdated(series, schedule.keep), schedule.store
+    for name in sorted(needed_backups(schedule.folder) & {each.name for each in going}):
+        going = [each for each in going if each.name != name]
+        added.notes.append(f"{name} is kept, because the archive of changes starts from it.")
     added.kept = len(series) - len(going)
     command_works = False
     for each in sorted(going, key=lambda taken: taken.record.failure == PARTLY_REMOVED):
@@ -223,3 +227,5 @@ async def _remove_old(series: Sequence[SavedBackup], schedule: Schedule, added: 
             command_works = True
         remove(schedule.folder / each.name)
         added.removed.append(each.name)
+    if schedule.keep:
+        await prune_stopped_archive(schedule.folder, store, added.notes.append)

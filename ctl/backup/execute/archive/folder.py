@@ -54,12 +54,12 @@ def read_catalog(folder: Path) -> Catalog | None:
     return decode_catalog(data)
 
 
-def usable_points(folder: Path, index: ArchiveIndex) -> list[StartingPoint]:
+def usable_points(folder: Path, index: ArchiveIndex, *, stored_only: bool = False) -> list[StartingPoint]:
     """The starting points whose backups still exist, and have failed no test."""
     good = {
         each.name
         for each in read_all(folder)[0]
-        if not each.record.failure and (each.record.stored or is_here(folder, each))
+        if not each.record.failure and (each.record.stored or (not stored_only and is_here(folder, each)))
     }
     return [each for each in index.starting_points if each.backup in good]
 

@@ -57,7 +57,8 @@ async def open_archive(folder: Path, store: ObjectStore) -> AsyncIterator[Archiv
             path = await copies.fetch(folder.name if is_archive_name(folder.name) else CHANGES, INDEX)
         except CtlError as error:
             raise CtlError(f"{folder} has no archive of changes, and {error.text}") from error
-        catalog = decode_catalog(read_file(path) or b"")
+        hint = f"The store has two copies: give `{CHANGES}`, or its directory `{CHANGES}-…`, as the folder."
+        catalog = decode_catalog(read_file(path) or b"", hint)
         yield Archive(folder, copies, catalog, catalog.index, None)
 
 
@@ -142,6 +143,7 @@ class Archive:
         """`tail` is the intact part of the open segment; None if only the store is left."""
         self.index = index
         self.catalog = catalog
+        self.is_store_only = tail is None
         self._folder, self._copies, self._tail = folder, copies, tail
 
     def records(self, point: StartingPoint) -> AsyncIterator[Record]:
@@ -173,7 +175,7 @@ class Archive:
         return await self._copies.fetch(self.catalog.name, file)
 
     async def manifest(self, point: StartingPoint) -> Manifest:
-        if self._tail is None:
+        if self.is_store_only:
             return read_manifest((await self._copies.fetch(point.backup, MANIFEST)).parent)
         return read_manifest(self._folder / point.backup)
 
@@ -183,7 +185,7 @@ class Archive:
             return await self.resync_file(shard)
         directory = self._folder / point.backup
         path = self._copies.pin(directory / shard.file)
-        if path is None and (self._tail is None or read_record(directory).stored):
+        if path is None and (self.is_store_only or read_record(directory).stored):
             path = await self._copies.fetch(point.backup, shard.file)
         hint = f"After `ctl cluster backup --verify {self._folder}`, restores skip this backup."
         return await _verified(path or directory / shard.file, shard, point.backup, hint)

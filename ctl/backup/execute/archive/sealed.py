@@ -12,17 +12,25 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import trio
 
-from ctl.backup.execute.archive.folder import SEGMENTS, usable_points, writing
+from ctl.backup.execute.archive.folder import SEGMENTS, read_file, usable_points, writing
 from ctl.backup.execute.files import write_atomically
 from ctl.backup.execute.store import ObjectStore
-from ctl.backup.plan.archive.catalog import INDEX, Catalog, encode_catalog, oldest_needed
-from ctl.backup.plan.archive.index import CHANGES, ArchiveIndex
+from ctl.backup.plan.archive.catalog import (
+    INDEX,
+    Catalog,
+    decode_catalog,
+    encode_catalog,
+    oldest_needed,
+    previous_archive_note,
+)
+from ctl.backup.plan.archive.index import CHANGES, ArchiveIndex, StartingPoint
 from ctl.errors import CtlError
-from ctl.render.formatting import plural
+from ctl.text import count
 
 Report = Callable[[str], None]
 
@@ -58,7 +66,6 @@ class SealedSegments:
             for segment in range(max(catalog.first_local, catalog.first_segment), catalog.open_segment):
                 await self._upload_segment(segment)
             await self._upload_index(catalog)
-            await self.commit(lambda latest: replace(latest, stored_ms=catalog.sealed_ms))
             await trio.to_thread.run_sync(self._drop_local, self.catalog.first_local)
 
     async def _upload_segment(self, segment: int) -> None:
@@ -75,16 +82,42 @@ class SealedSegments:
         await self.commit(stored)
 
     async def _upload_index(self, catalog: Catalog) -> None:
-        points = await trio.to_thread.run_sync(usable_points, self._folder, catalog.index)
+        points = await self._usable_points(catalog.index)
         index = catalog.index.restricted_to(points)
-        if not points or index == self._stored_index:
+        if not index.periods or index == self._stored_index:
             return
         path = self._directory / f".stored-{INDEX}"
-        await self._write(path, replace(catalog, index=index, first_local=catalog.open_segment))
+        if not catalog.stored_backup and self._store.fetch:
+            await self._note_previous(path)
+        await self._write(
+            path,
+            replace(catalog, previous=self.catalog.previous, index=index, first_local=catalog.open_segment),
+        )
         for name in (catalog.name, CHANGES):
             await self._store.put_file(name, INDEX, path)
-        await trio.Path(path).unlink()
+        await trio.Path(path).unlink(missing_ok=True)
+        await self.commit(
+            lambda latest: replace(
+                latest, stored_ms=index.periods[-1].last_ms, stored_backup=points[-1].backup
+            )
+        )
         self._stored_index = index
+
+    async def _note_previous(self, path: Path) -> None:
+        await trio.Path(path).unlink(missing_ok=True)
+        try:
+            await self._store.get_file(CHANGES, INDEX, path)
+            name = decode_catalog(read_file(path) or b"").name
+        except CtlError:
+            return  # usually there is none; otherwise it is safe under its own name
+        if name not in (self.catalog.name, self.catalog.previous):
+            await self.commit(lambda latest: replace(latest, previous=name))
+            self._report(previous_archive_note(name))
+
+    async def _usable_points(self, index: ArchiveIndex) -> list[StartingPoint]:
+        return await trio.to_thread.run_sync(
+            partial(usable_points, self._folder, index, stored_only=bool(self._store.store))
+        )
 
     def _drop_local(self, first_kept: int) -> None:
         paths = [
@@ -98,10 +131,11 @@ class SealedSegments:
     async def prune(self, since_ms: int = 0) -> None:
         """Removes the changes before the oldest backup, and those needed only for times before `since_ms`."""
         async with self._pruning:
+            await self.upload()  # an interrupted upload may have stored more than the catalog says
             async with self._uploading:
                 index = self.catalog.index
                 present = [each for each in index.starting_points if (self._folder / each.backup).exists()]
-                usable = await trio.to_thread.run_sync(usable_points, self._folder, index)
+                usable = await self._usable_points(index)
                 if (point := oldest_needed(present, usable, since_ms)) is None:
                     return
                 await self.commit(lambda catalog: catalog.cut_at(point))
@@ -131,7 +165,7 @@ class SealedSegments:
         if first > catalog.first_stored:
             await self.commit(lambda latest: replace(latest, first_stored=first))
         if errors:
-            self._report(f"{plural(len(errors), 'old file')} may still be in the store: {errors[0]}")
+            self._report(f"{count(len(errors), 'old file')} may still be in the store: {errors[0]}")
 
 
 def _without_removed_resyncs(catalog: Catalog) -> Catalog:

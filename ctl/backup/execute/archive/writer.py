@@ -38,6 +38,7 @@ from ctl.errors import CtlError
 
 STORE_EVERY_S = 60.0
 RETRY_S = 10.0
+REMIND_EVERY_S = 600.0
 PRUNE_EVERY_S = 3600.0
 LAST_UPLOAD_S = 10.0
 
@@ -98,7 +99,7 @@ class ArchiveWriter:
         self._index = catalog.index
         self._unsealed_resyncs: list[str] = []
         self._codec = self._recover(catalog)
-        self._flushed = self.last_checkpoint
+        self._flushed_ms = self.last_checkpoint.time_ms if self.last_checkpoint else 0
 
     def _recover(self, catalog: Catalog) -> SegmentCodec:
         path = self._directory / segment_name(catalog.open_segment)
@@ -127,7 +128,7 @@ class ArchiveWriter:
     @property
     def archived_until_ms(self) -> int:
         """The time from which the lag counts; 0 before the first starting point."""
-        return self._sealed.catalog.archived_until_ms(self._flushed.time_ms if self._flushed else 0)
+        return self._sealed.catalog.archived_until_ms(self._flushed_ms)
 
     def new_resync_path(self) -> Path:
         """Where to write the file of a Resync, and fsync it, before appending the record."""
@@ -166,6 +167,8 @@ class ArchiveWriter:
 
     async def add_starting_point(self, point: StartingPoint, lineage: Lineage) -> None:
         """`lineage` has the backup's files and all records since. The point's checkpoint is appended."""
+        assert self.last_checkpoint is not None
+        point = replace(point, closes_gap=not self.lineage.reaches(self.last_checkpoint))
         self.lineage = lineage.with_ends_of(self.lineage)
         self._index = replace(self._index, starting_points=(*self._index.starting_points, point))
         await self.seal()
@@ -229,7 +232,7 @@ class ArchiveWriter:
                 os.fsync(file.fileno())
 
         await trio.to_thread.run_sync(write)
-        self._flushed = checkpoint
+        self._flushed_ms = checkpoint.time_ms if checkpoint else 0
 
     async def upload(self) -> None:
         """Seals the open segment, and brings the store up to date if there is one."""
@@ -239,8 +242,8 @@ class ArchiveWriter:
     async def prune(self) -> None:
         """Applies the retention. A failure is only reported, since the next call catches up."""
         keep_s, since_ms = self._settings.keep_changes_s, 0
-        if keep_s is not None and self._flushed is not None:
-            since_ms = self._flushed.time_ms - round(keep_s * 1000)
+        if keep_s is not None:
+            since_ms = self._flushed_ms - round(keep_s * 1000)
         try:
             await self._sealed.prune(since_ms)
         except CtlError as error:
@@ -256,30 +259,25 @@ class ArchiveWriter:
                 await self.prune()
 
     async def _keep_uploading(self) -> None:
-        every_s, failure = self._settings.store_every_s, ""
+        every_s = self._settings.store_every_s
+        reported_at: float | None = None
         while True:
-            due = trio.current_time() + every_s
+            due, included_ms = trio.current_time() + every_s, self._flushed_ms
             try:
                 await self.upload()
             except CtlError as error:
-                if error.text != failure:
+                if reported_at is None or trio.current_time() - reported_at > REMIND_EVERY_S:
+                    reported_at = trio.current_time()
                     self._report(f"Changes stay in the folder until the store works again: {error.text}")
-                failure = error.text
                 await trio.sleep(min(every_s, RETRY_S))
                 continue
-            if failure:
+            if reported_at is not None:
                 self._report("The store works again.")
-            failure = ""
+            reported_at = None
             with trio.move_on_at(due):
-                await self._store_falls_behind()
-
-    async def _store_falls_behind(self) -> None:
-        """Returns early for the first checkpoint after a long gap, which would otherwise count as lag."""
-        while True:
-            await trio.sleep(1)
-            behind_ms = self._flushed.time_ms - self._sealed.catalog.stored_ms if self._flushed else 0
-            if behind_ms > 1000 * self._settings.store_every_s:
-                return
+                # The first checkpoint after a long gap must not wait, or the gap would count as lag.
+                while self._flushed_ms - included_ms <= 1000 * every_s:
+                    await trio.sleep(1)
 
     async def close(self) -> None:
         """Seals the log, so that any truncation shows, and gives the store a little time to catch up."""

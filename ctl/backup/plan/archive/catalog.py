@@ -25,29 +25,28 @@ is_file_name = re.compile(r"\w[\w.-]*").fullmatch
 
 @dataclass(frozen=True, slots=True)
 class Catalog:
-    """`name` is unique, and is the archive's directory in a store.
+    """`name` is unique, and is the archive's directory in a store. `previous` is its predecessor there.
 
-    The log runs from `first_segment` to `open_segment`. The store has the segments in
-    `range(first_stored, first_local)`, and can restore up to `stored_ms`; `store_every_ms` is 0 without one.
-    `resyncs` gives the segment of each Resync's file, which is stored and removed with it. A restart
-    continues from `lineage` and `last_checkpoint`.
+    The log runs from `first_segment` to `open_segment`. `resyncs` gives the segment of each Resync's file,
+    which is stored and removed with it. A restart continues from `lineage` and `last_checkpoint`.
+
+    The store has the segments in `range(first_stored, first_local)`. Its index reaches `stored_ms`, and has
+    `stored_backup` as its latest starting point. `store_every_ms` is 0 without a store.
     """
 
     name: str
+    previous: str = ""
     index: ArchiveIndex = field(default_factory=ArchiveIndex)
     first_segment: int = 1
     open_segment: int = 1
     first_stored: int = 1
     first_local: int = 1
     stored_ms: int = 0
+    stored_backup: str = ""
     store_every_ms: int = 0
     resyncs: dict[str, int] = field(default_factory=dict)
     lineage: Json = field(default_factory=lambda: Lineage().to_json())
     last_checkpoint: Checkpoint | None = None
-
-    @property
-    def sealed_ms(self) -> int:
-        return self.last_checkpoint.time_ms if self.last_checkpoint else 0
 
     def files_of(self, segment: int) -> list[str]:
         return [*(file for file, number in self.resyncs.items() if number == segment), segment_name(segment)]
@@ -74,6 +73,12 @@ class Catalog:
         return min(flushed_ms, stored_ms + 2 * self.store_every_ms)
 
 
+def previous_archive_note(name: str) -> str:
+    return (
+        f"The store has an earlier archive, which ctl never removes: `ctl cluster history {name}` shows it."
+    )
+
+
 def oldest_needed(
     present: Sequence[StartingPoint], usable: Sequence[StartingPoint], since_ms: int
 ) -> StartingPoint | None:
@@ -92,7 +97,7 @@ def encode_catalog(catalog: Catalog) -> bytes:
     return json.dumps({**document, "checksum": checksum_of(document)}, separators=(",", ":")).encode()
 
 
-def decode_catalog(data: bytes) -> Catalog:
+def decode_catalog(data: bytes, hint: str = REPLACE_INDEX) -> Catalog:
     """Raises BackupError."""
     try:
         document = json.loads(data)
@@ -112,4 +117,4 @@ def decode_catalog(data: bytes) -> Catalog:
             raise ValueError("invalid file name")
         return Catalog(**fields)
     except (ValueError, KeyError, TypeError) as error:
-        raise BackupError(f"{CHANGES}/{INDEX} is damaged: {error}", REPLACE_INDEX) from error
+        raise BackupError(f"{CHANGES}/{INDEX} is damaged: {error}", hint) from error

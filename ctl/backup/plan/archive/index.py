@@ -18,11 +18,15 @@ CHANGES = "changes"
 
 @dataclass(frozen=True, slots=True)
 class StartingPoint:
-    """With the log from `segment` on, `backup` leads to every checkpoint of `time_ms` or later."""
+    """With the log from `segment` on, `backup` leads to every checkpoint of `time_ms` or later.
+
+    With `closes_gap`, no earlier backup does: the log lacks changes that only this one has.
+    """
 
     backup: str
     segment: int
     time_ms: int
+    closes_gap: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +55,25 @@ class ArchiveIndex:
     def restricted_to(self, starting_points: Iterable[StartingPoint]) -> ArchiveIndex:
         """What can be restored from these starting points alone."""
         points = tuple(starting_points)
-        periods = [each for each in self.periods if points and each.last_ms >= points[0].time_ms]
-        if periods:
-            periods[0] = Period(max(periods[0].first_ms, points[0].time_ms), periods[0].last_ms, "")
-        return replace(self, starting_points=points, periods=tuple(periods))
+        if not points:
+            return replace(self, starting_points=(), periods=())
+        periods = _since(self.periods, points[0].time_ms, "")
+        for lost in self.starting_points:
+            if lost.closes_gap and lost not in points and lost.time_ms > points[0].time_ms:
+                later = [each.time_ms for each in points if each.time_ms > lost.time_ms]
+                reason = f"the backup {lost.backup} is missing or damaged"
+                periods = _before(periods, lost.time_ms) + (
+                    _since(periods, later[0], reason) if later else ()
+                )
+        return replace(self, starting_points=points, periods=periods)
+
+
+def _before(periods: Iterable[Period], time_ms: int) -> tuple[Period, ...]:
+    return tuple(
+        replace(each, last_ms=min(each.last_ms, time_ms - 1)) for each in periods if each.first_ms < time_ms
+    )
+
+
+def _since(periods: Iterable[Period], time_ms: int, gap: str) -> tuple[Period, ...]:
+    kept = [each for each in periods if each.last_ms >= time_ms]
+    return (Period(max(kept[0].first_ms, time_ms), kept[0].last_ms, gap), *kept[1:]) if kept else ()

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import asdict, dataclass
 
-from ctl.backup.plan.archive.records import Branch, Chunk, Position, Record, Resync
+from ctl.backup.plan.archive.records import Branch, Checkpoint, Chunk, Position, Record, Resync
 from ctl.backup.plan.backup import Json, ShardFile
 
 
@@ -59,7 +59,7 @@ class Lineage:
         extents.append(Extent(stream, start, end))
 
     def end_of(self, replication_id: str) -> int | None:
-        """The offset at which the log continues a stream; None if no record mentions it."""
+        """The offset at which the log continues a stream; None if it has no Chunk or Branch."""
         return max((each.end for each in self._extents.get(replication_id, ())), default=None)
 
     def with_ends_of(self, earlier: Lineage) -> Lineage:
@@ -84,6 +84,9 @@ class Lineage:
         for each in document["extents"]:
             lineage._extend(each["replication_id"], each["start"], each["end"])
         return lineage
+
+    def reaches(self, checkpoint: Checkpoint) -> bool:
+        return all(self.path_to(each.position) is not None for each in checkpoint.shards)
 
     def path_to(self, position: Position) -> ReplayPath | None:
         """The shortest path; None if bytes or a snapshot are missing."""

@@ -1,0 +1,119 @@
+"""Reads a whole archive, and says which times each damaged file costs."""
+
+from __future__ import annotations
+
+import time
+from dataclasses import replace
+from pathlib import Path
+
+import trio
+
+from ctl.backup.execute.archive.reader import Archive, NotFetchedError, open_archive
+from ctl.backup.execute.store import ObjectStore
+from ctl.backup.execute.take import TransferMeter
+from ctl.backup.plan.archive.index import StartingPoint
+from ctl.backup.plan.archive.lineage import Lineage
+from ctl.backup.plan.archive.records import Checkpoint, Chunk, Resync
+from ctl.backup.plan.archive.summary import ArchiveSummary
+from ctl.backup.plan.archive.times import format_time, last_starting_point
+from ctl.backup.plan.backup import BackupError
+from ctl.errors import CtlError
+
+CONSECUTIVE_FAILURES_MAX = 20
+
+
+async def summarize(folder: Path) -> ArchiveSummary:
+    """Reads only the index and the open segment. Raises CtlError, but not for damage."""
+    try:
+        async with open_archive(folder, ObjectStore()) as archive:
+            catalog, index = archive.catalog, archive.index
+    except BackupError as error:
+        return ArchiveSummary(damage=(f"{error.text}. {error.hint}",))
+    until_ms = catalog.archived_until_ms(index.periods[-1].last_ms) if index.periods else None
+    return ArchiveSummary(
+        index,
+        None if until_ms is None else max(0.0, round(time.time() - until_ms / 1000, 3)),
+        catalog.stored_ms if catalog.store_every_ms else None,
+        catalog.previous,
+        (index.damage,) if index.damage else (),
+    )
+
+
+async def verify_archive(
+    folder: Path, store: ObjectStore, meter: TransferMeter
+) -> tuple[ArchiveSummary, int]:
+    """Also returns the number of stored segments that there is no command to fetch. Raises CtlError, but not
+    for damage.
+    """
+    try:
+        async with open_archive(folder, store) as archive:
+            check = _Check(archive, meter)
+            await check.run()
+    except BackupError:
+        return await summarize(folder), 0
+    verified = not check.damage and not check.unchecked
+    return replace(await summarize(folder), damage=tuple(check.damage), verified=verified), check.unchecked
+
+
+class _Check:
+    def __init__(self, archive: Archive, meter: TransferMeter) -> None:
+        self.damage: list[str] = []
+        self.unchecked = 0
+        self._archive, self._meter = archive, meter
+        self._lineages: dict[StartingPoint, Lineage] = {}
+        self._intact_ms = 0
+
+    async def run(self) -> None:
+        """Raises CtlError if the store keeps failing."""
+        catalog, points = self._archive.catalog, self._archive.index.starting_points
+        failures = 0
+        for number in range(points[0].segment if points else catalog.first_segment, catalog.open_segment + 1):
+            try:
+                await self._check(number)
+                failures = 0
+            except NotFetchedError:
+                self.unchecked += 1
+                self._lineages.clear()
+            except CtlError as error:
+                failures += not isinstance(error, BackupError)
+                if failures == CONSECUTIVE_FAILURES_MAX:
+                    raise
+                self.damage.append(f"{error.text}; {self._cost(number)}")
+                self._lineages.clear()
+            await trio.to_thread.run_sync(self._archive.discard_copies)
+
+    async def _check(self, number: int) -> None:
+        for point in self._archive.index.starting_points:
+            if point.segment == number:
+                self._lineages[point] = Lineage((await self._archive.manifest(point)).shards)
+        for record in await self._archive.segment(number):
+            for lineage in self._lineages.values():
+                lineage.add(record)
+            match record:
+                case Chunk(_, data):
+                    self._meter.add(len(data))
+                case Resync(shard):
+                    await self._archive.resync_file(shard)
+                case Checkpoint():
+                    self._require_path(record)
+                    self._intact_ms = record.time_ms
+
+    def _require_path(self, checkpoint: Checkpoint) -> None:
+        """Finds files that are intact, but do not belong together."""
+        if not self._lineages:
+            return
+        point = last_starting_point(self._archive.index, checkpoint.time_ms)
+        if point.time_ms > checkpoint.time_ms or point not in self._lineages:
+            return
+        self._lineages = {
+            each: known for each, known in self._lineages.items() if each.segment >= point.segment
+        }
+        if not self._lineages[point].reaches(checkpoint) and any(
+            each.first_ms <= checkpoint.time_ms <= each.last_ms for each in self._archive.index.periods
+        ):
+            raise BackupError(f"the changes do not continue the backup {point.backup}")
+
+    def _cost(self, segment: int) -> str:
+        later = [each.time_ms for each in self._archive.index.starting_points if each.segment > segment]
+        since = f"after {format_time(self._intact_ms)} and " if self._intact_ms else ""
+        return f"this affects times {since}before {format_time(later[0]) if later else 'the next backup'}"

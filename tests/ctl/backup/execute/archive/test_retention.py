@@ -1,0 +1,117 @@
+"""Backups and changes are removed so that what is left can be restored."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from archive_folders import (
+    NO_STORE,
+    DirectoryStore,
+    advance,
+    back_up,
+    checkpoint,
+    restorable,
+    save_backup,
+)
+from ctl.backup.execute import schedule
+from ctl.backup.execute.archive.writer import ArchiveSettings, open_writer
+from ctl.backup.execute.series import read_all, remove, write_record
+from ctl.backup.execute.store import ObjectStore
+from ctl.backup.plan.archive.index import StartingPoint
+from ctl.backup.plan.archive.lineage import Lineage
+from ctl.backup.plan.series import BackupStatus, Retention, ScheduleResult, series_of
+
+
+@pytest.fixture
+async def folder(tmp_path: Path) -> Path:
+    """Seconds 1 to 6, with backups at 1, 3 and 5."""
+    async with open_writer(tmp_path, NO_STORE, pytest.fail) as writer:
+        for _ in range(3):
+            await back_up(writer, tmp_path)
+            await advance(writer)
+    return tmp_path
+
+
+async def keep_last(folder: Path, count: int, store: ObjectStore = NO_STORE) -> ScheduleResult:
+    series = series_of(read_all(folder)[0], ["node"])
+    result = ScheduleResult(series[0].name, series[0].manifest)
+    await schedule._remove_old(series, schedule.Schedule(folder, Retention(count), store, None, 0), result)
+    return result
+
+
+def first_segment(folder: Path) -> int:
+    return int(min(folder.glob("changes/*.log")).stem)
+
+
+async def test_a_plain_schedule_prunes_a_stopped_archive_but_spares_its_last_backup(folder: Path) -> None:
+    save_backup(folder, 9)
+    result = await keep_last(folder, 1)
+    assert (result.removed, result.kept) == (["at-1", "at-3"], 2)
+    assert "at-5 is kept" in result.notes[0]
+    assert (await restorable(folder), first_segment(folder)) == ([5, 6], 5)
+
+
+async def test_a_running_archiver_prunes_after_a_plain_schedule(folder: Path) -> None:
+    async with open_writer(folder, NO_STORE, pytest.fail) as writer:
+        await keep_last(folder, 2)
+        assert (await restorable(folder), first_segment(folder)) == ([3, 4, 5, 6], 1)
+        await writer.prune()
+        await advance(writer)
+    assert (await restorable(folder), first_segment(folder)) == ([3, 4, 5, 6, 7], 3)
+
+
+async def test_a_backup_stays_until_the_stored_index_knows_a_later_one(tmp_path: Path) -> None:
+    folder, store = tmp_path / "folder", DirectoryStore(root=tmp_path / "store")
+    async with open_writer(folder, store, pytest.fail) as writer:
+        await back_up(writer, folder, store)
+        await writer.upload()
+        await back_up(writer, folder, store)
+        assert not (await keep_last(folder, 1, store)).removed
+        await writer.upload()
+        assert (await keep_last(folder, 1, store)).removed == ["at-1"]
+
+
+@pytest.mark.parametrize(("keep_s", "first"), [(1, 5), (2, 3), (3, 3), (4, 1), (99, 1)])
+async def test_keep_changes_keeps_at_least_that_much(folder: Path, keep_s: int, first: int) -> None:
+    async with open_writer(folder, NO_STORE, pytest.fail, ArchiveSettings(keep_s)) as writer:
+        await writer.prune()
+    assert (await restorable(folder), first_segment(folder)) == (list(range(first, 7)), first)
+
+
+async def test_an_earlier_backup_stands_in_for_removed_and_failed_ones(folder: Path) -> None:
+    remove(folder / "at-3")
+    (folder / "at-5/shard-00.rdb").write_bytes(b"wrong")
+    write_record(folder / "at-5", BackupStatus(failure="a key differs"))
+    save_backup(folder, 9)
+    async with open_writer(folder, NO_STORE, pytest.fail, ArchiveSettings(1)) as writer:
+        await writer.prune()
+    assert await restorable(folder) == [1, 2, 3, 4, 5, 6]
+    assert (await keep_last(folder, 1)).removed == ["at-5"]
+    remove(folder / "at-1")
+    assert await restorable(folder) == []
+
+
+async def test_no_backup_stands_in_for_one_that_closed_a_gap(folder: Path) -> None:
+    async with open_writer(folder, NO_STORE, pytest.fail) as writer:
+        segment, saved = await writer.seal(), save_backup(folder, 9)
+        writer.append(checkpoint(9, "changes were missed"))
+        await writer.add_starting_point(
+            StartingPoint(saved.name, segment, 9000), Lineage(saved.manifest.shards)
+        )
+        await advance(writer)
+        assert await restorable(folder) == [1, 2, 3, 4, 5, 6, 9, 10]
+        remove(folder / saved.name)
+        assert await restorable(folder) == [1, 2, 3, 4, 5, 6]
+        await back_up(writer, folder)
+    assert await restorable(folder) == [1, 2, 3, 4, 5, 6, 11]
+
+
+async def test_a_repaired_backup_still_has_its_changes(folder: Path) -> None:
+    write_record(folder / "at-1", BackupStatus(failure="cannot read it"))
+    async with open_writer(folder, NO_STORE, pytest.fail) as writer:
+        await writer.prune()
+    assert await restorable(folder) == [3, 4, 5, 6]
+    write_record(folder / "at-1", BackupStatus())
+    assert await restorable(folder) == [1, 2, 3, 4, 5, 6]

@@ -1,0 +1,112 @@
+"""Segments on their way into a store, and out of it."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+import trio
+
+from archive_folders import (
+    DirectoryStore,
+    advance,
+    back_up,
+    restorable,
+    resync,
+)
+from ctl.backup.execute.archive.writer import ArchiveSettings, open_writer
+from ctl.errors import CtlError, UsageError
+from waiting import wait_until_async
+
+
+async def test_a_failing_store_is_reported_and_retried_and_counts_as_lag(tmp_path: Path) -> None:
+    folder, warnings, attempts = tmp_path / "folder", list[str](), list[str]()
+    is_down = False
+
+    def fail(verb: str) -> None:
+        if is_down:
+            attempts.append(verb)
+            raise CtlError(f"request {len(attempts)} failed")
+
+    store, settings = (
+        DirectoryStore(root=tmp_path / "store", before=fail),
+        ArchiveSettings(store_every_s=0.01),
+    )
+    async with (
+        open_writer(folder, store, warnings.append, settings) as writer,
+        trio.open_nursery() as nursery,
+    ):
+        await back_up(writer, folder, store)
+        await writer.upload()
+        is_down = True
+        await advance(writer, 2)
+        nursery.start_soon(writer.upload_forever)
+        await wait_until_async(lambda: len(attempts) > 2)
+        assert writer.archived_until_ms == 1020
+        is_down = False
+        await wait_until_async(lambda: "The store works again." in warnings)
+        assert writer.archived_until_ms == 3000
+        nursery.cancel_scope.cancel()
+    assert warnings[:-1] == ["Changes stay in the folder until the store works again: request 1 failed"]
+    assert await restorable(tmp_path / "lost", store) == [1, 2, 3]
+    assert len(list(folder.glob("changes/*.log"))) == 1
+
+
+@pytest.mark.parametrize("fetch", ["fetch", ""])
+async def test_a_new_archive_leaves_the_old_one_in_the_store(tmp_path: Path, fetch: str) -> None:
+    store, warnings = DirectoryStore(root=tmp_path / "store"), list[str]()
+    async with open_writer(tmp_path / "old", store, pytest.fail) as writer:
+        await back_up(writer, tmp_path / "old", store)
+        await advance(writer)
+    (old,) = store.root.glob("changes-*")
+    async with open_writer(tmp_path / "new", replace(store, fetch=fetch), warnings.append) as writer:
+        await advance(writer, 9)
+        await writer.upload()
+        assert await restorable(tmp_path / "lost", store) == [1, 2]
+        await back_up(writer, tmp_path / "new", store)
+        await writer.prune()
+    assert await restorable(tmp_path / "lost", store) == [10]
+    assert await restorable(tmp_path / old.name, store) == [1, 2]
+    assert [old.name in each for each in warnings] == ([True] if fetch else [])
+
+
+async def test_the_store_does_not_rely_on_a_backup_that_it_lacks(tmp_path: Path) -> None:
+    folder, store = tmp_path / "folder", DirectoryStore(root=tmp_path / "store")
+    async with open_writer(folder, store, pytest.fail, ArchiveSettings(keep_changes_s=1)) as writer:
+        await back_up(writer, folder, store)
+        await back_up(writer, folder)
+        await advance(writer, 2)
+        await writer.prune()
+    assert await restorable(tmp_path / "lost", store) == [1, 2, 3, 4]
+
+
+async def test_a_failed_removal_is_finished_later(tmp_path: Path) -> None:
+    folder, store, warnings = tmp_path / "folder", DirectoryStore(root=tmp_path / "store"), list[str]()
+
+    def refuse(verb: str) -> None:
+        if verb == "remove":
+            raise CtlError("access denied")
+
+    async with open_writer(folder, replace(store, before=refuse), warnings.append) as writer:
+        await resync(writer)
+        await writer.upload()
+        await back_up(writer, folder, store)
+        await writer.prune()
+    assert warnings == ["2 old files may still be in the store: access denied"]
+    async with open_writer(folder, store, pytest.fail) as writer:
+        await writer.prune()
+    assert sorted(each.name for each in store.root.glob("changes-*/*")) == ["000000000002.log", "index.json"]
+
+
+async def test_stored_files_are_fetched_once_and_cleaned_up(tmp_path: Path) -> None:
+    folder, store, verbs = tmp_path / "folder", DirectoryStore(root=tmp_path / "store"), list[str]()
+    async with open_writer(folder, store, pytest.fail) as writer:
+        await back_up(writer, folder, store)
+        await advance(writer, 3)
+    before = set(folder.rglob("*"))
+    assert await restorable(folder, replace(store, before=verbs.append)) == [1, 2, 3, 4]
+    assert verbs == ["fetch"] * 3
+    assert set(folder.rglob("*")) == before
+    with pytest.raises(UsageError, match="is in a store"):
+        await restorable(folder)
