@@ -468,9 +468,11 @@ class Services:
     def _make_exchange(self, cluster: Cluster) -> CatalogExchange:
         SEARCH.load()
         from node.search.catalog.exchange import CatalogExchange
+        from node.search.catalog.feed import CatalogFeed
 
+        feed = CatalogFeed(self.context, self.search, self.replication)
         return CatalogExchange(
-            self.context, search=self.search, cluster=cluster, propagation=self.propagation
+            self.context, search=self.search, cluster=cluster, propagation=self.propagation, feed=feed
         )
 
     def _make_eviction(self) -> None:

@@ -237,6 +237,7 @@ class Search:
             return
         if self.exchange is not None:
             self.exchange().compare_with_one()
+            self.exchange().feed.send()
         elif StateFlag.PAUSED not in self._state:
             self._drop_idle(self.catalog)
 

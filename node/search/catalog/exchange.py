@@ -40,6 +40,7 @@ from node.base.state import StateFlag
 from node.context import NodeContext
 from node.dispatch.propagation import TO_FILES, PropagationLog
 from node.search.catalog.catalog import BUCKETS, CatalogEntry, CatalogOwner, decode, encode
+from node.search.catalog.feed import CatalogFeed
 
 if TYPE_CHECKING:
     from gossip.member import Member
@@ -72,8 +73,15 @@ class CatalogExchange:
     """Keeps the catalogs of all nodes equal. It is created at the first definition or message."""
 
     def __init__(
-        self, context: NodeContext, *, search: CatalogOwner, cluster: Cluster, propagation: PropagationLog
+        self,
+        context: NodeContext,
+        *,
+        search: CatalogOwner,
+        cluster: Cluster,
+        propagation: PropagationLog,
+        feed: CatalogFeed,
     ) -> None:
+        self.feed = feed
         self._search = search
         self._cluster = cluster
         self._state = context.server_state
@@ -103,6 +111,7 @@ class CatalogExchange:
         if entries and (news := self._search.open_catalog().merge(entries, scans=scans)):
             self._changes.total += 1
             self._propagation.propagate(0, [b"FT._MERGE", encode(news)], TO_FILES)
+            self.feed.add(news)
 
     def announce(self, entries: Sequence[CatalogEntry], *, scans: bool = True) -> None:
         """Merges entries here, and sends them to all nodes without waiting."""

@@ -24,6 +24,7 @@ from ctl.execute.rdb import Cutter, Entry
 from gossip.slots import key_slot
 from node.formats.aof_scan import AofFormatError, AofScanner, CommandBatch
 from node.formats.rdb.errors import RdbError
+from node.formats.rdb.foreign import CATALOG
 from node.resp.client import encode_command
 
 _DROPPED = IGNORED - {b"multi", b"exec"}
@@ -108,6 +109,8 @@ class ChangeFile:
                 yield argv
 
     def _inspect(self, name: bytes, argv: Argv) -> list[Argv]:
+        if name == b"ping" and argv[-1].startswith(CATALOG):  # see node.search.catalog.feed
+            return [(b"FT._MERGE", argv[-1].removeprefix(CATALOG))]
         if name in _DROPPED:
             return []
         if name == b"cluster":

@@ -59,7 +59,11 @@ class Node:
         timers = SimpleNamespace(after=lambda _ms, callback: callback())
         propagation = SimpleNamespace(propagate=ignore)
         exchange = CatalogExchange(
-            make_context(timers=timers), search=self, cluster=cluster, propagation=propagation
+            make_context(timers=timers),
+            search=self,
+            cluster=cluster,
+            propagation=propagation,
+            feed=SimpleNamespace(add=ignore),
         )
         self.exchange, self.open_catalog, self.find = lambda: exchange, lambda: self.catalog, ignore
 
