@@ -33,6 +33,8 @@ from ctl.snapshot import ClusterSnapshot
 from ctl.text import span
 
 ROUND_S = 0.1
+ROUND_MAX_S = 0.5
+REPORTS_PER_S = 200
 ROUND_ATTEMPTS = 5
 STOP_S = 3.0
 """How long a stopping archiver waits for its last checkpoint."""
@@ -100,7 +102,7 @@ class Archiver:
                 while not stop.is_set():
                     self._update_followers(nursery)
                     await self._propose_checkpoint()
-                    await pause_after(self._topology.reports.values(), ROUND_S)
+                    await trio.sleep(min(max(ROUND_S, len(self._followers) / REPORTS_PER_S), ROUND_MAX_S))
                     await self._recorder.log_checkpoints()
                 await self._log_last_checkpoint()
                 nursery.cancel_scope.cancel()

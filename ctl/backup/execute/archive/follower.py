@@ -38,10 +38,17 @@ from node.resp.client import LinkError, ReplyError
 GATHER_S = 0.02
 CHECK_S = 0.1
 RETRY_MAX_S = 60.0
+PERMISSIONS = "The user needs the commands PSYNC, REPLCONF, PING, INFO and CLUSTER."
 
 
 class _DetachedError(Exception):
     """The link cannot start or go on for now."""
+
+
+def _is_permanent(error: Exception) -> bool:
+    if isinstance(error, SyncRefusedError):
+        return not error.passing
+    return isinstance(error, ReplyError) and error.code == "NOPERM"
 
 
 class PrimaryFollower:
@@ -73,8 +80,8 @@ class PrimaryFollower:
                 await self._follow()
             except (LinkError, ReplyError, SyncRefusedError, _DetachedError) as error:
                 self.end = None
-                if isinstance(error, SyncRefusedError) and not (error.passing or self._recorder.has_started):
-                    raise
+                if _is_permanent(error) and not self._recorder.has_started:
+                    raise CtlError(f"cannot follow the cluster: {error}", PERMISSIONS) from error
                 if self._primary.line.slots:
                     self._recorder.timeline.note_obstacle(str(error))
                     self._topology.refresh_soon()

@@ -6,6 +6,7 @@ out of the rounds until then, so that a frozen node delays only one of them.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from functools import partial
 
@@ -17,7 +18,7 @@ from ctl.backup.plan.archive.records import ShardState
 from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.gather import gather, pause_after, reply_text
-from ctl.snapshot import Address, ClusterSnapshot, NodeView, parse_cluster_nodes, parse_info
+from ctl.snapshot import Address, ClusterSnapshot, NodeView, parse_cluster_nodes, parse_info, poll_period_s
 from node.resp.client import LinkError, ReplyError
 
 PATIENCE_S = 1.0
@@ -26,6 +27,8 @@ REFRESH_MIN_S = 0.2
 _ROUNDS_LANE = 1
 _REPORT = (("CLUSTER", "NODES"), ("INFO", "replication"), ("CLUSTER", "INFO"), ("CLUSTER", "NODES"))
 """The slots are read before and after the offset. MULTI would fail on a node that is out of memory."""
+_roles_in = re.compile(r"^\S+ \S+ \S+", re.MULTILINE).findall
+_own_line = re.compile(r"^\S+ \S+ myself.*", re.MULTILINE).findall
 
 
 class Topology:
@@ -36,7 +39,7 @@ class Topology:
         self.seeds = seeds
         self.reports: dict[str, NodeView] = {}
         self._is_stale = trio.Event()
-        self._roles: set[tuple[str, frozenset[str]]] = set()
+        self._roles: dict[Address, int] = {}
         self._failure = ""
         self._adopt(snapshot)
 
@@ -54,7 +57,7 @@ class Topology:
 
     async def refresh_forever(self) -> None:
         while True:
-            with trio.move_on_after(REFRESH_S):
+            with trio.move_on_after(max(REFRESH_S, 20 * poll_period_s(self.snapshot.views))):
                 await self._is_stale.wait()
             self._is_stale = trio.Event()
             try:
@@ -76,10 +79,6 @@ class Topology:
     async def read_round(self) -> tuple[ShardState, ...]:
         """Raises InvalidRoundError."""
         first = await self._read_all(self.reports)
-        roles = {(line.node_id, line.flags) for view in first.values() for line in view.lines}
-        if roles != self._roles:
-            self._roles = roles
-            self.refresh_soon()
         try:
             return shard_states(first, await self._read_all(imports_in(first)))
         except InvalidRoundError as error:
@@ -108,8 +107,12 @@ class Topology:
         return views
 
     async def _read(self, address: Address) -> NodeView | None:
-        """None if the node's slots changed meanwhile."""
+        """A view with only the node's own line; None if that changed meanwhile."""
         replies = await self.fleet.pipeline(address, _REPORT, lane=_ROUNDS_LANE)
         before, info, state, after = map(reply_text, replies)
-        view = NodeView(address, parse_cluster_nodes(after), parse_info(state), parse_info(info))
-        return view if before == after or view.myself in parse_cluster_nodes(before) else None
+        if (roles := hash(frozenset(_roles_in(after)))) != self._roles.get(address):
+            self._roles[address] = roles
+            self.refresh_soon()
+        [line] = _own_line(after)
+        view = NodeView(address, parse_cluster_nodes(line), parse_info(state), parse_info(info))
+        return view if _own_line(before) == [line] else None

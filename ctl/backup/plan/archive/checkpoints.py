@@ -21,7 +21,8 @@ GAP_MS = 2000
 """A restore is never further than this behind the requested time."""
 IDLE_MS = 800
 """How often a checkpoint is logged while nothing changes."""
-PENDING_MAX = 64
+PENDING_MAX = 300
+_RECENT = 20
 
 
 class InvalidRoundError(Exception):
@@ -87,15 +88,16 @@ class Timeline:
 
     def __init__(self, last: Checkpoint | None) -> None:
         self.last = last
-        self.obstacle = "the archiver was not running" if last else ""
+        self.obstacle = ""
+        self._first_obstacle = "the archiver was not running" if last else ""
         self._latest = last
         self._is_clock_behind = False
         self._forced_gap = ""
         self._pending: list[Checkpoint] = []
 
     def note_obstacle(self, reason: str) -> None:
-        """Records why checkpoints may be missing, as the reason for the next gap."""
-        self.obstacle = self.obstacle or reason
+        """Records why checkpoints may be missing. The first such reason explains the next gap."""
+        self.obstacle, self._first_obstacle = reason, self._first_obstacle or reason
 
     def force_gap(self, reason: str) -> None:
         """Puts a gap before the next checkpoint, however soon it comes."""
@@ -109,17 +111,27 @@ class Timeline:
         if has_stepped:
             self.force_gap(f"the clock went back by {span(behind_ms / 1000)}")
         self._latest = Checkpoint(now_ms + behind_ms, within_ms, shards)
-        if len(self._pending) >= PENDING_MAX:
-            del self._pending[1::2]  # old ones stay, or a log that is far behind would never reach any
         self._pending.append(self._latest)
+        self._thin_out()
         return self._latest
+
+    def _thin_out(self) -> None:
+        """While the log is behind, about one checkpoint a second is kept. The oldest always stay, or a log
+        that is far behind would never reach any.
+        """
+        pending, at = self._pending, len(self._pending) - _RECENT
+        if at > 0 and pending[at + 1].time_ms - pending[at - 1].time_ms <= GAP_MS // 2:
+            del pending[at]
+        elif len(pending) > PENDING_MAX:
+            del pending[PENDING_MAX // 2]
 
     def release(self, is_reachable: Callable[[Checkpoint], bool], *, skip_idle: bool) -> Iterator[Checkpoint]:
         """The checkpoints to log now. Unreachable ones before them are dropped: their bytes were lost."""
         for checkpoint in filter(is_reachable, self._pending):
             gap = self._gap_before(checkpoint)
             if gap or not (skip_idle and self._is_idle(checkpoint)):
-                self.last, self.obstacle, self._forced_gap = replace(checkpoint, gap=gap), "", ""
+                self.last = replace(checkpoint, gap=gap)
+                self.obstacle = self._first_obstacle = self._forced_gap = ""
                 self._pending = [each for each in self._pending if each.time_ms > checkpoint.time_ms]
                 yield self.last
 
@@ -129,7 +141,7 @@ class Timeline:
             return ""
         if last.shards == checkpoint.shards or checkpoint.time_ms - last.time_ms <= GAP_MS:
             return self._forced_gap
-        return self._forced_gap or self.obstacle or "the archiver was delayed, or its clock jumped"
+        return self._forced_gap or self._first_obstacle or "the archiver was delayed, or its clock jumped"
 
     def _is_idle(self, checkpoint: Checkpoint) -> bool:
         last = self.last

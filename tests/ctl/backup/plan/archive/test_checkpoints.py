@@ -159,8 +159,14 @@ def test_an_idle_cluster_gets_few_checkpoints() -> None:
     assert sum(len(step(timeline, now_ms, 1)) for now_ms in range(0, 10 * IDLE_MS, 100)) == 10
 
 
+def test_a_log_that_is_a_minute_behind_has_no_gap() -> None:
+    timeline = Timeline(None)
+    logged = [each for offset in range(900) for each in step(timeline, 100 * offset, offset, offset - 600)]
+    assert {each.gap for each in logged} == {""}
+
+
 def test_checkpoints_wait_for_their_bytes_in_bounded_memory() -> None:
     timeline = Timeline(None)
-    assert not any(step(timeline, 100 * offset, offset, received=0) for offset in range(1, 1000))
-    assert [each.time_ms for each in step(timeline, 100_000, 1000, received=1)] == [100]
-    assert 1 < len(step(timeline, 100_100, 1001)) <= PENDING_MAX
+    assert not any(step(timeline, 1000 * offset, offset, received=0) for offset in range(1, 1000))
+    assert [each.time_ms for each in step(timeline, 1_000_000, 1000, received=1)] == [1000]
+    assert 1 < len(step(timeline, 1_001_000, 1001)) <= PENDING_MAX
