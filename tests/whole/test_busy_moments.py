@@ -30,7 +30,7 @@ MOMENTS = 15 if "SHOAL_SOAK_S" in os.environ else 2  # of each kind
 DATABASES = (0, 1)
 TAGS = [b"{%d}" % number for number in range(8)]
 KEYS = [b"%s%d" % (tag, number) for number in range(100) for tag in TAGS]
-MOVING_SLOTS = [database_slot(1), *map(key_slot, TAGS[:6])]
+MOVING_SLOTS = {database_slot(1), *map(key_slot, TAGS[:6])}
 
 
 class Counters:
