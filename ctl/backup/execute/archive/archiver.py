@@ -13,12 +13,13 @@ from dataclasses import dataclass, replace
 
 import trio
 
+from ctl.backup.execute.archive.backup_process import add_backup_in_child
 from ctl.backup.execute.archive.follower import PrimaryFollower
 from ctl.backup.execute.archive.lag import report_lag_forever
 from ctl.backup.execute.archive.recorder import Recorder
 from ctl.backup.execute.archive.topology import PATIENCE_S, Topology
 from ctl.backup.execute.archive.writer import ArchiveSettings, ArchiveWriter, open_writer
-from ctl.backup.execute.schedule import RETRY_S, Schedule, add_backup, due_in_s
+from ctl.backup.execute.schedule import RETRY_S, Schedule, due_in_s
 from ctl.backup.execute.series import read_all
 from ctl.backup.execute.take import BackupRequest
 from ctl.backup.plan.archive.checkpoints import GAP_MS, InvalidRoundError
@@ -26,7 +27,7 @@ from ctl.backup.plan.archive.events import OnEvent, Problem, Stopped
 from ctl.backup.plan.archive.following import own_cluster
 from ctl.backup.plan.archive.records import Checkpoint
 from ctl.backup.plan.backup import choose_sources
-from ctl.errors import CtlError, StoppedByUserError, UsageError
+from ctl.errors import CtlError, UsageError
 from ctl.execute.fleet import Fleet, as_ctl_errors, login_state
 from ctl.execute.gather import gather, pause_after
 from ctl.snapshot import ClusterSnapshot
@@ -181,14 +182,10 @@ class Archiver:
         while True:
             points = self._writer.index.starting_points[-1:]
             try:
-                with as_ctl_errors():
-                    if not failures:
-                        await self._wait_until_due()
-                    await self._back_up()
+                if not failures:
+                    await self._wait_until_due()
+                await self._back_up()
                 failures = 0
-            except StoppedByUserError as error:
-                self._on_event(Problem(error.text, error.hint))
-                return
             except CtlError as error:
                 was_taken = self._writer.index.starting_points[-1:] != points
                 wait_s = min(RETRY_S if was_taken else 2**failures, RETRY_S, self._job.every_s)
@@ -209,14 +206,10 @@ class Archiver:
         await self._recorder.begin_backup()
         if self._ask.from_replicas:
             await self._wait_for_sources()
-        added = await add_backup(
-            self._request(), self._job.schedule, lambda _: None, self._recorder.accept_backup
-        )
+        ask = replace(self._ask, seeds=self._topology.addresses())
+        added = await add_backup_in_child(ask, self._job.schedule, self._recorder.accept_backup)
         self._on_event(added)
         await self._writer.prune()
-
-    def _request(self) -> BackupRequest:
-        return replace(self._ask, seeds=self._topology.addresses())
 
     async def _wait_for_sources(self) -> None:
         """Waits until a backup can be taken that the log continues: every shard is followed, and its source
