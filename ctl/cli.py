@@ -109,6 +109,7 @@ _MODULES = {
     "cluster restore": "ctl.backup.commands.restore",
     "cluster verify": "ctl.verify.commands",
     "cluster watch": "ctl.watch.commands",
+    "shell": "ctl.shell.commands.shell",
     "simulate": "ctl.simulate.commands",
 }
 OTHER_NAMES = {
@@ -119,6 +120,7 @@ OTHER_NAMES = {
     # names of Redis commands, and likely guesses
     "big-keys": "memory",
     "bigkeys": "memory",
+    "cli": "shell",
     "clone": "adopt-copy",
     "config": "set-config",
     "delete": "destroy",
@@ -253,7 +255,7 @@ class LazyGroup(click.Group):
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
         if args and args[0] not in self.verbs and not args[0].startswith("-") and not ctx.resilient_parsing:
-            verbs = {ctx.command_path: self.verbs, ctx.find_root().command_path: ["simulate"]}
+            verbs = {ctx.command_path: self.verbs, ctx.find_root().command_path: ["shell", "simulate"]}
             raise UnknownVerbError(args[0], ctx, _meant(args[0], verbs))
         return super().resolve_command(ctx, args)
 
@@ -337,6 +339,7 @@ def cli() -> None:
 
 cli.add_command(LazyGroup("cluster", "Manage a whole cluster.", CLUSTER_VERBS))
 cli.add_command(LazyGroup("sentinel", "Manage a primary that sentinels watch.", SENTINEL_VERBS))
+cli.add_command(LazyVerb("shell", help="Run commands on a cluster or a server."))
 cli.add_command(LazyGroup("drill", "Rehearse failures under load, and report.", DRILL_VERBS))
 cli.add_command(LazyVerb("simulate", help="Predict what a failure would do; exit 1 if slots stay down."))
 cli.add_command(LazyGroup("node", "Run a single node.", NODE_VERBS))

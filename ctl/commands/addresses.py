@@ -24,6 +24,8 @@ SEED_URLS = "ctl.seed-urls"
 """URLs that select a cluster. They count only if they are used: an argument may override SHOAL_ADDR."""
 NODE_URLS = "ctl.node-urls"
 """URLs of the nodes that a verb acts on."""
+URLS_SELECT_DATABASE = "ctl.urls-select-database"
+"""Set by a verb that reads `database_in_urls`; the others refuse a URL with a database."""
 
 _BAR = re.compile(r"\|(?!(?:(?!://).)*@)")
 """A `|` that is not part of a URL's login."""
@@ -103,6 +105,15 @@ def login_in_urls(seeds: Iterable[Address], *, of_nodes: bool = True) -> UrlLogi
     return UrlLogin(user, password, any(url.tls for url in urls))
 
 
+def database_in_urls(seeds: Iterable[Address]) -> int:
+    """The database that the URLs of `seeds` select, or 0. Raises UsageError if they disagree."""
+    urls: dict[Address, Url] = click.get_current_context().meta.get(SEED_URLS, {})
+    numbers = {db for seed in seeds if seed in urls and (db := urls[seed].db) is not None}
+    if len(numbers) > 1:
+        raise UsageError("the URLs select different databases", "Choose one with --db.")
+    return numbers.pop() if numbers else 0
+
+
 def _split(text: str) -> list[str]:
     """Splits at commas, except those in a URL's login: its parts must not be taken for addresses."""
     found = []
@@ -120,8 +131,9 @@ def _parse(text: str, kind: str) -> Address:
         url = Url.parse(text)
     except ValueError as error:
         raise click.BadParameter(str(error)) from None
-    if url.db:
+    meta = click.get_current_context().meta
+    if url.db and not (kind == SEED_URLS and meta.get(URLS_SELECT_DATABASE)):
         raise click.BadParameter("the URL selects a database, but only database 0 can be selected here")
     # click converts the command line before the environment, so the former wins.
-    click.get_current_context().meta.setdefault(kind, {}).setdefault(url.address, url)
+    meta.setdefault(kind, {}).setdefault(url.address, url)
     return url.address

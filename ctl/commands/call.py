@@ -12,10 +12,12 @@ from ctl.commands.passthrough import PassthroughVerb
 from ctl.errors import EXIT_FAILED
 from ctl.execute.call import NodeReply, call_each
 from ctl.execute.gather import gather
+from ctl.execute.redirects import REDIRECTS
 from ctl.plan.failover import find_one
 from ctl.render import json_output, replies
 from ctl.render.console import say
 from ctl.snapshot import ClusterSnapshot, Member
+from node.resp.client import ReplyError
 
 
 @click.command("call", cls=PassthroughVerb, example="ctl cluster call --node primaries CONFIG GET maxmemory")
@@ -39,7 +41,7 @@ def command(
     """Run a command on all or some nodes.
 
     Options may stand before or after the command; everything after -- is sent as it is. Exits with 1 when a
-    node answers with an error, or not at all.
+    node answers with an error, or not at all. To read or write keys, use `ctl shell`.
     """
     where = target(addr, directory, user, password)
 
@@ -54,6 +56,8 @@ def command(
     else:
         for answer in answers:
             _show(answer, alone=len(answers) == 1)
+        if any(isinstance(each.reply, ReplyError) and each.reply.code in REDIRECTS for each in answers):
+            say("ctl: `ctl shell` sends a command only to the node that has its key", err=True)
     if any(answer.failed for answer in answers):
         ctx.exit(EXIT_FAILED)
 
@@ -66,10 +70,4 @@ def select(snapshot: ClusterSnapshot, name: str) -> list[Member]:
 
 
 def _show(answer: NodeReply, *, alone: bool) -> None:
-    lines = replies.lines(answer.reply)
-    if alone:
-        say("\n".join(lines))
-    elif len(lines) == 1:
-        say(f"{answer.node}  {lines[0]}")
-    else:
-        say(f"{answer.node}\n" + "\n".join(f"  {line}" for line in lines))
+    say("\n".join(replies.lines(answer.reply) if alone else replies.of_node(str(answer.node), answer.reply)))

@@ -36,7 +36,7 @@ from ctl.execute.create import (
     join,
     resolve,
 )
-from ctl.execute.fleet import Credentials, Fleet, for_redis_cli
+from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.inspection import inspection_of
 from ctl.execute.local.cluster import server_command
 from ctl.execute.local.node_conf import ZONE, Directive, parse_options
@@ -228,7 +228,7 @@ def _make_local(spec: LocalSpec, opts: CreateOptions, *, named: bool) -> None:
         snapshot,
         cluster.directory,
         notes,
-        options=for_redis_cli(cluster.credentials),
+        has_tls=cluster.credentials.tls is not None,
         named=named,
         as_json=opts.as_json,
     )

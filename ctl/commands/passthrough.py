@@ -1,4 +1,4 @@
-"""Verbs that pass their arguments on to the nodes: `call` and `set-config`.
+"""Verbs that pass their arguments on to the nodes: `call`, `set-config` and `shell`.
 
 Such arguments may begin with a dash (`-1`, `-inf`, `-@all`), and ctl's options may stand anywhere among them.
 click can do only one of the two: it either stops at the first argument, so that a later --addr is sent to the
@@ -25,7 +25,7 @@ class PassthroughVerb(Verb):
             name: parameter
             for parameter in self.get_params(ctx)
             if isinstance(parameter, click.Option)
-            for name in parameter.opts
+            for name in (*parameter.opts, *parameter.secondary_opts)
         }
         options: list[str] = []
         passed: list[str] = []

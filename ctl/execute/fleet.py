@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import os
 import resource
-import shlex
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
@@ -44,13 +43,6 @@ def login_state(credentials: Credentials) -> object:
     tls = credentials.tls
     paths = filter(None, (tls.ca_file, tls.certificate, tls.key) if tls else ())
     return credentials, [os.path.getmtime(path) for path in paths if os.path.exists(path)]
-
-
-def for_redis_cli(credentials: Credentials) -> str:
-    """The credentials as shell-quoted options for redis-cli. The password is prompted for, not shown."""
-    user = ["--user", shlex.quote(credentials.user)] if credentials.user else []
-    asks = ["--askpass"] if credentials.password else []
-    return " ".join([*user, *asks, *([credentials.tls.for_redis_cli()] if credentials.tls else [])])
 
 
 def allow_connections() -> None:

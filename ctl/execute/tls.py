@@ -7,7 +7,6 @@ holding some certificate from the authority does not prove that a peer is that n
 from __future__ import annotations
 
 import os
-import shlex
 import ssl
 from collections.abc import Sequence
 from contextlib import suppress
@@ -33,18 +32,6 @@ class TlsOptions:
     key: str | None = None
     name: str | None = None
     insecure: bool = False
-
-    def for_redis_cli(self) -> str:
-        """These options as shell-quoted arguments for redis-cli."""
-        options = {
-            "--cacert": self.ca_file,
-            "--cacertdir": self.ca_directory,
-            "--cert": self.certificate,
-            "--key": self.key,
-            "--sni": self.name,
-        }
-        args = [arg for name, value in options.items() if value for arg in (name, value)]
-        return shlex.join(["--tls", *args, *(["--insecure"] if self.insecure else [])])
 
 
 def tls_client(options: TlsOptions) -> TlsClient:

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from ctl.plan.create import Layout
-from ctl.plan.proxy import TRANSACTIONS, has_transactions, proxy_addresses
+from ctl.plan.proxy import TRANSACTIONS, has_transactions, proxy_urls
 from ctl.render import json_output
 from ctl.render.cluster import print_layout, print_status
 from ctl.render.console import say, stderr, stdout
@@ -42,14 +42,13 @@ def show_local(
     directory: Path,
     notes: Sequence[str],
     *,
-    options: str = "",
+    has_tls: bool,
     named: bool,
     as_json: bool,
 ) -> None:
     """Shows a new local cluster and how to use it.
 
-    `named`: --dir was given, so `destroy` needs it too. `options` are the options that redis-cli needs for
-    this cluster.
+    `named`: --dir was given, so later verbs need it too.
     """
     if as_json:
         say(json_output.text({**json_output.cluster(snapshot), "directory": str(directory), "notes": notes}))
@@ -57,11 +56,12 @@ def show_local(
     _print_cluster(snapshot)
     address = snapshot.primaries[0].address
     assert address is not None, "a local node has an address"
-    proxy = next(iter(proxy_addresses(snapshot)), None)
-    reach = f"-h {proxy.host} -p {proxy.port}" if proxy else f"-c -h {address.host} -p {address.port}"
+    direct = f"{'rediss' if has_tls else 'redis'}://{address}, with a cluster client"
+    where = f" --dir {shlex.quote(str(directory))}" if named else ""
     stdout().print(
         f"\nFiles and logs: {directory}\n"
-        f"Connect:        redis-cli {reach}{options and ' ' + options}\n"
-        f"Remove:         ctl cluster destroy{f' --dir {shlex.quote(str(directory))}' if named else ''}",
+        f"Connect:        ctl shell{where}\n"
+        f"Applications:   {next(iter(proxy_urls(snapshot)), direct)}\n"
+        f"Remove:         ctl cluster destroy{where}",
         soft_wrap=True,
     )

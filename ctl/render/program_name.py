@@ -6,7 +6,9 @@ import re
 
 import click
 
-PROGRAM = re.compile(r"^ctl(?=: )|(?<![\w/.-])ctl(?= (?:cluster|sentinel|drill|simulate|node|completion)\b)")
+PROGRAM = re.compile(
+    r"^ctl(?=: )|(?<![\w/.-])ctl(?= (?:cluster|sentinel|shell|drill|simulate|node|completion)\b)"
+)
 """The program's name before a message, or in a command that a hint suggests."""
 
 

@@ -153,21 +153,21 @@ def show_created(
     directory: Path,
     notes: Sequence[str],
     *,
-    options: str,
+    has_tls: bool,
     has_password: bool,
     named: bool,
     as_json: bool,
 ) -> None:
     """Shows new servers and sentinels, and how to use them.
 
-    `options` are those that redis-cli needs; `named`: --dir was given, and later verbs need it too.
+    `named`: --dir was given, and later verbs need it too.
     """
     show(snapshot, as_json=as_json, directory=str(directory), notes=notes)
     if as_json:
         return
     sentinel = snapshot.sentinels[0].address
     given = {"password": "…"} if has_password else {}
-    if "--tls" in options:
+    if has_tls:
         given |= {"ssl": "True", "ssl_ca_certs": "…"}
     secret = ""
     if given:
@@ -179,8 +179,7 @@ def show_created(
     where = f" --dir {shlex.quote(str(directory))}" if named else ""
     stdout().print(
         f"\nFiles and logs: {directory}\n"
-        f"Connect:        redis-cli -h {sentinel.host} -p {sentinel.port}{options and ' ' + options} "
-        f"SENTINEL GET-MASTER-ADDR-BY-NAME {snapshot.name}\n"
+        f"Connect:        ctl shell --sentinel{where}\n"
         f'From Python:    {client}.master_for("{snapshot.name}")\n'
         f"Try a failure:  ctl drill kill --sentinel{where}\n"
         f"Remove:         ctl sentinel destroy{where}",

@@ -11,11 +11,10 @@ import pytest
 SERVERS, SENTINELS = "6379", "26379"
 REPLACED = (
     f"for port in $(seq {SENTINELS} $(({SENTINELS} + 2))); do "
-    "until redis-cli -p $port SENTINEL REPLICAS mymaster | grep -q s_down; do sleep 0.1; done; done"
+    "until ctl shell --addr $port SENTINEL REPLICAS mymaster | grep s_down; do sleep 0.1; done; done"
 )
 
 
-@pytest.mark.needs("redis-cli")
 @pytest.mark.extended
 def test_every_line_works_as_typed(
     typed: Callable[..., str],

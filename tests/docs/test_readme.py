@@ -12,7 +12,6 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[2]
-ELECTED = "until redis-cli -p 7005 ROLE | grep -q master; do sleep 0.05; done"
 
 
 @pytest.fixture
@@ -30,12 +29,12 @@ def test_every_line_works_as_typed(
     typed: Callable[..., str], run_typed: Callable[..., str], clone: Path, private_network: list[str]
 ) -> None:
     """README names ports, so the session has a network of its own. Tests are not run by a test, only looked
-    up; an election is awaited instead of the second that it usually needs.
+    up.
     """
     script = f"ip link set lo up\n{typed('README.md')}"
-    for line, run in (("make test ", "make --dry-run test "), ("sleep 1 ", f"{ELECTED} ")):
-        assert script.count(line) == 1
-        script = script.replace(line, run)
+    assert script.count("make test ") == 1
+    assert "redis-cli" not in script
+    script = script.replace("make test ", "make --dry-run test ")
     reported = run_typed(script, clone, private_network)
     assert re.search(r"owned by 127\.0\.0\.1:7002\b", reported)
     assert re.search(r"^hello$", reported, re.MULTILINE)

@@ -24,7 +24,7 @@ NODE_WITHOUT = """
     node.proxy.shared_state node.search.catalog node.search.index node.search.query
 """
 CLUSTER_ONLY = "gossip.core gossip.member gossip.messages node.cluster.service node.slot_migration.target"
-HELP_WITHOUT = "asyncio crcmod gossip hiredis node rich trio"
+HELP_WITHOUT = "asyncio crcmod gossip hiredis node prompt_toolkit rich trio"
 STATUS_WITHOUT = "asyncio msgpack node.app node.dispatch node.net node.formats"
 TESTING_WITHOUT = "asyncio click ctl gossip node pytest trio shoal.testing.supervisor"
 

@@ -32,6 +32,7 @@ _PACKAGES = {
     "redis-check-rdb": "redis-tools",
     "redis-cli": "redis-tools",
     "setarch": "util-linux",
+    "setsid": "util-linux",
     "systemd-analyze": "systemd",
     "unshare": "util-linux",
 }

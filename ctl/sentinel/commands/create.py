@@ -16,7 +16,6 @@ from ctl.commands.create import (
     with_durable,
 )
 from ctl.errors import UsageError
-from ctl.execute.fleet import for_redis_cli
 from ctl.execute.local.cluster import server_command
 from ctl.execute.local.node_conf import Directive, parse_options, quoted
 from ctl.render.formatting import plural
@@ -127,7 +126,7 @@ def command(
         snapshot,
         cluster.directory,
         notes,
-        options=for_redis_cli(cluster.credentials),
+        has_tls=cluster.credentials.tls is not None,
         has_password=cluster.credentials.password is not None,
         named=ctx.get_parameter_source("directory") == ParameterSource.COMMANDLINE,
         as_json=as_json,

@@ -64,17 +64,22 @@ class SentinelConnections:
         Raises UnreachableError if no sentinel or no server answers, CtlError if the sentinels do not monitor
         the primary.
         """
+        views, silent = await self.look_at_watchers()
+        infos, unreachable = await self._ask_servers(views)
+        if not infos:
+            raise nobody_answers(unreachable, PROGRAM)
+        servers = servers_of(infos, unreachable, primary_address(views), DownServers.of(views))
+        return SentinelSnapshot(self._name, views, silent, servers)
+
+    async def look_at_watchers(self) -> tuple[tuple[SentinelView, ...], dict[Address, str]]:
+        """Like `look_at_sentinels`, but also raises CtlError if none of them monitors the primary."""
         views, silent = await self.look_at_sentinels()
         if not any(view.primary for view in views):
             raise CtlError(
                 f"no sentinel watches a primary named {self._name}",
                 "SENTINEL MASTERS lists the primaries that they watch.",
             )
-        infos, unreachable = await self._ask_servers(views)
-        if not infos:
-            raise nobody_answers(unreachable, PROGRAM)
-        servers = servers_of(infos, unreachable, primary_address(views), DownServers.of(views))
-        return SentinelSnapshot(self._name, views, silent, servers)
+        return views, silent
 
     async def look_at_sentinels(self) -> tuple[tuple[SentinelView, ...], dict[Address, str]]:
         """The views of the reachable sentinels, and why others are not. Raises CtlError if none answers."""

@@ -7,6 +7,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from click.testing import CliRunner
+
+from ctl.cli import cli
 
 
 @pytest.fixture
@@ -26,7 +29,9 @@ def test_a_tls_only_cluster(ctl: Any, files: Any, free_run: Callable[[int], int]
     size = ("--nodes", "2", "--replicas", "0", "--base-port", str(base))
     text = ctl("create", *size, *files("node"))
     assert "cluster ok" in text
-    assert f"redis-cli -c -h 127.0.0.1 -p {base} --tls --cacert {certificates / 'ca.crt'} --cert" in text
+    assert f"rediss://127.0.0.1:{base}, with a cluster client" in text
+    shell = CliRunner().invoke(cli, ["shell"], input="MSET a 1 b 2\nDEL a b\n", env=ctl.environment)
+    assert shell.output == "OK\n2\n"
     settings = ctl.json("call", "CONFIG", "GET", "port", "tls-port", "tls-cluster", "tls-replication")
     for port in (base, base + 1):
         items = iter(settings[f"127.0.0.1:{port}"])

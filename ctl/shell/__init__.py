@@ -1,0 +1,1 @@
+"""`ctl shell`: a client for clusters, single servers and primaries that sentinels watch."""

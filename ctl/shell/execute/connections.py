@@ -1,0 +1,199 @@
+"""The shell's connections, and the settings (login, protocol, database) that they all share.
+
+Unlike a `Client`, a connection reads RESP3 and waits for as long as a command blocks.
+"""
+
+from __future__ import annotations
+
+import select
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import replace
+from typing import Any, TypeAlias
+
+import hiredis
+import trio
+
+from ctl.execute.fleet import DEFAULT_TIMEOUT_S, Credentials, Fleet
+from ctl.shell.plan.table import Argv
+from ctl.snapshot import Address
+from node.resp.client import BufferedStream, ConnectionLost, ReplyError, TimedOut, encode_command
+
+Value: TypeAlias = Any
+"""A RESP2 or RESP3 reply, as hiredis returns it. An error is a ReplyError."""
+SilenceHandler = Callable[[Address], Awaitable[None]]
+"""Called periodically while a node sends nothing. Raises LinkError to end the wait."""
+
+SETTINGS = frozenset(
+    ["auth", "hello", "readonly", "readwrite", "select"]
+    + [f"client|{name}" for name in ("no-evict", "no-touch", "setinfo", "setname", "tracking")]
+)
+"""Commands that change the state of a connection."""
+_INCOMPLETE = object()
+_DRAIN_S = 0.05
+
+
+class NoAnswerError(ReplyError):
+    """Stands in for the reply of a node that could not be reached, or was lost."""
+
+
+def unconfirmed(reason: object) -> NoAnswerError:
+    return NoAnswerError(f"UNCONFIRMED {reason}; the command may have run, and was not sent again")
+
+
+def not_run(reason: object) -> NoAnswerError:
+    return NoAnswerError(f"UNREACHABLE {reason}; the command did not run")
+
+
+async def time_out(node: Address) -> None:
+    raise TimedOut(str(node), f"no answer within {DEFAULT_TIMEOUT_S:g} s")
+
+
+class Connection:
+    """Its methods raise LinkError. After that or a cancellation, `is_usable` is false."""
+
+    def __init__(self, node: Address, stream: BufferedStream, pushes: list[Value]) -> None:
+        self.node = node
+        self.settings: dict[str, Argv] = {}
+        self.on_silence: SilenceHandler = time_out
+        self._stream = stream
+        self._pushes = pushes
+        self._reader = hiredis.Reader(replyError=ReplyError, notEnoughData=_INCOMPLETE)
+        self._unanswered = 0
+        self.is_closed = False
+        transport, _ = stream.detach()
+        transport = transport.transport_stream if isinstance(transport, trio.SSLStream) else transport
+        assert isinstance(transport, trio.SocketStream)
+        self.source = Address(*transport.socket.getsockname()[:2])
+        self._readable = select.poll()
+        self._readable.register(transport.socket, select.POLLIN)
+
+    @property
+    def is_idle(self) -> bool:
+        return not (self.is_closed or self._unanswered)
+
+    async def is_usable(self) -> bool:
+        """Notices a connection that ended while idle, where a write would be left in doubt needlessly."""
+        try:
+            with trio.move_on_after(_DRAIN_S):  # a TLS record may carry no data
+                while self.is_idle and self._readable.poll(0):
+                    self._reader.feed(await self._stream.read_some())
+        except ConnectionLost:
+            await self.aclose()
+        return self.is_idle
+
+    async def call(self, *commands: Sequence[str | int | bytes]) -> list[Value]:
+        await self.send(commands)
+        return [await self.reply() for _ in commands]
+
+    async def send(self, commands: Sequence[Sequence[str | int | bytes]]) -> None:
+        self._unanswered += len(commands)
+        await self._stream.send(b"".join(map(encode_command, commands)))
+
+    async def reply(self) -> Value:
+        while isinstance(value := await self.receive(), hiredis.PushNotification):
+            self._pushes.append(value)
+        self._unanswered -= 1
+        return value
+
+    async def receive(self) -> Value:
+        """The next reply or push message."""
+        while (value := self._parse()) is _INCOMPLETE:
+            with trio.move_on_after(DEFAULT_TIMEOUT_S) as silence:
+                self._reader.feed(await self._stream.read_some())
+            if silence.cancelled_caught:
+                await self.on_silence(self.node)
+        return value
+
+    def _parse(self) -> Value:
+        try:
+            return self._reader.gets()
+        except (hiredis.ProtocolError, TypeError) as error:  # TypeError: an array is the key of a map
+            raise ConnectionLost(str(self.node), f"sent an unreadable reply ({error})") from error
+
+    async def aclose(self) -> None:
+        self.is_closed = True
+        with trio.CancelScope(shield=True):
+            await self._stream.aclose()
+
+
+class Pool:
+    """One connection to each node. `settings` holds the commands that each must have run before its use."""
+
+    def __init__(self, credentials: Credentials, on_silence: SilenceHandler = time_out) -> None:
+        self.settings: dict[str, Argv] = {}
+        self.pushes: list[Value] = []
+        if credentials.password is not None:
+            login = [credentials.user, credentials.password] if credentials.user else [credentials.password]
+            self.settings["auth"] = [b"AUTH", *(each.encode(errors="surrogateescape") for each in login)]
+        self._fleet = Fleet(replace(credentials, password=None))
+        self._on_silence = on_silence
+        self._connections: dict[Address, Connection] = {}
+
+    @property
+    def db(self) -> int:
+        return int(self.settings["select"][1]) if "select" in self.settings else 0
+
+    @property
+    def waiting(self) -> list[Connection]:
+        """The open connections that owe a reply."""
+        return [each for each in self._connections.values() if not (each.is_idle or each.is_closed)]
+
+    def source_for(self, node: Address) -> Address | None:
+        """Our end of the connection to `node`."""
+        return self._connections[node].source if node in self._connections else None
+
+    def remember(self, name: str, argv: Argv, connection: Connection) -> None:
+        """Records a command of SETTINGS that has succeeded on `connection`."""
+        changed = settings_in(name, argv)
+        self.settings |= changed
+        connection.settings |= changed
+
+    async def get(self, node: Address) -> Connection:
+        """Raises LinkError, or ReplyError if the node refuses a setting."""
+        connection = self._connections.get(node)
+        if connection is not None and await connection.is_usable():
+            await self.configure(connection)
+            return connection
+        if connection is not None:
+            await connection.aclose()
+        self._connections[node] = await self.connect(node)
+        return self._connections[node]
+
+    async def connect(self, node: Address) -> Connection:
+        """Like `get`, but the connection is new, and the caller must close it."""
+        connection = Connection(node, (await self._fleet.connect(node)).stream, self.pushes)
+        try:
+            await self.configure(connection)
+        except BaseException:
+            await connection.aclose()
+            raise
+        connection.on_silence = self._on_silence
+        return connection
+
+    async def configure(self, connection: Connection) -> None:
+        for name in sorted(self.settings):  # AUTH comes first
+            if connection.settings.get(name) != (argv := self.settings[name]):
+                [reply] = await connection.call(argv)
+                if isinstance(reply, ReplyError):
+                    raise reply
+                connection.settings[name] = argv
+
+    async def disconnect(self) -> None:
+        for connection in self._connections.values():
+            await connection.aclose()
+
+
+def settings_in(name: str, argv: Argv) -> dict[str, Argv]:
+    """HELLO is split up, so that a later AUTH or CLIENT SETNAME replaces only its own part."""
+    if name == "client|setinfo":
+        return {f"{name} {argv[2].lower()!r}": argv}
+    if name != "hello":
+        return {"readonly" if name == "readwrite" else name: argv}
+    settings = {"hello": argv[:2]} if len(argv) > 1 else {}
+    options = argv[2:]
+    while options:
+        if options[0].upper() == b"AUTH":
+            settings["auth"], options = options[:3], options[3:]
+        else:
+            settings["client|setname"], options = [b"CLIENT", *options[:2]], options[2:]
+    return settings

@@ -1,0 +1,160 @@
+"""Commands that need several nodes of a cluster. Replies are merged only if every node has succeeded."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import partial
+from zlib import crc32
+
+from ctl.execute.fleet import concurrently
+from ctl.shell.execute.connections import Value, not_run, unconfirmed
+from ctl.shell.execute.router import Request, Retries, Router
+from ctl.shell.plan.policies import DATABASE_WIDE, SPLIT, WAITS, ByNode, Policy
+from ctl.shell.plan.table import fields_of
+from ctl.snapshot import Address
+from ctl.text import listed
+from node.resp.client import LinkError, ReplyError
+
+CHOOSE_NODE = "choose a node with NODE or --node"
+_CHECKSUMS = 999_983
+_CURSOR_DIGITS_MAX = 40
+_SCAN_KEYS = 10
+
+
+async def broadcast(router: Router, request: Request, policy: Policy) -> Value:
+    """Raises ReplyError if nothing was sent."""
+    nodes = await _recipients(router, request, policy)
+    replies: dict[Address, Value] = dict.fromkeys(nodes)
+
+    async def ask(node: Address) -> None:
+        replies[node] = await _call(router, node, request)
+
+    await concurrently(partial(ask, node) for node in nodes)
+    values = [each for each in replies.values() if not _is_unconcerned(router, request, each)]
+    values = values or list(replies.values())
+    has_errors = any(isinstance(value, ReplyError) for value in values)
+    if policy.merge and not has_errors:
+        return policy.merge(values)
+    comparable = [_comparable(request, value) for value in values]
+    if (policy.is_uniform or has_errors) and all(each == comparable[0] for each in comparable):
+        return values[0]
+    return ByNode({str(node).encode(): reply for node, reply in replies.items()})
+
+
+def _comparable(request: Request, reply: Value) -> object:
+    if request.spec.name == "config|get" and isinstance(reply, list):  # each node has its own order
+        return fields_of(reply)
+    return reply.text if isinstance(reply, ReplyError) else reply
+
+
+def _is_unconcerned(router: Router, request: Request, reply: Value) -> bool:
+    """Whether the node has no script to kill, or no part of the database. The latter is asked only if the
+    user is denied INFO, which tells that a database is unsharded.
+    """
+    code = reply.code if isinstance(reply, ReplyError) else ""
+    return code == "NOTBUSY" or (
+        code == "MOVED" and router.pool.db > 0 and request.spec.name in DATABASE_WIDE
+    )
+
+
+async def _recipients(router: Router, request: Request, policy: Policy) -> Sequence[Address]:
+    topology = router.topology
+    if request.spec.name in WAITS and router.written:
+        return list(router.written)
+    if policy.merge and not policy.with_replicas:
+        primaries = await reachable_primaries(router)
+        return [node for node in primaries if request.spec.name not in WAITS or topology.nodes[node].slots]
+    await _list_nodes(router)
+    if not policy.with_replicas:
+        return topology.primaries
+    if failed := [node for node, line in topology.nodes.items() if line.failed and not line.slots]:
+        router.notify(f"skipping {listed(map(str, failed))}, which failed")
+    return [node for node in topology.nodes if node not in failed]
+
+
+async def _list_nodes(router: Router) -> None:
+    """No redirection would reveal a new shard, so this always asks."""
+    router.topology.is_stale = True
+    await router.topology.update()
+    if not router.topology.primaries:
+        reason = router.topology.refusal or "no primary is known"
+        code = "NOAUTH" if reason.startswith("NOAUTH") else "ERR"
+        raise ReplyError(f"{code} cannot list the shards that this command needs ({reason}); {CHOOSE_NODE}")
+
+
+async def reachable_primaries(router: Router) -> list[Address]:
+    """Waits until every shard has a primary that accepts connections. Raises ReplyError."""
+    retries = Retries(router)
+    while True:
+        await _list_nodes(router)
+        primaries = router.topology.primaries
+        if router.topology.lacks_address:
+            await retries.pause(router.topology.home, "a primary has no known address")
+            continue
+        for node in primaries:
+            try:
+                await router.pool.get(node)
+            except LinkError as error:
+                await retries.pause(node, error)
+                break
+        else:
+            return primaries
+
+
+async def _call(router: Router, node: Address, request: Request) -> Value:
+    connection = None
+    try:
+        connection = await router.pool.get(node)
+        router.note_write(request.spec, connection)
+        return (await connection.call(request.argv))[0]
+    except ReplyError as error:
+        return error
+    except LinkError as error:
+        return unconfirmed(error) if connection else not_run(error)
+
+
+async def scan(router: Router, request: Request) -> Value:
+    """Scans one shard after the other. The cursor holds the shard's own cursor, its index, and a checksum of
+    the slot map, because keys could be missed once that has changed. Raises ReplyError.
+    """
+    name, cursor, *options = request.argv
+    if not cursor.isdigit() or len(cursor) > _CURSOR_DIGITS_MAX:
+        raise ReplyError("ERR invalid cursor")
+    nodes = await reachable_primaries(router)
+    lines = [router.topology.nodes[node] for node in nodes]
+    checksum = crc32(" ".join(f"{line.node_id} {line.slots}" for line in lines).encode()) % _CHECKSUMS
+    position, given = divmod(int(cursor), _CHECKSUMS)
+    if int(cursor) and given != checksum:
+        raise ReplyError("ERR invalid cursor, or slots have changed owners during the scan; start again at 0")
+    own, index = divmod(position, len(nodes))
+    keys: list[bytes] = []
+    while True:
+        reply = await _call(router, nodes[index], Request(request.spec, [name, b"%d" % own, *options]))
+        if _is_unconcerned(router, request, reply):
+            reply = [0, []]
+        if isinstance(reply, ReplyError):
+            raise reply
+        own = int(reply[0])
+        keys += reply[1]
+        index += own == 0
+        if index == len(nodes):
+            return [b"0", keys]
+        if own or len(keys) >= _SCAN_KEYS:
+            return [b"%d" % ((own * len(nodes) + index) * _CHECKSUMS + checksum), keys]
+
+
+async def key_by_key(router: Router, request: Request) -> Value:
+    """Runs a command of SPLIT whose keys are in different slots."""
+    spec, (name, *arguments) = request
+    step, merge = SPLIT[spec.name]
+    if len(arguments) % step:
+        return ReplyError(f"ERR wrong number of arguments for '{spec.name}' command")
+    parts = [
+        Request(replace(spec, key_at=1), [name, *arguments[at : at + step]])
+        for at in range(0, len(arguments), step)
+    ]
+    replies = await router.pipeline(parts)
+    if errors := [reply for reply in replies if isinstance(reply, ReplyError)]:
+        return type(errors[0])(f"{errors[0].text} (failed for {len(errors)} of {len(parts)} keys)")
+    return merge(replies)

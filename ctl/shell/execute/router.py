@@ -1,0 +1,218 @@
+"""Sends commands to the node that serves their key, through redirections and failovers.
+
+A command is sent again only if it is known not to have run, or if it only reads. That sets this router apart
+from `SlotRouter`, whose commands are all safe to repeat.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import NamedTuple
+
+import trio
+
+from ctl.execute.fleet import concurrently
+from ctl.execute.redirects import Redirect, parse_redirect
+from ctl.shell.execute.connections import Connection, NoAnswerError, Pool, Value, not_run, unconfirmed
+from ctl.shell.execute.topology import Topology
+from ctl.shell.plan.policies import DATABASE_WIDE
+from ctl.shell.plan.table import Argv, Spec
+from ctl.snapshot import Address
+from gossip.slots import SLOT_COUNT, database_slot, slot_in
+from node.resp.client import ConnectionLost, LinkError, ReplyError, TimedOut, TlsFailed
+
+PAUSE_S = 0.1
+NOTICE_AFTER_S = 1.0
+REDIRECTS_MAX = 5
+_REDIRECT = re.compile(r"(?:MOVED|ASK) (\d{1,5}) \S*:[1-9]\d{0,4}").fullmatch
+_TRANSIENT = frozenset({"CLUSTERDOWN", "LOADING", "MASTERDOWN", "READONLY", "TRYAGAIN"})
+_SCRIPTS = frozenset({"eval", "evalsha", "fcall"})
+_BY_SLOT_NUMBER = frozenset({"cluster|countkeysinslot", "cluster|getkeysinslot"})
+_OVERTAKEN = "TRYAGAIN the cluster changed, and a later command on the key was sent; this one did not run"
+
+
+class Request(NamedTuple):
+    spec: Spec
+    argv: Argv
+
+
+class Retries:
+    """Paces the attempts of one command."""
+
+    def __init__(self, router: Router) -> None:
+        self._router = router
+        self._since: float | None = None
+        self._has_notified = False
+
+    async def pause(self, node: Address, reason: object) -> None:
+        """Waits before the next attempt. Raises NoAnswerError if there is to be none."""
+        router, is_first = self._router, self._since is None
+        router.topology.suspect(node)
+        self._since = self._since or trio.current_time()
+        waited_s = trio.current_time() - self._since
+        if waited_s >= router.timeout_s or not (is_first or router.fails_over) or type(reason) is TlsFailed:
+            raise not_run(reason)
+        if waited_s > NOTICE_AFTER_S and not self._has_notified:
+            self._has_notified = True
+            router.notify(f"{reason}; retrying for up to {router.timeout_s:g} s")
+        await trio.sleep(0 if is_first else PAUSE_S)
+        await router.topology.update()
+
+
+class Router:
+    """If `pinned` is set, every command goes to that node, and redirections are shown as errors."""
+
+    def __init__(self, topology: Topology, timeout_s: float, notify: Callable[[str], None]) -> None:
+        self.topology = topology
+        self.timeout_s = timeout_s
+        self.notify = notify
+        self.pool = Pool(topology.credentials, self._check_silent)
+        self.pinned: Address | None = None
+        self.written: dict[Address, Connection] = {}
+        """The connections that have carried writes, for WAIT."""
+
+    @property
+    def is_sharded(self) -> bool:
+        return self.topology.is_cluster and self.pinned is None
+
+    @property
+    def fails_over(self) -> bool:
+        return self.topology.fails_over and self.pinned is None
+
+    def slot_of(self, request: Request) -> int | None:
+        spec, argv = request
+        if not self.is_sharded:
+            return None
+        db = self.pool.db
+        is_unsharded = db in self.topology.unsharded and b"pubsub" not in spec.flags
+        if (key := spec.first_key(argv)) is not None:
+            return slot_in(db, key, has_unsharded=is_unsharded)
+        if spec.name in _BY_SLOT_NUMBER and len(argv) > 2 and argv[2].isdigit():
+            return int(argv[2][:6]) % SLOT_COUNT
+        return database_slot(db) if is_unsharded and spec.name in DATABASE_WIDE else None
+
+    def node_for(self, slot: int | None) -> Address:
+        return self.pinned or (None if slot is None else self.topology.owners[slot]) or self.topology.home
+
+    def redirect_in(self, node: Address, reply: Value) -> Redirect | None:
+        """The redirection to follow, if `reply` is one. Remembers a slot's new owner."""
+        if not (self.is_sharded and isinstance(reply, ReplyError) and (found := _REDIRECT(reply.text))):
+            return None
+        redirect = parse_redirect(node, reply)
+        if redirect and not redirect.is_ask:
+            self.topology.owners[int(found[1]) % SLOT_COUNT] = redirect.target
+            self.topology.is_stale |= bool(self.topology.nodes)  # slots rarely move alone
+        return redirect
+
+    def note_write(self, spec: Spec, connection: Connection) -> None:
+        if b"write" in spec.flags or spec.name in _SCRIPTS:
+            self.written[connection.node] = connection
+
+    async def require_written(self) -> None:
+        """Raises ReplyError if WAIT cannot vouch for earlier writes, since it knows only its connection's."""
+        for node, connection in list(self.written.items()):
+            if not await connection.is_usable():
+                del self.written[node]
+                raise ReplyError(f"UNCONFIRMED the connection that carried writes to {node} was lost")
+
+    async def call(self, request: Request) -> Value:
+        try:
+            return (await self.deliver(request))[0]
+        except ReplyError as error:
+            return error
+
+    async def deliver(self, request: Request) -> tuple[Value, Connection]:
+        """Returns the reply and the connection that it came on. Raises ReplyError if there is no reply."""
+        spec, argv = request
+        retries, redirect, hops = Retries(self), None, 0
+        while True:
+            node = redirect.target if redirect else self.node_for(self.slot_of(request))
+            connection = None
+            try:
+                connection = await self.pool.get(node)
+                *_, reply = await connection.call(*(redirect.pipeline(argv) if redirect else [argv]))
+            except LinkError as error:
+                if connection and spec.name == "shutdown" and isinstance(error, ConnectionLost):
+                    return b"OK", connection
+                if connection and not _is_repeatable(spec):
+                    self.topology.suspect(node)
+                    raise unconfirmed(error) from error
+                redirect = None
+                await retries.pause(node, error)
+                continue
+            redirect, hops = self.redirect_in(node, reply), hops + 1
+            if self._is_transient(spec, reply) or (redirect and hops > REDIRECTS_MAX):
+                await retries.pause(node, f"{node}: {reply.text}")
+            elif redirect is None:
+                self.note_write(spec, connection)
+                return reply, connection
+
+    async def pipeline(self, requests: Sequence[Request]) -> list[Value]:
+        """Sends each node its share at once. In a cluster, each request must have exactly one key."""
+        shares: dict[Address, list[int]] = {}
+        for at, request in enumerate(requests):
+            shares.setdefault(self.node_for(self.slot_of(request)), []).append(at)
+        replies: dict[int, Value] = {}
+        await concurrently(partial(self._send_share, *share, requests, replies) for share in shares.items())
+        if len(replies) < len(requests):
+            await self._send_rest(requests, replies)
+        return [replies[at] for at in range(len(requests))]
+
+    async def _send_share(
+        self, node: Address, share: Sequence[int], requests: Sequence[Request], replies: dict[int, Value]
+    ) -> None:
+        """Fills in `replies`, except for the requests that may be sent again."""
+        try:
+            connection = await self.pool.get(node)
+        except (LinkError, ReplyError):
+            return  # `_send_rest` waits for the node, or reports it
+        answered = 0
+        try:
+            await connection.send([requests[at].argv for at in share])
+            for at in share:
+                reply, spec = await connection.reply(), requests[at].spec
+                answered += 1
+                if not (self.redirect_in(node, reply) or self._is_transient(spec, reply)):
+                    replies[at] = reply
+                    self.note_write(spec, connection)
+        except LinkError as error:
+            self.topology.suspect(node)
+            in_doubt = [at for at in share[answered:] if not _is_repeatable(requests[at].spec)]
+            replies.update(dict.fromkeys(in_doubt, unconfirmed(error)))
+
+    async def _send_rest(self, requests: Sequence[Request], replies: dict[int, Value]) -> None:
+        """Sends the unanswered requests one by one, unless that would reorder the commands on a key."""
+        keys = [spec.first_key(argv) if self.is_sharded else None for spec, argv in requests]
+        last_sent = {keys[at]: at for at in sorted(replies)}
+        gave_up = False
+        for at, request in enumerate(requests):
+            if at in replies:
+                continue
+            if gave_up:
+                replies[at] = not_run("an earlier command got no answer")
+            elif at < last_sent.get(keys[at], 0):
+                replies[at] = ReplyError(_OVERTAKEN)
+            else:
+                replies[at] = await self.call(request)
+                gave_up = isinstance(replies[at], NoAnswerError)
+
+    def _is_transient(self, spec: Spec, reply: Value) -> bool:
+        """A script can return any error after it has written, so its errors are final."""
+        is_refusal = isinstance(reply, ReplyError) and reply.code in _TRANSIENT
+        return is_refusal and self.fails_over and spec.name not in _SCRIPTS
+
+    async def _check_silent(self, node: Address) -> None:
+        """A command may block for any time, so only the other nodes can tell that this one hangs."""
+        if self.fails_over:
+            self.topology.ask_last(node)
+            await self.topology.update()
+            if self.topology.has_failed(node):
+                raise TimedOut(str(node), "has failed")
+
+
+def _is_repeatable(spec: Spec) -> bool:
+    """A repeated `XREAD BLOCK … $` would skip entries."""
+    is_read = b"readonly" in spec.flags and b"blocking" not in spec.flags
+    return is_read or spec.name in ("auth", "hello", "multi", "ping", "select", "watch")

@@ -1,0 +1,217 @@
+"""Finds out what the shell is connected to, and which node serves what.
+
+It asks one node at a time and needs no permission, unlike `gather`: a restricted user or a broken cluster
+must not keep the shell from starting. It has its own connections, which are never in a transaction.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from contextlib import suppress
+
+import trio
+
+from ctl.errors import UnreachableError
+from ctl.execute.fleet import Credentials
+from ctl.execute.gather import nobody_answers
+from ctl.sentinel.execute.gather import MonitoredPrimary
+from ctl.sentinel.snapshot import primary_address
+from ctl.shell.execute.connections import Pool, Value
+from ctl.shell.plan.table import Argv, CommandTable, fields_of
+from ctl.snapshot import Address, NodeLine, NodeView, parse_cluster_nodes, parse_info
+from gossip.slots import SLOT_COUNT
+from node.resp.client import LinkError, ReplyError
+
+SENTINEL_PERIOD_S = 1.0
+
+
+class Topology:
+    """A cluster or a single server. `home` gets the commands that any node can answer.
+
+    `nodes` is empty if the cluster does not list them; `refusal` then says why.
+    """
+
+    def __init__(self, seeds: Sequence[Address], credentials: Credentials) -> None:
+        self.credentials = credentials
+        self.seeds = seeds
+        self.home = seeds[0]
+        self.is_cluster = False
+        self.is_stale = True
+        self.table = CommandTable()
+        self.view: NodeView | None = None
+        self.nodes: dict[Address, NodeLine] = {}
+        self.refusal = ""
+        self.owners: list[Address | None] = [None] * SLOT_COUNT
+        self.unsharded = range(0)
+        self._candidates = list(seeds)
+        self._keeps_home = False
+        self._pool = Pool(credentials)
+        self._lock = trio.Lock()
+
+    @property
+    def fails_over(self) -> bool:
+        return self.is_cluster
+
+    @property
+    def primaries(self) -> list[Address]:
+        """Includes those without slots, which may be importing their first keys."""
+        return [
+            node for node, line in self.nodes.items() if line.slots or (line.is_primary and not line.failed)
+        ]
+
+    @property
+    def lacks_address(self) -> bool:
+        """Whether a primary with slots is missing from `nodes`."""
+        return self.view is not None and any(line.slots and not line.address for line in self.view.others)
+
+    def has_failed(self, node: Address) -> bool:
+        return node in self.nodes and self.nodes[node].failed
+
+    def is_own_query(self, node: Address, monitored: bytes) -> bool:
+        """Whether a line of MONITOR shows one of the queries below."""
+        return monitored.partition(b'] "')[0].endswith(f" {self._pool.source_for(node)}".encode())
+
+    def suspect(self, node: Address) -> None:
+        """Like `ask_last`, but also looks for another home if this is it."""
+        self._keeps_home &= node != self.home
+        self.ask_last(node)
+
+    def ask_last(self, node: Address) -> None:
+        """Makes the next `update` ask again, and ask `node` last."""
+        self.is_stale = True
+        self._candidates.sort(key=node.__eq__)
+
+    async def log_in(self, auth: Argv | None) -> None:
+        if auth != self._pool.settings.get("auth"):
+            self._pool.settings = {"auth": auth} if auth else {}
+            self.is_stale = True
+            await self._pool.disconnect()
+
+    async def update(self) -> None:
+        """Refreshes a stale topology. If no node answers, the command that needs one will report it."""
+        if self.is_stale:
+            with suppress(UnreachableError):
+                await self.refresh()
+
+    async def refresh(self) -> None:
+        """Raises UnreachableError."""
+        async with self._lock:
+            await self._ask_any(list(self._candidates))
+
+    async def docs(self) -> list[Value]:
+        """The reply to COMMAND DOCS; empty if it is not available."""
+        try:
+            [reply] = await (await self._pool.get(self.home)).call(("COMMAND", "DOCS"))
+        except (LinkError, ReplyError):
+            return []
+        return reply if isinstance(reply, list) else []
+
+    async def aclose(self) -> None:
+        await self._pool.disconnect()
+
+    async def _ask_any(self, nodes: Sequence[Address]) -> None:
+        silent: dict[Address, str] = {}
+        for node in nodes:
+            try:
+                await self._ask(node)
+            except (LinkError, ReplyError) as error:
+                silent[node] = error.reason if isinstance(error, LinkError) else error.text
+                self.suspect(node)
+            else:
+                if not self.is_stale:
+                    return
+        if len(silent) == len(nodes):
+            raise nobody_answers(silent)
+
+    async def _ask(self, node: Address) -> None:
+        connection = await self._pool.get(node)
+        [hello] = await connection.call(("HELLO", 2))
+        if isinstance(hello, ReplyError) and hello.code == "DENIED":
+            raise hello
+        self.is_stale = False
+        if not self.table.specs:
+            [commands] = await connection.call(("COMMAND",))
+            self.table = CommandTable(commands if isinstance(commands, list) else ())
+        if isinstance(hello, list):
+            self.is_cluster = fields_of(hello).get(b"mode") == b"cluster"
+            if not self.is_cluster:
+                self.home = node
+                self._candidates = [node]  # the other seeds may have other data
+                return
+        lines, info = await connection.call(("CLUSTER", "NODES"), ("INFO", "cluster"))
+        if isinstance(lines, ReplyError):
+            self.home, self.nodes, self.refusal = node, {}, lines.text
+            self.owners = [None] * SLOT_COUNT
+            self.is_stale = lines.code in ("BUSY", "LOADING")
+            return
+        facts = parse_info(info.decode(errors="replace")) if isinstance(info, bytes) else {}
+        self._learn(NodeView(node, parse_cluster_nodes(lines.decode(errors="replace")), {}, facts))
+
+    def _learn(self, view: NodeView) -> None:
+        self.is_cluster, self.view = True, view
+        self.unsharded = view.unsharded or self.unsharded
+        nodes = {line.address: line for line in view.others if line.address and not line.in_handshake}
+        # A seed may be a load balancer, so it stands only for a node that is alone.
+        myself = (view.myself.address if nodes else None) or view.address
+        self.nodes = dict(sorted({**nodes, myself: view.myself}.items()))
+        self.owners = [None] * SLOT_COUNT
+        for node, line in self.nodes.items():
+            for first, last in line.slots.ranges():
+                self.owners[first : last + 1] = [node] * (last + 1 - first)
+        unknown = sorted(self.nodes.keys() - self._candidates)
+        self._candidates = list(dict.fromkeys([view.address, *unknown, *self._candidates]))
+        serving = {node for node, line in self.nodes.items() if line.slots and not line.failed}
+        if not (self._keeps_home and self.home in serving):  # a search cursor lives on one node
+            self.home = next((node for node in (myself, *self._candidates) if node in serving), myself)
+        self._keeps_home = True
+
+
+class SentinelTopology(Topology):
+    """A primary that sentinels watch; `home` follows it."""
+
+    def __init__(self, watch: MonitoredPrimary) -> None:
+        super().__init__(watch.sentinels, watch.server_credentials)
+        self._party = watch.party()
+        self._sentinels: list[Address] = []
+        self._name = ""
+        self._asked_at = -math.inf
+
+    @property
+    def fails_over(self) -> bool:
+        return True
+
+    def has_failed(self, node: Address) -> bool:
+        return node != self.home
+
+    async def update(self) -> None:
+        # A replaced primary goes on accepting writes until the sentinels reconfigure it.
+        self.is_stale |= trio.current_time() > self._asked_at + SENTINEL_PERIOD_S
+        await super().update()
+
+    async def refresh(self) -> None:
+        async with self._lock:
+            if self._name:
+                await self._ask_sentinels()
+                await self._ask_any([self.home])
+            else:
+                views, _ = await self._party.look_at_watchers()
+                self._name = next(view.primary["name"] for view in views if view.primary)
+                self._sentinels = [view.address for view in views]
+                self.home = primary_address(views)
+
+    async def _ask_sentinels(self) -> None:
+        for sentinel in list(self._sentinels):
+            with suppress(LinkError, ReplyError):
+                match await self._party.sentinels.call(
+                    sentinel, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", self._name
+                ):
+                    case [bytes(host), bytes(port)]:
+                        self.home = Address(host.decode(), int(port))
+                        break
+            self._sentinels.sort(key=sentinel.__eq__)
+        self._asked_at = trio.current_time()
+
+    async def aclose(self) -> None:
+        await super().aclose()
+        await self._party.sentinels.disconnect()

@@ -1,0 +1,103 @@
+"""Which nodes of a cluster get a command without keys, and how their replies become one.
+
+The servers say so in their command tips. `_POLICIES` adds what the tips lack, and repeats those that must
+also hold for a user who is denied COMMAND.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable, Sequence
+from functools import partial
+from itertools import chain
+from typing import Any, NamedTuple
+
+from ctl.shell.plan.table import Spec
+
+Merge = Callable[[Sequence[Any]], Any]
+DATABASE_WIDE = frozenset({"dbsize", "flushdb", "keys", "randomkey", "scan"})
+WAITS = frozenset({"wait", "waitaof"})
+
+
+class ByNode(dict[bytes, Any]):
+    """Replies that were not merged, by the address of their node."""
+
+
+class Policy(NamedTuple):
+    """Without `merge`, replies are shown by node, unless `is_uniform` and they are all the same."""
+
+    with_replicas: bool
+    merge: Merge | None = None
+    is_uniform: bool = False
+
+
+def _first(replies: Sequence[Any]) -> Any:
+    return replies[0]
+
+
+def _union(replies: Sequence[Any]) -> list[Any]:
+    return list(dict.fromkeys(chain.from_iterable(replies)))
+
+
+def _random(replies: Sequence[Any]) -> Any:
+    return random.choice([reply for reply in replies if reply is not None] or [None])
+
+
+def _numbers(combine: Merge) -> Merge:
+    """Combines numbers, also those at the same position of arrays and maps."""
+
+    def merge(replies: Sequence[Any]) -> Any:
+        if isinstance(replies[0], dict):
+            return {name: merge([reply[name] for reply in replies]) for name in replies[0]}
+        if isinstance(replies[0], list):
+            return [merge(column) for column in zip(*replies, strict=True)]
+        return combine(replies) if isinstance(replies[0], int) else replies[0]
+
+    return merge
+
+
+_SUM, _MIN, _MAX = _numbers(sum), _numbers(min), _numbers(max)
+_MERGES = {"agg_sum": _SUM, "agg_min": _MIN, "agg_max": _MAX, "agg_logical_and": _MIN, "agg_logical_or": _MAX}
+_on_primaries, _on_all_nodes = partial(Policy, False), partial(Policy, True)
+_COMMANDS = {
+    _on_primaries(_SUM): "dbsize",
+    _on_primaries(_union): "keys",
+    _on_primaries(_random): "randomkey",
+    _on_primaries(_MIN): "script|exists wait waitaof",
+    _on_primaries(_first): "flushall flushdb function|delete function|flush function|load function|restore",
+    _on_primaries(is_uniform=True): "function|kill script|kill",
+    _on_primaries(): "info",
+    _on_all_nodes(_union): "pubsub|channels pubsub|shardchannels",
+    _on_all_nodes(_SUM): "pubsub|numpat pubsub|numsub pubsub|shardnumsub",
+    _on_all_nodes(is_uniform=True): """
+        acl|deluser acl|dryrun acl|getuser acl|list acl|load acl|save acl|setuser acl|users
+        bgrewriteaof bgsave config|get config|resetstat config|rewrite config|set ft.config module|list
+        save script|flush script|load""",
+    _on_all_nodes(): "acl|log client|list cluster|links cluster|myid cluster|myshardid lastsave role",
+}
+_POLICIES = {name: policy for policy, names in _COMMANDS.items() for name in names.split()}
+_ON_ANY_NODE = frozenset({"client|setinfo", "client|setname", "cluster|replicas", "cluster|slaves", "ping"})
+
+SPLIT: dict[str, tuple[int, Merge]] = {
+    "mget": (1, lambda replies: list(chain.from_iterable(replies))),
+    "mset": (2, _first),
+    **dict.fromkeys(("del", "exists", "touch", "unlink"), (1, _SUM)),
+}
+"""Commands that can run key by key: their arguments per key, and how to merge the replies."""
+
+
+def policy_of(spec: Spec) -> Policy | None:
+    """None if one node can answer."""
+    if spec.name in _POLICIES:
+        return _POLICIES[spec.name]
+    request = spec.tips.get("request_policy")
+    if request not in ("all_nodes", "all_shards") or spec.name in _ON_ANY_NODE:
+        return None
+    response = spec.tips.get("response_policy", "")
+    return Policy(request == "all_nodes", _MERGES.get(response), response.endswith("_succeeded"))
+
+
+def needs_node(spec: Spec) -> bool:
+    """Whether the command administers one node, which the user must therefore choose."""
+    is_admin = b"admin" in spec.flags or spec.name == "shutdown"
+    return is_admin and not spec.key_at and spec.name not in _ON_ANY_NODE and policy_of(spec) is None

@@ -1,0 +1,140 @@
+"""A cluster of Shoal, Redis or Valkey behaves like one server. The keys a, b and c are on three shards."""
+
+import pytest
+
+from programs import server_program
+from shoal.testing import Cluster
+
+PEERS = ("redis-server", "redis-8/redis-server", "valkey-9/valkey-server")
+
+
+@pytest.fixture(
+    scope="module", params=["shoal", *(pytest.param(each, marks=pytest.mark.extended) for each in PEERS)]
+)
+def started(request):
+    config = {"cluster-node-timeout": 60_000, "notify-keyspace-events": "E$"}
+    with Cluster(replicas=0, server=server_program(request.param), config=config) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def cluster(started):
+    for node in started.nodes:
+        node.call("FLUSHALL")
+    return started
+
+
+@pytest.mark.parametrize("options", [(), ("--resp3",)])
+def test_keys_of_all_shards(shell, cluster, options):
+    script = "MSET a 1 b 2 c 3; INCR a; MGET c x a; DBSIZE; DEL a b x"
+    assert shell.replies(cluster.url, script, *options) == ["OK", 2, ["3", None, "2"], 3, 2]
+    script = "KEYS *; RANDOMKEY; WAIT 0 0; FLUSHALL; DBSIZE"
+    assert shell.replies(cluster.url, script, *options) == [["c"], "c", 0, "OK", 0]
+
+
+def test_a_scan_covers_all_shards_across_runs(shell, cluster):
+    keys = {f"k{number}" for number in range(2500)}
+    assert shell.replies(cluster.url, ";".join(f"INCR {key}" for key in keys)) == [1] * len(keys)
+    cursor, found = None, set()
+    while cursor != "0":
+        [[cursor, page]] = shell.replies(cluster.url, f"SCAN {cursor or 0} COUNT 600")
+        found.update(page)
+    assert found == keys
+
+
+def test_scripts_and_functions_reach_all_shards(shell, cluster):
+    [sha] = shell.replies(cluster.url, "SCRIPT LOAD 'return 7'")
+    library = "#!lua name=lib\nredis.register_function('f', function() return 8 end)"
+    assert shell(cluster.url, "-x", "FUNCTION", "LOAD", typed=library).stdout == "lib\n"
+    script = ";".join(f"EVALSHA {sha} 1 {key}; FCALL f 1 {key}" for key in "abc")
+    assert shell.replies(cluster.url, f"{script}; SCRIPT EXISTS {sha} 00") == [7, 8] * 3 + [[1, 0]]
+
+
+def test_a_scripts_own_error_does_not_repeat_it(shell, cluster):
+    script = """EVAL "redis.call('INCR', KEYS[1]) return {err='TRYAGAIN later'}" 1 a; GET a"""
+    assert shell.replies(cluster.url, script, status=1) == ["-TRYAGAIN", "1"]
+
+
+def test_single_nodes(shell, cluster):
+    script = "MSET a 1 b 2 c 3; INFO keyspace; CONFIG GET port; CONFIG GET maxmemory"
+    _, info, ports, same = shell.replies(cluster.url, script)
+    assert ports == {f"{node.host}:{node.port}": ["port", str(node.port)] for node in cluster.nodes}
+    assert info.keys() == ports.keys()
+    assert same == ["maxmemory", "0"]
+    script = f"SHUTDOWN; NODE {cluster.primary_of('a').port}; KEYS *; GET b; NODE; GET b"
+    assert shell.replies(cluster.url, script, status=1) == ["-ERR", "OK", ["a"], "-MOVED", "OK", "2"]
+
+
+def test_transactions_go_to_their_keys(shell, cluster):
+    for key in "abc":
+        script = f"MULTI; PING; INCR {key}; EXEC; WATCH {key}; MULTI; INCR {key}; EXEC"
+        assert shell.replies(cluster.url, script)[3::4] == [["PONG", 1], [2]]
+    assert shell.replies(cluster.url, "WATCH a; DEL a; MULTI; INCR a; EXEC; GET a", status=1)[-2:] == [
+        None,
+        None,
+    ]
+
+
+@pytest.mark.parametrize(
+    "start",
+    [
+        "MULTI; INCR a; INCR b",
+        "WATCH b; MULTI",
+        "MULTI; NONSENSE",
+        "MULTI; FLUSHALL",
+        "MULTI; SUBSCRIBE news",
+    ],
+)
+def test_nothing_of_a_failed_transaction_runs(shell, cluster, start):
+    assert shell.replies(cluster.url, f"{start}; INCR a; EXEC; DBSIZE", status=1)[-2:] == ["-EXECABORT", 0]
+
+
+def test_ask_is_followed(shell, cluster):
+    slot, source, target = cluster.slot_of("a"), cluster.primary_of("a"), cluster.primary_of("c")
+    target.call("CLUSTER", "SETSLOT", slot, "IMPORTING", source.node_id)
+    source.call("CLUSTER", "SETSLOT", slot, "MIGRATING", target.node_id)
+    try:
+        assert shell.replies(cluster.url, "INCR a; INCR a; MULTI; INCR a; INCR a; EXEC")[-1] == [3, 4]
+        assert target.call("CLUSTER", "COUNTKEYSINSLOT", slot) == 1
+    finally:
+        for node in (source, target):
+            node.call("FLUSHALL")
+            node.call("CLUSTER", "SETSLOT", slot, "STABLE")
+
+
+def test_login_and_protocol_hold_on_every_node(shell, cluster):
+    script = "ACL SETUSER reader on >pw ~* +@all -@write; HSET a f v; HELLO 3 AUTH reader pw"
+    replies = shell.replies(
+        cluster.url, f"{script}; HGETALL a; DEL a; DEL c; RESET; HGETALL a; DEL a", status=1
+    )
+    assert replies[3:] == [{"f": "v"}, "-NOPERM", "-NOPERM", "RESET", ["f", "v"], 1]
+
+
+def test_a_restricted_user_gets_no_partial_answer(shell, cluster):
+    shell.replies(cluster.url, "ACL SETUSER app on >pw ~* +@read +@write")
+    script = "MSET a 1 b 2 c 3; DBSIZE; HELP GET; MULTI; INCR a; EXEC; GET a"
+    replies = shell.replies(cluster.url, script, "--user", "app", "--password", "pw", status=1)
+    assert replies == ["OK", "-ERR", "-ERR", "-NOPERM", "-ERR", "-EXECABORT", "1"]
+
+
+def test_help(shell, cluster):
+    printed = shell(cluster.url, typed="help hset\nhelp config\nhelp @list").stdout
+    for text in ("HSET key field value [field value ...]", "CONFIG REWRITE", "LPUSH"):
+        assert text in printed
+
+
+def test_streams_cover_all_shards(piped, cluster):
+    events = piped(cluster.url, "SUBSCRIBE", "__keyevent@0__:set")
+    shards = piped(cluster.url, "--resp3", "SSUBSCRIBE", "a", "b", "c")
+    assert events.read()[0] == "subscribe"
+    assert [shards.read()[2] for _ in "abc"] == [1, 2, 3]
+    monitor = piped(cluster.url, "MONITOR")
+    assert monitor.read() == "OK"
+    for key in "abc":
+        node = cluster.primary_of(key)
+        node.call("SET", key, 1)
+        node.call("SPUBLISH", key, "hi")
+        assert events.read()[2] == key
+        assert shards.read() == ["smessage", key, "hi"]
+        line = next(line for line in iter(monitor.read, None) if '"SET"' in line)
+        assert line.startswith(f"{node.host}:{node.port} ")

@@ -1,0 +1,108 @@
+"""Arguments, standard input, output and exit statuses."""
+
+import signal
+import subprocess
+
+import pytest
+from click.testing import CliRunner
+
+from ctl.cli import cli
+from programs import program
+from shoal.testing import Node
+from waiting import TIMEOUT_S
+
+
+@pytest.mark.parametrize("protocol", [2, 3])
+def test_raw_output_is_that_of_redis_cli(shell, shoal_node, protocol):
+    script = rb"""FLUSHALL
+        MSET a "\x00\xff\n" b 'it\'s \n' c ""
+        MGET a b c d
+        KEYS nothing
+        HSET h f v g w
+        HGETALL h
+        ZADD z 1 m 2.5 n inf o
+        ZRANGE z 0 -1 WITHSCORES
+        XADD s 1-1 f v
+        XRANGE s - +"""
+    command = [program("redis-cli"), f"-{protocol}", "-p", str(shoal_node.port)]
+    ours = shell(shoal_node.url, *["--resp3"] * (protocol == 3), typed=script)
+    assert ours.stdout_bytes == subprocess.check_output(command, input=script)
+
+
+def test_arguments_with_dashes_and_bytes(shell, shoal_node):
+    shell(shoal_node.url, "RPUSH", "l", "-1", "-inf", "\udcff", "--", "--json", "-n")
+    assert shell(shoal_node.url, "LRANGE", "l", "-5", "-1").stdout_bytes == b"-1\n-inf\n\xff\n--json\n-n\n"
+    assert shell(shoal_node.url, "LLEN", "l", "--no-raw").stdout == "(integer) 5\n"
+
+
+def test_a_file_from_windows_with_a_long_line(shell, shoal_node):
+    script = (
+        b"\xef\xbb\xbf# it's a comment\r\nSET k " + b"\xe9" * 10**6 + b'\r\n\r\nSTRLEN "k"\r\nquit\r\nDEL k'
+    )
+    assert shell(shoal_node.url, typed=script).stdout == "OK\n1000000\n"
+
+
+@pytest.mark.parametrize(
+    ("script", "status", "printed", "complaint"),
+    [
+        (b"PING\nNONSENSE\nPING", 1, "PONG\nPONG\n", "line 2: ERR unknown command"),
+        (b'PING\nSET k "v\nSET k v', 1, "PONG\n", "line 2: unbalanced quotes"),
+        (b"SET k v\0w", 1, "", "NUL byte"),
+        (b"SELECT 99\nSET k v", 1, "", "because SELECT failed"),
+        (b"MULTI\nSET k v", 1, "OK\nQUEUED\n", "without EXEC"),
+        (b"MULTI\nRENAME x y\nEXEC", 1, "OK\nQUEUED\nERR no such key\n", "line 3: ERR no such key"),
+        (b"CLIENT REPLY OFF\nUNSUBSCRIBE a b\nPING", 1, "PONG\n", "does not send CLIENT REPLY"),
+        ("SET k v".encode("utf-16"), 2, "", "UTF-16"),
+        (b"*2\r\n$4\r\nECHO\r\n$7\r\nSET k v\r\n", 2, "", "RESP"),
+    ],
+)
+def test_errors_in_a_script(shell, shoal_node, script, status, printed, complaint):
+    result = shell(shoal_node.url, typed=script, status=status)
+    assert result.stdout == printed
+    assert complaint in result.stderr
+    assert shoal_node.call("DBSIZE") == 0
+
+
+def test_databases_on_both_ports(shell, shoal_cluster):
+    node = shoal_cluster.nodes[0]
+    url = f"redis://{node.host}:{node.port}/1"
+    assert shell.replies(url, "SET a 1; RENAME a b; DBSIZE; SCAN 0") == ["OK", "OK", 1, ["0", ["b"]]]
+    assert shell.replies(url, "DBSIZE", "--db", "0") == [0]
+    assert shell.replies(shoal_cluster.proxy_url, "MULTI; INCR a; INCR b; EXEC; SELECT 1; KEYS *")[3:] == [
+        [1, 1],
+        "OK",
+        ["b"],
+    ]
+    shell.replies(url, "ACL SETUSER app on >pw ~* +@all -info")
+    assert shell.replies(url, "AUTH app pw; GET b; DBSIZE; SCAN 0") == ["OK", "1", 1, ["0", ["b"]]]
+    shell.replies(url, "ACL DELUSER app")
+
+
+def test_push_messages_are_not_taken_for_replies(shell, shoal_node):
+    result = shell(shoal_node.url, "--resp3", typed="CLIENT TRACKING on\nGET k\nINCR k\nINCR k")
+    assert result.stdout == "OK\n\n1\n2\n"
+    assert '["invalidate", ["k"]]' in result.stderr
+
+
+def test_logging_in_and_shutting_down(shell):
+    with Node(config={"requirepass": "pw"}) as node:
+        address = f"{node.host}:{node.port}"
+        assert "--password" in shell(address, "PING", status=1).stderr
+        assert "WRONGPASS" in shell(address, "--password", "no", "PING", status=3).stderr
+        assert shell.replies(address, "AUTH pw; INCR n; SHUTDOWN NOSAVE") == ["OK", 1, "OK"]
+    assert "connection refused" in shell(address, "PING", status=3).stderr
+
+
+def test_a_closed_pipe_and_ctrl_c_end_it_quietly(piped, shoal_node):
+    closed, interrupted = piped(shoal_node.url), piped(shoal_node.url)
+    closed.process.stdout.close()
+    closed.send("PING")
+    assert (closed.process.wait(TIMEOUT_S), closed.process.stderr.read()) == (1, b"")
+    assert interrupted("PING") == ["PONG"]
+    interrupted.process.send_signal(signal.SIGINT)
+    assert interrupted.process.wait(TIMEOUT_S) == 130
+
+
+def test_call_points_to_the_shell(shoal_cluster):
+    result = CliRunner().invoke(cli, ["cluster", "call", "--addr", shoal_cluster.url, "GET", "k"])
+    assert "`ctl shell`" in result.stderr

@@ -1,0 +1,65 @@
+"""Secrets, keys, hints and completion."""
+
+import pytest
+
+from ctl.shell.plan.lines import may_hold_secret, parse_line
+from ctl.shell.plan.syntax import Manual
+from ctl.shell.plan.table import CommandTable
+from node.config.table import BY_NAME
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        rb'"\x41uth" pw',
+        b"hello 3 auht user pw",
+        b"acl  'setuser' u >pw",
+        b"CONFIG SET hz 10 requirpas pw",
+        b'MIGRATE host 6379 "" 0 1000 AUTH2 user pw KEYS k',
+        b"SENTINEL SET mymaster auth-pass pw",
+        b"SENTINEL CONFIG SET sentinel-pass pw",
+        b"NODE redis://:pw@host",
+        *(b"CONFIG SET %b pw" % name for name, directive in BY_NAME.items() if directive.sensitive),
+    ],
+)
+def test_secrets(line):
+    assert may_hold_secret(parse_line(line))
+
+
+@pytest.mark.parametrize(
+    "line", [b"GET auth", b"HELLO 3", b"CONFIG SET hz 10", b"MIGRATE host 6379 k 0 1000"]
+)
+def test_harmless_lines(line):
+    assert not may_hold_secret(parse_line(line))
+
+
+def test_first_keys(shoal_node):
+    table = CommandTable(shoal_node.call("COMMAND"))
+    for line in (
+        b"get k",
+        b"OBJECT freq k",
+        b"EVAL s 1 k a",
+        b"XREAD COUNT 1 streams k 0",
+        b"BLMPOP 0 1 k LEFT",
+    ):
+        assert table.find(line.split()).first_key(line.split()) == b"k"
+    for line in (b"GET", b"EVAL s 0 a", b"EVAL", b"XREAD STREAMS", b"ECHO k"):
+        assert table.find(line.split()).first_key(line.split()) is None
+
+
+def test_hints_and_completions(shoal_node):
+    manual = Manual(shoal_node.call("COMMAND", "DOCS"))
+    hints = {
+        "get": "key",
+        "get k": "",
+        "hset h f v g": "value [field value ...]",
+        "config set hz": "value [parameter value ...]",
+        "set nx v ex 10 nx": "[GET]",
+        "zadd z ch 1": "member [score member ...]",
+        "nonsense k": "",
+    }
+    assert {line: manual.hint(line.split()) for line in hints} == hints
+    assert list(manual.completions(["linsert", "l"])) == ["BEFORE", "AFTER"]
+    assert "REWRITE" in manual.completions(["config"])
+    assert {"GET", "@hash"} <= manual.completions(["help"]).keys()
+    assert all(doc.summary for doc in manual.docs.values())

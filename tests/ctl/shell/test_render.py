@@ -1,0 +1,26 @@
+import pytest
+
+from ctl.shell.render.replies import as_json, readable
+from node.base.tokens import split_args
+
+
+@pytest.mark.parametrize(
+    "value", [b"", b"(nil)", b'"x"', b"x ", b"x\n", b"\x1b[2J", b"\xff", "\u202e".encode()]
+)
+def test_unclear_strings_are_quoted_for_typing_again(value):
+    assert readable(value).startswith(b'"')
+    assert split_args(readable(value)) == [value]
+
+
+def test_json_is_indented_but_not_changed():
+    assert (
+        readable(rb'{"a":1.10,"a":["\",{",[]]}') == b'{\n  "a": 1.10,\n  "a": [\n    "\\",{",\n    []\n  ]\n}'
+    )
+    for other in (b"{user:1}:name", b"[" * 100_000):
+        assert readable(other) == other
+
+
+def test_resp3():
+    reply = {b"a": False, b"b": [1.5, float("inf")]}
+    assert readable(reply) == b"1# a => (false)\n2# b =>\n   1) (double) 1.5\n   2) (double) inf"
+    assert as_json(reply) == b'{"a": false, "b": [1.5, "inf"]}'
