@@ -19,17 +19,18 @@ from ctl.backup.execute.archive.lag import report_lag_forever
 from ctl.backup.execute.archive.recorder import Recorder
 from ctl.backup.execute.archive.topology import PATIENCE_S, Topology
 from ctl.backup.execute.archive.writer import ArchiveSettings, ArchiveWriter, open_writer
+from ctl.backup.execute.files import read_manifest
 from ctl.backup.execute.schedule import RETRY_S, Schedule, due_in_s
-from ctl.backup.execute.series import read_all
 from ctl.backup.execute.take import BackupRequest
 from ctl.backup.plan.archive.checkpoints import GAP_MS, InvalidRoundError
 from ctl.backup.plan.archive.events import OnEvent, Problem, Stopped
 from ctl.backup.plan.archive.following import own_cluster
 from ctl.backup.plan.archive.records import Checkpoint
-from ctl.backup.plan.backup import choose_sources
+from ctl.backup.plan.backup import REPLAY_SETTINGS, Manifest, choose_sources
 from ctl.errors import CtlError, UsageError
 from ctl.execute.fleet import Fleet, as_ctl_errors, login_state
 from ctl.execute.gather import gather, pause_after
+from ctl.execute.settings import current_settings
 from ctl.snapshot import ClusterSnapshot
 from ctl.text import span
 
@@ -69,13 +70,23 @@ def _archived_cluster(job: ArchiveJob, writer: ArchiveWriter, snapshot: ClusterS
     """Raises UsageError if the folder's archive is that of another cluster."""
     if writer.last_checkpoint is None:
         return snapshot
-    folder, latest = job.schedule.folder, [each.backup for each in writer.index.starting_points[-1:]]
+    folder = job.schedule.folder
     known = {each.node_id for each in writer.last_checkpoint.shards}
-    known.update(*(each.manifest.nodes for each in read_all(folder)[0] if each.name in latest))
+    if manifest := _latest_manifest(job, writer):
+        known.update(manifest.nodes)
     ours = own_cluster(snapshot, known)
     if not ours.views:
         raise UsageError(f"{folder} has the archive of another cluster", "Give each cluster its own folder.")
     return ours
+
+
+def _latest_manifest(job: ArchiveJob, writer: ArchiveWriter) -> Manifest | None:
+    """That of the latest starting point, unless it was removed or is damaged."""
+    points = writer.index.starting_points
+    try:
+        return read_manifest(job.schedule.folder / points[-1].backup) if points else None
+    except CtlError:
+        return None
 
 
 class Archiver:
@@ -89,6 +100,7 @@ class Archiver:
         self._recorder = Recorder(writer, on_event)
         self._topology = Topology(Fleet(self._ask.credentials), self._ask.seeds, snapshot)
         self._followers: dict[str, PrimaryFollower] = {}
+        self._settings: set[tuple[str, str]] = set()
         self._started_ms = _now_ms()
 
     async def run(self, stop: trio.Event) -> None:
@@ -196,10 +208,25 @@ class Archiver:
                 await trio.sleep(wait_s)
 
     async def _wait_until_due(self) -> None:
-        """A backup is due at once if there is none for the log to start from."""
+        """A backup is due at once if there is none to start from, or a replay needs other settings."""
         with trio.move_on_after(due_in_s(self._job.schedule.folder, self._job.every_s)):
             while set(self._writer.index.starting_points[-1:]) & set(await self._writer.usable_points()):
+                if await self._have_settings_changed():
+                    return
                 await trio.sleep(60)
+
+    async def _have_settings_changed(self) -> bool:
+        """Whether a node has a value that neither the latest backup nor the previous call has seen."""
+        try:
+            with as_ctl_errors():
+                found = await current_settings(self._topology.fleet, self._topology.snapshot, REPLAY_SETTINGS)
+        except CtlError:
+            return False  # a node is down, or the user may not read them, which each backup reports
+        known = set(self._settings)
+        if manifest := _latest_manifest(self._job, self._writer):
+            known.update(*(shard.settings.items() for shard in manifest.shards))
+        self._settings = {pair for each in found.values() for pair in each.items()}
+        return not self._settings <= known
 
     async def _back_up(self) -> None:
         await self._wait_for_sources()

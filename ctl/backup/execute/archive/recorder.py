@@ -116,7 +116,7 @@ class Recorder:
             self._append(checkpoint)
             self._flush_due.set()
             candidate = self._candidate
-            if candidate and candidate.backup and _reaches(candidate.lineage, checkpoint):
+            if candidate and candidate.backup and candidate.lineage.reaches(checkpoint):
                 self._candidate = None
                 point = StartingPoint(candidate.backup, candidate.segment, checkpoint.time_ms)
                 with trio.CancelScope(shield=True):
@@ -130,7 +130,7 @@ class Recorder:
             self._on_event(Problem(f"the archive is not advancing: {reason}"))
 
     def _is_reachable(self, checkpoint: Checkpoint) -> bool:
-        return any(_reaches(lineage, checkpoint) for lineage in self._lineages())
+        return any(lineage.reaches(checkpoint) for lineage in self._lineages())
 
     def _report(self, previous: Checkpoint | None, checkpoint: Checkpoint) -> None:
         self.has_started = True
@@ -147,7 +147,3 @@ class Recorder:
                 await self._flush_due.wait()
             self._flush_due = trio.Event()
             await self.writer.flush()
-
-
-def _reaches(lineage: Lineage, checkpoint: Checkpoint) -> bool:
-    return all(lineage.path_to(each.position) is not None for each in checkpoint.shards)

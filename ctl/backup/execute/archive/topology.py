@@ -25,7 +25,13 @@ PATIENCE_S = 1.0
 REFRESH_S = 5.0
 REFRESH_MIN_S = 0.2
 _ROUNDS_LANE = 1
-_REPORT = (("CLUSTER", "NODES"), ("INFO", "replication"), ("CLUSTER", "INFO"), ("CLUSTER", "NODES"))
+_REPORT = (
+    ("CLUSTER", "NODES"),
+    ("INFO", "replication"),
+    ("INFO", "cluster"),
+    ("CLUSTER", "INFO"),
+    ("CLUSTER", "NODES"),
+)
 """The slots are read before and after the offset. MULTI would fail on a node that is out of memory."""
 _roles_in = re.compile(r"^\S+ \S+ \S+", re.MULTILINE).findall
 _own_line = re.compile(r"^\S+ \S+ myself.*", re.MULTILINE).findall
@@ -109,10 +115,10 @@ class Topology:
     async def _read(self, address: Address) -> NodeView | None:
         """A view with only the node's own line; None if that changed meanwhile."""
         replies = await self.fleet.pipeline(address, _REPORT, lane=_ROUNDS_LANE)
-        before, info, state, after = map(reply_text, replies)
+        before, *info, state, after = map(reply_text, replies)
         if (roles := hash(frozenset(_roles_in(after)))) != self._roles.get(address):
             self._roles[address] = roles
             self.refresh_soon()
         [line] = _own_line(after)
-        view = NodeView(address, parse_cluster_nodes(line), parse_info(state), parse_info(info))
+        view = NodeView(address, parse_cluster_nodes(line), parse_info(state), parse_info("\n".join(info)))
         return view if _own_line(before) == [line] else None

@@ -29,10 +29,6 @@ class InvalidRoundError(Exception):
     """The reports do not account for every key. The text is the reason for a gap."""
 
 
-def position_of(view: NodeView) -> Position:
-    return Position(view.info["master_replid"], int(view.info["master_repl_offset"]))
-
-
 def imports_in(views: Mapping[str, NodeView]) -> dict[str, SlotSet]:
     """The slots that move key by key according to either side, by the ID of the importer."""
     slots: dict[str, list[int]] = defaultdict(list)
@@ -62,11 +58,15 @@ def shard_states(first: Mapping[str, NodeView], second: Mapping[str, NodeView]) 
             owned = SlotSet()  # keys are leaving it too, so only the first report is early enough for those
         else:
             owners.pop(node_id, None)
-        states.append(ShardState(node_id, position_of(view), slots_text(owned), slots_text(slots - owned)))
-    others = [
-        ShardState(each, position_of(view), slots_text(view.myself.slots)) for each, view in owners.items()
-    ]
-    return (*others, *states)
+        states.append(_state_of(view, owned, slots - owned))
+    return (*(_state_of(view, view.myself.slots, SlotSet()) for view in owners.values()), *states)
+
+
+def _state_of(view: NodeView, owned: SlotSet, importing: SlotSet) -> ShardState:
+    position = Position(view.info["master_replid"], int(view.info["master_repl_offset"]))
+    return ShardState(
+        view.myself.node_id, position, slots_text(owned), slots_text(importing), bool(view.unsharded)
+    )
 
 
 def _require_one_owner(views: Mapping[str, NodeView]) -> None:

@@ -57,16 +57,17 @@ class ShardState:
     position: Position
     slots: str
     importing: str = ""
+    has_unsharded: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class Checkpoint:
     """A moment that can be restored. The log holds all bytes up to its positions before this record.
 
-    Every state was read during the `within_ms` before `time_ms`, a Unix time that never decreases. Each slot
+    Every state was read during the `within_ms` before `time_ms`, a Unix time that only increases. Each slot
     has exactly one owner, and a node that imports a slot was read after its owner: so a moving key may be on
-    both nodes, but never on neither. `gap` says why the time since the previous checkpoint cannot be
-    restored, and is empty if it can.
+    both nodes, but never on neither. A node that both sends and receives keys therefore has two states. `gap`
+    says why the time since the previous checkpoint cannot be restored, and is empty if it can.
     """
 
     time_ms: int

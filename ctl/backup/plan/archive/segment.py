@@ -57,6 +57,7 @@ def _advanced(previous: Checkpoint, elapsed_ms: int, within_ms: int, steps: Sequ
             Position(each.position.replication_id, each.position.offset + step),
             each.slots,
             each.importing,
+            each.has_unsharded,
         )
         if step
         else each
