@@ -197,6 +197,11 @@ class Archive:
         path = self._copies.pin(self._folder / CHANGES / shard.file) or await self._fetch(shard.file, segment)
         return await _verified(path, shard, CHANGES, DAMAGED)
 
+    def has_expired(self, segment: int) -> bool:
+        """Whether retention has overtaken this reader."""
+        points = usable_points(self._folder, (read_catalog(self._folder) or self.catalog).index)
+        return bool(points) and segment < points[0].segment
+
     def discard_copies(self) -> None:
         """Frees the space of the files fetched so far."""
         self._copies.discard()

@@ -45,6 +45,7 @@ class SealedSegments:
         self._store = store
         self._report = report
         self._stored_index: ArchiveIndex | None = None
+        self._is_old_copy = False
         self._committing, self._uploading, self._pruning = trio.Lock(), trio.Lock(), trio.Lock()
 
     async def commit(self, change: Callable[[Catalog], Catalog]) -> None:
@@ -62,6 +63,7 @@ class SealedSegments:
         if not self._store.store:
             return
         async with self._uploading:
+            await self._refuse_old_copy()
             catalog = self.catalog
             for segment in range(max(catalog.first_local, catalog.first_segment), catalog.open_segment):
                 await self._upload_segment(segment)
@@ -87,8 +89,8 @@ class SealedSegments:
         if not index.periods or index == self._stored_index:
             return
         path = self._directory / f".stored-{INDEX}"
-        if not catalog.stored_backup and self._store.fetch:
-            await self._note_previous(path)
+        if not catalog.stored_backup:
+            await self._note_previous()
         await self._write(
             path,
             replace(catalog, previous=self.catalog.previous, index=index, first_local=catalog.open_segment),
@@ -103,16 +105,32 @@ class SealedSegments:
         )
         self._stored_index = index
 
-    async def _note_previous(self, path: Path) -> None:
-        await trio.Path(path).unlink(missing_ok=True)
+    async def _fetch_catalog(self, name: str) -> Catalog | None:
+        """None if it cannot be had, which usually means that there is none."""
+        if not self._store.fetch:
+            return None
+        path = self._directory / f".fetched-{INDEX}"
         try:
-            await self._store.get_file(CHANGES, INDEX, path)
-            name = decode_catalog(read_file(path) or b"").name
+            await self._store.get_file(name, INDEX, path)
+            return decode_catalog(read_file(path) or b"")
         except CtlError:
-            return  # usually there is none; otherwise it is safe under its own name
-        if name not in (self.catalog.name, self.catalog.previous):
-            await self.commit(lambda latest: replace(latest, previous=name))
-            self._report(previous_archive_note(name))
+            return None
+        finally:
+            path.unlink(missing_ok=True)
+
+    async def _note_previous(self) -> None:
+        stored = await self._fetch_catalog(CHANGES)
+        if stored is not None and stored.name not in (self.catalog.name, self.catalog.previous):
+            await self.commit(lambda latest: replace(latest, previous=stored.name))
+            self._report(previous_archive_note(stored.name))
+
+    async def _refuse_old_copy(self) -> None:
+        """A folder that was restored from a disk snapshot would overwrite the later segments in the store."""
+        if self._stored_index is None and self.catalog.stored_backup and not self._is_old_copy:
+            stored = await self._fetch_catalog(self.catalog.name)
+            self._is_old_copy = stored is not None and stored.open_segment > self.catalog.first_local
+        if self._is_old_copy:
+            raise CtlError(f"{self._folder} is an old copy of the archive in the store; use an empty folder")
 
     async def _usable_points(self, index: ArchiveIndex) -> list[StartingPoint]:
         return await trio.to_thread.run_sync(

@@ -75,11 +75,13 @@ class _Check:
                 self.unchecked += 1
                 self._lineages.clear()
             except CtlError as error:
+                self._lineages.clear()
+                if self._archive.has_expired(number):
+                    continue
                 failures += not isinstance(error, BackupError)
                 if failures == CONSECUTIVE_FAILURES_MAX:
                     raise
                 self.damage.append(f"{error.text}; {self._cost(number)}")
-                self._lineages.clear()
             await trio.to_thread.run_sync(self._archive.discard_copies)
 
     async def _check(self, number: int) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from dataclasses import replace
 from pathlib import Path
 
@@ -69,6 +70,19 @@ async def test_a_new_archive_leaves_the_old_one_in_the_store(tmp_path: Path, fet
     assert await restorable(tmp_path / "lost", store) == [10]
     assert await restorable(tmp_path / old.name, store) == [1, 2]
     assert [old.name in each for each in warnings] == ([True] if fetch else [])
+
+
+async def test_an_old_copy_of_the_folder_does_not_overwrite_the_store(tmp_path: Path) -> None:
+    folder, store, warnings = tmp_path / "folder", DirectoryStore(root=tmp_path / "store"), list[str]()
+    async with open_writer(folder, store, pytest.fail) as writer:
+        await back_up(writer, folder, store)
+        await writer.upload()
+        copy = shutil.copytree(folder, tmp_path / "copy")
+        await advance(writer, 3)
+    async with open_writer(copy, store, warnings.append) as writer:
+        await resync(writer)
+    assert "is an old copy" in warnings[0]
+    assert await restorable(tmp_path / "lost", store) == [1, 2, 3, 4]
 
 
 async def test_the_store_does_not_rely_on_a_backup_that_it_lacks(tmp_path: Path) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -19,8 +20,10 @@ from archive_folders import (
     restorable,
     resync,
 )
+from ctl.backup.execute.archive.verify import verify_archive
 from ctl.backup.execute.archive.writer import open_writer
 from ctl.backup.execute.store import ObjectStore
+from ctl.backup.execute.take import TransferMeter
 
 
 async def fill(folder: Path, store: ObjectStore = NO_STORE) -> None:
@@ -87,6 +90,21 @@ def test_damage_to_the_index_or_open_segment_is_listed(ctl: Any, folder: Path, f
 def test_another_backup_under_the_same_name_is_detected(ctl: Any, folder: Path) -> None:
     shutil.copytree(folder / "at-1", folder / "at-4", dirs_exist_ok=True)
     assert "do not continue the backup at-4" in ctl("backup", "--verify", str(folder), status=1)
+
+
+async def test_what_expires_during_the_check_is_not_damage(tmp_path: Path) -> None:
+    folder, store = tmp_path / "folder", DirectoryStore(root=tmp_path / "store")
+    await fill(folder, store)
+
+    def expire(_: str) -> None:
+        shutil.rmtree(folder / "at-1", ignore_errors=True)
+        for path in store.root.glob("*/*[12].log"):
+            path.unlink()
+
+    summary, _ = await verify_archive(
+        folder, replace(store, before=expire), TransferMeter(lambda _: None, "")
+    )
+    assert summary.verified
 
 
 def test_stored_segments_are_verified_if_they_can_be_fetched(ctl: Any, tmp_path: Path) -> None:
