@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import json
 import shutil
+from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 
 import pytest
+from redis import Redis
 
 from ctl.backup.execute.files import read_manifest, verify
 from ctl.commands.apply import read_plan
@@ -16,7 +19,7 @@ from ctl.execute.rdb import Cutter, Entry, Item, Library
 from ctl.plan.change import Change
 
 FORMATS = Path(__file__).parents[1] / "fixtures" / "formats"
-FOLDERS = sorted(path for path in FORMATS.iterdir() if path.is_dir())
+FOLDERS = sorted(path.parent for path in FORMATS.glob("*/answers.json"))
 
 
 @pytest.fixture(params=FOLDERS, ids=lambda path: path.name)
@@ -69,3 +72,15 @@ def test_a_backup_is_intact(folder: Path) -> None:
         items += [*cutter.feed((folder / "backup" / shard.file).read_bytes()), *cutter.close()]
     assert sum(isinstance(item, Entry) for item in items) == manifest.keys >= 17
     assert sum(isinstance(item, Library) for item in items) == 3
+
+
+@pytest.mark.extended
+def test_an_archive_can_be_restored(ctl: Any, free_run: Callable[[int], int], tmp_path: Path) -> None:
+    archive, port = str(shutil.copytree(FORMATS / "1ea3f0cf/archive", tmp_path / "archive")), free_run(1)
+    changes = ctl.json("backup", "--verify", archive)["changes"]
+    assert changes["verified"]
+    ctl("create", "--nodes", "1", "--replicas", "0", "--base-port", str(port))
+    for period, value in zip(changes["periods"], (b"012", b"0123"), strict=True):
+        ctl("restore", archive, "--at", period["to"], "--replace", "--yes")
+        with Redis(port=port) as client:
+            assert (client.dbsize(), client.get("a"), client.get("b")) == (2, value, value)

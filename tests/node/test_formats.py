@@ -19,7 +19,7 @@ from node.config import table as directives
 from node.config.config import Config
 
 FORMATS = Path(__file__).parents[1] / "fixtures" / "formats"
-FOLDERS = sorted(path for path in FORMATS.iterdir() if path.is_dir())
+FOLDERS = sorted(path.parent for path in FORMATS.glob("*/answers.json"))
 
 
 @pytest.fixture(params=FOLDERS, ids=lambda path: path.name)
