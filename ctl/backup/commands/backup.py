@@ -24,9 +24,9 @@ from ctl.backup.commands.options import (
 )
 from ctl.backup.commands.series import BackupLoop
 from ctl.backup.execute.archive.archiver import ArchiveJob, archive
-from ctl.backup.execute.archive.folder import has_archive
 from ctl.backup.execute.files import check_new, remove_abandoned
 from ctl.backup.execute.schedule import RestoreTest, Schedule
+from ctl.backup.execute.segments.folder import has_archive
 from ctl.backup.execute.series import is_folder_of_backups
 from ctl.backup.execute.store import ObjectStore
 from ctl.backup.execute.take import BackupRequest, plan_backup, take_backup

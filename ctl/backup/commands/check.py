@@ -10,10 +10,10 @@ from pathlib import Path
 
 import click
 
-from ctl.backup.execute.archive.folder import has_archive
 from ctl.backup.execute.archive.verify import summarize, verify_archive
 from ctl.backup.execute.files import partial_directory, read_manifest, verify
 from ctl.backup.execute.schedule import RestoreTest
+from ctl.backup.execute.segments.folder import has_archive
 from ctl.backup.execute.series import is_here, read_all, read_record, write_record
 from ctl.backup.execute.store import ObjectStore
 from ctl.backup.execute.take import TransferMeter

@@ -17,9 +17,9 @@ from pathlib import Path
 
 import trio
 
-from ctl.backup.execute.archive.retention import needed_backups, prune_stopped_archive
 from ctl.backup.execute.files import partial_directory, remove_abandoned, verify
 from ctl.backup.execute.restore.trial import try_restore
+from ctl.backup.execute.segments.retention import needed_backups, prune_stopped_archive
 from ctl.backup.execute.series import drop_files, is_here, locked, read_all, remove, write_record
 from ctl.backup.execute.store import ObjectStore
 from ctl.backup.execute.take import BackupRequest, take_backup

@@ -16,7 +16,8 @@ from pathlib import Path
 
 import trio
 
-from ctl.backup.execute.archive.folder import (
+from ctl.backup.execute.files import partial_directory, read_manifest, verify_file
+from ctl.backup.execute.segments.folder import (
     has_archive,
     read_catalog,
     read_file,
@@ -25,7 +26,6 @@ from ctl.backup.execute.archive.folder import (
     usable_points,
     writing,
 )
-from ctl.backup.execute.files import partial_directory, read_manifest, verify_file
 from ctl.backup.execute.series import read_record
 from ctl.backup.execute.store import HINTS, ObjectStore
 from ctl.backup.plan.archive.catalog import INDEX, Catalog, decode_catalog, is_archive_name, is_file_name

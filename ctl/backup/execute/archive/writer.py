@@ -16,7 +16,8 @@ from pathlib import Path
 
 import trio
 
-from ctl.backup.execute.archive.folder import (
+from ctl.backup.execute.files import partial_directory, sync_directory, write_atomically
+from ctl.backup.execute.segments.folder import (
     archive_lock,
     read_catalog,
     read_file,
@@ -25,8 +26,7 @@ from ctl.backup.execute.archive.folder import (
     usable_points,
     writing,
 )
-from ctl.backup.execute.archive.sealed import Report, SealedSegments
-from ctl.backup.execute.files import partial_directory, sync_directory, write_atomically
+from ctl.backup.execute.segments.sealed import Report, SealedSegments
 from ctl.backup.execute.store import ObjectStore
 from ctl.backup.plan.archive.catalog import INDEX, Catalog, encode_catalog
 from ctl.backup.plan.archive.index import CHANGES, ArchiveIndex, StartingPoint

@@ -5,14 +5,14 @@ from __future__ import annotations
 from contextlib import suppress
 from pathlib import Path
 
-from ctl.backup.execute.archive.folder import (
+from ctl.backup.execute.segments.folder import (
     archive_lock,
     has_archive,
     read_catalog,
     require_current,
     usable_points,
 )
-from ctl.backup.execute.archive.sealed import Report, SealedSegments
+from ctl.backup.execute.segments.sealed import Report, SealedSegments
 from ctl.backup.execute.series import FolderLockedError
 from ctl.backup.execute.store import ObjectStore
 

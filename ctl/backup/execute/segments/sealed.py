@@ -17,8 +17,8 @@ from pathlib import Path
 
 import trio
 
-from ctl.backup.execute.archive.folder import SEGMENTS, read_file, usable_points, writing
 from ctl.backup.execute.files import write_atomically
+from ctl.backup.execute.segments.folder import SEGMENTS, read_file, usable_points, writing
 from ctl.backup.execute.store import ObjectStore
 from ctl.backup.plan.archive.catalog import (
     INDEX,
