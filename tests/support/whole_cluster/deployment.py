@@ -50,7 +50,7 @@ class Deployment:
         self.user = "app" if setup.restricted else "default"
         self.passwords = dict.fromkeys([self.user, *_USERS], FIRST_PASSWORD)
         self.passwords["default"] = FIRST_PASSWORD if setup.restricted else ""
-        self._names = {name.encode(): f"RENAMED-{name}".encode() for name in setup.renamed}
+        self.new_names = {name.encode(): f"RENAMED-{name}".encode() for name in setup.renamed}
         files = [certificates / name for name in ("ca.crt", "node.crt", "node.key")]
         self._tls = _context(*files) if setup.tls else None
         self.single = Node(config=self._common_config())
@@ -75,7 +75,7 @@ class Deployment:
 
     def _common_config(self) -> dict:
         config = {
-            "rename-command": [f"{old.decode()} {new.decode()}" for old, new in self._names.items()],
+            "rename-command": [f"{old.decode()} {new.decode()}" for old, new in self.new_names.items()],
             "user": [f"{name} on >{FIRST_PASSWORD} {rules}" for name, rules in _USERS.items()],
             "notify-keyspace-events": "K$",
             "stream-idmp-duration": 86400,
@@ -136,7 +136,7 @@ class Deployment:
         return [("AUTH", user, self.passwords[user])] if self.passwords[user] else []
 
     def dial(self, port: int, timeout_s: float = REPLY_DEADLINE_S) -> Connection:
-        return Connection(port, self._tls, self._names, timeout_s)
+        return Connection(port, self._tls, self.new_names, timeout_s)
 
     def connect(
         self, port: int, *greeting: Request, user: str = "default", timeout_s: float = REPLY_DEADLINE_S
@@ -150,7 +150,7 @@ class Deployment:
         return connection
 
     def connect_single(self, *greeting: Request) -> Connection:
-        connection = Connection(self.single.port, None, self._names, REPLY_DEADLINE_S)
+        connection = Connection(self.single.port, None, self.new_names, REPLY_DEADLINE_S)
         connection.ask(greeting)
         return connection
 

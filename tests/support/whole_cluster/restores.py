@@ -75,8 +75,10 @@ class Restores:
             cluster.ask([("FLUSHALL",), ("FUNCTION", "FLUSH")])
         if target is self._deployment:
             self._archiver.moment()
+        names = self._deployment.new_names.items()
+        renames = [each.decode() for pair in names for each in (b"--rename-command", *pair)]
         with about(f"the restore to {moment.name} with {' '.join(options)}"):
-            operator.ctl("restore", self._archiver.folder, *options, "--yes")
+            operator.ctl("restore", self._archiver.folder, *options, *renames, "--yes")
             compare_refilled(target, moment.data)
             compare(moment.definitions, _definitions(target))
 
