@@ -42,7 +42,7 @@ _HEADER_BYTES = 64 * 1024
 async def flushes(archive: Archive, times: TimeRange) -> AsyncGenerator[Flush, None]:
     """Oldest first. Raises CtlError."""
     grouper = FlushGrouper()
-    async with aclosing(_LogReader(archive, times).intervals(None)) as intervals:
+    async with aclosing(_LogReader(archive, times).intervals()) as intervals:
         async for interval in intervals:
             for flush in grouper.add(interval):
                 if times.overlaps(flush.before_ms, flush.after_ms):
@@ -83,11 +83,12 @@ async def key_changes(
 ) -> AsyncGenerator[list[KeyChange], None]:
     """Yields batches, oldest first. A temporary node says which arguments are keys. Raises CtlError."""
     manifest = await archive.manifest(last_starting_point(archive.index, times.since_ms))
-    tracker = KeyTracker(slot_in(db, key, has_unsharded=manifest.shards[0].has_unsharded), db)
+    slot = slot_in(db, key, has_unsharded=manifest.shards[0].has_unsharded)
+    tracker = KeyTracker(slot, db)
     async with temporary_home() as home:
         cluster = await start_temporary_node(home, [("cluster-enabled", "no")])
         node, log = cluster.address(cluster.nodes[0]), _LogReader(archive, times)
-        async with Fleet(cluster.credentials) as fleet, aclosing(log.intervals(key)) as intervals:
+        async with Fleet(cluster.credentials) as fleet, aclosing(log.intervals(key, slot)) as intervals:
             try:
                 writes = _WriteFilter(fleet, node, await commands_of(fleet, node), key, db)
                 async for interval in intervals:
@@ -137,9 +138,9 @@ class _LogReader:
         self._bases: list[tuple[StartingPoint, ShardFile]] = []
         self._stream_dbs: dict[str, int] = {}
 
-    async def intervals(self, key: bytes | None) -> AsyncGenerator[Interval, None]:
+    async def intervals(self, key: bytes | None = None, slot: int | None = None) -> AsyncGenerator[Interval, None]:
         streams = await self._map_streams()
-        scanner = LogScanner(streams, self._archive.index.periods, key)
+        scanner = LogScanner(streams, self._archive.index.periods, key, slot)
         async with aclosing(self._records()) as records:
             async for record in records:
                 if interval := scanner.add(record):

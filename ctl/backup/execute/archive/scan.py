@@ -14,8 +14,8 @@ from collections.abc import Iterator, Sequence
 import hiredis
 
 from ctl.backup.plan.archive.index import Period
-from ctl.backup.plan.archive.intervals import KEYLESS, Interval, LoggedCommand, StreamMap
-from ctl.backup.plan.archive.records import Checkpoint, Chunk, Position, Record
+from ctl.backup.plan.archive.intervals import KEYLESS, Interval, LoggedCommand, StreamMap, cached_slots
+from ctl.backup.plan.archive.records import Checkpoint, Chunk, Position, Record, ShardState
 from ctl.backup.plan.backup import DAMAGED, BackupError, ShardFile
 from ctl.backup.plan.stream import Argv, database
 from node.resp.request import RequestParser
@@ -88,12 +88,13 @@ class _Offsets:
 
 
 class LogScanner:
-    """Finds flushes, CLUSTER commands, and all commands that have `key` among their arguments."""
+    """Finds flushes, CLUSTER commands, and all commands that have `key` (of `slot`) as an argument."""
 
-    def __init__(self, streams: StreamMap, periods: Sequence[Period], key: bytes | None) -> None:
+    def __init__(self, streams: StreamMap, periods: Sequence[Period], key: bytes | None, slot: int | None) -> None:
         self._streams = streams
         self._periods = deque(periods)
         self._key = key
+        self._slot = slot
         self._parsers: dict[str, _StreamParser] = {}
         self._waiting: dict[str, deque[LoggedCommand]] = defaultdict(deque)
         self._waiting_arguments = 0
@@ -152,10 +153,13 @@ class LogScanner:
         for each in checkpoint.shards:
             for parent in self._streams.ancestors(each.position.replication_id):
                 ends[parent.replication_id] = sys.maxsize
-        # A node may have been read twice. The later reading counts, so that `before` never has the command.
-        for each in sorted(checkpoint.shards, key=lambda each: each.position.offset):
+        # A node may have been read twice. The reading with the key's slot counts, or else the later one.
+        for each in sorted(checkpoint.shards, key=lambda each: (self._has_slot(each), each.position.offset)):
             ends[each.position.replication_id] = each.position.offset
         return ends
+
+    def _has_slot(self, state: ShardState) -> bool:
+        return self._slot is not None and self._slot in cached_slots(state.slots)
 
     def _everything_of(self, checkpoint: Checkpoint | None) -> dict[str, int]:
         shards = dict(self._streams.states(checkpoint)) if checkpoint else {}
