@@ -76,7 +76,7 @@ def test_a_backup_is_intact(folder: Path) -> None:
 
 @pytest.mark.extended
 def test_an_archive_can_be_restored(ctl: Any, free_run: Callable[[int], int], tmp_path: Path) -> None:
-    archive, port = str(shutil.copytree(FORMATS / "1ea3f0cf/archive", tmp_path / "archive")), free_run(1)
+    archive, port = str(shutil.copytree(FORMATS / "71b9b744/archive", tmp_path / "archive")), free_run(1)
     changes = ctl.json("backup", "--verify", archive)["changes"]
     assert changes["verified"]
     ctl("create", "--nodes", "1", "--replicas", "0", "--base-port", str(port))
