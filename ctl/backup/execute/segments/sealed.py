@@ -161,6 +161,8 @@ class SealedSegments:
             if self._store.store:
                 await self.upload()
                 await self._remove_stored()
+                if not self._store.remove and point != index.starting_points[0]:
+                    self._report("Old changes stay in the store: there is no --remove-with.")
             await self.commit(_without_removed_resyncs)
 
     async def _remove_stored(self) -> None:
@@ -169,15 +171,14 @@ class SealedSegments:
         """
         catalog = self.catalog
         first, end = catalog.first_stored, min(catalog.first_segment, catalog.first_local)
-        if first < end and not self._store.remove:
-            self._report("Old changes stay in the store: there is no --remove-with.")
-            first = end
+        if not self._store.remove:
+            first = end  # the store expires files itself
         errors = []
         for segment in range(first, end):
             for file in catalog.files_of(segment):
                 try:
                     await self._store.remove_file(catalog.name, file)
-                    first = segment + file.endswith(".log")
+                    first = segment + 1 if file.endswith(".log") else segment
                 except CtlError as error:
                     errors.append(error.text)
         if first > catalog.first_stored:

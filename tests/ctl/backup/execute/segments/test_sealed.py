@@ -113,6 +113,18 @@ async def test_a_failed_removal_is_finished_later(tmp_path: Path) -> None:
     assert sorted(each.name for each in store.root.glob("changes-*/*")) == ["000000000002.log", "index.json"]
 
 
+async def test_a_missing_remove_command_is_reported_once_changes_expire(tmp_path: Path) -> None:
+    folder, store = tmp_path / "folder", DirectoryStore(root=tmp_path / "store", remove="")
+    warnings: list[str] = []
+    async with open_writer(folder, store, warnings.append, ArchiveSettings(keep_changes_s=1)) as writer:
+        await advance(writer)
+        for expected in ([], ["Old changes stay in the store: there is no --remove-with."]):
+            await back_up(writer, folder, store)
+            await advance(writer)
+            await writer.prune()
+            assert warnings == expected
+
+
 async def test_stored_files_are_fetched_once_and_cleaned_up(tmp_path: Path) -> None:
     folder, store, verbs = tmp_path / "folder", DirectoryStore(root=tmp_path / "store"), list[str]()
     async with open_writer(folder, store, pytest.fail) as writer:
