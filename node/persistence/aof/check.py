@@ -297,6 +297,8 @@ def _check_file(
     say(f"{path}: {found.size_bytes} bytes: {what}; valid up to offset {found.valid_bytes}.")
     if found.first_stamp_s is not None and found.last_stamp_s is not None:
         say(f"  Timestamps range from {_time(found.first_stamp_s)} to {_time(found.last_stamp_s)}.")
+    elif order.until_s is not None and found.commands:
+        say("  It has no timestamps to cut at: it was written without aof-timestamp-enabled.")
     for kind, count in found.foreign.items():
         say(f"  {plural(count, 'more key')} of {kind}: the file loads only with rdb-skip-module-values yes.")
     if found.problem:

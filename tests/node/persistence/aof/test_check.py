@@ -136,6 +136,13 @@ def test_an_aof_can_be_cut_at_a_time(run: Run, directory: Path, pack: Pack) -> N
     assert run("--truncate-to-timestamp", "150", directory / "a.manifest")[0] == 0
 
 
+def test_a_cut_by_time_reports_missing_timestamps(run: Run, directory: Path, pack: Pack) -> None:
+    path = directory / "plain.aof"
+    path.write_bytes(pack("FLUSHALL"))
+    assert "no timestamps" in run("--truncate-to-timestamp", "150", path, answer=True)[1]
+    assert path.read_bytes() == pack("FLUSHALL")
+
+
 def test_files_that_are_missing_and_wrong_calls(run: Run, directory: Path, tmp_path: Path) -> None:
     (directory / "a.1.incr.aof").unlink()
     status, said = run(directory / "a.manifest")
