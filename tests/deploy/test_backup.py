@@ -1,8 +1,9 @@
-"""What the timer of systemd and the CronJob of Kubernetes run: it is run here, on a cluster of one node."""
+"""The backup jobs and archivers for systemd, Compose and Kubernetes, run on a cluster of one node."""
 
 from __future__ import annotations
 
 import re
+import signal
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
@@ -14,8 +15,10 @@ import pytest
 import yaml
 from click.testing import CliRunner
 
+from archiving import Archiver
 from ctl.cli import cli
 from programs import program
+from waiting import wait_until
 
 
 def run(*words: str, **variables: str) -> str:
@@ -33,8 +36,8 @@ def cluster(tmp_path_factory: pytest.TempPathFactory, free_port: Callable[[], in
     run("destroy", "--dir", directory, "--yes", "--timeout", "0.5")
 
 
-def unit(root: Path) -> str:
-    return (root / "deploy" / "systemd" / "shoal-backup.service").read_text()
+def unit(root: Path, name: str = "shoal-backup.service") -> str:
+    return (root / "deploy" / "systemd" / name).read_text()
 
 
 def test_the_timer_runs_a_backup(cluster: str, root: Path, tmp_path: Path) -> None:
@@ -88,11 +91,54 @@ def test_the_container_continues_until_it_is_stopped(
     assert len([path for path in (tmp_path / "b").iterdir() if path.is_dir()]) == 1
 
 
+def archiver_options(root: Path) -> list[str]:
+    """What systemd passes after the folder."""
+    text = unit(root, "shoal-archive.service")
+    [line] = re.findall(r"^ExecStart=(.*)$", text, re.MULTILINE)
+    for name, value in re.findall(r'^Environment="?(\w+)=(.*?)"?$', text, re.MULTILINE):
+        line = line.replace(f"${name}", value)
+    assert line.startswith("/opt/shoal/bin/ctl cluster backup /var/lib/shoal-backup --follow ")
+    return line.split()[4:]
+
+
+@pytest.mark.extended
+def test_the_archiver_continues_the_series_until_it_is_stopped(
+    cluster: str, root: Path, tmp_path: Path
+) -> None:
+    folder = tmp_path / "b"
+    run("backup", str(folder), "--keep-last", "3", SHOAL_ADDR=cluster)
+    with Archiver(folder, *archiver_options(root), "--addr", cluster) as archiver:
+        wait_until(lambda: "passed its restore test" in archiver.output, "the first backup is tested")
+        wait_until(lambda: "archive lag" in run("status", SHOAL_ADDR=cluster), "the node has the lag")
+        archiver.process.send_signal(signal.SIGTERM)
+        assert archiver.process.wait(60) == 0
+    assert len(list(folder.glob("*/manifest.json"))) == 2
+
+
+def test_kubernetes_runs_the_archiver_in_the_pod_of_the_cron_job(root: Path) -> None:
+    claim, deployment = yaml.safe_load_all((root / "deploy" / "kubernetes" / "archive.yaml").read_text())
+    job_claim, job = yaml.safe_load_all((root / "deploy" / "kubernetes" / "backup.yaml").read_text())
+    kubernetes_validate.validate(deployment, "1.33", strict=True)
+    assert claim == job_claim
+    expected = job["spec"]["jobTemplate"]["spec"]["template"]["spec"]
+    del expected["restartPolicy"]
+    [container] = expected["containers"]
+    container |= {"name": "archive", "args": [container["args"][0], *archiver_options(root)]}
+    assert deployment["spec"]["template"]["spec"] == expected
+
+
+def test_compose_runs_the_same_archiver(root: Path) -> None:
+    backup, archive = (
+        yaml.safe_load((root / "deploy" / name).read_text())["services"]["backup"]
+        for name in ("backup.yml", "archive.yml")
+    )
+    line = " ".join([*archive["entrypoint"], *backup["command"]]).replace("/data/backups --every 1d", "")
+    assert line.split() == ["ctl", "cluster", "backup", *archiver_options(root)]
+
+
 def test_systemd_finds_no_fault(root: Path, tmp_path: Path) -> None:
-    program("systemd-analyze")
-    (tmp_path / "shoal-backup.service").write_text(unit(root).replace("/opt/shoal/bin/ctl", "/bin/true"))
-    timer = (root / "deploy" / "systemd" / "shoal-backup.timer").read_text()
-    (tmp_path / "shoal-backup.timer").write_text(timer)
-    command = ["systemd-analyze", "verify", "--man=no", str(tmp_path / "shoal-backup.timer")]
+    for name in ("shoal-backup.service", "shoal-backup.timer", "shoal-archive.service"):
+        (tmp_path / name).write_text(unit(root, name).replace("/opt/shoal/bin/ctl", "/bin/true"))
+    command = [program("systemd-analyze"), "verify", "--man=no", *map(str, tmp_path.iterdir())]
     found = subprocess.run(command, capture_output=True, text=True, check=False)
     assert (found.returncode, found.stderr) == (0, "")
