@@ -5,17 +5,22 @@ from __future__ import annotations
 import os
 import re
 import time
+from collections.abc import AsyncGenerator, Mapping
 from contextlib import aclosing
 from pathlib import Path
 from typing import Any
 
 import click
+from click.core import ParameterSource
 
-from ctl.backup.commands.options import fetch_option, store_of
+from ctl.backup.commands.options import fetch_option, original_names_of, rename_option, store_of
 from ctl.backup.execute.archive import history
-from ctl.backup.execute.archive.reader import Archive, open_archive
+from ctl.backup.execute.archive.reader import open_archive
+from ctl.backup.execute.key_history import key_changes
 from ctl.backup.plan.archive.flushes import Flush
-from ctl.backup.plan.archive.times import TIME_FORMS, TimeRange, format_time, gaps_in, parse_range, periods_in
+from ctl.backup.plan.archive.key_changes import KeyChange
+from ctl.backup.plan.archive.times import TIME_FORMS, format_time, gaps_in, parse_range, periods_in
+from ctl.backup.render.archive import print_store_only
 from ctl.backup.render.history import EventPrinter, print_periods
 from ctl.commands.common import ENDS, Verb, json_option, run
 from ctl.errors import UsageError
@@ -29,6 +34,7 @@ from ctl.text import quoted
 @click.option("--db", type=click.IntRange(0), metavar="N", help="The key's database; 0 by default.")
 @click.option("--since", metavar="TIME", help=f"Start at this time: {TIME_FORMS}.")
 @click.option("--until", metavar="TIME", help="End at this time.")
+@rename_option
 @fetch_option
 @json_option
 def command(folder: Path, flushes: bool, key: bytes | None, db: int | None, **options: Any) -> None:
@@ -45,23 +51,21 @@ def command(folder: Path, flushes: bool, key: bytes | None, db: int | None, **op
     if db is not None and key is None:
         raise UsageError("--db needs --key")
     now_ms, as_json = time.time_ns() // 1_000_000, options["as_json"]
-    restore = f"ctl cluster restore {quoted(str(folder))}"
-    if (
-        click.get_current_context().get_parameter_source("fetch_with")
-        is click.core.ParameterSource.COMMANDLINE
-    ):
-        restore += f" --fetch-with {quoted(options['fetch_with'])}"
+    restore, names = _restore_command(folder, options), original_names_of(options)
 
     async def show() -> None:
         async with open_archive(folder.absolute(), store_of(options)) as archive:
+            if archive.is_store_only:
+                print_store_only(folder, archive.catalog.name)
             times = parse_range(options["since"], options["until"], now_ms, archive.index)
             gaps = gaps_in(archive.index, times)
             if flushes or key is not None:
                 printer = EventPrinter(times, gaps, key, as_json=as_json)
                 if key is None:
-                    undo = await _list_flushes(archive, times, printer)
+                    undo = await _list_flushes(history.flushes(archive, times, names), printer)
                 else:
-                    undo = await _list_changes(archive, times, printer, key, db or 0)
+                    changes = key_changes(archive, times, key, db or 0, names)
+                    undo = await _list_changes(changes, printer, key, db or 0)
                 printer.finish(undo and f"{restore} {undo}")
             else:
                 periods = periods_in(archive.index, times)
@@ -71,10 +75,20 @@ def command(folder: Path, flushes: bool, key: bytes | None, db: int | None, **op
     run(show, ends=ENDS)
 
 
-async def _list_flushes(archive: Archive, times: TimeRange, printer: EventPrinter) -> str | None:
+def _restore_command(folder: Path, options: Mapping[str, Any]) -> str:
+    """With the options that were needed to read the archive."""
+    words = ["ctl", "cluster", "restore", str(folder)]
+    if click.get_current_context().get_parameter_source("fetch_with") is ParameterSource.COMMANDLINE:
+        words += ["--fetch-with", options["fetch_with"]]
+    for names in options["rename_command"]:
+        words += ["--rename-command", *names]
+    return " ".join(map(quoted, words))
+
+
+async def _list_flushes(flushes: AsyncGenerator[Flush, None], printer: EventPrinter) -> str | None:
     """Returns the options of `restore` that undo the last flush."""
     undo = None
-    async with aclosing(history.flushes(archive, times)) as flushes:
+    async with aclosing(flushes):
         async for flush in flushes:
             printer.add([flush])
             undo = _undo_options(flush)
@@ -88,11 +102,11 @@ def _undo_options(flush: Flush) -> str:
 
 
 async def _list_changes(
-    archive: Archive, times: TimeRange, printer: EventPrinter, key: bytes, db: int
+    batches: AsyncGenerator[list[KeyChange], None], printer: EventPrinter, key: bytes, db: int
 ) -> str | None:
     """Returns the options of `restore` that undo the last change."""
     undo, pattern = None, quoted(os.fsdecode(re.sub(rb"[*?\[\\]", rb"\\\g<0>", key)))
-    async with aclosing(history.key_changes(archive, times, key, db)) as batches:
+    async with aclosing(batches):
         async for changes in batches:
             printer.add(changes)
             undo = f"--at {format_time(changes[-1].before_ms)} --match {pattern} --db {db}:{db} --replace"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Callable, Mapping
 from typing import Any, TypeVar
@@ -93,6 +94,16 @@ def fetch_option(function: Decorated) -> Decorated:
     return _command("fetch", "Command that gets $BACKUP_NAME from the store into the file $BACKUP_FILE.")(
         function
     )
+
+
+def rename_option(function: Decorated) -> Decorated:
+    text = "A command that the archived nodes had renamed. Repeatable."
+    return click.option("--rename-command", nargs=2, metavar="NAME NEW", multiple=True, help=text)(function)
+
+
+def original_names_of(options: Mapping[str, Any]) -> dict[bytes, bytes]:
+    """The original name for each new one, both in lower case."""
+    return {os.fsencode(new).lower(): os.fsencode(name).lower() for name, new in options["rename_command"]}
 
 
 def _command(verb: str, text: str) -> Callable[[Decorated], Decorated]:

@@ -10,7 +10,7 @@ from typing import Any
 
 import click
 
-from ctl.backup.commands.options import Decorated, store_of
+from ctl.backup.commands.options import Decorated, original_names_of, rename_option, store_of
 from ctl.backup.execute.archive.history import find_flush
 from ctl.backup.execute.archive.reader import open_archive
 from ctl.backup.execute.restore.rebuild import Rebuilder, ReplayOptions
@@ -37,13 +37,7 @@ _OPTIONS = (
         multiple=True,
         help="A Shoal module whose commands are in the archive. Repeatable.",
     ),
-    click.option(
-        "--rename-command",
-        nargs=2,
-        metavar="NAME NEW",
-        multiple=True,
-        help="A command that the archived nodes had renamed. Repeatable.",
-    ),
+    rename_option,
 )
 
 
@@ -69,14 +63,16 @@ def rebuilt(
     now_ms = time.time_ns() // 1_000_000
     replay = ReplayOptions(
         tuple(map(_module_directive, options["loadmodule"])),
-        {os.fsencode(new).lower(): os.fsencode(name).lower() for name, new in options["rename_command"]},
+        original_names_of(options),
     )
     scratch = click.get_current_context().with_resource(temporary_folder())
 
     async def rebuild() -> RestoreSource:
         async with open_archive(folder, store_of(options)) as archive:
             at_ms = None if options["at"] is None else parse_time(options["at"], now_ms, archive.index)
-            flush = await find_flush(archive, at_ms) if options["before_flush"] else None
+            flush = (
+                await find_flush(archive, at_ms, replay.original_names) if options["before_flush"] else None
+            )
             at_ms = flush.before.time_ms if flush else at_ms
             assert at_ms is not None
             point = starting_point_for(archive.index, at_ms, now_ms)

@@ -88,7 +88,9 @@ class EventPrinter:
         found = f"{self._count:,} {self._noun if self._count == 1 else self._plural}"
         say(f"{found} from {format_time(self._times.since_ms)} to {format_time(self._times.until_ms)}")
         if self._key is None and not self._count:
-            say("Shoal logs CLUSTER FLUSHSLOT as single deletions. Use --key to see what removed a key.")
+            say(
+                "A renamed flush needs --rename-command, and Shoal's CLUSTER FLUSHSLOT shows only with --key."
+            )
         if restore:
             together = f"{self._count_at_last:,} {self._plural}, which have the same time"
             last = self._noun if self._count_at_last == 1 else together

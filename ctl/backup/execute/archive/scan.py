@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import sys
 from collections import defaultdict, deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, NamedTuple
 
 import hiredis
 
@@ -24,16 +25,25 @@ KEPT_ARGUMENT_BYTES = 200
 MAX_WAITING_ARGUMENTS = 500_000
 
 
+class Query(NamedTuple):
+    """`original_names` undoes rename-command, in lower case. `slot` is that of `key`."""
+
+    original_names: Mapping[bytes, bytes]
+    key: bytes | None = None
+    slot: int | None = None
+
+
 class _StreamParser:
     """Parses one stream from the start of a command."""
 
-    def __init__(self, start: Position, db: int | ShardFile, streams: StreamMap, key: bytes | None) -> None:
+    def __init__(self, start: Position, db: int | ShardFile, streams: StreamMap, query: Query) -> None:
         self.end = start.offset
         self.db = db
         self._stream = start.replication_id
         self._shard = streams.shard_of(self._stream)
         self._lost_from = streams.lost_from.get(self._stream, sys.maxsize)
-        self._key = key
+        self._key = query.key
+        self._original_names = query.original_names
         self._parser = RequestParser(sys.maxsize)
         self._ordinary: set[bytes] = set()  # names as they were spelled, to spare a lower() per command
         self._transaction: int | None = None
@@ -48,6 +58,7 @@ class _StreamParser:
         for at in [at for at, argv in enumerate(commands) if argv[0] not in ordinary or key in argv]:
             argv = commands[at]
             name = argv[0].lower()
+            name = self._original_names.get(name, name)
             if name == b"select":
                 self.db = database(argv[1])
             elif name in (b"multi", b"exec"):
@@ -66,7 +77,7 @@ class _StreamParser:
     def _logged(self, name: bytes, argv: Argv, offset: int) -> LoggedCommand:
         if name not in KEYLESS:
             limit = len(self._key or b"") + KEPT_ARGUMENT_BYTES  # a cut value must not equal the key
-            argv = [arg[:limit] for arg in argv]
+            argv = [name, *(arg[:limit] for arg in argv[1:])]
         start, in_transaction = Position(self._stream, offset), self._transaction is not None
         return LoggedCommand(
             self._shard, start, self.db, name, argv, in_transaction, offset >= self._lost_from
@@ -80,21 +91,19 @@ class _Offsets:
         self._commands, self._index, self._offset = commands, 0, start
 
     def of(self, index: int) -> int:
-        self._offset += sum(
-            map(len, map(hiredis.pack_command, map(tuple, self._commands[self._index : index])))
-        )
+        skipped: Iterator[Any] = map(tuple, self._commands[self._index : index])
+        self._offset += len(b"".join(map(hiredis.pack_command, skipped)))
         self._index = index
         return self._offset
 
 
 class LogScanner:
-    """Finds flushes, CLUSTER commands, and all commands that have `key` (of `slot`) as an argument."""
+    """Finds flushes, CLUSTER commands, and all commands that have the query's key as an argument."""
 
-    def __init__(self, streams: StreamMap, periods: Sequence[Period], key: bytes | None, slot: int | None) -> None:
+    def __init__(self, streams: StreamMap, periods: Sequence[Period], query: Query) -> None:
         self._streams = streams
         self._periods = deque(periods)
-        self._key = key
-        self._slot = slot
+        self._query = query
         self._parsers: dict[str, _StreamParser] = {}
         self._waiting: dict[str, deque[LoggedCommand]] = defaultdict(deque)
         self._waiting_arguments = 0
@@ -133,7 +142,7 @@ class LogScanner:
         offset = min((each for each in starts if each in offsets), default=None)
         if offset is None:
             return None
-        return _StreamParser(Position(stream, offset), starts[offset], self._streams, self._key)
+        return _StreamParser(Position(stream, offset), starts[offset], self._streams, self._query)
 
     def _add_checkpoint(self, checkpoint: Checkpoint) -> Interval | None:
         while self._periods and self._periods[0].last_ms < checkpoint.time_ms:
@@ -159,7 +168,7 @@ class LogScanner:
         return ends
 
     def _has_slot(self, state: ShardState) -> bool:
-        return self._slot is not None and self._slot in cached_slots(state.slots)
+        return self._query.slot is not None and self._query.slot in cached_slots(state.slots)
 
     def _everything_of(self, checkpoint: Checkpoint | None) -> dict[str, int]:
         shards = dict(self._streams.states(checkpoint)) if checkpoint else {}

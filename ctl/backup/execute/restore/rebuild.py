@@ -82,7 +82,7 @@ class Rebuilder:
         around = TimeRange(flush.before_ms - NEARBY_FLUSHES_MS, until_ms)
         nearby: list[Flush] = []
         with suppress(BackupError):  # damage elsewhere in the log does not affect this restore
-            nearby = [each async for each in flushes(self.archive, around)]
+            nearby = [each async for each in flushes(self.archive, around, self.options.original_names)]
         return await self._rebuild(moment_before(flush, nearby, only_flushed=only_flushed), lineage)
 
     async def _rebuild(self, moment: Moment, lineage: Lineage) -> RestoreSource:

@@ -11,7 +11,8 @@ from ctl.backup.plan.archive.records import Checkpoint, Position
 from ctl.backup.plan.stream import FLUSHING, database
 from gossip.slots import SlotSet
 
-GROUP_WITHIN_MS = 5000
+GROUP_WITHIN_MS = 60_000
+"""The longest pause between two shards: long enough to flush them by hand."""
 
 
 @dataclass(slots=True)

@@ -15,7 +15,7 @@ from typing import NamedTuple
 from ctl.backup.plan.archive.flushes import flushed_databases, flushed_slots, slot_ranges
 from ctl.backup.plan.archive.intervals import KEYLESS, Interval, LoggedCommand, cached_slots
 from ctl.backup.plan.archive.records import Checkpoint
-from ctl.backup.plan.stream import FLUSHING, Argv, databases
+from ctl.backup.plan.stream import FLUSHING, SLOT_DELETING, Argv, databases
 from gossip.slots import SlotSet
 
 _DELETING = frozenset({b"del", b"unlink"})
@@ -41,11 +41,14 @@ class KeyTracker:
     def __init__(self, slot: int, db: int) -> None:
         self._slot = slot
         self._db = db
+        self._is_deleted = False
         self._imports: dict[str, bytes] = {}  # the name of each shard's atomic import of the slot
         self._copies: set[str] = set()  # the shards that have received the key, until they own its slot
 
     def changes(self, interval: Interval) -> list[KeyChange]:
         """The interval must have only KEYLESS commands, and those that write the key."""
+        if interval.has_gap:
+            self._is_deleted = False
         if not interval.commands and not self._copies:
             return []
         old_owner, old_importers = self._holders(interval, interval.before)
@@ -71,8 +74,14 @@ class KeyTracker:
                     del commands[at]
         self._copies.discard(owner)
         shards = sorted(by_shard, key=lambda shard: (shard != old_owner, shard == owner))
-        before_ms, after_ms = interval.before.time_ms, interval.after_ms
-        return [KeyChange(before_ms, after_ms, each) for shard in shards for each in by_shard[shard]]
+        changes = []
+        for command in (each for shard in shards for each in by_shard[shard]):
+            is_flush = command.name in FLUSHING or command.name in SLOT_DELETING
+            if not (is_flush and self._is_deleted):
+                changes.append(KeyChange(interval.before.time_ms, interval.after_ms, command))
+            is_certain = not (command.is_lost or interval.has_gap)
+            self._is_deleted = is_certain and (is_flush or command.name in _DELETING)
+        return changes
 
     def _holders(self, interval: Interval, checkpoint: Checkpoint) -> tuple[str, set[str]]:
         """The slot's owner, and the shards that import it key by key."""

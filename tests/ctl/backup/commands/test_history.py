@@ -1,6 +1,7 @@
 """`ctl cluster history` on the archives of real clusters."""
 
 import os
+import shutil
 import subprocess
 
 import pytest
@@ -57,16 +58,23 @@ def test_only_commands_that_write_the_key_are_listed(ctl, cluster, archiver):
         "MSET {k}a 1 k 2", "RENAME k {k}b", "COPY {k}b k", "SUNIONSTORE k {k}set", "SMOVE {k}set k 1",
         "SORT {k}set STORE k", "ZUNIONSTORE k 1 {k}set",
     ]  # fmt: skip
-    unlisted = ["SET {k}a k", "MSET {k}a k", "ZUNIONSTORE {k}z 1 k", "COPY k {k}c", "COPY k k DB 2", "PUBLISH k k"]
+    unlisted = [
+        "SET {k}a k",
+        "MSET {k}a k",
+        "ZUNIONSTORE {k}z 1 k",
+        "COPY k {k}c",
+        "COPY k k DB 2",
+        "PUBLISH k k",
+    ]
     node = cluster.primary_of("k")
-    send(node, "SADD {k}set 1 2", *listed, *unlisted, "MOVE k 1", "SELECT 1", "DEL k", "FLUSHDB")
+    send(node, "SADD {k}set 1 2", *listed, *unlisted, "MOVE k 1", "SELECT 1", "FLUSHDB")
     send(node, "MULTI", "INCR k", "DECR k", "EXEC")
     for each in cluster.primaries:
         each.call("FLUSHDB")
     found = history(ctl, archiver, "--key", "k")
     assert lines(found) == [*listed, "MOVE k 1", "INCR k", "DECR k", "FLUSHDB"]
     assert [each["command"] for each in found["changes"] if each["in_transaction"]] == ["INCR", "DECR"]
-    assert lines(history(ctl, archiver, "--key", "k", "--db", "1")) == ["MOVE k 1", "DEL k", "FLUSHDB"]
+    assert lines(history(ctl, archiver, "--key", "k", "--db", "1")) == ["MOVE k 1", "FLUSHDB"]
 
 
 def test_the_printed_command_restores_only_that_key(ctl, cluster, archiver):
@@ -77,7 +85,7 @@ def test_the_printed_command_restores_only_that_key(ctl, cluster, archiver):
     node.call("MSET", *[similar, "new"] * 10, key, "é" * 100_000)
     archiver.moment()
     output = ctl("history", str(archiver.folder), "--key", os.fsdecode(key))
-    assert rf'''MSET … "{{k}}\xff\x1b[2J'*\n" {"é" * 40}…''' in output
+    assert rf"""MSET … "{{k}}\xff\x1b[2J'*\n" {"é" * 40}…""" in output
     paste(ctl, cluster, output)
     assert node.call("MGET", key, similar) == [b"good", b"new"]
 
@@ -120,9 +128,28 @@ def test_a_history_spans_backups(ctl, cluster, tmp_path, monkeypatch):
 
     async def latest_flush():
         async with open_archive(archiver.folder, ObjectStore()) as archive:
-            return await find_flush(archive, None)
+            return await find_flush(archive, None, {})
 
     assert trio.run(latest_flush).after_ms <= written_ms
+
+
+@pytest.mark.extended
+def test_a_renamed_flush_is_found_in_a_store_and_undone(ctl, tmp_path):
+    stored = f'{tmp_path}/store/"$BACKUP_NAME"'
+    with Cluster(shards=1, replicas=0, config={"rename-command": "FLUSHALL WIPE"}) as cluster:
+        [node], folder = cluster.nodes, tmp_path / "backups"
+        with Archiver(
+            folder, "--addr", node.address, "--store-with", f'install -D "$BACKUP_FILE" {stored}'
+        ) as archiver:
+            send(node, "SET k 1", "WIPE")
+            archiver.moment()
+            archiver.stop()
+        shutil.rmtree(folder)
+        options = ["--fetch-with", f'cp {stored} "$BACKUP_FILE"', "--rename-command", "flushall", "wipe"]
+        output, warning = ctl("history", str(folder), "--flushes", *options).split("\nctl: ")
+        assert "store" in warning
+        paste(ctl, cluster, output)
+        assert node.call("GET", "k") == b"1"
 
 
 def test_gaps_are_stated(ctl, cluster, archiver):

@@ -24,6 +24,10 @@ def base(stream, offset=0):
     return ShardFile(**unused | {"replication_id": stream, "offset": offset})
 
 
+def text_of(command):
+    return b" ".join([command.name.upper(), *command.argv[1:]]).decode()
+
+
 class Log:
     """Starts with a checkpoint at time 0. Streams and their nodes have the same names."""
 
@@ -37,7 +41,9 @@ class Log:
     def write(self, stream, *commands):
         data = b"".join(encode_command(each.split(" ")) for each in commands)
         for at in range(0, len(data), self._chunk_bytes):
-            self.records.append(Chunk(Position(stream, self.ends[stream] + at), data[at : at + self._chunk_bytes]))
+            self.records.append(
+                Chunk(Position(stream, self.ends[stream] + at), data[at : at + self._chunk_bytes])
+            )
         self.ends[stream] += len(data)
         return Position(stream, self.ends[stream])
 
@@ -48,7 +54,9 @@ class Log:
     def checkpoint(self, time_ms, slots=None, importer="", gap="", **offsets):
         self._slots = slots or self._slots
         states = (
-            ShardState(name, Position(name, offsets.get(name, self.ends[name])), owned, "0" * (name == importer))
+            ShardState(
+                name, Position(name, offsets.get(name, self.ends[name])), owned, "0" * (name == importer)
+            )
             for name, owned in self._slots.items()
         )
         self.records.append(Checkpoint(time_ms, 0, tuple(states), gap))
@@ -59,7 +67,7 @@ class Log:
         for record in self.records:
             streams.add(record)
         streams.finish()
-        scanner = scan.LogScanner(streams, self.index.periods, key, 0 if key else None)
+        scanner = scan.LogScanner(streams, self.index.periods, scan.Query({}, key, 0 if key else None))
         return list(filter(None, [*map(scanner.add, self.records), scanner.finish()]))
 
     def flushes(self):
@@ -69,7 +77,7 @@ class Log:
     def changes(self):
         tracker = KeyTracker(0, 0)
         return [
-            f"{before_ms} {b' '.join(command.argv).decode()}{' lost' * command.is_lost}"
+            f"{before_ms} {text_of(command)}{' lost' * command.is_lost}"
             for each in self.intervals(b"k")
             for before_ms, _, command in tracker.changes(each)
         ]
@@ -112,7 +120,16 @@ def test_repeated_and_distant_flushes_are_separate(log):
     assert [(each.databases, len(each.shards)) for each in log.flushes()] == [
         ((0,), 2), ((0,), 2), ((3,), 2), ((1, 2), 2), ((), 1), ((), 1),
     ]  # fmt: skip
-    assert log.changes() == ["0 FLUSHDB", "0 FLUSHDB", "0 FLUSHALL"]
+    assert log.changes() == ["0 FLUSHDB"]
+
+
+def test_a_flush_does_not_change_a_key_that_is_known_to_be_gone(log):
+    log.write("a", "DEL k", "FLUSHALL", "SET k 1", "FLUSHDB")
+    log.checkpoint(1)
+    log.checkpoint(2, gap="ctl was stopped")
+    log.write("a", "FLUSHALL")
+    log.checkpoint(3)
+    assert log.changes() == ["0 DEL k", "0 SET k 1", "0 FLUSHDB", "2 FLUSHALL"]
 
 
 def test_flushing_a_node_without_slots_is_no_flush(log):
