@@ -9,29 +9,23 @@ from __future__ import annotations
 
 import random
 import time
-from collections.abc import Collection, Iterator
-from contextlib import ExitStack
-from functools import partial
-from itertools import islice
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from live_imports import DEADLINE_S, SYNC_AT_ONCE, Import, Side, compare_sides, started
+from live_imports import SYNC_AT_ONCE, Import, Side, compare_sides, started
 from programs import program
-from random_commands.generator import Generator
 from random_commands.seeds import seeds
+from random_writers import SERVERS, Writers
 from shoal import testing
-from waiting import PACE_S, wait_until
-from wire import SETTLED, SETTLED_REPLY, Wire
+from waiting import PACE_S
 
-SERVERS = {"redis": "redis-8/redis-server", "valkey": "valkey-9/valkey-server", "shoal": None}
 STEPS_PER_SEED = 2000
 STEPS_PER_TURN = 50
 CUTOVER_TURNS = 80
 SEEDS = seeds(3 * STEPS_PER_SEED, STEPS_PER_SEED, share=0.01)
 _CONFIG = {**SYNC_AT_ONCE, "cluster-node-timeout": 600_000}
-_NOT_COPIED = {b"STREAM-IDMP-MAXSIZE", b"HLL-SPARSE-MAX-BYTES"}  # directives that show in new values
 _ENDING_A_SYNC = {b"FLUSHALL", b"FLUSHDB", b"SWAPDB"}
 
 
@@ -40,43 +34,6 @@ def target() -> Iterator[Side]:
     config = {**_CONFIG, "cluster-databases": 16, "stream-idmp-duration": 86_400}
     with started(testing.Cluster(shards=2, replicas=0, config=config)) as side:
         yield side
-
-
-class Writers(ExitStack):
-    """The keys of a single server share a slot for one seed in three. Each shard has its own writer."""
-
-    def __init__(self, seed: int, source: Side, server: str) -> None:
-        super().__init__()
-        self._writers = []
-        prefixes = [b"{a}", b"{b}"] if len(source.nodes) > 1 else [b"" if seed % 3 else b"{a}"]
-        self._unwanted = _NOT_COPIED | (set() if prefixes[0] else {b"TS.CREATERULE"})  # it needs one slot
-        for number, prefix in enumerate(prefixes):
-            node = source.owner(prefix)
-            wire = Wire(node.port, node.log)
-            self.enter_context(wire.socket)
-            generator = Generator(
-                seed + 1000 * number, prefix=prefix, deterministic=False, for_redis=server != "shoal"
-            )
-            self._writers.append((wire, generator.steps()))
-
-    def write(self, steps: int, without: Collection[bytes] = ()) -> None:
-        for wire, generated in self._writers:
-            requests = [
-                request for step in islice(generated, steps // len(self._writers)) for request in step
-            ]
-            unwanted = self._unwanted.union(without)
-            kept = [each for each in requests if unwanted.isdisjoint(map(bytes.upper, each))]
-            wire.send([*kept, [b"PING", SETTLED]])
-            wait_until(partial(_has_answered, wire), "the source has answered", not_yet=TimeoutError)
-
-
-def _has_answered(wire: Wire) -> bool:
-    """Valkey 9.1 may leave the rest of a pipeline unanswered until more input arrives."""
-    wire.socket.settimeout(1)
-    wire.socket.sendall(b"\r\n")
-    wire.receive_until(SETTLED_REPLY)
-    wire.socket.settimeout(DEADLINE_S)
-    return True
 
 
 def _not_streamed(server: str, source: Side) -> set[bytes]:

@@ -20,6 +20,7 @@ from ctl.backup.plan.archive.times import TIME_FORMS, parse_time, starting_point
 from ctl.backup.plan.restore import RestoreSource
 from ctl.backup.plan.selection import KeySelection
 from ctl.backup.render import report as show
+from ctl.backup.render.archive import print_store_only
 from ctl.commands.common import ENDS, run
 from ctl.errors import UsageError
 from ctl.execute.local.node_conf import quoted
@@ -69,6 +70,8 @@ def rebuilt(
 
     async def rebuild() -> RestoreSource:
         async with open_archive(folder, store_of(options)) as archive:
+            if archive.is_store_only:
+                print_store_only(folder, archive.catalog.name)
             at_ms = None if options["at"] is None else parse_time(options["at"], now_ms, archive.index)
             flush = (
                 await find_flush(archive, at_ms, replay.original_names) if options["before_flush"] else None

@@ -34,7 +34,8 @@ _ARGUMENTS_PER_KEY = {b"del": 1, b"unlink": 1, b"mset": 2, b"msetnx": 2, b"ts.ma
 _SPECIAL = {b"select", b"function", b"swapdb", b"move", b"copy", b"smove"}.union(
     IGNORED, FLUSHING, LIST_MOVES, _ARGUMENTS_PER_KEY
 )
-_SUGGESTING = frozenset({b"_ft.sugadd", b"_ft.sugdel"})  # Redis's internal names, which COMMAND omits
+_ALSO_REPLAYED = frozenset({b"_ft.sugadd", b"_ft.sugdel", b"pfdebug"})
+"""These only change a key, although COMMAND omits them or flags them as administrative."""
 _NEVER_REPLAYED = frozenset(
     {b"migrate", b"config", b"module", b"acl", b"client", b"reset", b"quit", b"hello"}
 )
@@ -120,7 +121,7 @@ def check_commands(
     beyond its data.
     """
     for name, number in sorted(commands.items()):
-        if DEFINING(name) or moves_slots(name) or name in _SUGGESTING:
+        if DEFINING(name) or moves_slots(name) or name in _ALSO_REPLAYED:
             continue
         if name not in table or name in _NEVER_REPLAYED or table[name].flags & {b"admin", b"pubsub"}:
             why = "which cannot be imported" if name in table else "which the cluster does not know"
