@@ -62,7 +62,7 @@ class Restores:
         *earlier, last = self._moments
         self._restore(self._operator, last, "--before-flush")
         assert self._archiver.stop() == 0, self._archiver.output
-        shards = self._rng.choice([each for each in (1, 2, 4) if each != self._deployment.setup.shards])
+        shards = 3 if self._deployment.setup.shards == 2 else 2
         other = self._deployment.another(Setup(shards=shards, replicas=0))
         with other.running():
             operator = Operator(other, self._operator.directory)
