@@ -25,7 +25,7 @@ UNDEFINED = {b"ZREMRANGEBYLEX", b"ENTRIESREAD"}
 @pytest.mark.parametrize("server", SERVERS)
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_restore_equals_the_source(server: str, seed: int, tmp_path: Path) -> None:
-    config = {**SYNC_AT_ONCE, "cluster-node-timeout": 600_000}
+    config = {**SYNC_AT_ONCE, "cluster-node-timeout": 15_000}
     config |= {} if server == "redis" else {"cluster-databases": 16}
     config |= {} if server == "valkey" else {"stream-idmp-duration": 86_400}
     cluster = Cluster(shards=2, replicas=0, config=config, server=server_program(SERVERS[server] or "shoal"))

@@ -13,7 +13,7 @@ import click
 from ctl.backup.commands.options import Decorated, original_names_of, rename_option, store_of
 from ctl.backup.execute.archive.history import find_flush
 from ctl.backup.execute.archive.reader import open_archive
-from ctl.backup.execute.restore.rebuild import Rebuilder, ReplayOptions
+from ctl.backup.execute.rebuild import Rebuilder, ReplayOptions
 from ctl.backup.execute.restore.run import RestoreTarget, check_cluster
 from ctl.backup.execute.restore.trial import temporary_folder
 from ctl.backup.plan.archive.times import TIME_FORMS, parse_time, starting_point_for
@@ -84,7 +84,7 @@ def rebuilt(
             if flush is None:
                 return await rebuilder.at(at_ms)
             # Elsewhere, a missing key was deleted on purpose.
-            return await rebuilder.before(flush, only_flushed=into.existing == "skip")
+            return await rebuilder.before(flush, now_ms, only_flushed=into.existing == "skip")
 
     with show.transfer_progress(quiet=options["as_json"]) as on_progress:
         return run(rebuild, ends=ENDS)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -13,12 +14,13 @@ from ctl.backup.commands.options import fetch_option, store_of
 from ctl.backup.commands.point_in_time import is_point_in_time, point_in_time_options, rebuilt
 from ctl.backup.commands.selection import selection_of, selection_options
 from ctl.backup.execute.files import partial_directory, read_manifest
-from ctl.backup.execute.restore.run import RestoreTarget, look_at, restore
+from ctl.backup.execute.restore.run import RestoreTarget, look_at, restore, with_selection
 from ctl.backup.execute.series import is_folder_of_backups, is_here, read_all, read_record
 from ctl.backup.execute.store import ObjectStore
 from ctl.backup.plan.archive.index import CHANGES
 from ctl.backup.plan.backup import BackupError
 from ctl.backup.plan.restore import Existing, RestorePlan, RestoreResult, RestoreSource, backup_source
+from ctl.backup.plan.selection import EVERYTHING
 from ctl.backup.plan.series import SavedBackup, latest_good
 from ctl.backup.render import report as show
 from ctl.commands.common import (
@@ -62,23 +64,40 @@ def command(where: Path, replace: bool, skip_existing: bool, dry_run: bool, **op
     """
     as_json, selection = options["as_json"], selection_of(options)
     existing = existing_of(replace=replace, skip=skip_existing or (selection.filters_keys and not replace))
+    if existing != "refuse":
+        _require_target_databases(options["db"])
     cluster = target(options["addr"], options["directory"], options["user"], options["password"])
     into = RestoreTarget(cluster.seeds, cluster.credentials, existing, options["ignore_maxmemory"])
     if is_point_in_time(options):
         source = rebuilt(where.absolute(), into, selection, options)
     else:
         source = _checked_backup(where.absolute(), store_of(options), as_json=as_json)
+    if selection != EVERYTHING:
+        with show.transfer_progress(quiet=as_json) as on_progress:
+            source = run(lambda: with_selection(source, selection, on_progress), ends=ENDS)
     plan = run(lambda: look_at(into, source, selection))
     if not wanted(plan, dry_run=dry_run, yes=options["yes"], as_json=as_json):
         return
     with show.transfer_progress(quiet=as_json) as on_progress:
         outcome = run(lambda: restore(into, source, on_progress, selection), ends=ENDS)
+    if as_json:  # the plan was not shown
+        outcome.notes += source.notes
     if options["before_flush"] and outcome.existing:
         outcome.notes.append(
             f"{count(outcome.existing, 'key', 'was')} written again after the flush, and kept. A counter or "
             "a collection among them lacks its earlier content; --match KEY --replace restores that instead."
         )
     finish(outcome, as_json=as_json)
+
+
+def _require_target_databases(texts: Sequence[str]) -> None:
+    """Someone who undoes a FLUSHDB with `--db 3` would fill a live database 0. Raises UsageError."""
+    for db in (int(text) for text in texts if ":" not in text):
+        if db:
+            raise UsageError(
+                f"--db {db} would mix database {db} into database 0",
+                f"Give --db {db}:{db} to keep its number, or --db {db}:0 if you mean that.",
+            )
 
 
 def _checked_backup(where: Path, store: ObjectStore, *, as_json: bool) -> RestoreSource:

@@ -187,16 +187,8 @@ def plan_restore(
     keys = check_target(snapshot, existing, own_keys)
     targets = [member for member in snapshot.primaries if member.line.slots]
     risks = [*source.notes, *at_risk(keys, existing, "backup")]
-    risks += [
-        f"The backup has no keys in database {db}."
-        for db, _ in databases.selection.databases
-        if db not in source.databases
-    ]
-    lines = list(source.lines)
-    if selected := str(databases.selection):
-        lines.append(f"limited by {selected}")
-    lines.append(f"into {count(len(targets), 'primary')}: {', '.join(member.name for member in targets)}")
-    return RestorePlan(source.title, tuple(lines), tuple(risks), source.time_ms)
+    into = f"into {count(len(targets), 'primary')}: {', '.join(member.name for member in targets)}"
+    return RestorePlan(source.title, (*source.lines, into), tuple(risks), source.time_ms)
 
 
 def how_to_continue(source: RestoreSource, existing: Existing) -> str:

@@ -13,8 +13,6 @@ from itertools import takewhile
 from operator import itemgetter
 from pathlib import Path
 
-import hiredis
-
 from ctl.backup.execute.restore.load import restore_command
 from ctl.backup.plan.archive.lineage import Extent, ReplayPath
 from ctl.backup.plan.archive.records import Chunk
@@ -94,7 +92,7 @@ class ChangeFile:
         if not self._inspected.isdisjoint(map(bytes.lower, names)):
             commands = list(self._translated(batch.commands))
             names = Counter(map(itemgetter(0), commands))
-            data = b"".join(hiredis.pack_command(tuple(argv)) for argv in commands)
+            data = b"".join(map(encode_command, commands))
         for name, number in names.items():
             self.commands[name.lower()] += number
         return data

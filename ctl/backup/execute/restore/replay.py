@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import math
 import re
+import shutil
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -65,9 +66,9 @@ class ReplayNode:
     ) -> ReplayResult:
         """Runs the commands of `aof` on the RDB file `base`. Raises CtlError, OSError.
 
-        It consumes `aof`, which must be in TMPDIR. `defaults` are the directives that the commands rely on.
+        It consumes `aof`. `defaults` are the directives that the commands rely on.
         """
-        aof = aof.replace(max(self._directory.glob("*/*.incr.aof")))
+        aof = Path(shutil.move(aof, max(self._directory.glob("*/*.incr.aof"))))
         link = max(self._directory.glob("*/*.base.rdb"))
         link.unlink()
         if base is None:
@@ -109,7 +110,10 @@ async def replay_node(
         *extra,
     ]
     async with trial.temporary_home() as home:
-        cluster = await trial.start_temporary_node(home, directives)
+        try:
+            cluster = await trial.start_temporary_node(home, directives)
+        except CtlError as error:  # its hint names a log that is about to be removed
+            raise CtlError(f"the temporary node did not start: {error.text}") from error
         [address] = cluster.addresses
         async with Fleet(cluster.credentials, timeout_s=math.inf) as fleet:
             try:

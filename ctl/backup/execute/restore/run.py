@@ -7,7 +7,8 @@ To continue a restore that was stopped by Ctrl-C, an error or a kill, run it aga
 from __future__ import annotations
 
 import sys
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+from collections import Counter
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from functools import partial
@@ -36,8 +37,8 @@ from ctl.execute.context import primary_addresses
 from ctl.execute.databases import database_count
 from ctl.execute.fleet import Credentials, Fleet, concurrently
 from ctl.execute.gather import gather
-from ctl.execute.lock import locked
-from ctl.execute.rdb import READ_BYTES
+from ctl.execute.lock import KEY, locked
+from ctl.execute.rdb import READ_BYTES, Cutter, Entry
 from ctl.execute.routes import SlotRouter
 from ctl.execute.users import shared_users
 from ctl.snapshot import Address, ClusterSnapshot
@@ -67,6 +68,38 @@ async def check_cluster(into: RestoreTarget, selection: KeySelection) -> None:
         snapshot = await gather(fleet, into.seeds)
         check_target(snapshot, into.existing, 0)
         (await databases_of(fleet, snapshot, selection)).check()
+
+
+async def with_selection(
+    source: RestoreSource, selection: KeySelection, on_progress: Callable[[TransferProgress], None]
+) -> RestoreSource:
+    """Adds the number of selected keys to the plan. Raises CtlError if there are none."""
+
+    def count_selected(on_bytes: Callable[[int], None]) -> Counter[int]:
+        keys = (each for file in source.files for each in keys_in(file, on_bytes))
+        return Counter(
+            db for db, key in keys if selection.target_db(db) is not None and selection.matches(key)
+        )
+
+    by_db = await TransferMeter(on_progress, "selecting", source.size_bytes).in_thread(count_selected)
+    if not by_db:
+        raise CtlError(
+            f"no key is selected by {selection}", f"The data to restore: {'; '.join(source.lines)}."
+        )
+    line = f"{count(by_db.total(), 'key')} selected by {selection}"
+    return replace(source, lines=(*source.lines, line), databases=frozenset(by_db))
+
+
+def keys_in(file: SourceFile, on_bytes: Callable[[int], None]) -> Iterator[tuple[int, bytes]]:
+    """The keys that count, with their databases. Raises CtlError."""
+    try:
+        for item in Cutter(payloads=False).read(file.path, on_bytes):
+            if type(item) is Entry and item.key != KEY and file.owned.has(item.db, item.key):
+                yield item.db, item.key
+    except RdbError as error:
+        raise BackupError(f"{file.path.name} is damaged: {error}") from error
+    except OSError as error:
+        raise unreadable(file.path, error) from error
 
 
 async def look_at(into: RestoreTarget, source: RestoreSource, selection: KeySelection) -> RestorePlan:
@@ -110,9 +143,9 @@ async def restore(
 
         await stoppable(work, outcome, how_to_continue(source, into.existing))
         outcome.took_ms = round((trio.current_time() - meter.started) * 1000)
+    outcome.others.clear()  # the plan has said what --db selects
     if source.time_ms is not None:
         outcome.time_ms, outcome.foreign = source.time_ms, 0  # replayed files overlap by design
-        outcome.notes += source.notes
     return outcome
 
 

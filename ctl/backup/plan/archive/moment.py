@@ -6,13 +6,15 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from ctl.backup.plan.archive.flushes import Flush
+from ctl.backup.plan.archive.index import ArchiveIndex
 from ctl.backup.plan.archive.records import Checkpoint, ShardState
 from ctl.backup.plan.archive.times import format_time
 from ctl.backup.plan.backup import slots_of, slots_text
-from ctl.text import count
+from ctl.text import count, span
 from gossip.slots import SlotSet
 
 NEARBY_FLUSHES_MS = 600_000
+STALE_ARCHIVE_MS = 10_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +36,9 @@ def moment_at(checkpoint: Checkpoint) -> Moment:
     return Moment(checkpoint.time_ms, checkpoint.shards, (line,))
 
 
-def moment_before(flush: Flush, nearby: Sequence[Flush], *, only_flushed: bool) -> Moment:
+def moment_before(
+    flush: Flush, nearby: Sequence[Flush], index: ArchiveIndex, now_ms: int, *, only_flushed: bool
+) -> Moment:
     """Each flushed shard right up to its flush, and all other slots at the checkpoint before.
 
     Shards flush at different times, so a moving key may be on neither side of those cuts. Slots that were
@@ -43,7 +47,7 @@ def moment_before(flush: Flush, nearby: Sequence[Flush], *, only_flushed: bool) 
     before, time = flush.before, format_time(flush.before.time_ms)
     moving = _moving_slots(before, flush.after or before)
     exact = [
-        ShardState(each.node_id, flush.cuts[each.node_id], slots_text(slots))
+        replace(each, position=flush.cuts[each.node_id], slots=slots_text(slots), importing="")
         for each in before.shards
         if each.node_id in flush.cuts and (slots := slots_of(each.slots) - moving)
     ]
@@ -51,12 +55,12 @@ def moment_before(flush: Flush, nearby: Sequence[Flush], *, only_flushed: bool) 
     covered = SlotSet.joined(slots_of(each.slots) for each in exact)
     rest = (flushed if only_flushed else SlotSet.all()) - covered
     others = [_limited(each, rest) for each in before.shards]
-    lines = [f"up to {_described(flush)}"]
+    lines = [f"just before {_described(flush)}, {span(max(now_ms - before.time_ms, 0) / 1000)} ago"]
     if only_flushed and (flush.databases or flushed != SlotSet.all()):
         lines.append("only the flushed shards and databases")
     elif flushed != SlotSet.all():
         lines.append(f"the other shards as of {time}")
-    notes = _other_flushes(flush, nearby)
+    notes = [*_other_flushes(flush, nearby), *_blind_spots(flush, index, now_ms)]
     if inexact := flushed - covered:
         notes.append(
             f"{count(len(inexact), 'slot')} changed nodes meanwhile: writes after {time} are missing."
@@ -85,7 +89,17 @@ def _limited(shard: ShardState, slots: SlotSet) -> ShardState:
 def _described(flush: Flush) -> str:
     database = "".join(f" of database {db}" for db in flush.databases)
     shards = f"{len(flush.shards)} of {count(flush.cluster_shard_count, 'shard')}"
-    return f"the {flush.command}{database} on {shards} after {format_time(flush.before.time_ms)}"
+    return f"the {flush.command}{database} at {format_time(flush.before_ms)} ({shards})"
+
+
+def _blind_spots(flush: Flush, index: ArchiveIndex, now_ms: int) -> list[str]:
+    """The flush that the user means may be missing from the archive."""
+    last = index.periods[-1]
+    if now_ms - last.last_ms > STALE_ARCHIVE_MS:
+        return [f"The archive ends at {format_time(last.last_ms)}, so it lacks any later flush."]
+    if flush.after_ms is not None and last.first_ms > flush.after_ms:
+        return [f"The archive has a gap before {format_time(last.first_ms)}, which may hide a later flush."]
+    return []
 
 
 def _other_flushes(flush: Flush, nearby: Sequence[Flush]) -> list[str]:

@@ -19,7 +19,8 @@ import trio
 from redis import Redis
 
 from archiving import Archiver, now_ms
-from ctl.backup.execute.restore import rebuild, replay
+from ctl.backup.execute import rebuild
+from ctl.backup.execute.restore import replay
 from ctl.backup.plan.archive.times import format_time
 from ctl.snapshot import parse_info
 from gossip.slots import database_slot, key_slot
@@ -78,7 +79,7 @@ def content(cluster: Cluster, db: int = 0) -> dict[str, str]:
 
 
 def two_shards(server: str = "shoal", replicas: int = 0, **config: Any) -> Cluster:
-    config |= {"repl-diskless-sync-delay": 0, "repl-ping-replica-period": 1, "cluster-node-timeout": 60_000}
+    config |= {"repl-diskless-sync-delay": 0, "repl-ping-replica-period": 1, "cluster-node-timeout": 15_000}
     return Cluster(shards=2, replicas=replicas, server=server_program(server), config=config)
 
 
@@ -152,7 +153,9 @@ def test_a_moment_has_all_earlier_writes_and_no_later_ones(
     assert "--at latest" in restore("--dry-run")
 
     assert "not empty" in restore("--at", moment, into=source.cluster, status=1)
-    restore("--at", moment, "--match", "[ab]", into=source.cluster)
+    assert "--db 3:3" in restore("--at", moment, "--db", "3", "--replace", status=2)
+    assert "no key" in restore("--match", "mistyped", status=1)
+    assert "2 keys selected" in restore("--at", moment, "--match", "b", into=source.cluster)
     assert content(source.cluster) == {"a": "new", "b": "2"}
     restore("--at", moment, "--match", "a", "--replace", into=source.cluster)
     assert content(source.cluster) == {"a": "old", "b": "2"}
@@ -242,6 +245,31 @@ def test_a_migration_fails_and_is_retried(
         assert content(target) == {"b": "1 2"}
 
 
+@pytest.mark.parametrize("is_retried", [False, True])
+def test_redis_is_importing_at_the_backup(
+    is_retried: bool, tmp_path: Path, target: Cluster, restore: Restore
+) -> None:
+    def wait_for(state: bytes) -> None:
+        wait_until(lambda: any(state in task for task in away.call("CLUSTER", "MIGRATION", "STATUS", "ALL")))
+
+    with two_shards(REDIS_8) as cluster:
+        home, away = cluster.primary_of("b"), cluster.primary_of("a")
+        home.call("RPUSH", "b", 1)
+        home.call("SET", "{b}deleted", 1)
+        home.call("DEBUG", "ASM-FAILPOINT", "migrate-main-channel", "handoff-prep")
+        away.call("CLUSTER", "MIGRATION", "IMPORT", SLOT, SLOT)
+        wait_for(b"wait-stream-eof")
+        with archived(cluster, tmp_path) as source:
+            if is_retried:
+                home.call("CLUSTER", "MIGRATION", "CANCEL", "ALL")
+            home.call("DEL", "{b}deleted")
+            home.call("DEBUG", "ASM-FAILPOINT", "", "")
+            wait_for(b"completed")
+            away.call("RPUSH", "b", 2)
+            restore("--at", source.now())
+    assert content(target) == {"b": "1 2"}
+
+
 def test_valkeys_snapshot_has_half_an_import(tmp_path: Path, target: Cluster, restore: Restore) -> None:
     with two_shards(VALKEY, **DATABASES) as cluster:
         call(cluster.primary_of("b"), "RPUSH", "b", 1, db=2)
@@ -283,7 +311,7 @@ def test_unsharded_databases_and_a_failover(tmp_path: Path, target: Cluster, res
             call(cluster.failover(cluster.primary_of(key)), "RENAME", "a", "c", db=2)
             restore("--at", source.now(), "--db", "2")
             assert content(target) == {"b": "1", "c": "2"}
-    restore("--db", "2", "--exclude", "c")
+    restore("--db", "2:0", "--exclude", "c")
     assert content(target).keys() == {"a", "b"}
 
 

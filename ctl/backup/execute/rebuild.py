@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import shutil
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -22,6 +22,7 @@ from ctl.backup.execute.archive.history import flushes
 from ctl.backup.execute.archive.reader import Archive
 from ctl.backup.execute.restore.changes import ChangeFile
 from ctl.backup.execute.restore.replay import ReplayNode, replay_node
+from ctl.backup.execute.restore.run import keys_in
 from ctl.backup.execute.restore.trial import KEY_BYTES
 from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.archive.flushes import Flush
@@ -42,8 +43,6 @@ from ctl.backup.plan.backup import (
 from ctl.backup.plan.restore import RestoreSource, SourceFile
 from ctl.backup.plan.stream import check_commands
 from ctl.errors import CtlError
-from ctl.execute.lock import KEY
-from ctl.execute.rdb import Cutter, Entry
 from ctl.text import count
 from node.base.free_memory import free_bytes
 
@@ -76,19 +75,21 @@ class Rebuilder:
         lineage, checkpoint = await self._read_log(time_ms)
         return await self._rebuild(moment_at(checkpoint), lineage)
 
-    async def before(self, flush: Flush, *, only_flushed: bool) -> RestoreSource:
+    async def before(self, flush: Flush, now_ms: int, *, only_flushed: bool) -> RestoreSource:
         lineage, _ = await self._read_log(flush.after_ms)
         until_ms = min(flush.before_ms + NEARBY_FLUSHES_MS, restorable_range(self.archive.index)[1])
         around = TimeRange(flush.before_ms - NEARBY_FLUSHES_MS, until_ms)
         nearby: list[Flush] = []
         with suppress(BackupError):  # damage elsewhere in the log does not affect this restore
             nearby = [each async for each in flushes(self.archive, around, self.options.original_names)]
-        return await self._rebuild(moment_before(flush, nearby, only_flushed=only_flushed), lineage)
+        return await self._rebuild(
+            moment_before(flush, nearby, self.archive.index, now_ms, only_flushed=only_flushed), lineage
+        )
 
     async def _rebuild(self, moment: Moment, lineage: Lineage) -> RestoreSource:
         manifest = await self.archive.manifest(self.point)
         paths = [_path_to(lineage, shard) for shard in moment.shards]
-        has_unsharded = any(path.base.has_unsharded for path in paths)
+        has_unsharded = any(shard.has_unsharded for shard in moment.shards)
         _require_room(paths, self.scratch)
         try:
             changes = await self._write_changes(paths)
@@ -245,15 +246,9 @@ def _select_keys(
     at_owners: set[tuple[int, bytes]] = set()
     for shard, snapshot in zip(shards, snapshots, strict=True):
         if slots := slots_of(shard.slots) & moving:
-            at_owners.update(_keys_in(SourceFile(snapshot, in_slots(slots)), lambda _: on_bytes(0)))
+            at_owners.update(keys_in(SourceFile(snapshot, in_slots(slots)), lambda _: on_bytes(0)))
     files = tuple(
         SourceFile(snapshot, _ShardKeys(shard, moment.databases, at_owners, has_unsharded=has_unsharded))
         for shard, snapshot in zip(shards, snapshots, strict=True)
     )
-    return files, Counter(db for file in files for db, _ in _keys_in(file, on_bytes))
-
-
-def _keys_in(file: SourceFile, on_bytes: Callable[[int], None]) -> Iterator[tuple[int, bytes]]:
-    for item in Cutter(payloads=False).read(file.path, on_bytes):
-        if type(item) is Entry and item.key != KEY and file.owned.has(item.db, item.key):
-            yield item.db, item.key
+    return files, Counter(db for file in files for db, _ in keys_in(file, on_bytes))
