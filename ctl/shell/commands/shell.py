@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import sys
 from collections.abc import Callable
 from contextlib import aclosing
@@ -28,7 +29,8 @@ from ctl.shell.execute.router import Router
 from ctl.shell.execute.topology import SentinelTopology, Topology
 from ctl.shell.plan.table import Argv
 from ctl.shell.render import replies
-from ctl.urls import SCHEMES
+
+_ADDRESS = re.compile(r"(\S+:)?\d+|\w+://.*").fullmatch
 
 
 class ShellVerb(PassthroughVerb):
@@ -123,8 +125,8 @@ def _command_line(args: tuple[str, ...], last_from_stdin: bool) -> Argv:
         raise UsageError("standard input is closed")
     if last_from_stdin and not args:
         raise UsageError("--stdin needs a command", "For example: `ctl shell --stdin SET photo < photo.jpg`.")
-    if args and args[0].lower().startswith(SCHEMES):
-        raise UsageError("a URL is not a command", "Put --addr before it.")
+    if args and _ADDRESS(args[0]):
+        raise UsageError("an address is not a command", "Put --addr before it.")
     if args and args[0].lower() in ("multi", "node", "select", "watch"):
         raise UsageError(
             f"{args[0].upper()} would have no effect on later runs",

@@ -29,6 +29,8 @@ async def broadcast(router: Router, request: Request, policy: Policy) -> Value:
 
     async def ask(node: Address) -> None:
         replies[node] = await _call(router, node, request)
+        if request.spec.name in WAITS and node not in router.topology.owners:
+            router.written.pop(node, None)  # a demoted primary would fail every later WAIT too
 
     await concurrently(partial(ask, node) for node in nodes)
     values = [each for each in replies.values() if not _is_unconcerned(router, request, each)]
@@ -106,7 +108,8 @@ async def _call(router: Router, node: Address, request: Request) -> Value:
     connection = None
     try:
         connection = await router.pool.get(node)
-        router.note_write(request.spec, connection)
+        if node in router.topology.owners:  # a witness has no replica to wait for
+            router.note_write(request.spec, connection)
         return (await connection.call(request.argv))[0]
     except ReplyError as error:
         return error

@@ -13,7 +13,7 @@ from contextlib import suppress
 
 from ctl.execute.redirects import REDIRECTS, Redirect
 from ctl.shell.execute.connections import SETTINGS, Connection, Value, not_run, unconfirmed
-from ctl.shell.execute.router import REDIRECTS_MAX, Request, Router
+from ctl.shell.execute.router import REDIRECTS_MAX, Request, Retries, Router
 from ctl.shell.plan.table import Argv
 from node.resp.client import LinkError, ReplyError
 
@@ -123,7 +123,7 @@ class Transaction:
                     return reply
                 if self.is_watching:
                     break
-                await self._move(redirect)
+                await self._move(redirect, int(reply.text.split()[1]))
             raise ReplyError(_SPREAD)
         except BaseException:
             await self._abandon()
@@ -140,10 +140,16 @@ class Transaction:
         except LinkError as error:
             raise (unconfirmed if argv == [b"EXEC"] else not_run)(error) from error
 
-    async def _move(self, redirect: Redirect) -> None:
+    async def _move(self, redirect: Redirect, slot: int) -> None:
         await self._leave()
+        retries = Retries(self._router)
+        while self._connection is None:
+            try:
+                self._connection = await self._router.pool.get(redirect.target)
+            except LinkError as error:
+                await retries.pause(redirect.target, error)
+                redirect = Redirect(self._router.node_for(slot), is_ask=False)
         try:
-            self._connection = await self._router.pool.get(redirect.target)
             # Two steps: if MULTI were refused, commands sent along with it would run at once.
             for commands in (redirect.pipeline([b"MULTI"]), [argv for _, argv in self._queued]):
                 for reply in await self._connection.call(*commands):

@@ -35,6 +35,11 @@ def test_arguments_with_dashes_and_bytes(shell, shoal_node):
     assert shell(shoal_node.url, "LLEN", "l", "--no-raw").stdout == "(integer) 5\n"
 
 
+@pytest.mark.parametrize("arguments", ["127.0.0.1:7000", "SELECT 1", "-x", "--json --raw", "GET k -p 7000"])
+def test_mistaken_arguments(shell, shoal_node, arguments):
+    assert "ERR" not in shell(shoal_node.url, *arguments.split(), status=2).output
+
+
 def test_a_file_from_windows_with_a_long_line(shell, shoal_node):
     script = (
         b"\xef\xbb\xbf# it's a comment\r\nSET k " + b"\xe9" * 10**6 + b'\r\n\r\nSTRLEN "k"\r\nquit\r\nDEL k'

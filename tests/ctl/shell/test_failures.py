@@ -2,6 +2,7 @@
 
 import pytest
 
+from shoal.testing import Cluster
 from waiting import TIMEOUT_S, wait_until
 
 
@@ -25,6 +26,18 @@ def test_a_session_survives_a_failover(piped, shoal_cluster):
     assert b"messages may be missed" in subscriber.process.stderr.readline()
 
 
+def test_a_transaction_waits_for_the_owner_of_its_keys(piped):
+    config = {"cluster-replica-no-failover": "yes", "cluster-require-full-coverage": "no"}
+    with Cluster(config=config) as cluster:
+        session, [replica] = piped(cluster.primary_of("b").url), cluster.replicas_of("a")
+        assert session("MULTI") == ["OK"]
+        cluster.primary_of("a").kill()
+        session.send("INCR a")
+        assert b"retrying" in session.process.stderr.readline()
+        replica.call("CLUSTER", "FAILOVER", "TAKEOVER")
+        assert [session.read(), *session("EXEC")] == ["QUEUED", [1]]
+
+
 def test_a_slot_moves_before_exec(piped, shoal_cluster):
     plain, watching = piped(shoal_cluster.url), piped(shoal_cluster.url)
     plain(";".join(f"SET k{number} v" for number in range(100)))
@@ -34,6 +47,15 @@ def test_a_slot_moves_before_exec(piped, shoal_cluster):
     shoal_cluster.reshard([shoal_cluster.slot_of("a")], to=shoal_cluster.primary_of("b"))
     assert watching("EXEC; GET a") == ["-CROSSSLOT", None]
     assert plain(f"EXEC; SCAN {cursor}") == [[1, 2], "-ERR"]
+
+
+def test_wait_ignores_a_witness_and_recovers_from_a_failover(piped):
+    with Cluster(shards=1, replicas=1, witness=True) as cluster:
+        session = piped(cluster.url)
+        assert session("FLUSHALL; WAIT 1 0") == ["OK", 1]
+        cluster.failover(cluster.primary_of("a"))
+        session("SET a 1; WAIT 1 0")  # the former primary can no longer confirm its writes
+        assert session("SET a 2; WAIT 1 0") == ["OK", 1]
 
 
 def test_pipelined_writes_are_not_sent_again(piped, shoal_node):
