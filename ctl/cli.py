@@ -120,7 +120,6 @@ OTHER_NAMES = {
     # names of Redis commands, and likely guesses
     "big-keys": "memory",
     "bigkeys": "memory",
-    "cli": "shell",
     "clone": "adopt-copy",
     "config": "set-config",
     "delete": "destroy",
