@@ -5,7 +5,14 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from ctl.backup.plan.archive.index import ArchiveIndex, Period, StartingPoint
-from ctl.backup.plan.archive.times import format_time, gaps_in, parse_range, parse_time, periods_in, starting_point_for
+from ctl.backup.plan.archive.times import (
+    format_time,
+    gaps_in,
+    parse_range,
+    parse_time,
+    periods_in,
+    starting_point_for,
+)
 from ctl.errors import CtlError, UsageError
 
 HOUR = 3_600_000
