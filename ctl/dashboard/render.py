@@ -11,18 +11,20 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from ctl.dashboard.plan.change_progress import ChangeProgress
 from ctl.dashboard.plan.failovers import FailoverTimeline
 from ctl.dashboard.plan.hot_spots import BusySlot, slow_log
+from ctl.dashboard.plan.notation import NAME_BYTES, escape, prefix_pattern
 from ctl.doctor.plan.checklist import diagnose
 from ctl.doctor.plan.facts import Examination
 from ctl.hot_keys.plan import CostlyKey
 from ctl.hot_keys.render import key_document
-from ctl.memory.plan import ScannedKey
+from ctl.memory.plan import MemoryScan, ScannedKey
 from ctl.memory.render import prefix_label, sample_document
 from ctl.plan.check import PASSING, check, lasting
 from ctl.plan.findings.finding import Finding
 from ctl.plan.findings.stopped import suggest_start
+from ctl.plan.proxy import proxy_urls
 from ctl.render import json_output
 from ctl.render.json_output import Json
-from ctl.snapshot import Address, Member
+from ctl.snapshot import Address, ClusterSnapshot, Member
 from ctl.text import json_text, one_line
 from ctl.watch.plan.events import ClusterEvent, Sample
 from ctl.watch.plan.metrics import NodeMetrics
@@ -96,19 +98,33 @@ def look(
     }
 
 
+def connect(snapshot: ClusterSnapshot, *, tls: bool) -> dict[str, Json]:
+    """The address for clients: a proxy port, or else a node that answers."""
+    urls = proxy_urls(snapshot)
+    node = f"{'rediss' if tls else 'redis'}://{min(view.address for view in snapshot.views)}"
+    return {"url": urls[0] if urls else node, "proxy": bool(urls)}
+
+
 def closer(
     examination: Examination,
     busiest: Sequence[BusySlot],
     costliest: Sequence[CostlyKey] = (),
     *,
     moving: bool,
+    links: bool = False,
 ) -> dict[str, Json]:
     """The findings that only `check` and `doctor` can make, and where load and memory are. Those that a
     snapshot shows are left to `look`, so they are never out of date.
 
     While slots are `moving`, the transient findings that this causes are left out. Warnings that only
     `doctor` gives are `advice`: the cluster is healthy, but could be configured better.
+
+    `links` adds where the key browser finds each key and prefix. That reveals long names in full.
     """
+
+    def link(db: int | None, name: bytes) -> dict[str, Json]:
+        return {"link": {"db": db or 0, "key": escape(name)}} if links and len(name) <= NAME_BYTES else {}
+
     found = {(each.code, each.text): each for each in check(examination.inspection)}
     checked = frozenset(found)
     found |= {(each.code, each.text): each for each in diagnose(examination)}
@@ -133,10 +149,14 @@ def closer(
             }
             for each in busiest
         ],
-        "big_keys": [_key(member, key) for member, key in scan.biggest()],
-        "hot_keys": [_key(member, key) for member, key in scan.hottest()],
+        "big_keys": [_key(member, key) | link(key.db, key.name) for member, key in scan.biggest()],
+        "hot_keys": [_key(member, key) | link(key.db, key.name) for member, key in scan.hottest()],
         "prefixes": [
-            {"prefix": prefix_label(prefix), "bytes": usage.size_bytes}
+            {
+                "prefix": prefix_label(prefix),
+                "bytes": usage.size_bytes,
+                **(_prefix_link(scan, prefix) if links and prefix else {}),
+            }
             for prefix, usage in scan.prefixes.largest(scan.most)
         ],
         "slow_log": [
@@ -148,7 +168,9 @@ def closer(
             }
             for member, each in slow_log(examination)
         ],
-        "costly_keys": [key_document(examination.snapshot, each) for each in costliest],
+        "costly_keys": [
+            key_document(examination.snapshot, each) | link(each.db, each.name) for each in costliest
+        ],
     }
 
 
@@ -191,6 +213,12 @@ def _key(member: Member, key: ScannedKey) -> dict[str, Json]:
         "bytes": key.size_bytes,
         "frequency": key.frequency,
     }
+
+
+def _prefix_link(scan: MemoryScan, prefix: bytes) -> dict[str, Json]:
+    """Prefixes are counted across databases. The link leads to one that is known to have such a key."""
+    known = (key.db for node in scan.nodes.values() for key in node.biggest if key.name.startswith(prefix))
+    return {"link": {"db": min(known, default=0), "pattern": prefix_pattern(prefix)}}
 
 
 def _rounded(value: float | None) -> float | None:

@@ -63,11 +63,15 @@ def port_of(listeners: list[trio.SocketListener]) -> int:
 
 
 async def serve(
-    listeners: list[trio.SocketListener], handler: Handler, *, tls: ssl.SSLContext | None = None
+    listeners: list[trio.SocketListener],
+    handler: Handler,
+    *,
+    tls: ssl.SSLContext | None = None,
+    body_max: int = BODY_MAX,
 ) -> None:
     """Serves until cancelled."""
     limiter = trio.CapacityLimiter(CONNECTIONS_MAX)
-    await serve_listeners(partial(_connected, handler, tls, limiter), listeners)
+    await serve_listeners(partial(_connected, handler, tls, body_max, limiter), listeners)
 
 
 async def serve_one_request(stream: Stream, handler: Handler, *, head_max: int) -> None:
@@ -85,7 +89,11 @@ async def serve_one_request(stream: Stream, handler: Handler, *, head_max: int) 
 
 
 async def _connected(
-    handler: Handler, tls: ssl.SSLContext | None, limiter: trio.CapacityLimiter, socket: trio.SocketStream
+    handler: Handler,
+    tls: ssl.SSLContext | None,
+    body_max: int,
+    limiter: trio.CapacityLimiter,
+    socket: trio.SocketStream,
 ) -> None:
     """Serves one connection. A client's error or disconnect ends only that connection."""
     stream: Stream = trio.SSLStream(socket, tls, server_side=True, https_compatible=True) if tls else socket
@@ -95,7 +103,7 @@ async def _connected(
         except trio.WouldBlock:
             return
         try:
-            await _Connection(stream, handler, HEAD_MAX).run()
+            await _Connection(stream, handler, HEAD_MAX, body_max).run()
         except (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError):
             return
         finally:
@@ -105,9 +113,10 @@ async def _connected(
 class _Connection:
     """Handles the requests of one connection, one at a time."""
 
-    def __init__(self, stream: Stream, handler: Handler, head_max: int) -> None:
+    def __init__(self, stream: Stream, handler: Handler, head_max: int, body_max: int = BODY_MAX) -> None:
         self._stream = stream
         self._handler = handler
+        self._body_max = body_max
         self._is_head = False  # the current request's method
         self._http = h11.Connection(h11.SERVER, max_incomplete_event_size=head_max)
 
@@ -147,7 +156,7 @@ class _Connection:
                 head, self._is_head = event, event.method == b"HEAD"
             elif isinstance(event, h11.Data):
                 body += event.data
-                if len(body) > BODY_MAX:
+                if len(body) > self._body_max:
                     raise _TooLargeError
             elif isinstance(event, h11.EndOfMessage) and head is not None:
                 headers = {name.decode("latin-1"): value.decode("latin-1") for name, value in head.headers}

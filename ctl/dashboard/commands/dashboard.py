@@ -27,6 +27,7 @@ from ctl.commands.common import (
     target,
     target_options,
 )
+from ctl.dashboard.commands.key_routes import BODY_MAX, KeyRoutes
 from ctl.dashboard.commands.routes import DashboardRoutes
 from ctl.dashboard.execute.access import USER, AccessControl, is_this_machine
 from ctl.dashboard.execute.changes import ChangeLauncher, environment_of
@@ -53,6 +54,7 @@ PEM = click.Path(dir_okay=False)
     "--interval", default=1.0, type=click.FloatRange(0.1), show_default=True, help="Seconds between updates."
 )
 @click.option("--allow-changes", is_flag=True, help="Let the page change the cluster: move slots, add nodes.")
+@click.option("--show-values", is_flag=True, help="Let the page list keys and show their values.")
 @click.option(
     "--listen",
     "host",
@@ -77,6 +79,7 @@ def command(
     no_browser: bool,
     interval: float,
     allow_changes: bool,
+    show_values: bool,
     host: str,
     page_cert: str | None,
     page_key: str | None,
@@ -90,7 +93,8 @@ def command(
     """Show the cluster on a page in the browser, live.
 
     The page is served from this machine until Ctrl-C, to anybody who has its complete address. With
-    --allow-changes, changes can be planned, run, stopped, resumed and rolled back on the page.
+    --allow-changes, changes can be planned, run, stopped, resumed and rolled back on the page. With
+    --show-values, it has a key browser. With both, keys can be edited and deleted.
     """
     where = target(addr, directory, user, password)
     tls = _tls(page_cert, page_key)
@@ -107,6 +111,7 @@ def command(
         port=port,
         interval_s=interval,
         allow_changes=allow_changes,
+        show_values=show_values,
         tls=tls,
         password=page_password,
         as_json=as_json,
@@ -131,6 +136,7 @@ class Dashboard:
     port: int
     interval_s: float
     allow_changes: bool
+    show_values: bool
     tls: ssl.SSLContext | None
     password: str | None
     as_json: bool
@@ -160,9 +166,14 @@ class Dashboard:
                 changer = (
                     ChangeLauncher(environment, nursery, Path(directory)) if self.allow_changes else None
                 )
-                site = DashboardRoutes(access, observer, changer, self.interval_s)
+                keys = (
+                    KeyRoutes(where.fleet, lambda: observer.look.now.snapshot) if self.show_values else None
+                )
+                site = DashboardRoutes(
+                    access, observer, changer, self.interval_s, keys, nodes_use_tls=fleet.secure
+                )
                 listeners = await _listen(self.host, self.port)
-                nursery.start_soon(partial(serve, listeners, site.answer, tls=self.tls))
+                nursery.start_soon(partial(serve, listeners, site.answer, tls=self.tls, body_max=BODY_MAX))
                 nursery.start_soon(observer.run)
                 root = self._root(port_of(listeners))
                 self._print_url(f"{root}/{access.token}/")

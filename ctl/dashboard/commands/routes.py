@@ -1,4 +1,4 @@
-"""The routes of the dashboard's server: the page's files, a stream of cluster samples, and changes."""
+"""The routes of the dashboard's server: the page's files, a stream of cluster samples, changes and keys."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from collections.abc import AsyncGenerator
 from importlib.resources import files
 
 from ctl.dashboard import render as dashboard
+from ctl.dashboard.commands.key_routes import EDITS, READS, KeyRoutes
 from ctl.dashboard.execute.access import HEADERS, AccessControl, text
 from ctl.dashboard.execute.changes import ChangeLauncher
 from ctl.dashboard.execute.observer import ClusterObserver
@@ -25,10 +26,15 @@ KINDS = {
 }
 FIRST = "index.html"
 CHANGES = "changes/"
+KEYS = "keys/"
+READ_ONLY = {"error": "this page is read-only", "hint": "Start it with --allow-changes."}
+NO_VALUES = {"error": "this page does not show keys", "hint": "Start it with --show-values."}
 
 
 class DashboardRoutes:
-    """Answers the requests that `access` admits. Without a `changer` the site is read-only."""
+    """Answers the requests that `access` admits. Without a `changer` the site is read-only, and without
+    `keys` it shows no values.
+    """
 
     def __init__(
         self,
@@ -36,10 +42,15 @@ class DashboardRoutes:
         observer: ClusterObserver,
         changer: ChangeLauncher | None,
         interval_s: float,
+        keys: KeyRoutes | None = None,
+        *,
+        nodes_use_tls: bool = False,
     ) -> None:
         self._access = access
         self._observer = observer
         self._changer = changer
+        self._keys = keys
+        self._nodes_use_tls = nodes_use_tls
         self._interval_s = interval_s
         self._files = {
             each.name: Reply(200, KINDS[each.name.rpartition(".")[2]], each.read_bytes(), HEADERS)
@@ -53,6 +64,8 @@ class DashboardRoutes:
         _, _, name = request.path.lstrip("/").partition("/")
         if request.method == "POST" and name.startswith(CHANGES):
             return await self._change(name.removeprefix(CHANGES), request.body)
+        if request.method == "POST" and name.startswith(KEYS):
+            return await self._browse(name.removeprefix(KEYS), request.body)
         if request.method not in ("GET", "HEAD"):
             return text(405, "Nothing can be changed here.", Allow="GET, HEAD")
         if name == "events":
@@ -63,8 +76,9 @@ class DashboardRoutes:
         """Streams the current state, then each new sample, plus new inspections and failovers."""
         observer = self._observer
         look, closer, takeovers = observer.look, None, None
-        allowed = self._changer is not None
-        yield event("start", dashboard.start(self._interval_s, allowed, observer.events, observer.figures))
+        allowed, show_values = self._changer is not None, self._keys is not None
+        start = dashboard.start(self._interval_s, allowed, observer.events, observer.figures)
+        yield event("start", {**start, "show_values": show_values})
         while True:
             seen = dashboard.look(
                 look.before,
@@ -75,11 +89,16 @@ class DashboardRoutes:
                 look.trouble,
                 observer.startable,
             )
+            seen["connect"] = dashboard.connect(look.now.snapshot, tls=self._nodes_use_tls)
             yield event("look", {**seen, **autopilot_fields(observer.autopilot), "doing": self._doing()})
             if observer.closer is not None and observer.closer is not closer:
                 closer = observer.closer
                 document = dashboard.closer(
-                    closer.examination, closer.busiest, closer.costliest, moving=closer.moving
+                    closer.examination,
+                    closer.busiest,
+                    closer.costliest,
+                    moving=closer.moving,
+                    links=show_values,
                 )
                 yield event("closer", document)
             if observer.takeovers is not takeovers:
@@ -87,12 +106,22 @@ class DashboardRoutes:
                 yield event("failovers", dashboard.failovers(takeovers))
             look = await observer.after(look.number)
 
+    async def _browse(self, what: str, body: bytes) -> Reply:
+        if self._keys is None:
+            return _json_reply(403, NO_VALUES)
+        if what not in (*READS, *EDITS):
+            return text(404, "There is no such page.")
+        if what in EDITS and self._changer is None:
+            return _json_reply(403, READ_ONLY)
+        try:
+            return _json_reply(200, await self._keys.answer(what, _parsed(body)))
+        except CtlError as error:
+            return _error_reply(error)
+
     async def _change(self, what: str, body: bytes) -> Reply:
         changer = self._changer
         if changer is None:
-            return _json_reply(
-                403, {"error": "this page is read-only", "hint": "Start it with --allow-changes."}
-            )
+            return _json_reply(403, READ_ONLY)
         try:
             match what:
                 case "plan":
@@ -112,7 +141,7 @@ class DashboardRoutes:
                 case _:
                     return text(404, "There is no such change.")
         except CtlError as error:
-            return _json_reply(409, {"error": error.text, "hint": error.hint or None})
+            return _error_reply(error)
         return _json_reply(202, self._doing())
 
     def _doing(self) -> Json:
@@ -128,6 +157,10 @@ class DashboardRoutes:
 
 def _json_reply(status: int, document: Json) -> Reply:
     return Reply(status, "application/json", json_text(document).encode(), HEADERS)
+
+
+def _error_reply(error: CtlError) -> Reply:
+    return _json_reply(409, {"error": error.text, "hint": error.hint or None})
 
 
 def _wish(body: bytes) -> tuple[str, dict[str, str]]:
@@ -150,5 +183,5 @@ def _number(body: bytes) -> int:
 def _parsed(body: bytes) -> object:
     try:
         return json.loads(body)
-    except ValueError:
+    except (ValueError, RecursionError):
         return None

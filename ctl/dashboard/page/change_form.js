@@ -1,6 +1,7 @@
 // The form for changes. A plan is shown before it runs; a running change can be stopped, resumed or undone.
 
-import { make } from "./dom.js";
+import { button, make, onSubmit } from "./dom.js";
+import { failed, post } from "./requests.js";
 import { bytes, millis, plural } from "./words.js";
 
 const FORMS = {
@@ -30,10 +31,7 @@ export class ChangeForm {
     this.button = make("button", { type: "submit" }, "Show the plan");
     form.append(make("label", {}, "Action", this.verb), this.fields, this.button);
     this.verb.addEventListener("change", () => this.lay());
-    form.addEventListener("submit", (event) => {
-      event.preventDefault();
-      this.ask();
-    });
+    onSubmit(form, () => this.ask());
   }
 
   allow(allowed) {
@@ -88,7 +86,7 @@ export class ChangeForm {
     const { verb, ...values } = Object.fromEntries(new FormData(this.form));
     this.planning = this.button.disabled = true;
     this.plan.replaceChildren(make("p", { class: "note" }, "Planning …"));
-    const plan = await post("plan", { verb, values });
+    const plan = await post("changes/plan", { verb, values });
     this.planning = this.button.disabled = false;
     if (plan.error) this.plan.replaceChildren(...failed(plan));
     else if (!plan.steps.length) this.plan.replaceChildren(make("p", {}, `Nothing to do: ${plan.title}`));
@@ -111,7 +109,7 @@ export class ChangeForm {
 
   async order(what, body = {}) {
     for (const each of this.plan.querySelectorAll("button")) each.disabled = true;
-    const response = await post(what, body);
+    const response = await post(`changes/${what}`, body);
     if (response.error) this.plan.replaceChildren(...failed(response));
   }
 }
@@ -120,31 +118,10 @@ function select(name, values, kept) {
   return make("select", { name }, ...values.map((value) => make("option", { value, selected: value === kept }, value)));
 }
 
-export function button(text, press) {
-  const element = make("button", { type: "button" }, text);
-  element.addEventListener("click", press);
-  return element;
-}
-
 function ended(outcome) {
   if (outcome.error) return failed(outcome);
   if (!outcome.done) return [make("p", {}, outcome.title)];
   const moved = outcome.slots ? ` ${plural(outcome.slots, "slot")} and ${plural(outcome.keys, "key")} moved.` : "";
   const word = outcome.direction === "rolled back" ? "Undone" : "Done";
   return [make("p", { class: "good" }, `${word}: ${outcome.title}, in ${millis(outcome.took_ms)}.${moved}`)];
-}
-
-function failed({ error, hint }) {
-  return [make("p", { class: "bad" }, error), ...(hint ? [make("p", { class: "note" }, hint)] : [])];
-}
-
-async function post(what, body) {
-  try {
-    const headers = { "Content-Type": "application/json" };
-    const reply = await fetch(`changes/${what}`, { method: "POST", headers, body: JSON.stringify(body) });
-    const isJson = reply.headers.get("Content-Type") === "application/json";
-    return isJson ? await reply.json() : { error: await reply.text() };
-  } catch (error) {
-    return { error: "ctl does not answer", hint: String(error) };
-  }
 }

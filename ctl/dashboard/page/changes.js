@@ -1,7 +1,6 @@
 // Changes that ctl has started on this machine, with their progress.
 
-import { button } from "./change_form.js";
-import { make } from "./dom.js";
+import { button, make } from "./dom.js";
 import { count, left } from "./words.js";
 
 // `order` requests "resume" or "rollback"; it is null on a read-only page.

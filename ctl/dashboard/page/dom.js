@@ -24,3 +24,34 @@ export function arrange(parent, children) {
     if (parent.children[at] !== child) parent.insertBefore(child, parent.children[at] ?? null);
   });
 }
+
+export function button(text, press, attributes = {}) {
+  const element = make("button", { type: "button", ...attributes }, text);
+  element.addEventListener("click", press);
+  return element;
+}
+
+// Text that a click copies.
+export function copyable(text) {
+  const element = make("button", { type: "button", class: "copy", title: "Copy" }, text);
+  element.addEventListener("click", async () => {
+    try {
+      await navigator.clipboard.writeText(text);
+      element.dataset.done = "copied";
+    } catch {
+      getSelection().selectAllChildren(element);
+    }
+    setTimeout(() => delete element.dataset.done, 1500);
+  });
+  return element;
+}
+
+export const note = (...children) => make("p", { class: "note" }, ...children);
+
+export function onSubmit(form, submit) {
+  form.addEventListener("submit", (event) => {
+    event.preventDefault();
+    submit();
+  });
+  return form;
+}

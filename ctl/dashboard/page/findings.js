@@ -1,6 +1,6 @@
 // The findings of check and doctor, most severe first, each with the command that fixes it.
 
-import { arrange, make, set } from "./dom.js";
+import { arrange, copyable, make, set } from "./dom.js";
 import { plural } from "./words.js";
 
 const MARKS = { error: "Error", warning: "Warning", info: "Note" };
@@ -86,19 +86,5 @@ function fill(item, finding) {
 // A command is at the end of a sentence, or between backticks.
 function commandsIn(action) {
   const parts = action.includes("`") ? action.split("`") : action.split(/(ctl [a-z]+ .*)$/);
-  return parts.map((part, index) => (index % 2 ? command(part) : part));
-}
-
-function command(text) {
-  const button = make("button", { class: "copy", title: "Copy" }, text);
-  button.addEventListener("click", async () => {
-    try {
-      await navigator.clipboard.writeText(text);
-      button.dataset.done = "copied";
-    } catch {
-      getSelection().selectAllChildren(button);
-    }
-    setTimeout(() => delete button.dataset.done, 1500);
-  });
-  return button;
+  return parts.map((part, index) => (index % 2 ? copyable(part) : part));
 }

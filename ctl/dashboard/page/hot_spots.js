@@ -2,6 +2,7 @@
 
 import { colour } from "./colours.js";
 import { make } from "./dom.js";
+import { hrefOf } from "./key_place.js";
 import { percent, plural } from "./words.js";
 
 export function showHotSpots(element, closer) {
@@ -33,7 +34,8 @@ export function ranked(title, rows, name, words, value, note) {
   if (!rows.length && !note) return "";
   const most = Math.max(1e-9, ...rows.map((row) => value(row) ?? 0));
   const items = rows.slice(0, 6).map((row) => {
-    const item = make("li", {}, make("span", { class: "name", title: name(row) }, name(row)), make("span", {}, words(row)));
+    const label = make(row.link ? "a" : "span", { class: "name", title: name(row), href: row.link && hrefOf(row.link) }, name(row) || '""');
+    const item = make("li", {}, label, make("span", {}, words(row)));
     item.style.setProperty("--share", `${(100 * (value(row) ?? 0)) / most}%`);
     item.style.setProperty("--shard", row.node ? colour(row.node) : "var(--soft)");
     return item;

@@ -5,10 +5,11 @@ import { ChangeForm } from "./change_form.js";
 import { showChanges } from "./changes.js";
 import { Charts } from "./charts.js";
 import { learn } from "./colours.js";
-import { byId, make, set } from "./dom.js";
+import { byId, copyable, make, set } from "./dom.js";
 import { showFailovers } from "./failovers.js";
 import { Findings } from "./findings.js";
 import { showHotSpots } from "./hot_spots.js";
+import { KeyBrowser } from "./keys.js";
 import { showMemory } from "./memory.js";
 import { NodeTable } from "./nodes.js";
 import { SlotBand } from "./slots.js";
@@ -17,12 +18,13 @@ import { bytes, clock, count, plural, span } from "./words.js";
 
 const EVENTS_SHOWN = 100;
 const CONDITIONS = { ok: "good", warning: "warn", error: "bad", fail: "bad" };
-const seen = { look: null, inspected: [] };
+const seen = { look: null, inspected: [], url: null };
 const band = new SlotBand(byId("slots"), byId("slots-note"));
 const charts = new Charts(byId("charts"));
 const table = new NodeTable(byId("nodes"), byId("filter"), (id) => charts.choose(id));
 const findings = new Findings(byId("findings"), byId("problems"));
 const form = new ChangeForm(byId("change"), byId("wish"), byId("plan"));
+const keys = new KeyBrowser();
 const totals = new Map();
 
 function total(name, value) {
@@ -43,6 +45,12 @@ function showTotals(look) {
   total("nodes", count(look.nodes.length));
   if (look.last_backup) total("last backup", `${span(look.last_backup.age_s)} ago`);
   if (Number.isFinite(look.archive_lag_s)) total("archive lag", span(look.archive_lag_s));
+}
+
+function showAddress({ url, proxy }) {
+  if (url === seen.url) return;
+  seen.url = url;
+  byId("connect").replaceChildren(proxy ? "Connect any client to " : "Connect a cluster client to ", copyable(url));
 }
 
 // The state follows the list of findings: those of the latest poll, and those of the latest inspection.
@@ -83,6 +91,7 @@ on("start", (start) => {
   byId("events").replaceChildren();
   addEvents(start.events);
   form.allow(start.allow_changes);
+  keys.allow(start.show_values, start.allow_changes);
   charts.start(start.at_s, start.history);
 });
 on("look", (look) => {
@@ -90,6 +99,7 @@ on("look", (look) => {
   seen.look = look;
   showState();
   showTotals(look);
+  showAddress(look.connect);
   band.show(look);
   showMoving(look);
   showChanges(byId("changes"), look, form.allowed ? (what) => form.order(what) : null);

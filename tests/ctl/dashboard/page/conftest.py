@@ -32,7 +32,9 @@ QUIET = (
 )  # fmt: skip
 CTL = f"""
 import runpy
+from ctl.dashboard.execute.keys import connection, session
 from ctl.memory import execute
+connection.TIMEOUT_S = session.PATIENCE_S = {DEADLINE_S}
 execute.SAMPLED_WITHIN_S = {DEADLINE_S}  # a busy machine would end the scan of keys early
 runpy.run_module("ctl.cli", run_name="__main__", alter_sys=True)
 """
@@ -72,6 +74,21 @@ class Browser:
         """Keys one after the other, wherever the focus is; special ones by their code points."""
         actions = [{"type": kind, "value": key} for key in keys for kind in ("keyDown", "keyUp")]
         self.call("POST", "/actions", actions=[{"type": "key", "id": "keyboard", "actions": actions}])
+
+    def click(self, text: str, among: str = "button") -> None:
+        """Clicks the first visible, enabled element with that text, once there is one."""
+        self.until(
+            """[...document.querySelectorAll(arguments[1])]
+              .filter((each) => each.innerText === arguments[0] && each.checkVisibility() && !each.disabled)
+              .some((each) => each.click() ?? true)""",
+            text,
+            among,
+        )
+
+    def shows(self, selector: str, *texts: str) -> None:
+        """Waits until the element has all these texts."""
+        has = "document.querySelector(arguments[0])?.innerText.includes(text)"
+        self.until(f"arguments[1].every((text) => {has})", selector, texts)
 
     def look(self, *, width: int, height: int, dark: bool = False) -> None:
         """The size and the colours that the page is to have."""

@@ -22,14 +22,6 @@ def small(shared_ctl: Any, free_run: Callable[[int], int]) -> Any:
     return shared_ctl
 
 
-def press(browser: Any, text: str) -> None:
-    """The button with that text, once it is there."""
-    all_of_them = "[...document.querySelectorAll('button')]"
-    button = f"{all_of_them}.find((each) => each.innerText === arguments[0] && !each.disabled)"
-    browser.until(f"Boolean({button})", text)
-    browser.run(f"{button}.click()", text)
-
-
 def slots_of(ctl: Any) -> list[int]:
     return [node["slot_count"] for node in sorted(ctl.json("nodes"), key=lambda node: node["address"])]
 
@@ -43,12 +35,12 @@ def test_slots_are_moved_after_a_plan_preview(
     browser.until("document.querySelectorAll('[name=to] option').length === 3")
     for name, value in (("from", first), ("to", last), ("slots", "100")):
         browser.run("document.querySelector(`[name=${arguments[0]}]`).value = arguments[1]", name, value)
-    press(browser, "Show the plan")
+    browser.click("Show the plan")
     browser.until(
         "document.querySelector('#plan').innerText.includes(arguments[0])", f"from {first} to {last}"
     )
     assert slots_of(small) == before
-    press(browser, "Do this")
+    browser.click("Do this")
     browser.until("document.querySelector('#plan').innerText.includes('Done: move 100 slots')")
     assert slots_of(small) == [before[0] - 100, before[1], before[2] + 100]
     browser.until("document.querySelector('#events').innerText.includes('100 slots moved from')")
@@ -67,7 +59,7 @@ def test_a_stopped_change_is_rolled_back(
     journal.close()
     browser.open(dashboard("--dir", str(small.directory), "--interval", "0.2", "--allow-changes"))
     browser.until("document.querySelector('#changes').innerText.includes('interrupted: move 7 slots')")
-    press(browser, "Undo it")
+    browser.click("Undo it")
     browser.until("document.querySelector('#plan').innerText.includes('Undone: move 7 slots')")
     browser.until("document.querySelector('#changes').innerText === ''")
     assert slots_of(small) == before

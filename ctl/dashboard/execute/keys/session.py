@@ -1,0 +1,124 @@
+"""The connections of one request from the page, and the way to a key.
+
+Requests share no connections, so a slow one delays no other, and an edit can use WATCH.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+import trio
+
+from ctl.dashboard.execute.keys.connection import BoundedConnection, checked
+from ctl.dashboard.plan.key_edits import Command
+from ctl.errors import CtlError, UnreachableError
+from ctl.execute.fleet import Fleet
+from ctl.execute.gather import gather
+from ctl.execute.redirects import parse_redirect
+from ctl.snapshot import Address, ClusterSnapshot, Member, owners
+from gossip.slots import SlotSet, slot_in
+from node.resp.client import LinkError, ReplyError
+
+PATIENCE_S = 2.0
+ATTEMPTS = 8
+PAUSE_S = 0.05
+BOUNDED_LANE = 1
+
+
+class Session:
+    """Reaches one database. `snapshot` starts as the dashboard's latest, so it may be out of date."""
+
+    def __init__(self, fleet: Fleet, snapshot: ClusterSnapshot, db: int) -> None:
+        self.fleet = fleet
+        self.snapshot = snapshot
+        self.db = db
+        self._refreshed = False
+        self._connections: dict[Address, BoundedConnection] = {}
+
+    @property
+    def received_bytes(self) -> int:
+        return sum(each.received_bytes for each in self._connections.values())
+
+    async def connection(self, address: Address) -> BoundedConnection:
+        """Raises LinkError, or CtlError if the node refuses the login or the database."""
+        known = self._connections.get(address)
+        if known is None or known.client.closed:
+            try:
+                client = await self.fleet.client(address, BOUNDED_LANE, self.db)
+            except ReplyError as error:
+                raise CtlError(f"cannot open database {self.db} on {address}: {error.text}") from error
+            known = self._connections[address] = BoundedConnection(client)
+        return known
+
+    async def refresh(self) -> bool:
+        """Takes a new snapshot, unless this session already has. Raises UnreachableError."""
+        if self._refreshed:
+            return False
+        self._refreshed = True
+        seeds = [member.address for member in self.snapshot.members if member.address]
+        self.snapshot = await gather(self.fleet, seeds, patience_s=PATIENCE_S)
+        return True
+
+    def slot_of(self, name: bytes) -> int:
+        return slot_in(self.db, name, has_unsharded=bool(self.snapshot.unsharded))
+
+    def shards(self) -> list[tuple[Member, SlotSet]]:
+        owned = owners(self.snapshot)
+        return [(each, owned[each.node_id]) for each in self.snapshot.primaries if each.node_id in owned]
+
+    async def owner(self, slot: int) -> Address:
+        """Raises UnreachableError."""
+        while True:
+            member = next((member for member, slots in self.shards() if slot in slots), None)
+            if member and member.view:
+                return member.view.address
+            if not await self.refresh():
+                why = f"is on {member.name}, which does not answer" if member else "has no owner"
+                raise UnreachableError(f"slot {slot} {why}", "Try again when the shard has recovered.")
+
+
+class RoutedKey:
+    """Sends commands to the node that has a key. `connection` and `asking` are those of the last reply."""
+
+    connection: BoundedConnection
+
+    def __init__(self, session: Session, name: bytes) -> None:
+        self.session = session
+        self.name = name
+        self.slot = session.slot_of(name)
+        self.node: Address | None = None
+        self.asking = False
+
+    async def call(self, command: str, *args: bytes | str | int) -> Any:
+        """Sends `command KEY args`. Like `pipeline`, but also raises ReplyError."""
+        return checked(await self.pipeline([(*command.split(), self.name, *args)]))[0]
+
+    async def pipeline(self, commands: Sequence[Command]) -> list[Any]:
+        """Sends reads, all of them again if one is redirected. Raises CtlError, LinkError."""
+        for attempt in range(ATTEMPTS):
+            node = self.node = self.node or await self.session.owner(self.slot)
+            try:
+                self.connection = await self.session.connection(node)
+                replies = await send(self.connection, commands, asking=self.asking)
+            except LinkError:
+                if not await self.session.refresh() or await self.session.owner(self.slot) == node:
+                    raise
+                self.node, self.asking = None, False
+                continue
+            errors = [reply for reply in replies if isinstance(reply, ReplyError)]
+            if redirect := next(filter(None, (parse_redirect(node, error) for error in errors)), None):
+                self.node, self.asking = redirect
+            elif not any(error.code == "TRYAGAIN" for error in errors):
+                return replies
+            await trio.sleep(attempt * PAUSE_S)
+        raise CtlError(f"slot {self.slot} is moving, and no node serves the key yet", "Try again.")
+
+
+async def send(connection: BoundedConnection, commands: Sequence[Command], *, asking: bool) -> list[Any]:
+    """Sends `commands`; with `asking`, to a node that is importing their slot."""
+    if not asking:
+        return await connection.pipeline(commands)
+    return (await connection.pipeline([each for command in commands for each in (("ASKING",), command)]))[
+        1::2
+    ]
