@@ -29,7 +29,7 @@ _OPTIONS = (
 
 
 def source_options(function: F) -> F:
-    function = selection_options(function)
+    function = selection_options()(function)
     for option in reversed(_OPTIONS):
         function = option(function)
     return function

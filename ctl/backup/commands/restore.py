@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -44,7 +43,7 @@ from ctl.text import count
 @click.command("restore", cls=Verb, example="ctl cluster restore ../backup-1 --replace")
 @click.argument("where", metavar="DIR", type=click.Path(path_type=Path))
 @point_in_time_options
-@selection_options
+@selection_options(keeps_number=True)
 @click.option("--replace", is_flag=True, help="Replace existing keys.")
 @click.option("--skip-existing", is_flag=True, help="Keep existing keys.")
 @click.option("--dry-run", is_flag=True, help="Only check the backup and the cluster.")
@@ -62,10 +61,8 @@ def command(where: Path, replace: bool, skip_existing: bool, dry_run: bool, **op
     The cluster has to be empty unless --replace or --skip-existing says which values to keep; a pattern
     implies --skip-existing. No key is deleted.
     """
-    as_json, selection = options["as_json"], selection_of(options)
+    as_json, selection = options["as_json"], selection_of(options, keeps_number=True)
     existing = existing_of(replace=replace, skip=skip_existing or (selection.filters_keys and not replace))
-    if existing != "refuse":
-        _require_target_databases(options["db"])
     cluster = target(options["addr"], options["directory"], options["user"], options["password"])
     into = RestoreTarget(cluster.seeds, cluster.credentials, existing, options["ignore_maxmemory"])
     if is_point_in_time(options):
@@ -88,16 +85,6 @@ def command(where: Path, replace: bool, skip_existing: bool, dry_run: bool, **op
             "a collection among them lacks its earlier content; --match KEY --replace restores that instead."
         )
     finish(outcome, as_json=as_json)
-
-
-def _require_target_databases(texts: Sequence[str]) -> None:
-    """Someone who undoes a FLUSHDB with `--db 3` would fill a live database 0. Raises UsageError."""
-    for db in (int(text) for text in texts if ":" not in text):
-        if db:
-            raise UsageError(
-                f"--db {db} would mix database {db} into database 0",
-                f"Give --db {db}:{db} to keep its number, or --db {db}:0 if you mean that.",
-            )
 
 
 def _checked_backup(where: Path, store: ObjectStore, *, as_json: bool) -> RestoreSource:

@@ -214,7 +214,10 @@ def check_databases(filled: frozenset[int], databases: DatabaseMap) -> None:
     databases.check()
     others = sorted(db for db in filled if databases.goal(db) is None)
     if others and not databases.selection.databases:
-        raise PlanError(f"there are keys in database {others[0]}, {databases.limit}", CHOOSE_DATABASE)
+        raise PlanError(
+            f"there are keys in database {others[0]}, {databases.limit}",
+            "Choose one with --db N:0. The others are left out.",
+        )
 
 
 def check_target(snapshot: ClusterSnapshot, existing: Existing, own_keys: int) -> int:

@@ -58,15 +58,16 @@ def _any_matches(patterns: Iterable[bytes], key: bytes) -> bool:
     return any(pattern == b"*" or glob_matches(pattern, key) for pattern in patterns)
 
 
-def parse_databases(texts: Iterable[str]) -> tuple[tuple[int, int], ...]:
-    """Parses the values of --db: `N:M`, or `N` for `N:0`. Raises UsageError."""
+def parse_databases(texts: Iterable[str], *, keeps_number: bool = False) -> tuple[tuple[int, int], ...]:
+    """Parses the values of --db: `N:M`, or `N` for `N:0` (`N:N` if it `keeps_number`). Raises UsageError."""
     pairs: dict[int, int] = {}
     for text in texts:
-        numbers = text.split(":") if ":" in text else [text, "0"]
+        numbers = text.split(":") if ":" in text else [text, text if keeps_number else "0"]
         if len(numbers) != 2 or not all(each.isdecimal() and len(each) < 10 for each in numbers):
             raise UsageError(
                 f"--db {quoted(text)} is not a database number",
-                "--db 3 takes the source's database 3 as the cluster's 0, and --db 3:1 as the cluster's 1.",
+                f"--db 3 takes the source's database 3 as the cluster's {3 if keeps_number else 0}, "
+                "and --db 3:1 as the cluster's 1.",
             )
         source, target = map(int, numbers)
         if pairs.setdefault(source, target) != target:

@@ -153,7 +153,6 @@ def test_a_moment_has_all_earlier_writes_and_no_later_ones(
     assert "--at latest" in restore("--dry-run")
 
     assert "not empty" in restore("--at", moment, into=source.cluster, status=1)
-    assert "--db 3:3" in restore("--at", moment, "--db", "3", "--replace", status=2)
     assert "no key" in restore("--match", "mistyped", status=1)
     assert "2 keys selected" in restore("--at", moment, "--match", "b", into=source.cluster)
     assert content(source.cluster) == {"a": "new", "b": "2"}
@@ -310,7 +309,7 @@ def test_unsharded_databases_and_a_failover(tmp_path: Path, target: Cluster, res
             call(cluster.primary_of(key), "INCR", "a", db=2)
             call(cluster.failover(cluster.primary_of(key)), "RENAME", "a", "c", db=2)
             restore("--at", source.now(), "--db", "2")
-            assert content(target) == {"b": "1", "c": "2"}
+            assert content(target, 2) == {"b": "1", "c": "2"}
     restore("--db", "2:0", "--exclude", "c")
     assert content(target).keys() == {"a", "b"}
 
