@@ -104,14 +104,14 @@ def command(where: Path, **options: Any) -> None:
     test = RestoreTest(server_command(options["server"]), store) if options["test_restore"] else None
     if options["server"] and test is None:
         raise UsageError("--server is for --test-restore", "Add it, or leave --server out.")
+    if options["max_lag"] and not options["list_only"]:
+        raise UsageError("--max-lag is for --list", "Add it, or leave --max-lag out.")
     every_s = options["every"]
     max_age_s = options["max_age"] or (2 * every_s if every_s else DAILY_S)
     schedule = Schedule(where, keep, store, test, max_age_s)
     if options["follow"]:
         _follow(ArchiveJob(partial(_request, where, options), schedule, every_s or DAY_S, settings), options)
         return
-    if options["max_lag"] and not options["list_only"]:
-        raise UsageError("--max-lag is for --list", "Add it, or leave --max-lag out.")
     if options["verify_only"] or options["list_only"]:
         _only_look(where, test, store, options)
         return

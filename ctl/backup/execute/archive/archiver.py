@@ -21,12 +21,14 @@ from ctl.backup.execute.archive.topology import PATIENCE_S, Topology
 from ctl.backup.execute.archive.writer import ArchiveSettings, ArchiveWriter, open_writer
 from ctl.backup.execute.files import read_manifest
 from ctl.backup.execute.schedule import RETRY_S, Schedule, due_in_s
+from ctl.backup.execute.series import read_record
 from ctl.backup.execute.take import BackupRequest
 from ctl.backup.plan.archive.checkpoints import GAP_MS, InvalidRoundError
 from ctl.backup.plan.archive.events import OnEvent, Problem, Stopped
 from ctl.backup.plan.archive.following import own_cluster
 from ctl.backup.plan.archive.records import Checkpoint
 from ctl.backup.plan.backup import REPLAY_SETTINGS, Manifest, choose_sources
+from ctl.backup.plan.series import SavedBackup
 from ctl.errors import CtlError, UsageError
 from ctl.execute.fleet import Fleet, as_ctl_errors, login_state
 from ctl.execute.gather import gather, pause_after
@@ -72,19 +74,21 @@ def _archived_cluster(job: ArchiveJob, writer: ArchiveWriter, snapshot: ClusterS
         return snapshot
     folder = job.schedule.folder
     known = {each.node_id for each in writer.last_checkpoint.shards}
-    if manifest := _latest_manifest(job, writer):
-        known.update(manifest.nodes)
+    if latest := _latest_backup(job, writer):
+        known.update(latest.manifest.nodes)
     ours = own_cluster(snapshot, known)
     if not ours.views:
         raise UsageError(f"{folder} has the archive of another cluster", "Give each cluster its own folder.")
     return ours
 
 
-def _latest_manifest(job: ArchiveJob, writer: ArchiveWriter) -> Manifest | None:
+def _latest_backup(job: ArchiveJob, writer: ArchiveWriter) -> SavedBackup | None:
     """That of the latest starting point, unless it was removed or is damaged."""
-    points = writer.index.starting_points
+    if not writer.index.starting_points:
+        return None
+    directory = job.schedule.folder / writer.index.starting_points[-1].backup
     try:
-        return read_manifest(job.schedule.folder / points[-1].backup) if points else None
+        return SavedBackup(directory.name, read_manifest(directory), read_record(directory))
     except CtlError:
         return None
 
@@ -208,23 +212,26 @@ class Archiver:
                 await trio.sleep(wait_s)
 
     async def _wait_until_due(self) -> None:
-        """A backup is due at once if there is none to start from, or a replay needs other settings."""
         with trio.move_on_after(due_in_s(self._job.schedule.folder, self._job.every_s)):
-            while set(self._writer.index.starting_points[-1:]) & set(await self._writer.usable_points()):
-                if await self._have_settings_changed():
-                    return
+            while not await self._needs_early_backup():
                 await trio.sleep(60)
 
-    async def _have_settings_changed(self) -> bool:
-        """Whether a node has a value that neither the latest backup nor the previous call has seen."""
+    async def _needs_early_backup(self) -> bool:
+        latest = _latest_backup(self._job, self._writer)
+        if latest is None or latest.name not in [each.backup for each in await self._writer.usable_points()]:
+            return True
+        if self._job.schedule.store.store and not latest.record.stored:
+            return True  # the stored changes are useless without it
+        return await self._have_settings_changed(latest.manifest)
+
+    async def _have_settings_changed(self, manifest: Manifest) -> bool:
+        """Whether a node has a replay setting that neither the backup nor the previous call saw."""
         try:
             with as_ctl_errors():
                 found = await current_settings(self._topology.fleet, self._topology.snapshot, REPLAY_SETTINGS)
         except CtlError:
             return False  # a node is down, or the user may not read them, which each backup reports
-        known = set(self._settings)
-        if manifest := _latest_manifest(self._job, self._writer):
-            known.update(*(shard.settings.items() for shard in manifest.shards))
+        known = self._settings.union(*(shard.settings.items() for shard in manifest.shards))
         self._settings = {pair for each in found.values() for pair in each.items()}
         return not self._settings <= known
 

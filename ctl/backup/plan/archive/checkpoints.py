@@ -123,7 +123,8 @@ class Timeline:
         if at > 0 and pending[at + 1].time_ms - pending[at - 1].time_ms <= GAP_MS // 2:
             del pending[at]
         elif len(pending) > PENDING_MAX:
-            del pending[PENDING_MAX // 2]
+            at = PENDING_MAX // 2
+            pending[at : at + 2] = [replace(pending[at + 1], gap="a stream or a snapshot was minutes behind")]
 
     def release(self, is_reachable: Callable[[Checkpoint], bool], *, skip_idle: bool) -> Iterator[Checkpoint]:
         """The checkpoints to log now. Unreachable ones before them are dropped: their bytes were lost."""
@@ -141,7 +142,8 @@ class Timeline:
             return ""
         if last.shards == checkpoint.shards or checkpoint.time_ms - last.time_ms <= GAP_MS:
             return self._forced_gap
-        return self._forced_gap or self._first_obstacle or "the archiver was delayed, or its clock jumped"
+        reason = self._forced_gap or checkpoint.gap or self._first_obstacle
+        return reason or "the archiver was delayed, or its clock jumped"
 
     def _is_idle(self, checkpoint: Checkpoint) -> bool:
         last = self.last

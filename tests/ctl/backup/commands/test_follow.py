@@ -224,11 +224,16 @@ def test_sigterm_puts_the_last_write_into_the_store(
     follow: Follow, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     stored = f'"{tmp_path}/store/$BACKUP_NAME"'
-    it = follow("--store-with", f'install -D "$BACKUP_FILE" {stored}')
-    it.write()
-    it.archiver.process.terminate()
-    assert it.archiver.process.wait(TIMEOUT_S) == 0
-    assert it.events("stopped")
+    it = follow()
+    it.archiver.stop()
+    # The first backup is not in the store, as if its upload had been interrupted.
+    store = ("--store-with", f'install -D "$BACKUP_FILE" {stored}')
+    it.archiver = Archiver(it.archiver.folder, "--json", "--addr", it.cluster.nodes[0].address, *store)
+    with it.archiver:
+        wait_until(lambda: len(it.events("backup")) == 2)
+        it.write()
+        it.archiver.process.terminate()
+        assert it.archiver.process.wait(TIMEOUT_S) == 0
     last_ms = it.archiver.index().periods[-1].last_ms
     it.archiver.folder.rename(tmp_path / "lost")
     monkeypatch.setenv("SHOAL_FETCH_WITH", f'cp {stored} "$BACKUP_FILE"')

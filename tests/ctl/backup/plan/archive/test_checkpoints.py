@@ -169,4 +169,6 @@ def test_checkpoints_wait_for_their_bytes_in_bounded_memory() -> None:
     timeline = Timeline(None)
     assert not any(step(timeline, 1000 * offset, offset, received=0) for offset in range(1, 1000))
     assert [each.time_ms for each in step(timeline, 1_000_000, 1000, received=1)] == [1000]
-    assert 1 < len(step(timeline, 1_001_000, 1001)) <= PENDING_MAX
+    logged = step(timeline, 1_001_000, 1001)
+    assert len(logged) <= PENDING_MAX
+    assert [each.gap for each in logged if each.gap] == ["a stream or a snapshot was minutes behind"]
