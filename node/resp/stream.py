@@ -15,8 +15,9 @@ import errno
 import os
 import socket
 import ssl
+import sys
 from contextlib import suppress
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import trio
 
@@ -61,6 +62,15 @@ def reason_of(error: OSError) -> str:
         return str(error) or type(error).__name__
     phrase = os.strerror(error.errno)
     return phrase[0].lower() + phrase[1:]
+
+
+def decrypt_received(stream: trio.SSLStream[Any], limit_bytes: int = sys.maxsize) -> bytes:
+    """The data of the TLS records that trio has already received. Its own reads return one record each."""
+    data = bytearray()
+    with suppress(ssl.SSLError):  # OpenSSL raises a real error again on the next read
+        while more := stream._ssl_object.read(min(RECEIVE_BYTES, limit_bytes - len(data))):
+            data += more
+    return bytes(data)
 
 
 class BufferedStream:
@@ -135,6 +145,8 @@ class BufferedStream:
             raise self._lost(error) from error
         if not received:
             raise ConnectionLost(self.peer, "closed the connection")
+        if isinstance(self._stream, trio.SSLStream):
+            return bytes(received) + decrypt_received(self._stream, limit_bytes - len(received))
         return bytes(received)
 
     def _lost(self, error: Exception) -> ConnectionLost:

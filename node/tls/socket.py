@@ -24,7 +24,7 @@ from typing import Any
 
 import trio
 
-from node.resp.stream import BufferedStream, reason_of
+from node.resp.stream import BufferedStream, decrypt_received, reason_of
 
 RECEIVE_BYTES = 64 * 1024
 HANDSHAKE_BYTES = 16 * 1024  # data that arrives with the handshake must fit into the first read
@@ -172,9 +172,7 @@ def take_over(connection: BufferedStream) -> tuple[socket.socket | TlsSocket, by
     plain.setblocking(False)
     if not isinstance(stream, trio.SSLStream):
         return plain, unread
-    with suppress(ssl.SSLError):  # OpenSSL raises a real error again on the next read
-        while more := stream._ssl_object.read(RECEIVE_BYTES):
-            unread += more
+    unread += decrypt_received(stream)
     return TlsSocket(plain, stream._ssl_object, stream._incoming, stream._outgoing), unread
 
 
