@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from random import Random
 from typing import Any, NamedTuple
 
@@ -12,7 +13,6 @@ from random_commands.data_set import DataSet
 from waiting import wait_until
 from whole_cluster.copies import about, compare_refilled, read_cluster
 from whole_cluster.deployment import Deployment
-from whole_cluster.events import on_cluster
 from whole_cluster.operator import Operator
 from whole_cluster.scenario import Event, Setup
 
@@ -84,10 +84,13 @@ class Restores:
 
 
 def _may_outrun_archiver(events: list[Event]) -> bool:
-    """While it is down, a new shard may get keys, or a shard may forget its replication ID: it keeps two."""
-    kinds = [event.kind for event in on_cluster(events)]
-    has_unknown_stream = "add-shard" in kinds or "upgrade" in kinds or kinds.count("failover") > 1
-    return has_unknown_stream and len(kinds) < len(events)
+    """A node remembers two replication IDs, so the archiver must attach between two failovers of a shard.
+    While it is down, an upgrade may also empty the backlogs, and a new shard may get keys.
+    """
+    kinds = {event.kind for event in events}
+    failovers = Counter(event.shard for event in events if event.kind in ("failover", "upgrade"))
+    may_be_down = "kill-archiver" in kinds and not kinds.isdisjoint(("add-shard", "upgrade"))
+    return may_be_down or any(count > 1 for count in failovers.values())
 
 
 def _definitions(deployment: Deployment) -> dict[str, Any]:
