@@ -35,20 +35,24 @@ from ctl.backup.plan.archive.segment import DAMAGED, SegmentCodec, segment_name
 from ctl.backup.plan.backup import MANIFEST, BackupError, Manifest, ShardFile
 from ctl.errors import CtlError, UsageError
 
+CATCH_UP_S = 3.0
+
 
 class NotFetchedError(UsageError):
     """A file is in a store, and there is no command to fetch it."""
 
 
 @asynccontextmanager
-async def open_archive(folder: Path, store: ObjectStore) -> AsyncIterator[Archive]:
+async def open_archive(folder: Path, store: ObjectStore, now_ms: int = 0) -> AsyncIterator[Archive]:
     """Opens the folder's archive. If it has none, opens the stored archive that has the folder's name, or
     else the latest stored one. Fetched files are removed on exit. Raises CtlError.
+
+    A running archiver gets a moment to reach `now_ms`.
     """
     with ExitStack() as stack:
         copies = _Copies(folder, store, stack)
         if has_archive(folder):
-            yield await trio.to_thread.run_sync(_open_local, folder, copies)
+            yield await _open_caught_up(folder, copies, now_ms)
             return
         hint = "Give the folder of `ctl cluster backup --follow`, or --fetch-with COMMAND if it is lost."
         if not store.fetch:
@@ -60,6 +64,16 @@ async def open_archive(folder: Path, store: ObjectStore) -> AsyncIterator[Archiv
         hint = f"The store has two copies: give `{CHANGES}`, or its directory `{CHANGES}-…`, as the folder."
         catalog = decode_catalog(read_file(path) or b"", hint)
         yield Archive(folder, copies, catalog, catalog.index, None)
+
+
+async def _open_caught_up(folder: Path, copies: _Copies, now_ms: int) -> Archive:
+    deadline = trio.current_time() + CATCH_UP_S
+    while True:
+        archive = await trio.to_thread.run_sync(_open_local, folder, copies)
+        lag_ms = now_ms - archive.index.periods[-1].last_ms if archive.index.periods else 0
+        if not 0 < lag_ms < 1000 * CATCH_UP_S or trio.current_time() > deadline:
+            return archive
+        await trio.sleep(0.1)
 
 
 def _open_local(folder: Path, copies: _Copies) -> Archive:

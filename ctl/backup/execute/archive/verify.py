@@ -9,6 +9,7 @@ from pathlib import Path
 import trio
 
 from ctl.backup.execute.archive.reader import Archive, NotFetchedError, open_archive
+from ctl.backup.execute.segments.folder import read_catalog
 from ctl.backup.execute.store import ObjectStore
 from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.archive.index import StartingPoint
@@ -24,7 +25,9 @@ CONSECUTIVE_FAILURES_MAX = 20
 
 async def summarize(folder: Path) -> ArchiveSummary:
     """Reads only the index and the open segment. Raises CtlError, but not for damage."""
+    damage: list[str] = []
     try:
+        read_catalog(folder, damage.append)
         async with open_archive(folder, ObjectStore()) as archive:
             catalog, index = archive.catalog, archive.index
     except BackupError as error:
@@ -35,7 +38,7 @@ async def summarize(folder: Path) -> ArchiveSummary:
         None if until_ms is None else max(0.0, round(time.time() - until_ms / 1000, 3)),
         catalog.stored_ms if catalog.store_every_ms else None,
         catalog.previous,
-        (index.damage,) if index.damage else (),
+        tuple(filter(None, [*damage, index.damage])),
     )
 
 
@@ -48,6 +51,7 @@ async def verify_archive(
     try:
         async with open_archive(folder, store) as archive:
             check = _Check(archive, meter)
+            read_catalog(folder, check.damage.append)
             await check.run()
     except BackupError:
         return await summarize(folder), 0

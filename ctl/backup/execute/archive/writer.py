@@ -24,11 +24,12 @@ from ctl.backup.execute.segments.folder import (
     require_current,
     scan_open_segment,
     usable_points,
+    write_catalog,
     writing,
 )
 from ctl.backup.execute.segments.sealed import Report, SealedSegments
 from ctl.backup.execute.store import ObjectStore
-from ctl.backup.plan.archive.catalog import INDEX, Catalog, encode_catalog
+from ctl.backup.plan.archive.catalog import Catalog
 from ctl.backup.plan.archive.index import CHANGES, ArchiveIndex, StartingPoint
 from ctl.backup.plan.archive.lineage import Lineage
 from ctl.backup.plan.archive.records import Checkpoint, Chunk, Record, Resync
@@ -72,7 +73,7 @@ def _create(folder: Path) -> Catalog:
     codec = SegmentCodec(catalog.name, catalog.open_segment)
     with partial_directory(folder / CHANGES) as directory:
         write_atomically(directory / codec.name, codec.header())
-        write_atomically(directory / INDEX, encode_catalog(catalog))
+        write_catalog(directory, catalog)
         directory.rename(folder / CHANGES)
     sync_directory(folder)
     return catalog
@@ -85,7 +86,7 @@ class ArchiveWriter:
     """
 
     def __init__(self, folder: Path, store: ObjectStore, report: Report, settings: ArchiveSettings) -> None:
-        catalog = read_catalog(folder) or _create(folder)
+        catalog = read_catalog(folder, report) or _create(folder)
         require_current(folder, catalog)
         self.lineage = Lineage.from_json(catalog.lineage)
         self.last_checkpoint = catalog.last_checkpoint
@@ -102,6 +103,7 @@ class ArchiveWriter:
         self._flushed_ms = self.last_checkpoint.time_ms if self.last_checkpoint else 0
 
     def _recover(self, catalog: Catalog) -> SegmentCodec:
+        write_catalog(self._directory, catalog)  # the copies may differ after a kill
         path = self._directory / segment_name(catalog.open_segment)
         data = read_file(path)
         codec, damage = scan_open_segment(catalog, data, self._track)

@@ -6,8 +6,16 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 
+from ctl.backup.execute.files import write_atomically
 from ctl.backup.execute.series import is_here, locked, read_all
-from ctl.backup.plan.archive.catalog import INDEX, REPLACE_INDEX, Catalog, decode_catalog
+from ctl.backup.plan.archive.catalog import (
+    INDEX,
+    REPLACE_INDEX,
+    SPARE_INDEX,
+    Catalog,
+    decode_catalog,
+    encode_catalog,
+)
 from ctl.backup.plan.archive.index import CHANGES, ArchiveIndex, StartingPoint
 from ctl.backup.plan.archive.records import Record
 from ctl.backup.plan.archive.segment import NewerFormatError, SegmentCodec
@@ -45,13 +53,34 @@ def has_archive(folder: Path) -> bool:
     return read_file(folder / CHANGES / INDEX) is not None or any((folder / CHANGES).glob(SEGMENTS))
 
 
-def read_catalog(folder: Path) -> Catalog | None:
-    """None if the folder has no archive. Raises CtlError."""
+def read_catalog(folder: Path, on_damage: Callable[[str], None] = lambda _: None) -> Catalog | None:
+    """None if the folder has no archive. `on_damage` is told if the spare copy is used. Raises CtlError."""
     if not has_archive(folder):
         return None
-    if (data := read_file(folder / CHANGES / INDEX)) is None:
-        raise BackupError(f"{CHANGES}/{INDEX} is missing", REPLACE_INDEX)
+    try:
+        return _read_index(folder / CHANGES / INDEX)
+    except NewerFormatError:
+        raise
+    except BackupError as error:
+        try:
+            catalog = _read_index(folder / CHANGES / SPARE_INDEX)
+        except BackupError:
+            raise error from None
+        on_damage(f"{error.text}. Its spare copy is intact, and the archiver repairs it.")
+        return catalog
+
+
+def _read_index(path: Path) -> Catalog:
+    if (data := read_file(path)) is None:
+        raise BackupError(f"{CHANGES}/{path.name} is missing", REPLACE_INDEX)
     return decode_catalog(data)
+
+
+def write_catalog(directory: Path, catalog: Catalog) -> None:
+    """Raises OSError."""
+    data = encode_catalog(catalog)
+    for name in (SPARE_INDEX, INDEX):
+        write_atomically(directory / name, data)
 
 
 def usable_points(folder: Path, index: ArchiveIndex, *, stored_only: bool = False) -> list[StartingPoint]:

@@ -18,7 +18,7 @@ from pathlib import Path
 import trio
 
 from ctl.backup.execute.files import write_atomically
-from ctl.backup.execute.segments.folder import SEGMENTS, read_file, usable_points, writing
+from ctl.backup.execute.segments.folder import SEGMENTS, read_file, usable_points, write_catalog, writing
 from ctl.backup.execute.store import ObjectStore
 from ctl.backup.plan.archive.catalog import (
     INDEX,
@@ -51,12 +51,9 @@ class SealedSegments:
     async def commit(self, change: Callable[[Catalog], Catalog]) -> None:
         async with self._committing:
             if (catalog := change(self.catalog)) != self.catalog:
-                await self._write(self._directory / INDEX, catalog)
+                with writing(self._directory):
+                    await trio.to_thread.run_sync(write_catalog, self._directory, catalog)
                 self.catalog = catalog
-
-    async def _write(self, path: Path, catalog: Catalog) -> None:
-        with writing(self._directory):
-            await trio.to_thread.run_sync(write_atomically, path, encode_catalog(catalog))
 
     async def upload(self) -> None:
         """Moves the sealed segments to the store, if there is one."""
@@ -91,10 +88,11 @@ class SealedSegments:
         path = self._directory / f".stored-{INDEX}"
         if not catalog.stored_backup:
             await self._note_previous()
-        await self._write(
-            path,
-            replace(catalog, previous=self.catalog.previous, index=index, first_local=catalog.open_segment),
+        stored = replace(
+            catalog, previous=self.catalog.previous, index=index, first_local=catalog.open_segment
         )
+        with writing(self._directory):
+            await trio.to_thread.run_sync(write_atomically, path, encode_catalog(stored))
         for name in (catalog.name, CHANGES):
             await self._store.put_file(name, INDEX, path)
         await trio.Path(path).unlink(missing_ok=True)

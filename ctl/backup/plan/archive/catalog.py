@@ -1,6 +1,7 @@
 """`index.json`: what an archive's sealed segments contain, and where they are.
 
-Replacing this file commits every change to an archive, except for appends to the open segment.
+Replacing this file commits every change to an archive, except for appends to the open segment. Nothing can be
+restored without it, so a spare copy is written just before.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from ctl.backup.plan.archive.segment import FORMAT, KIND, NewerFormatError, chec
 from ctl.backup.plan.backup import BackupError, Json, checksum_of
 
 INDEX = "index.json"
+SPARE_INDEX = "index-spare.json"
 REPLACE_INDEX = f"Replace it with a current copy, or move `{CHANGES}` away. The backups do not depend on it."
 
 is_archive_name = re.compile(rf"{CHANGES}-[\dTZ-]+-[0-9a-f]{{8}}").fullmatch

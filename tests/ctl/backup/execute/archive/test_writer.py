@@ -155,12 +155,33 @@ async def test_an_archive_is_not_continued_without_its_index(tmp_path: Path, pro
     old, folder = await killed_archive(tmp_path), tmp_path / "live"
     async with open_writer(folder, NO_STORE, pytest.fail) as writer:
         await advance(writer)
-    (folder / "changes/index.json").unlink()
+    for copy in folder.glob("changes/index*.json"):
+        copy.unlink()
     if problem == "is older":
         shutil.copy(old / "changes/index.json", folder / "changes")
     for opening in (open_writer(folder, NO_STORE, pytest.fail), open_archive(folder, NO_STORE)):
         with pytest.raises(BackupError, match=problem):
             await opening.__aenter__()
+
+
+async def test_a_damaged_index_is_replaced_by_its_spare(tmp_path: Path) -> None:
+    folder, warnings = await killed_archive(tmp_path), list[str]()
+    (folder / "changes/index.json").write_text("{")
+    assert await restorable(folder) == [1, 2, 3, 4]
+    async with open_writer(folder, NO_STORE, warnings.append):
+        (folder / "changes/index-spare.json").unlink()
+        assert await restorable(folder) == [1, 2, 3, 4]
+    assert "index.json is damaged" in warnings[0]
+
+
+async def test_a_reader_waits_for_the_present(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("ctl.backup.execute.archive.reader.CATCH_UP_S", 600)
+    async with open_writer(tmp_path, NO_STORE, pytest.fail) as writer:
+        await back_up(writer, tmp_path)
+        monkeypatch.setattr(trio, "sleep", lambda _: advance(writer))
+        for now_ms, last_ms in ((10**9, 1000), (2500, 3000)):  # the first is too far behind to wait for
+            async with open_archive(tmp_path, NO_STORE, now_ms) as archive:
+                assert archive.index.periods[-1].last_ms == last_ms
 
 
 async def test_files_are_private(tmp_path: Path) -> None:
