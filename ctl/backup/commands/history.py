@@ -91,7 +91,7 @@ async def _list_flushes(flushes: AsyncGenerator[Flush, None], printer: EventPrin
     async with aclosing(flushes):
         async for flush in flushes:
             printer.add([flush])
-            undo = _undo_options(flush)
+            undo = None if flush.is_lost else _undo_options(flush)
     return undo
 
 

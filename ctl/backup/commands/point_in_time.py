@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +17,7 @@ from ctl.backup.execute.archive.reader import open_archive
 from ctl.backup.execute.rebuild import Rebuilder, ReplayOptions
 from ctl.backup.execute.restore.run import RestoreTarget, check_cluster
 from ctl.backup.execute.restore.trial import temporary_folder
+from ctl.backup.plan.archive.moment import blind_spots
 from ctl.backup.plan.archive.times import TIME_FORMS, parse_time, starting_point_for
 from ctl.backup.plan.restore import RestoreSource
 from ctl.backup.plan.selection import KeySelection
@@ -69,22 +71,24 @@ def rebuilt(
     scratch = click.get_current_context().with_resource(temporary_folder())
 
     async def rebuild() -> RestoreSource:
-        async with open_archive(folder, store_of(options)) as archive:
+        is_recent = options["before_flush"] or options["at"] in ("latest", "now")
+        async with open_archive(folder, store_of(options), now_ms if is_recent else 0) as archive:
             if archive.is_store_only:
                 print_store_only(folder, archive.catalog.name)
             at_ms = None if options["at"] is None else parse_time(options["at"], now_ms, archive.index)
             flush = (
                 await find_flush(archive, at_ms, replay.original_names) if options["before_flush"] else None
             )
-            at_ms = flush.before.time_ms if flush else at_ms
-            assert at_ms is not None
-            point = starting_point_for(archive.index, at_ms, now_ms)
+            time_ms = flush.before_ms if flush else at_ms
+            assert time_ms is not None
+            point = starting_point_for(archive.index, time_ms, now_ms)
             await check_cluster(into, selection)
             rebuilder = Rebuilder(archive, point, scratch, replay, on_progress)
             if flush is None:
-                return await rebuilder.at(at_ms)
-            # Elsewhere, a missing key was deleted on purpose.
-            return await rebuilder.before(flush, now_ms, only_flushed=into.existing == "skip")
+                return await rebuilder.at(time_ms)
+            # Where nothing was flushed, a live cluster's keys were changed or deleted on purpose.
+            source = await rebuilder.before(flush, now_ms, only_flushed=into.existing != "refuse")
+            return replace(source, notes=(*source.notes, *blind_spots(flush, archive.index, at_ms, now_ms)))
 
     with show.transfer_progress(quiet=options["as_json"]) as on_progress:
         return run(rebuild, ends=ENDS)

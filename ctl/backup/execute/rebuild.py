@@ -32,6 +32,7 @@ from ctl.backup.plan.archive.moment import NEARBY_FLUSHES_MS, Moment, moment_at,
 from ctl.backup.plan.archive.records import Checkpoint, Chunk, ShardState
 from ctl.backup.plan.archive.times import TimeRange, restorable_range
 from ctl.backup.plan.backup import (
+    ARCHIVED_UNTIL,
     REPLAY_SETTINGS,
     UNSHARDED,
     BackupError,
@@ -82,9 +83,7 @@ class Rebuilder:
         nearby: list[Flush] = []
         with suppress(BackupError):  # damage elsewhere in the log does not affect this restore
             nearby = [each async for each in flushes(self.archive, around, self.options.original_names)]
-        return await self._rebuild(
-            moment_before(flush, nearby, self.archive.index, now_ms, only_flushed=only_flushed), lineage
-        )
+        return await self._rebuild(moment_before(flush, nearby, now_ms, only_flushed=only_flushed), lineage)
 
     async def _rebuild(self, moment: Moment, lineage: Lineage) -> RestoreSource:
         manifest = await self.archive.manifest(self.point)
@@ -110,7 +109,7 @@ class Rebuilder:
             files=files,
             size_bytes=size_bytes,
             databases=frozenset(keys),
-            notes=moment.notes,
+            notes=(*moment.notes, *_limitations(paths)),
             users=manifest.users,
             time_ms=moment.time_ms,
         )
@@ -181,6 +180,21 @@ async def _replay(node: ReplayNode, file: ChangeFile, manifest: Manifest) -> Pat
             "Nothing was written. Choose a time before that command, or after the next backup.",
         )
     return result.snapshot.replace(file.aof.with_suffix(".rdb"))
+
+
+def _limitations(paths: Sequence[ReplayPath]) -> list[str]:
+    """What the replay cannot know about the archived nodes."""
+    bases = [path.base for path in paths]
+    if any(each.settings.keys() <= {UNSHARDED} for each in bases):
+        return [
+            "The archiver could not read the nodes' settings, so defaults such as bf-error-rate are assumed."
+        ]
+    if any(each.server.startswith("shoal") and ARCHIVED_UNTIL not in each.settings for each in bases):
+        return [
+            "The backup is of an earlier release of Shoal, so later changes of search index definitions "
+            "may be missing."
+        ]
+    return []
 
 
 def _path_to(lineage: Lineage, shard: ShardState) -> ReplayPath:

@@ -25,6 +25,8 @@ FORMAT = 1
 UNSHARDED_FORMAT = 2
 """Of a backup with keys of unsharded databases. A ctl that knows none would skip those keys as foreign."""
 UNSHARDED = "cluster-unsharded-databases"
+ARCHIVED_UNTIL = "cluster-archived-until"
+"""Shoal nodes that have this directive also send search definitions to an archiver."""
 MANIFEST = "manifest.json"
 TYPE_DEFAULTS = (
     "bf-error-rate", "bf-initial-size", "bf-expansion-factor", "cf-initial-size", "cf-bucket-size",
@@ -39,7 +41,7 @@ KEPT_SETTINGS = (
     "hash-max-listpack-entries", "hash-max-listpack-value", "list-max-listpack-size", "list-compress-depth",
     "set-max-intset-entries", "zset-max-listpack-entries", "zset-max-listpack-value",
     "cluster-node-timeout", "cluster-require-full-coverage", "cluster-allow-reads-when-down",
-    *REPLAY_SETTINGS,
+    *REPLAY_SETTINGS, ARCHIVED_UNTIL,
 )  # fmt: skip
 
 Json: TypeAlias = Mapping[str, Any]

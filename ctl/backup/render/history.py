@@ -9,6 +9,7 @@ from typing import TypeAlias
 
 from ctl.backup.plan.archive.flushes import Flush
 from ctl.backup.plan.archive.index import Period
+from ctl.backup.plan.archive.intervals import KEYLESS
 from ctl.backup.plan.archive.key_changes import KeyChange
 from ctl.backup.plan.archive.times import Gap, TimeRange, format_time
 from ctl.backup.plan.stream import title_of
@@ -23,6 +24,11 @@ Event: TypeAlias = Flush | KeyChange
 _SHOWN_ARGUMENTS = 8
 _SHOWN_CHARACTERS = 40
 _TIME_WIDTH = len(format_time(0))
+_HIDDEN_FLUSHES = (
+    "A renamed flush needs --rename-command, and Shoal's CLUSTER FLUSHSLOT shows only with --key."
+)
+_HIDDEN_COMPACTIONS = "What a compaction rule writes to a time series is listed only under the rule's source."
+_FOR_ANY_TYPE = KEYLESS | {b"del", b"unlink", b"restore", b"rename", b"pexpireat", b"persist"}
 _is_bare = re.compile(r'[^\s"\'\\(]+').fullmatch
 
 
@@ -59,6 +65,7 @@ class EventPrinter:
         self._as_json = as_json
         self._noun, self._plural = ("flush", "flushes") if key is None else ("change", "changes")
         self._count = 0
+        self._names: set[bytes] = set()
         self._last_ms = 0
         self._count_at_last = 0
         self._held = f'{{\n  "{self._plural}": ['  # the last line of JSON, which may still need a comma
@@ -73,6 +80,8 @@ class EventPrinter:
                 while self._gaps and self._gaps[0].before_ms <= event.before_ms:
                     lines.append(_gap_line(self._gaps.popleft()))
                 lines.append(f"{format_time(event.before_ms)}  {self._text(event)}")
+            if isinstance(event, KeyChange):
+                self._names.add(event.command.name)
             self._count += 1
             self._count_at_last = self._count_at_last + 1 if event.before_ms == self._last_ms else 1
             self._last_ms = event.before_ms
@@ -81,20 +90,26 @@ class EventPrinter:
     def finish(self, restore: str | None) -> None:
         if self._as_json:
             rest = {**_range_document(*self._times), "gaps": _gaps_document(self._gaps), "restore": restore}
+            rest["notes"] = self._omissions()
             say(f"{self._held}\n  ],{json_output.text(rest).removeprefix('{')}")
             return
         for gap in self._gaps:
             say(_gap_line(gap))
         found = f"{self._count:,} {self._noun if self._count == 1 else self._plural}"
         say(f"{found} from {format_time(self._times.since_ms)} to {format_time(self._times.until_ms)}")
-        if self._key is None and not self._count:
-            say(
-                "A renamed flush needs --rename-command, and Shoal's CLUSTER FLUSHSLOT shows only with --key."
-            )
+        for note in self._omissions():
+            say(note)
         if restore:
             together = f"{self._count_at_last:,} {self._plural}, which have the same time"
             last = self._noun if self._count_at_last == 1 else together
             _print_restore(f"To bring back what existed before the last {last}:", restore)
+
+    def _omissions(self) -> list[str]:
+        if self._key is None:
+            return [] if self._count else [_HIDDEN_FLUSHES]
+        may_be_series = self._names <= _FOR_ANY_TYPE
+        is_series = any(name.startswith(b"ts.") for name in self._names)
+        return [_HIDDEN_COMPACTIONS] if may_be_series or is_series else []
 
     def _text(self, event: Event) -> str:
         if isinstance(event, Flush):

@@ -19,6 +19,7 @@ from ctl.backup.plan.archive.times import (
     format_time,
     last_starting_point,
     require_intact,
+    require_started,
     restorable_range,
 )
 from ctl.backup.plan.backup import BackupError, ShardFile
@@ -46,17 +47,22 @@ async def flushes(
 
 
 async def find_flush(archive: Archive, after_ms: int | None, original_names: Mapping[bytes, bytes]) -> Flush:
-    """The first FLUSHALL or FLUSHDB after a time, or else the latest. Raises CtlError."""
+    """The first FLUSHALL or FLUSHDB after a time, or else the latest. Raises CtlError.
+
+    One that a failover has undone does not count.
+    """
     if after_ms is None:
         require_intact(archive.index)
-    until_ms = restorable_range(archive.index)[1]
+    else:
+        require_started(archive.index, after_ms)
+    until_ms = last_ms = restorable_range(archive.index)[1]
     later_points = reversed(archive.index.starting_points[1:])
     starts = [*(each.time_ms + MARGIN_MS for each in later_points), 0] if after_ms is None else [after_ms]
     for since_ms in starts:
         latest = None
         async with aclosing(flushes(archive, TimeRange(since_ms, until_ms), original_names)) as found:
             async for flush in found:
-                if flush.empties_databases:
+                if flush.empties_databases and not flush.is_lost:
                     if after_ms is not None:
                         return flush
                     latest = flush
@@ -67,7 +73,7 @@ async def find_flush(archive: Archive, after_ms: int | None, original_names: Map
     require_intact(archive.index)
     when = "" if after_ms is None else f" after {format_time(after_ms)}"
     raise CtlError(
-        f"the archive has no FLUSHALL or FLUSHDB{when}",
+        f"the archive has no FLUSHALL or FLUSHDB{when}, up to its end at {format_time(last_ms)}",
         "`ctl cluster history FOLDER --flushes` lists the flushes, and the gaps that may hide one. "
         "A renamed command needs --rename-command.",
     )

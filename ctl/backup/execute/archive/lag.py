@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable
 
 import trio
 
+from ctl.backup.plan.backup import ARCHIVED_UNTIL
 from ctl.execute.fleet import Credentials, Fleet
 from ctl.snapshot import Address
 from node.resp.client import LinkError, ReplyError
@@ -26,7 +27,7 @@ async def report_lag_forever(
 
     async def report(node: Address) -> None:
         try:
-            await fleet.call(node, "CONFIG", "SET", "cluster-archived-until", archived_until_ms())
+            await fleet.call(node, "CONFIG", "SET", ARCHIVED_UNTIL, archived_until_ms())
         except ReplyError as error:
             if error.code in ("NOPERM", "NOAUTH"):
                 warn(f"{node} refused to record the archive's lag: {error.text}")

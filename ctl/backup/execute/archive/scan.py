@@ -17,7 +17,8 @@ import hiredis
 from ctl.backup.plan.archive.index import Period
 from ctl.backup.plan.archive.intervals import KEYLESS, Interval, LoggedCommand, StreamMap, cached_slots
 from ctl.backup.plan.archive.records import Checkpoint, Chunk, Position, Record, ShardState
-from ctl.backup.plan.backup import DAMAGED, BackupError, ShardFile
+from ctl.backup.plan.archive.segment import DAMAGED
+from ctl.backup.plan.backup import BackupError, ShardFile
 from ctl.backup.plan.stream import Argv, database
 from node.resp.request import RequestParser
 

@@ -368,6 +368,8 @@ class RdbFeeder:
                 self._loader.outcome.foreign += 1
             elif is_filtered and not selection.matches(item.key):
                 self._loader.outcome.filtered += 1
+                if item.kind == SERIES:
+                    self._track_excluded_series(item)
             elif (goal := self._databases.goal(item.db)) is not None:
                 entries.append(item if goal == item.db else item._replace(db=goal))
             elif not selection.databases:
@@ -376,3 +378,8 @@ class RdbFeeder:
             else:
                 self._loader.outcome.others[item.db, "key"] += 1
         await self._loader.add(entries)
+
+    def _track_excluded_series(self, entry: Entry) -> None:
+        source, goal = source_of(entry.payload), self._databases.goal(entry.db)
+        if source is not None and goal is not None:
+            self._loader.series.rules.append((goal, source, entry.key))

@@ -21,7 +21,8 @@ class Flush:
 
     No shard had run it at `before`, and all had at `after`, which is None at the end of the log. `cuts` has
     each shard's position just before the command, by its node ID in `before`. It lacks the shards that were
-    copied anew in between. `lost` are the shards where a failover has undone the command.
+    copied anew in between. `lost` are the shards where a failover has undone the command. `moved` are the
+    slots that changed shards in between.
     """
 
     command: str
@@ -32,10 +33,15 @@ class Flush:
     shards: set[str] = field(default_factory=set)
     lost: set[str] = field(default_factory=set)
     cuts: dict[str, Position] = field(default_factory=dict)
+    moved: SlotSet = field(default_factory=SlotSet)
 
     @property
     def empties_databases(self) -> bool:
         return self.command in ("FLUSHALL", "FLUSHDB")
+
+    @property
+    def is_lost(self) -> bool:
+        return self.lost == self.shards
 
     @property
     def before_ms(self) -> int:
@@ -91,6 +97,17 @@ def _owned(command: LoggedCommand, interval: Interval, checkpoint: Checkpoint) -
     return SlotSet.joined(cached_slots(state.slots) for shard, state in states if shard == command.shard)
 
 
+def _moved_slots(before: Checkpoint, interval: Interval) -> SlotSet:
+    """A slot stays in its shard through a failover, and through a restart that begins a new stream."""
+    later = interval.streams.states(interval.after or interval.before)
+    return SlotSet.joined(
+        cached_slots(old.slots) & cached_slots(new.slots)
+        for old_shard, old in interval.streams.states(before)
+        for new_shard, new in later
+        if old_shard != new_shard and old.node_id != new.node_id
+    )
+
+
 class FlushGrouper:
     """Turns intervals into flushes, oldest first."""
 
@@ -104,6 +121,8 @@ class FlushGrouper:
         for command in interval.commands:
             if slots := flushed_slots(command, interval):
                 flush = self._group_of(command, interval)
+                if flush.after is not interval.after:
+                    flush.moved |= _moved_slots(flush.before, interval)
                 flush.after = interval.after
                 flush.slots |= slots
                 flush.shards.add(command.shard)

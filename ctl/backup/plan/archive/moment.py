@@ -5,16 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
-from ctl.backup.plan.archive.flushes import Flush
+from ctl.backup.plan.archive.flushes import GROUP_WITHIN_MS, Flush
 from ctl.backup.plan.archive.index import ArchiveIndex
 from ctl.backup.plan.archive.records import Checkpoint, ShardState
-from ctl.backup.plan.archive.times import format_time
+from ctl.backup.plan.archive.times import TimeRange, format_time, gaps_in, restorable_range
 from ctl.backup.plan.backup import slots_of, slots_text
 from ctl.text import count, span
 from gossip.slots import SlotSet
 
 NEARBY_FLUSHES_MS = 600_000
-STALE_ARCHIVE_MS = 10_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,16 +35,14 @@ def moment_at(checkpoint: Checkpoint) -> Moment:
     return Moment(checkpoint.time_ms, checkpoint.shards, (line,))
 
 
-def moment_before(
-    flush: Flush, nearby: Sequence[Flush], index: ArchiveIndex, now_ms: int, *, only_flushed: bool
-) -> Moment:
+def moment_before(flush: Flush, nearby: Sequence[Flush], now_ms: int, *, only_flushed: bool) -> Moment:
     """Each flushed shard right up to its flush, and all other slots at the checkpoint before.
 
     Shards flush at different times, so a moving key may be on neither side of those cuts. Slots that were
     moving therefore come from the checkpoint too. `only_flushed` leaves out what the flush did not touch.
     """
     before, time = flush.before, format_time(flush.before.time_ms)
-    moving = _moving_slots(before, flush.after or before)
+    moving = flush.moved | open_slots((*before.shards, *(flush.after or before).shards))
     exact = [
         replace(each, position=flush.cuts[each.node_id], slots=slots_text(slots), importing="")
         for each in before.shards
@@ -60,7 +57,9 @@ def moment_before(
         lines.append("only the flushed shards and databases")
     elif flushed != SlotSet.all():
         lines.append(f"the other shards as of {time}")
-    notes = [*_other_flushes(flush, nearby), *_blind_spots(flush, index, now_ms)]
+    notes = _other_flushes(flush, nearby)
+    if flush.lost:
+        notes.append(f"A failover has already undone this flush on {count(len(flush.lost), 'shard')}.")
     if inexact := flushed - covered:
         notes.append(
             f"{count(len(inexact), 'slot')} changed nodes meanwhile: writes after {time} are missing."
@@ -74,13 +73,6 @@ def open_slots(shards: Iterable[ShardState]) -> SlotSet:
     return SlotSet(slot for each in shards for slot in slots_of(each.importing))
 
 
-def _moving_slots(before: Checkpoint, after: Checkpoint) -> SlotSet:
-    """The slots that were open, or changed owners."""
-    later = {each.node_id: each.slots for each in after.shards if each.slots}
-    moved = [slots_of(each.slots) - slots_of(later.get(each.node_id, "")) for each in before.shards]
-    return SlotSet.joined(moved) | open_slots((*before.shards, *after.shards))
-
-
 def _limited(shard: ShardState, slots: SlotSet) -> ShardState:
     owned, importing = (slots_text(slots_of(text) & slots) for text in (shard.slots, shard.importing))
     return replace(shard, slots=owned, importing=importing)
@@ -92,14 +84,22 @@ def _described(flush: Flush) -> str:
     return f"the {flush.command}{database} at {format_time(flush.before_ms)} ({shards})"
 
 
-def _blind_spots(flush: Flush, index: ArchiveIndex, now_ms: int) -> list[str]:
-    """The flush that the user means may be missing from the archive."""
-    last = index.periods[-1]
-    if now_ms - last.last_ms > STALE_ARCHIVE_MS:
-        return [f"The archive ends at {format_time(last.last_ms)}, so it lacks any later flush."]
-    if flush.after_ms is not None and last.first_ms > flush.after_ms:
-        return [f"The archive has a gap before {format_time(last.first_ms)}, which may hide a later flush."]
-    return []
+def blind_spots(flush: Flush, index: ArchiveIndex, after_ms: int | None, now_ms: int) -> list[str]:
+    """Says where the archive may lack a part of `flush`, or the flush that the user means: the first one
+    after `after_ms`, or else the latest.
+    """
+    margin_ms = GROUP_WITHIN_MS if len(flush.shards) < flush.cluster_shard_count else 0
+    since_ms, until_ms = flush.before_ms - margin_ms, now_ms
+    if after_ms is not None:
+        since_ms, until_ms = min(since_ms, after_ms), min((flush.after_ms or now_ms) + margin_ms, now_ms)
+    notes = [
+        f"The archive has a gap from {format_time(gap.before_ms)} to {format_time(gap.after_ms)}, and may "
+        "lack a flush of that time. To undo one, give the gap's start with --at, without --before-flush."
+        for gap in gaps_in(index, TimeRange(since_ms, until_ms))[-1:]
+    ]
+    if (last_ms := restorable_range(index)[1]) < until_ms:
+        notes.append(f"The archive ends at {format_time(last_ms)}, and may lack later flushes and writes.")
+    return notes
 
 
 def _other_flushes(flush: Flush, nearby: Sequence[Flush]) -> list[str]:

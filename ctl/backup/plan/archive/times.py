@@ -190,14 +190,19 @@ def gaps_in(index: ArchiveIndex, times: TimeRange) -> list[Gap]:
     ]
 
 
-def starting_point_for(index: ArchiveIndex, time_ms: int, now_ms: int) -> StartingPoint:
-    """Where a restore to `time_ms` begins. Raises CtlError, with the nearest restorable times as its hint."""
-    (first_ms, last_ms), asked = restorable_range(index), format_time(time_ms)
-    if time_ms < first_ms:
+def require_started(index: ArchiveIndex, time_ms: int) -> None:
+    """Raises CtlError if the archive begins after `time_ms`."""
+    if time_ms < (first_ms := restorable_range(index)[0]):
         raise CtlError(
-            f"{asked} is before the start of the archive",
+            f"{format_time(time_ms)} is before the start of the archive",
             f"Use --at {format_time(first_ms)} for the earliest restorable time.",
         )
+
+
+def starting_point_for(index: ArchiveIndex, time_ms: int, now_ms: int) -> StartingPoint:
+    """Where a restore to `time_ms` begins. Raises CtlError, with the nearest restorable times as its hint."""
+    require_started(index, time_ms)
+    last_ms, asked = restorable_range(index)[1], format_time(time_ms)
     if time_ms > last_ms:
         require_intact(index)
         raise CtlError(

@@ -77,6 +77,13 @@ def test_only_commands_that_write_the_key_are_listed(ctl, cluster, archiver):
     assert lines(history(ctl, archiver, "--key", "k", "--db", "1")) == ["MOVE k 1", "FLUSHDB"]
 
 
+def test_compactions_are_said_to_be_missing(ctl, cluster, archiver):
+    send(cluster.primary_of("t"), "TS.CREATE {t}sum", "SET t 1")
+    assert history(ctl, archiver, "--key", "t")["notes"] == []
+    for key in ("{t}sum", "unchanged"):
+        assert "compaction rule" in ctl("history", str(archiver.folder), "--key", key)
+
+
 def test_the_printed_command_restores_only_that_key(ctl, cluster, archiver):
     key, similar = b"{k}\xff\x1b[2J'*\n", b"{k}\xff\x1b[2J'similar\n"
     node = cluster.primary_of("k")

@@ -359,6 +359,45 @@ def test_only_what_a_flush_removed_is_merged_back(source: Source, target: Cluste
     assert (content(source.cluster), content(source.cluster, 1)) == ({"a": "1"}, {"b": "1"})
 
 
+def test_flushes_through_the_proxy_port(ctl: Any, tmp_path: Path, restore: Restore) -> None:
+    with Cluster(shards=2, replicas=0, proxy=True) as cluster, archived(cluster, tmp_path) as source:
+        proxy = SimpleNamespace(host=cluster.nodes[0].host, port=cluster.proxy_port)
+        for db in range(3):
+            call(proxy, "MSET", "a", "old", "b", "old", db=db)
+        source.now()
+        call(proxy, "FLUSHDB", db=1)
+        for db in range(3):
+            call(proxy, "SET", "a", "new", db=db)
+        source.now()
+        for key, commands in (("a", ["MSET", "FLUSHDB", "SET"]), ("b", ["MSET", "FLUSHDB"])):
+            found = ctl.json("history", str(source.archiver.folder), "--key", key, "--db", "1")
+            assert [each["command"] for each in found["changes"]] == commands
+        expected = [[b"new", b"old"], [b"old", b"old"], [b"new", b"old"]]
+        restore("--before-flush", "--replace", into=cluster)
+        assert [call(proxy, "MGET", "a", "b", db=db) for db in range(3)] == expected
+        call(proxy, "FLUSHALL")
+        source.now()
+        assert "before the start" in restore("--before-flush", "--at", "1d ago", status=1)
+        assert "earlier release" not in restore("--before-flush", into=cluster)
+        assert [call(proxy, "MGET", "a", "b", db=db) for db in range(3)] == expected
+
+
+def test_nodes_that_may_not_have_sent_their_indexes(tmp_path: Path, restore: Restore) -> None:
+    shutil.copytree(Path(__file__).parents[3] / "fixtures/formats/71b9b744/archive", tmp_path / "backups")
+    assert "search index definitions may be missing" in restore("--at", "latest")
+
+
+def test_indexes_and_a_failover(tmp_path: Path, target: Cluster, restore: Restore) -> None:
+    with two_shards(replicas=1) as cluster, archived(cluster, tmp_path) as source:
+        for name in ("kept", "dropped"):
+            cluster.primary_of("b").call("FT.CREATE", name, "SCHEMA", "name", "TAG")
+        promoted = cluster.failover(cluster.primary_of("b"))
+        promoted.call("FT.DROPINDEX", "dropped")
+        source.now()
+        restore("--at", source.now())
+    assert target.nodes[0].call("FT._LIST") == [b"kept"]
+
+
 def test_types_keep_their_defaults_and_rules(tmp_path: Path, target: Cluster, restore: Restore) -> None:
     config = {"bf-initial-size": 777, "ts-duplicate-policy": "sum"}
     with two_shards(**config) as cluster, archived(cluster, tmp_path) as source:
@@ -373,6 +412,7 @@ def test_types_keep_their_defaults_and_rules(tmp_path: Path, target: Cluster, re
         restore("--at", moment := source.now())
         for query in ("BF.INFO {b}filter", "JSON.GET {b}json", "TS.ADD {b}raw 21 1", "TS.RANGE {b}sum - +"):
             assert target.nodes[0].call(*query.split()) == node.call(*query.split())
+        assert "TS.CREATERULE" in restore("--at", moment, "--exclude", "*sum")
         node.call("FLUSHALL")
         node.call("TS.ADD", "{b}raw", 31, 1)
         assert "TS.CREATERULE" in restore("--at", moment, "--skip-existing", into=cluster)

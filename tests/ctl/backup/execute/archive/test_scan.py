@@ -2,14 +2,16 @@
 
 from collections import Counter
 from dataclasses import fields, replace
+from types import SimpleNamespace
 
 import pytest
 
-from ctl.backup.execute.archive import scan
+from ctl.backup.execute.archive import history, scan
 from ctl.backup.plan.archive.flushes import GROUP_WITHIN_MS, FlushGrouper
-from ctl.backup.plan.archive.index import ArchiveIndex
+from ctl.backup.plan.archive.index import ArchiveIndex, StartingPoint
 from ctl.backup.plan.archive.intervals import StreamMap
 from ctl.backup.plan.archive.key_changes import KeyTracker
+from ctl.backup.plan.archive.moment import blind_spots, moment_before
 from ctl.backup.plan.archive.records import Branch, Checkpoint, Chunk, Position, Resync, ShardState
 from ctl.backup.plan.backup import BackupError, ShardFile
 from node.resp.client import encode_command
@@ -32,7 +34,7 @@ class Log:
     """Starts with a checkpoint at time 0. Streams and their nodes have the same names."""
 
     def __init__(self, chunk_bytes):
-        self.records, self.ends, self.index = [], Counter(), ArchiveIndex()
+        self.records, self.ends, self.index = [], Counter(), ArchiveIndex((StartingPoint("", 1, 0),))
         self._chunk_bytes, self._slots = chunk_bytes, BEFORE_MOVE
         self.write("a", "SELECT 0")
         self.write("b", "SELECT 0")
@@ -249,3 +251,47 @@ def test_an_invalid_stream_is_an_error(log):
     log.records.append(Chunk(log.write("a"), b"*1\r\n:1\r\n"))
     with pytest.raises(BackupError, match="invalid command"):
         log.flushes()
+
+
+def test_a_flush_is_cut_exactly_across_a_failover_but_not_across_a_move(log):
+    log.branch("promoted", log.write("a", "SET k 1"))
+    cut = log.write("promoted", "SET k 2")
+    log.write("promoted", "FLUSHALL")
+    log.checkpoint(1, {"promoted": "1", "b": "0,2"})
+    [flush] = log.flushes()
+    positions = {each.slots: each.position for each in moment_before(flush, [], 1, only_flushed=True).shards}
+    assert positions == {"1": cut, "0": flush.before.shards[0].position}
+
+
+async def test_a_flush_that_a_failover_has_undone_is_not_the_latest(log, monkeypatch):
+    async def flushes(*_):
+        for each in log.flushes():
+            yield each
+
+    kept = log.write("a", "FLUSHALL")
+    log.checkpoint(1)
+    log.write("a", "FLUSHDB")
+    log.branch("promoted", kept)
+    log.checkpoint(2, {"promoted": "0-1", "b": "2"})
+    monkeypatch.setattr(history, "flushes", flushes)
+    assert (await history.find_flush(SimpleNamespace(index=log.index), None, {})).command == "FLUSHALL"
+
+
+def test_a_gap_may_hide_the_rest_of_a_flush(log):
+    log.write("a", "FLUSHALL")
+    log.checkpoint(5000, gap="b was copied anew")
+    [flush] = log.flushes()
+    for after_ms in (None, 0):
+        [note] = blind_spots(flush, log.index, after_ms, 5000)
+        assert "gap from" in note
+
+
+def test_only_the_time_that_was_searched_can_hide_a_flush(log):
+    log.checkpoint(5000, gap="ctl was stopped")
+    for stream in "ab":
+        log.write(stream, "FLUSHALL")
+    log.checkpoint(5001)
+    [flush] = log.flushes()
+    assert blind_spots(flush, log.index, None, 5001) == blind_spots(flush, log.index, 5000, 9000) == []
+    assert "gap from" in blind_spots(flush, log.index, 0, 5001)[0]
+    assert "ends at" in blind_spots(flush, log.index, None, 5002)[0]
