@@ -12,6 +12,7 @@ _SECRET = re.compile(
     rb"""^(command\ getkeys\w*\ | acl\ dryrun\ \S+\ )?
          ( auth | hello\ \S*[^\d] | acl\ setuser | sentinel\ (set|config\ set) | module\ load
          | migrate(\ \S*){6} | (ft\.)?config\ set\ .*(requ|pas|auth|user|secret|token) )
+       | ^config\ get\ \S*(pass|auth)\S*\ | ^acl\ .*\ [<>]
        | ://\S*@""",
     re.IGNORECASE | re.DOTALL | re.VERBOSE,
 ).search

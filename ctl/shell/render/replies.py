@@ -13,6 +13,7 @@ from ctl.text import json_text, shown
 from node.base.quoting import quote
 
 INDENTED_BYTES_MAX = 1024 * 1024
+INDENTED_DEPTH_MAX = 32
 _JSON_TOKEN = re.compile(r'"(?:[^"\\]|\\.)*+"|\{\s*\}|\[\s*\]|[][{},:]|[^][{},:\s]+')
 _AMBIGUOUS = re.compile(r'[("\s]|\Z|[^\n]*\s\Z').match
 """Text that would look like `(nil)` or a quoted string, or whose ends could not be seen."""
@@ -78,8 +79,8 @@ def _indented(document: str) -> Iterator[str]:
     for token in _JSON_TOKEN.findall(document):
         if token in ("}", "]"):
             depth -= 1
-            yield "\n" + "  " * depth
+            yield "\n" + "  " * min(depth, INDENTED_DEPTH_MAX)
         yield ": " if token == ":" else token
         if token in ("{", "[", ","):
             depth += token != ","
-            yield "\n" + "  " * depth
+            yield "\n" + "  " * min(depth, INDENTED_DEPTH_MAX)

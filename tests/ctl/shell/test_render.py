@@ -1,7 +1,9 @@
 import pytest
 
-from ctl.shell.render.replies import as_json, readable
+from ctl.shell.plan.policies import ByNode
+from ctl.shell.render.replies import as_json, raw_on_terminal, readable
 from node.base.tokens import split_args
+from node.resp.client import ReplyError
 
 
 @pytest.mark.parametrize(
@@ -18,6 +20,17 @@ def test_json_is_indented_but_not_changed():
     )
     for other in (b"{user:1}:name", b"[" * 100_000):
         assert readable(other) == other
+
+
+def test_indentation_is_bounded():
+    assert max(map(len, readable(b"[" * 300 + b"1" + b"]" * 300).splitlines())) < 80
+
+
+@pytest.mark.parametrize("form", [readable, raw_on_terminal, as_json])
+def test_no_escape_reaches_the_terminal(form):
+    text = "\x1b[2J\x9b\r\u202e"
+    reply = ByNode({b"node": [text.encode(), {text.encode(): 1}, ReplyError(f"ERR {text}")]})
+    assert form(reply).decode().replace("\n", "").isprintable()
 
 
 def test_resp3():
