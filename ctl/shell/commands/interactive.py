@@ -10,11 +10,12 @@ from contextlib import contextmanager
 import trio
 
 from ctl.render.console import say
-from ctl.shell.commands.interpreter import EXITS, FLUSHES, LOCAL, Interpreter, notify
+from ctl.shell.commands.interpreter import EXITS, LOCAL, Interpreter, notify
 from ctl.shell.execute import history
 from ctl.shell.execute.router import Request, Router
 from ctl.shell.execute.subscriptions import STREAMS
 from ctl.shell.plan.lines import may_hold_secret, parse_line
+from ctl.shell.plan.policies import FLUSHES
 from ctl.shell.render.editor import Editor, confirm
 from node.resp.client import ReplyError
 

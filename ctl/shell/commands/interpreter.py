@@ -23,7 +23,6 @@ from node.resp.client import ReplyError
 
 EXITS = ("exit", "quit")
 LOCAL = frozenset({"clear", "help", "node", *EXITS})
-FLUSHES = ("flushall", "flushdb")
 WRITE_BYTES = 64 * 1024
 
 
@@ -77,10 +76,15 @@ class Interpreter:
 
     async def print(self, reply: Value, line: int | None) -> None:
         """Prints at the next `flush`. In raw form an error would pass for a value, so it goes to stderr."""
+        try:
+            text, errors = self._form(reply), list(_errors_in(reply))
+        except RecursionError:
+            await self.print(ReplyError("ERR the command ran, but its reply is too deeply nested"), line)
+            return
         is_raw = self._form in (replies.raw, replies.raw_on_terminal)
         if not (is_raw and isinstance(reply, ReplyError)):
-            self._output += self._form(reply) + b"\n"
-        for error in _errors_in(reply):
+            self._output += text + b"\n"
+        for error in errors:
             is_unanswered = isinstance(error, NoAnswerError) or error.code == "UNCONFIRMED"
             self.status = max(self.status, EXIT_UNREACHABLE if is_unanswered else EXIT_FAILED)
             if is_raw:

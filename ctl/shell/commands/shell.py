@@ -22,11 +22,12 @@ from ctl.sentinel.commands.common import (
     reject_sentinel_options,
     sentinel_target,
 )
-from ctl.shell.commands.interpreter import FLUSHES, Interpreter, notify
+from ctl.shell.commands.interpreter import Interpreter, notify
 from ctl.shell.commands.script import Script
 from ctl.shell.execute.connections import Value
 from ctl.shell.execute.router import Router
 from ctl.shell.execute.topology import SentinelTopology, Topology
+from ctl.shell.plan.policies import FLUSHES
 from ctl.shell.plan.table import Argv
 from ctl.shell.render import replies
 
@@ -52,7 +53,7 @@ class ShellVerb(PassthroughVerb):
     default=30.0,
     type=click.FloatRange(0),
     show_default=True,
-    help="Seconds to wait for a failover.",
+    help="Seconds to wait for a failover, or for slots to stop moving.",
 )
 @target_options
 @own_options

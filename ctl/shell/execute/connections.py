@@ -25,7 +25,7 @@ SilenceHandler = Callable[[Address], Awaitable[None]]
 
 SETTINGS = frozenset(
     ["auth", "hello", "readonly", "readwrite", "select"]
-    + [f"client|{name}" for name in ("no-evict", "no-touch", "setinfo", "setname", "tracking")]
+    + [f"client|{name}" for name in ("no-evict", "no-touch", "setinfo", "setname")]
 )
 """Commands that change the state of a connection."""
 _INCOMPLETE = object()

@@ -5,37 +5,36 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
-from zlib import crc32
 
 from ctl.execute.fleet import concurrently
 from ctl.shell.execute.connections import Value, not_run, unconfirmed
 from ctl.shell.execute.router import Request, Retries, Router
-from ctl.shell.plan.policies import DATABASE_WIDE, SPLIT, WAITS, ByNode, Policy
+from ctl.shell.plan.policies import CHOOSE_NODE, DATABASE_WIDE, SPLIT, WAITS, ByNode, Policy
 from ctl.shell.plan.table import fields_of
 from ctl.snapshot import Address
 from ctl.text import listed
 from node.resp.client import LinkError, ReplyError
 
-CHOOSE_NODE = "choose a node with NODE or --node"
-_CHECKSUMS = 999_983
-_CURSOR_DIGITS_MAX = 40
-_SCAN_KEYS = 10
-
 
 async def broadcast(router: Router, request: Request, policy: Policy) -> Value:
     """Raises ReplyError if nothing was sent."""
-    nodes = await _recipients(router, request, policy)
+    return await ask_all(router, await _recipients(router, request, policy), request, policy)
+
+
+async def ask_all(router: Router, nodes: Sequence[Address], request: Request, policy: Policy) -> Value:
     replies: dict[Address, Value] = dict.fromkeys(nodes)
 
     async def ask(node: Address) -> None:
-        replies[node] = await _call(router, node, request)
+        replies[node] = await call_node(router, node, request)
         if request.spec.name in WAITS and node not in router.topology.owners:
             router.written.pop(node, None)  # a demoted primary would fail every later WAIT too
 
     await concurrently(partial(ask, node) for node in nodes)
-    values = [each for each in replies.values() if not _is_unconcerned(router, request, each)]
+    values = [each for each in replies.values() if not is_unconcerned(router, request, each)]
     values = values or list(replies.values())
     has_errors = any(isinstance(value, ReplyError) for value in values)
+    if request.spec.name == "pubsub|numpat" and not has_errors and sum(values) > max(values):
+        return ReplyError(f"ERR several nodes have patterns, which may be the same ones; {CHOOSE_NODE}")
     if policy.merge and not has_errors:
         return policy.merge(values)
     comparable = [_comparable(request, value) for value in values]
@@ -50,7 +49,7 @@ def _comparable(request: Request, reply: Value) -> object:
     return reply.text if isinstance(reply, ReplyError) else reply
 
 
-def _is_unconcerned(router: Router, request: Request, reply: Value) -> bool:
+def is_unconcerned(router: Router, request: Request, reply: Value) -> bool:
     """Whether the node has no script to kill, or no part of the database. The latter is asked only if the
     user is denied INFO, which tells that a database is unsharded.
     """
@@ -85,9 +84,9 @@ async def _list_nodes(router: Router) -> None:
         raise ReplyError(f"{code} cannot list the shards that this command needs ({reason}); {CHOOSE_NODE}")
 
 
-async def reachable_primaries(router: Router) -> list[Address]:
+async def reachable_primaries(router: Router, retries: Retries | None = None) -> list[Address]:
     """Waits until every shard has a primary that accepts connections. Raises ReplyError."""
-    retries = Retries(router)
+    retries = retries or Retries(router)
     while True:
         await _list_nodes(router)
         primaries = router.topology.primaries
@@ -104,7 +103,7 @@ async def reachable_primaries(router: Router) -> list[Address]:
             return primaries
 
 
-async def _call(router: Router, node: Address, request: Request) -> Value:
+async def call_node(router: Router, node: Address, request: Request) -> Value:
     connection = None
     try:
         connection = await router.pool.get(node)
@@ -115,36 +114,6 @@ async def _call(router: Router, node: Address, request: Request) -> Value:
         return error
     except LinkError as error:
         return unconfirmed(error) if connection else not_run(error)
-
-
-async def scan(router: Router, request: Request) -> Value:
-    """Scans one shard after the other. The cursor holds the shard's own cursor, its index, and a checksum of
-    the slot map, because keys could be missed once that has changed. Raises ReplyError.
-    """
-    name, cursor, *options = request.argv
-    if not cursor.isdigit() or len(cursor) > _CURSOR_DIGITS_MAX:
-        raise ReplyError("ERR invalid cursor")
-    nodes = await reachable_primaries(router)
-    lines = [router.topology.nodes[node] for node in nodes]
-    checksum = crc32(" ".join(f"{line.node_id} {line.slots}" for line in lines).encode()) % _CHECKSUMS
-    position, given = divmod(int(cursor), _CHECKSUMS)
-    if int(cursor) and given != checksum:
-        raise ReplyError("ERR invalid cursor, or slots have changed owners during the scan; start again at 0")
-    own, index = divmod(position, len(nodes))
-    keys: list[bytes] = []
-    while True:
-        reply = await _call(router, nodes[index], Request(request.spec, [name, b"%d" % own, *options]))
-        if _is_unconcerned(router, request, reply):
-            reply = [0, []]
-        if isinstance(reply, ReplyError):
-            raise reply
-        own = int(reply[0])
-        keys += reply[1]
-        index += own == 0
-        if index == len(nodes):
-            return [b"0", keys]
-        if own or len(keys) >= _SCAN_KEYS:
-            return [b"%d" % ((own * len(nodes) + index) * _CHECKSUMS + checksum), keys]
 
 
 async def key_by_key(router: Router, request: Request) -> Value:

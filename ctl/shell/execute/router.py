@@ -17,7 +17,7 @@ from ctl.execute.fleet import concurrently
 from ctl.execute.redirects import Redirect, parse_redirect
 from ctl.shell.execute.connections import Connection, NoAnswerError, Pool, Value, not_run, unconfirmed
 from ctl.shell.execute.topology import Topology
-from ctl.shell.plan.policies import DATABASE_WIDE
+from ctl.shell.plan.policies import BY_SLOT_NUMBER, DATABASE_WIDE, WRITING_SCRIPTS
 from ctl.shell.plan.table import Argv, Spec
 from ctl.snapshot import Address
 from gossip.slots import SLOT_COUNT, database_slot, slot_in
@@ -28,8 +28,6 @@ NOTICE_AFTER_S = 1.0
 REDIRECTS_MAX = 5
 _REDIRECT = re.compile(r"(?:MOVED|ASK) (\d{1,5}) \S*:[1-9]\d{0,4}").fullmatch
 _TRANSIENT = frozenset({"CLUSTERDOWN", "LOADING", "MASTERDOWN", "READONLY", "TRYAGAIN"})
-_SCRIPTS = frozenset({"eval", "evalsha", "fcall"})
-_BY_SLOT_NUMBER = frozenset({"cluster|countkeysinslot", "cluster|getkeysinslot"})
 _OVERTAKEN = "TRYAGAIN the cluster changed, and a later command on the key was sent; this one did not run"
 
 
@@ -47,18 +45,24 @@ class Retries:
         self._has_notified = False
 
     async def pause(self, node: Address, reason: object) -> None:
-        """Waits before the next attempt. Raises NoAnswerError if there is to be none."""
+        """Waits after `node` has failed an attempt. Raises NoAnswerError if there is to be no other."""
+        self._router.topology.suspect(node)
+        if type(reason) is TlsFailed or not await self.wait(reason):
+            raise not_run(reason)
+        await self._router.topology.update()
+
+    async def wait(self, reason: object) -> bool:
+        """Returns whether to make another attempt."""
         router, is_first = self._router, self._since is None
-        router.topology.suspect(node)
         self._since = self._since or trio.current_time()
         waited_s = trio.current_time() - self._since
-        if waited_s >= router.timeout_s or not (is_first or router.fails_over) or type(reason) is TlsFailed:
-            raise not_run(reason)
+        if waited_s >= router.timeout_s or not (is_first or router.fails_over):
+            return False
         if waited_s > NOTICE_AFTER_S and not self._has_notified:
             self._has_notified = True
             router.notify(f"{reason}; retrying for up to {router.timeout_s:g} s")
         await trio.sleep(0 if is_first else PAUSE_S)
-        await router.topology.update()
+        return True
 
 
 class Router:
@@ -89,7 +93,7 @@ class Router:
         is_unsharded = db in self.topology.unsharded and b"pubsub" not in spec.flags
         if (key := spec.first_key(argv)) is not None:
             return slot_in(db, key, has_unsharded=is_unsharded)
-        if spec.name in _BY_SLOT_NUMBER and len(argv) > 2 and argv[2].isdigit():
+        if spec.name in BY_SLOT_NUMBER and len(argv) > 2 and argv[2].isdigit():
             return int(argv[2][:6]) % SLOT_COUNT
         return database_slot(db) if is_unsharded and spec.name in DATABASE_WIDE else None
 
@@ -107,7 +111,8 @@ class Router:
         return redirect
 
     def note_write(self, spec: Spec, connection: Connection) -> None:
-        if b"write" in spec.flags or spec.name in _SCRIPTS:
+        """Without a command table, any command may have written."""
+        if b"write" in spec.flags or spec.name in WRITING_SCRIPTS or not self.topology.table.specs:
             self.written[connection.node] = connection
 
     async def require_written(self) -> None:
@@ -201,7 +206,7 @@ class Router:
     def _is_transient(self, spec: Spec, reply: Value) -> bool:
         """A script can return any error after it has written, so its errors are final."""
         is_refusal = isinstance(reply, ReplyError) and reply.code in _TRANSIENT
-        return is_refusal and self.fails_over and spec.name not in _SCRIPTS
+        return is_refusal and self.fails_over and spec.name not in WRITING_SCRIPTS
 
     async def _check_silent(self, node: Address) -> None:
         """A command may block for any time, so only the other nodes can tell that this one hangs."""

@@ -3,18 +3,31 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import cache
 
 from ctl.errors import CtlError, UsageError
 from ctl.execute.gather import refused
 from ctl.plan.failover import find_one
 from ctl.shell.execute.connections import SETTINGS, Value, settings_in
-from ctl.shell.execute.fanout import CHOOSE_NODE, broadcast, key_by_key, scan
+from ctl.shell.execute.fanout import broadcast, key_by_key
+from ctl.shell.execute.keyspace import on_all_keys
 from ctl.shell.execute.router import Request, Router
 from ctl.shell.execute.subscriptions import STREAMS, Subscription
 from ctl.shell.execute.transaction import Transaction
-from ctl.shell.plan.policies import SPLIT, WAITS, needs_node, policy_of
+from ctl.shell.plan.policies import (
+    BY_SLOT_NUMBER,
+    CHOOSE_NODE,
+    DATABASE_WIDE,
+    ON_ALL_KEYS,
+    SPLIT,
+    WAITS,
+    is_keyless_script,
+    needs_all_keys,
+    needs_node,
+    policy_of,
+)
 from ctl.shell.plan.syntax import Manual
-from ctl.shell.plan.table import Argv
+from ctl.shell.plan.table import Argv, Spec
 from ctl.snapshot import Address, ClusterSnapshot
 from node.resp.client import ReplyError
 
@@ -37,6 +50,7 @@ class Session:
         self.topology = router.topology
         self.transaction = Transaction(router)
         self._show = show
+        self._warn_once = cache(router.notify)
         self._manual = Manual()
 
     async def start(self, *, node: str | None, db: int, resp3: bool) -> None:
@@ -90,6 +104,7 @@ class Session:
 
     async def execute(self, request: Request) -> Value:
         """Returns the reply, which may be an error. A subscription returns only if it fails."""
+        self.topology.is_stale |= request.spec.name in BY_SLOT_NUMBER  # a former owner would not redirect
         try:
             await self.topology.update()
             return await self._dispatch(request)
@@ -115,8 +130,8 @@ class Session:
             raise ReplyError(f"ERR wrong number of arguments for '{spec.name}' command")
         if spec.name == "reset":
             return await self._reset()
-        if self.router.is_sharded and needs_node(spec) and spec.name not in STREAMS | SETTINGS:
-            raise ReplyError(f"ERR {spec.title} acts on a single node; {CHOOSE_NODE}")
+        if self.router.is_sharded:
+            self._check_scope(request)
         if transaction.is_open:
             return await self._in_transaction(request)
         if spec.name == "multi":
@@ -133,20 +148,39 @@ class Session:
             await Subscription(self.router, request, self._show).run()
         return await self._route(request)
 
+    def _check_scope(self, request: Request) -> None:
+        """Keeps one node's answer from passing for the cluster's."""
+        spec, argv = request
+        if spec.name not in STREAMS | SETTINGS and needs_node(
+            spec, has_table=bool(self.topology.table.specs)
+        ):
+            raise ReplyError(f"ERR {spec.title} acts on a single node; {CHOOSE_NODE}")
+        if spec.name == "publish":
+            self._warn_once("PUBLISH reaches all subscribers, but counts only those of one node")
+        if is_keyless_script(spec, argv) and not self._is_unsharded:
+            if needs_all_keys(argv[1]):
+                raise ReplyError(f"ERR the script would see the keys of only one shard; {CHOOSE_NODE}")
+            self._warn_once("a script without keys runs on only one shard")
+
+    @property
+    def _is_unsharded(self) -> bool:
+        """Whether the next command is sure to run in an unsharded database."""
+        return self.router.pool.db in self.topology.unsharded and not self.transaction.selects
+
     async def _route(self, request: Request) -> Value:
-        if self._spans_shards(request):
-            policy = policy_of(request.spec)
-            return await (broadcast(self.router, request, policy) if policy else scan(self.router, request))
+        if self._spans_shards(request.spec):
+            if request.spec.name not in ON_ALL_KEYS and (policy := policy_of(request.spec)):
+                return await broadcast(self.router, request, policy)
+            return await on_all_keys(self.router, request)
         reply = await self.router.call(request)
         is_spread = isinstance(reply, ReplyError) and reply.code == "CROSSSLOT"
         if is_spread and self.router.is_sharded and request.spec.name in SPLIT:
             return await key_by_key(self.router, request)
         return reply
 
-    def _spans_shards(self, request: Request) -> bool:
-        spec, argv = request
-        is_wide = policy_of(spec) is not None or (spec.name == "scan" and len(argv) > 1)
-        return is_wide and self.router.is_sharded and self.router.slot_of(request) is None
+    def _spans_shards(self, spec: Spec) -> bool:
+        is_wide = not self._is_unsharded if spec.name in DATABASE_WIDE else policy_of(spec) is not None
+        return is_wide and self.router.is_sharded and not spec.key_at
 
     async def _in_transaction(self, request: Request) -> Value:
         spec = request.spec
@@ -154,9 +188,9 @@ class Session:
             return await self.transaction.commit()
         if spec.name == "discard":
             return await self.transaction.discard()
-        if spec.name in STREAMS:
+        if spec.name in STREAMS or (spec.name in BY_SLOT_NUMBER and self.router.is_sharded):
             raise ReplyError(f"ERR {spec.title} is not allowed in a transaction")
-        if self._spans_shards(request):
+        if self._spans_shards(spec):
             raise ReplyError(f"ERR {spec.title} needs all shards, but a transaction runs on one")
         return await self.transaction.queue(request)
 

@@ -6,6 +6,7 @@ lost or a shard channel moves, all subscriptions start again, and the user is to
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import aclosing
@@ -25,6 +26,8 @@ from node.resp.client import LinkError, ReplyError
 STREAMS = frozenset({"monitor", "psubscribe", "ssubscribe", "subscribe"})
 POLL_S = 2.0
 _EVENTS = (b"__key", b"__subkey")
+_EVENT = re.compile(rb"__(sub)?key[a-z]+@\d+__:").match
+_WILDCARD = re.compile(rb"[*?[\\]")
 
 
 class _RedirectedError(LinkError):
@@ -38,6 +41,8 @@ class Subscription:
         self._show = show
         self._unconfirmed: Counter[bytes] = Counter()
         self._confirmed = 0
+        self._sources: dict[bytes, Address] = {}
+        """For each pattern, the node whose copy of a published message is shown."""
 
     async def run(self) -> None:
         """Shows messages until it is cancelled. Raises ReplyError."""
@@ -46,6 +51,7 @@ class Subscription:
             shares = await self._shares()
             self._unconfirmed = Counter(_channel(argv) for share in shares.values() for argv in share)
             self._confirmed = 0
+            self._sources = {_channel(argv): node for node, share in shares.items() for argv in share}
             tasks = [partial(self._listen, *share) for share in shares.items()]
             if any(self._needs_all(argv) for share in shares.values() for argv in share):
                 tasks.append(partial(self._watch_primaries, set(shares)))
@@ -76,8 +82,12 @@ class Subscription:
 
     def _needs_all(self, argv: Argv) -> bool:
         name = self._request.spec.name
-        is_event = name != "ssubscribe" and _channel(argv).startswith(_EVENTS)
-        return self._router.is_sharded and (name == "monitor" or is_event)
+        if not self._router.is_sharded or name == "ssubscribe":
+            return False
+        literal, *rest = _WILDCARD.split(_channel(argv), maxsplit=1)
+        if name == "psubscribe" and rest:
+            return literal.startswith(_EVENTS) or any(prefix.startswith(literal) for prefix in _EVENTS)
+        return name == "monitor" or bool(_EVENT(_channel(argv)))
 
     async def _watch_primaries(self, known: set[Address]) -> None:
         """A planned failover or a new shard breaks no connection."""
@@ -106,6 +116,8 @@ class Subscription:
                 raise LinkError(str(node), "no longer serves the channel")
             case [b"subscribe" | b"psubscribe" | b"ssubscribe" as kind, channel, _]:
                 self._confirm(channel, [kind, channel, self._confirmed + 1])
+            case [b"pmessage", pattern, channel, _] if node != self._sources[pattern] and not _EVENT(channel):
+                pass
             case b"OK":
                 self._confirm(b"", message)
             case bytes() if self._router.topology.is_own_query(node, message):

@@ -35,6 +35,10 @@ class Transaction:
         self._connection: Connection | None = None
         self._queued: list[Request] = []
 
+    @property
+    def selects(self) -> bool:
+        return any(spec.name == "select" for spec, _ in self._queued)
+
     def mark_incomplete(self) -> None:
         """Notes that a command was not sent, since an open transaction must not run without it."""
         self._has_errors |= self.is_open

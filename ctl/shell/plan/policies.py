@@ -7,15 +7,21 @@ also hold for a user who is denied COMMAND.
 from __future__ import annotations
 
 import random
+import re
 from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import chain
 from typing import Any, NamedTuple
 
-from ctl.shell.plan.table import Spec
+from ctl.shell.plan.table import Argv, Spec
 
 Merge = Callable[[Sequence[Any]], Any]
+CHOOSE_NODE = "choose a node with NODE or --node"
 DATABASE_WIDE = frozenset({"dbsize", "flushdb", "keys", "randomkey", "scan"})
+FLUSHES = frozenset({"flushall", "flushdb"})
+ON_ALL_KEYS = DATABASE_WIDE | FLUSHES
+BY_SLOT_NUMBER = frozenset({"cluster|countkeysinslot", "cluster|getkeysinslot"})
+WRITING_SCRIPTS = frozenset({"eval", "evalsha", "fcall"})
 WAITS = frozenset({"wait", "waitaof"})
 
 
@@ -76,7 +82,20 @@ _COMMANDS = {
     _on_all_nodes(): "acl|log client|list cluster|links cluster|myid cluster|myshardid lastsave role",
 }
 _POLICIES = {name: policy for policy, names in _COMMANDS.items() for name in names.split()}
-_ON_ANY_NODE = frozenset({"client|setinfo", "client|setname", "cluster|replicas", "cluster|slaves", "ping"})
+_ON_ANY_NODE = BY_SLOT_NUMBER.union(
+    ["memory|usage", "ping"],
+    [f"client|{name}" for name in ["getname", "id", "info", "setinfo", "setname"]],
+    [f"cluster|{name}" for name in ["info", "keyslot", "nodes", "replicas", "shards", "slaves", "slots"]],
+)
+_ON_CHOSEN_NODE = frozenset(
+    ["asking", "client|caching", "client|import-source", "client|tracking", "trimslots"]
+)
+"""These lack the admin flag, but would affect only the keys of one node."""
+_MAY_ADMINISTER = re.compile(
+    r"(client|cluster|commandlog|debug|failover|function\|stats|hotkeys|latency|memory|module|pfselftest"
+    r"|replicaof|shutdown|slaveof|slowlog)\b"
+).match
+_CALLS_ON_ALL_KEYS = re.compile(rf"""(?i)call\s*\(?\s*["']({"|".join(ON_ALL_KEYS)})["']""".encode()).search
 
 SPLIT: dict[str, tuple[int, Merge]] = {
     "mget": (1, lambda replies: list(chain.from_iterable(replies))),
@@ -97,7 +116,18 @@ def policy_of(spec: Spec) -> Policy | None:
     return Policy(request == "all_nodes", _MERGES.get(response), response.endswith("_succeeded"))
 
 
-def needs_node(spec: Spec) -> bool:
-    """Whether the command administers one node, which the user must therefore choose."""
-    is_admin = b"admin" in spec.flags or spec.name == "shutdown"
-    return is_admin and not spec.key_at and spec.name not in _ON_ANY_NODE and policy_of(spec) is None
+def needs_node(spec: Spec, *, has_table: bool) -> bool:
+    """Whether the command acts on one node, which the user must therefore choose."""
+    if spec.key_at or spec.name in _ON_ANY_NODE or policy_of(spec):
+        return False
+    is_admin = b"admin" in spec.flags if has_table else bool(_MAY_ADMINISTER(spec.name))
+    return is_admin or spec.name in _ON_CHOSEN_NODE
+
+
+def is_keyless_script(spec: Spec, argv: Argv) -> bool:
+    return spec.name.removesuffix("_ro") in WRITING_SCRIPTS and len(argv) > 2 and argv[2] == b"0"
+
+
+def needs_all_keys(script: bytes) -> bool:
+    """Whether the text of a script plainly calls a command such as KEYS."""
+    return _CALLS_ON_ALL_KEYS(script) is not None

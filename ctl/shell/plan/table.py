@@ -11,6 +11,8 @@ from typing import Any
 
 Argv = Sequence[bytes]
 _CONTAINERS = "acl client cluster command config function latency memory module pubsub script slowlog"
+_QUERIES = ("clusterscan", "ft.", "ts.mget", "ts.mrange", "ts.mrevrange", "ts.query")
+"""These may declare a key for the sake of cluster clients, but read many."""
 
 
 def fields_of(pairs: Sequence[Any]) -> dict[bytes, Any]:
@@ -73,7 +75,9 @@ class CommandTable:
                 is_known=True,
                 flags=frozenset(flags),
                 key_at=first,
-                has_one_key=0 < first == last and b"movablekeys" not in flags,
+                has_one_key=0 < first == last
+                and b"movablekeys" not in flags
+                and not name.startswith(_QUERIES),
                 tips=dict(tip.decode(errors="replace").partition(":")[::2] for tip in tips),
                 key_specs=key_specs,
             )

@@ -1,5 +1,7 @@
 """A cluster of Shoal, Redis or Valkey behaves like one server. The keys a, b and c are on three shards."""
 
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 
 from programs import server_program
@@ -89,17 +91,65 @@ def test_nothing_of_a_failed_transaction_runs(shell, cluster, start):
     assert shell.replies(cluster.url, f"{start}; INCR a; EXEC; DBSIZE", status=1)[-2:] == ["-EXECABORT", 0]
 
 
-def test_ask_is_followed(shell, cluster):
+def test_a_slot_that_moves_key_by_key(shell, cluster):
     slot, source, target = cluster.slot_of("a"), cluster.primary_of("a"), cluster.primary_of("c")
     target.call("CLUSTER", "SETSLOT", slot, "IMPORTING", source.node_id)
     source.call("CLUSTER", "SETSLOT", slot, "MIGRATING", target.node_id)
     try:
         assert shell.replies(cluster.url, "INCR a; INCR a; MULTI; INCR a; INCR a; EXEC")[-1] == [3, 4]
+        script = "DBSIZE; KEYS *; RANDOMKEY; SCAN 0; FLUSHALL; FLUSHDB"
+        assert shell.replies(cluster.url, script, "--timeout", "0", status=1) == ["-TRYAGAIN"] * 6
         assert target.call("CLUSTER", "COUNTKEYSINSLOT", slot) == 1
     finally:
         for node in (source, target):
             node.call("FLUSHALL")
             node.call("CLUSTER", "SETSLOT", slot, "STABLE")
+
+
+def test_keys_are_counted_once_while_their_slot_moves(piped, cluster):
+    session, owner = piped(cluster.url, "--timeout", "600"), cluster.primary_of("a")
+    owner.call("EVAL", "for i=1,5000 do redis.call('SET', '{a}'..i, string.rep('x', 2000)) end", 1, "a")
+    assert session("DBSIZE") == [5000]
+    with ThreadPoolExecutor() as pool:
+        for target in (cluster.primary_of("b"), owner):
+            move = pool.submit(cluster.reshard, [cluster.slot_of("a")], to=target)
+            while not move.done():
+                size, keys = session("DBSIZE; KEYS {a}*00")
+                assert size in (5000, 5001)  # ctl's lock is a key
+                assert len(keys) == 50
+            move.result()
+
+
+def test_one_nodes_answer_does_not_pass_for_the_clusters(shell, cluster):
+    count = """EVAL "return #redis.call('keys', '*')" 0"""
+    for line in (count, "CLIENT TRACKING on BCAST", "ASKING", "TRIMSLOTS RANGES 1 0 0"):
+        assert "choose a node" in shell(cluster.url, typed=line, status=1).stderr
+    assert shell.replies(cluster.url, count, "--node", str(cluster.nodes[0].port)) == [0]
+    assert shell.replies(cluster.url, "MULTI; CLUSTER COUNTKEYSINSLOT 1; EXEC", status=1)[1] == "-ERR"
+    for line in ("PUBLISH nobody hi\n", "EVAL 'return 0' 0\n"):
+        result = shell(cluster.url, typed=line * 2)
+        assert (result.stdout, result.stderr.count(" only ")) == ("0\n0\n", 1)
+
+
+def test_a_pattern_gets_every_event_and_message_once(shell, piped, cluster):
+    assert piped(cluster.url, "PSUBSCRIBE", "news*").read()[0] == "psubscribe"
+    assert shell.replies(cluster.url, "PUBSUB NUMPAT") == [1]
+    subscriber = piped(cluster.url, "PSUBSCRIBE", "*")
+    assert subscriber.read() == ["psubscribe", "*", 1]
+    assert shell.replies(cluster.url, "PUBSUB NUMPAT", status=1) == ["-ERR"]
+    for key in "abc":
+        cluster.primary_of(key).call("PUBLISH", "__keys", key)
+        assert subscriber.read()[2:] == ["__keys", key]
+        cluster.primary_of(key).call("SET", key, 1)
+        assert subscriber.read()[2:] == ["__keyevent@0__:set", key]
+
+
+def test_wait_covers_the_writes_of_a_user_without_a_command_table(shell, cluster):
+    shell.replies(cluster.url, "ACL SETUSER blind on >pw ~* +@all -command; CONFIG RESETSTAT")
+    script = "EVAL 'return 1' 1 b; SET a 1; WAIT 0 0; SLOWLOG LEN"
+    login = ("--user", "blind", "--password", "pw")
+    assert shell.replies(cluster.url, script, *login, status=1) == [1, "OK", 0, "-ERR"]
+    assert b"cmdstat_wait:" in cluster.primary_of("a").call("INFO", "commandstats")
 
 
 def test_login_and_protocol_hold_on_every_node(shell, cluster):

@@ -8,7 +8,7 @@ from click.testing import CliRunner
 
 from ctl.cli import cli
 from programs import program
-from shoal.testing import Node
+from shoal.testing import Cluster, Node, Tls
 from waiting import TIMEOUT_S
 
 
@@ -57,6 +57,7 @@ def test_a_file_from_windows_with_a_long_line(shell, shoal_node):
         (b"MULTI\nSET k v", 1, "OK\nQUEUED\n", "without EXEC"),
         (b"MULTI\nRENAME x y\nEXEC", 1, "OK\nQUEUED\nERR no such key\n", "line 3: ERR no such key"),
         (b"CLIENT REPLY OFF\nUNSUBSCRIBE a b\nPING", 1, "PONG\n", "does not send CLIENT REPLY"),
+        (b"EVAL 'local t={} for i=1,990 do t={t} end return t' 0\nPING", 1, "PONG\n", "too deeply nested"),
         ("SET k v".encode("utf-16"), 2, "", "UTF-16"),
         (b"*2\r\n$4\r\nECHO\r\n$7\r\nSET k v\r\n", 2, "", "RESP"),
     ],
@@ -81,6 +82,29 @@ def test_databases_on_both_ports(shell, shoal_cluster):
     shell.replies(url, "ACL SETUSER app on >pw ~* +@all -info")
     assert shell.replies(url, "AUTH app pw; GET b; DBSIZE; SCAN 0") == ["OK", "1", 1, ["0", ["b"]]]
     shell.replies(url, "ACL DELUSER app")
+
+
+def test_a_transaction_cannot_switch_to_a_part_of_a_database(shell, shoal_cluster):
+    replies = shell.replies(shoal_cluster.url, "SELECT 1; MULTI; SELECT 0; FLUSHDB; EXEC", status=1)
+    assert replies[-2:] == ["-ERR", "-EXECABORT"]
+
+
+def test_a_label_query_sees_exactly_the_lines_before_it(shell, shoal_cluster):
+    script = ";".join(f"TS.CREATE t{number} LABELS a b; TS.QUERYINDEX a=b" for number in range(20))
+    assert [len(keys) for keys in shell.replies(shoal_cluster.url, script)[1::2]] == list(range(1, 21))
+
+
+def test_tls(shell, piped, certificates):
+    tls = Tls(*(str(certificates / name) for name in ("ca.crt", "node.crt", "node.key")))
+    options = ("--tls", "--cacert", tls.ca_cert, "--cert", tls.cert, "--key", tls.key)
+    with Cluster(replicas=0, tls=tls) as cluster:
+        address = f"{cluster.nodes[0].host}:{cluster.nodes[0].port}"
+        subscriber = piped(address, *options, "SSUBSCRIBE", "a")
+        assert subscriber.read()[0] == "ssubscribe"
+        assert shell.replies(address, "MSET a 1 b 2 c 3; DBSIZE; SPUBLISH a hi", *options) == ["OK", 3, 1]
+        assert subscriber.read() == ["smessage", "a", "hi"]
+        for incomplete in (options[:0], options[:1], options[:3]):
+            assert "tls" in shell(address, *incomplete, "PING", status=3).stderr.lower()
 
 
 def test_push_messages_are_not_taken_for_replies(shell, shoal_node):

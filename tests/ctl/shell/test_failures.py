@@ -2,6 +2,7 @@
 
 import pytest
 
+from node.base.quoting import quote
 from shoal.testing import Cluster
 from waiting import TIMEOUT_S, wait_until
 
@@ -49,6 +50,42 @@ def test_a_slot_moves_before_exec(piped, shoal_cluster):
     assert plain(f"EXEC; SCAN {cursor}") == [[1, 2], "-ERR"]
 
 
+def test_sessions_with_an_outdated_slot_map(piped, shoal_cluster):
+    writing, counting = piped(shoal_cluster.url), piped(shoal_cluster.url)
+    slot, former, owner = shoal_cluster.slot_of("a"), *map(shoal_cluster.primary_of, "ab")
+    assert writing("SET a old") + counting("GET a") == ["OK", "old"]
+    payload = quote(former.call("DUMP", "a")).decode()
+    shoal_cluster.reshard([slot], to=owner)
+    assert counting(f"CLUSTER COUNTKEYSINSLOT {slot}") == [1]
+
+    # The former owner redirects the first command on the key, and runs the second.
+    former.call("CLUSTER", "SETSLOT", slot, "IMPORTING", owner.node_id)
+    writing.send(f"SET a overtaken\nINCR {{a}}n\nRESTORE-ASKING a 0 {payload}")
+    assert [writing.read() for _ in range(3)] == ["-TRYAGAIN", 1, "OK"]
+    assert owner.call("GET", "a") == b"old"
+    former.call("FLUSHALL")
+    former.call("CLUSTER", "SETSLOT", slot, "STABLE")
+
+
+def test_a_scan_notices_a_slot_that_left_and_returned(shell, shoal_cluster):
+    script = ";".join(f"SET {{a}}{number} v" for number in range(100))
+    cursor, _ = shell.replies(shoal_cluster.url, f"{script}; SCAN 0")[-1]
+    for target in [shoal_cluster.primary_of(key) for key in "ba"]:
+        shoal_cluster.reshard([shoal_cluster.slot_of("a")], to=target)
+    assert "start again" in shell(shoal_cluster.url, "SCAN", cursor, status=1).stderr
+
+
+def test_a_flush_is_unconfirmed_if_a_slot_starts_to_move(piped, shoal_cluster):
+    slot, source, target = shoal_cluster.slot_of("a"), *map(shoal_cluster.primary_of, "ab")
+    source.call("CLIENT", "PAUSE", 600_000, "WRITE")
+    flush = piped(shoal_cluster.url, "FLUSHALL")
+    wait_until(lambda: b"blocked_clients:1" in source.call("INFO"))
+    target.call("CLUSTER", "SETSLOT", slot, "IMPORTING", source.node_id)
+    source.call("CLIENT", "UNPAUSE")
+    assert flush.read() == "-UNCONFIRMED"
+    target.call("CLUSTER", "SETSLOT", slot, "STABLE")
+
+
 def test_wait_ignores_a_witness_and_recovers_from_a_failover(piped):
     with Cluster(shards=1, replicas=1, witness=True) as cluster:
         session = piped(cluster.url)
@@ -82,10 +119,13 @@ def test_no_shard_is_flushed_while_one_is_down(shell, shoal_cluster):
 
 @pytest.mark.extended
 def test_a_read_leaves_a_hanging_primary(piped, shoal_cluster):
-    session = piped(shoal_cluster.url)
+    session, counting = piped(shoal_cluster.url), piped(shoal_cluster.url)
+    assert counting("DBSIZE") == [0]
     assert session("SET a 1; WAIT 1 0") == ["OK", 1]
     shoal_cluster.primary_of("a").pause()
+    counting.send("DBSIZE")
     assert session("GET a") == ["1"]
+    assert counting.read() == 1
 
 
 def test_sentinels_lead_to_the_new_primary(piped, shoal_sentinel):

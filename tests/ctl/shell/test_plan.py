@@ -3,8 +3,9 @@
 import pytest
 
 from ctl.shell.plan.lines import may_hold_secret, parse_line
+from ctl.shell.plan.policies import needs_node, policy_of
 from ctl.shell.plan.syntax import Manual
-from ctl.shell.plan.table import CommandTable
+from ctl.shell.plan.table import CommandTable, Spec
 from node.config.table import BY_NAME
 
 
@@ -18,6 +19,8 @@ from node.config.table import BY_NAME
         b'MIGRATE host 6379 "" 0 1000 AUTH2 user pw KEYS k',
         b"SENTINEL SET mymaster auth-pass pw",
         b"SENTINEL CONFIG SET sentinel-pass pw",
+        b"CONFIG GET requirepass pw",
+        b"ACL GETUSER u on >pw",
         b"NODE redis://:pw@host",
         *(b"CONFIG SET %b pw" % name for name, directive in BY_NAME.items() if directive.sensitive),
     ],
@@ -45,6 +48,16 @@ def test_first_keys(shoal_node):
         assert table.find(line.split()).first_key(line.split()) == b"k"
     for line in (b"GET", b"EVAL s 0 a", b"EVAL", b"XREAD STREAMS", b"ECHO k"):
         assert table.find(line.split()).first_key(line.split()) is None
+
+
+def test_without_a_table_no_command_falls_to_one_node(shoal_node):
+    missed = {
+        name
+        for name, spec in CommandTable(shoal_node.call("COMMAND")).specs.items()
+        if policy_of(spec) or needs_node(spec, has_table=True)
+        if not (policy_of(Spec(name)) or needs_node(Spec(name), has_table=False))
+    }
+    assert missed == {"ft._merge", "monitor", "psync", "replconf", "sync"}  # internal, or handled by name
 
 
 def test_hints_and_completions(shoal_node):
