@@ -17,8 +17,8 @@ from shoal.testing import Cluster
 
 STEPS_PER_SEED = 2000
 SEEDS = seeds(2 * STEPS_PER_SEED, STEPS_PER_SEED, share=0.01)
-UNDEFINED = {b"ZREMRANGEBYLEX", b"ENTRIESREAD"}
-"""Servers differ if the scores are not all equal, or the number exceeds the stream's entries."""
+UNDEFINED = {b"ZREMRANGEBYLEX"}
+"""Servers differ if the scores are not all equal."""
 
 
 @pytest.mark.slow

@@ -7,9 +7,10 @@ so it does not matter whether an import was still running, had failed, or had no
 
 from __future__ import annotations
 
+import re
 from collections import Counter, deque
 from collections.abc import Iterable, Iterator, Mapping
-from itertools import takewhile
+from itertools import pairwise, takewhile
 from operator import itemgetter
 from pathlib import Path
 
@@ -29,6 +30,15 @@ _DROPPED = IGNORED - {b"multi", b"exec"}
 _WITH_DATABASES = frozenset({b"swapdb", b"move", b"copy"})
 _INSPECTED = _DROPPED | _WITH_DATABASES | FLUSHING | {b"select", b"cluster"}
 _DROP_SEARCH_DEFINITIONS = (b"FT._MERGE", b"")
+_LIMIT_ENTRIES_READ = b"""
+local info = redis.call('XINFO', 'STREAM', KEYS[1])
+for at = 1, #info, 2 do
+    if info[at] == 'entries-added' and tonumber(ARGV[3]) > info[at + 1] then
+        local added = string.format('%d', info[at + 1])
+        redis.call('XGROUP', 'SETID', KEYS[1], ARGV[1], ARGV[2], 'ENTRIESREAD', added)
+    end
+end
+"""
 
 
 class ChangeFile:
@@ -47,7 +57,8 @@ class ChangeFile:
         self.databases = {0, *map(int, path.base.databases)}
         self._missing = deque(each for each in path.extents if each.start < each.end)
         self._original_names = original_names
-        self._inspected = _INSPECTED.union(original_names)
+        self._limits_entries_read = _limits_entries_read(path.base.server)
+        self._inspected = _INSPECTED.union(original_names, [b"xgroup"] if self._limits_entries_read else [])
         self._scanner = AofScanner(skips_empty_lines=True)
         self._selected = 0
 
@@ -113,6 +124,9 @@ class ChangeFile:
             return []
         if name == b"cluster":
             return _slot_deletions(argv)
+        if name == b"xgroup" and self._limits_entries_read:
+            counts = [value for option, value in pairwise(argv[5:]) if option.lower() == b"entriesread"]
+            return [argv, *((b"EVAL", _LIMIT_ENTRIES_READ, b"1", *argv[2:5], each) for each in counts[-1:])]
         if name == b"select":
             self._selected = database(argv[-1])
         self.databases |= databases(argv, self._selected)
@@ -120,6 +134,15 @@ class ChangeFile:
         if flushes_indexes and not self.shard.server.startswith("shoal"):  # Shoal propagates their removal
             return [argv, _DROP_SEARCH_DEFINITIONS]
         return [argv]
+
+
+def _limits_entries_read(server: str) -> bool:
+    """Redis 8.4 limits XGROUP's ENTRIESREAD to the entries added, but propagates the client's number.
+
+    Shoal trusts a propagated number, as Valkey and older versions of Redis do.
+    """
+    version = re.match(r"redis (\d+)\.(\d+)", server)
+    return version is not None and tuple(map(int, version.groups())) >= (8, 4)
 
 
 def _slot_deletions(argv: Argv) -> list[Argv]:

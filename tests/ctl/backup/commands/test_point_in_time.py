@@ -207,6 +207,19 @@ def test_slots_leave_and_come_back(server: str, tmp_path: Path, target: Cluster,
         assert content(cluster) == {"b": "1 2 3"}
 
 
+@pytest.mark.parametrize("server", [REDIS_8, VALKEY])
+def test_a_group_claims_too_many_entries(
+    server: str, tmp_path: Path, target: Cluster, restore: Restore
+) -> None:
+    with two_shards(server) as cluster, archived(cluster, tmp_path) as source:
+        node = cluster.primary_of("b")
+        node.call("XADD", "b", 1, "field", "value")
+        for number in (0, 9):
+            node.call("XGROUP", "CREATE", "b", f"group {number}", "$", "ENTRIESREAD", number, "MKSTREAM")
+        restore("--at", source.now())
+        assert target.nodes[0].call("XINFO", "GROUPS", "b") == node.call("XINFO", "GROUPS", "b")
+
+
 def hold_migration(cluster: Cluster) -> None:
     """Starts to move SLOT, and waits until the other shard has the keys."""
     home, away = cluster.primary_of("b"), cluster.primary_of("a")
