@@ -14,10 +14,7 @@ from ctl.backup.execute.keys import commands_of, written_keys
 from ctl.backup.execute.restore.trial import start_temporary_node, temporary_home
 from ctl.backup.plan.archive.intervals import KEYLESS, LoggedCommand
 from ctl.backup.plan.archive.key_changes import KeyChange, KeyTracker, written_databases
-from ctl.backup.plan.archive.times import (
-    TimeRange,
-    last_starting_point,
-)
+from ctl.backup.plan.archive.times import TimeRange, last_starting_point
 from ctl.backup.plan.stream import DEFINING, IGNORED, CommandInfo
 from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from ctl.backup.plan.archive.events import Archiving, Event, Following, Gap, Problem, Resynced, Stopped
-from ctl.backup.plan.archive.times import format_time
+from ctl.backup.plan.archive.events import Archiving, Event, Following, Problem, Resynced, Stopped
+from ctl.backup.plan.archive.times import Gap, format_time
 from ctl.backup.plan.series import ScheduleResult
 from ctl.backup.render.report import added_document
 from ctl.text import count, json_text, listed, one_line
@@ -28,10 +28,10 @@ def _describe(event: Event, folder: Path) -> tuple[str, str, dict[str, object]]:
         case Archiving(since_ms):
             since = format_time(since_ms)
             return "archiving", f"times from {since} on can be restored", {"since": since}
-        case Gap(after_ms, before_ms, reason):
-            after, before = format_time(after_ms), format_time(before_ms)
-            message = f"times between {after} and {before} cannot be restored: {reason}"
-            return "gap", message, {"after": after, "before": before, "reason": reason}
+        case Gap(before_ms, after_ms, reason):
+            start, end = format_time(before_ms), format_time(after_ms)
+            message = f"times between {start} and {end} cannot be restored: {reason}"
+            return "gap", message, {"from": start, "to": end, "reason": reason}
         case Problem(text, hint):
             return "warning", f"{text}. {hint}" if hint else text, {}
         case Stopped(until_ms):

@@ -28,7 +28,13 @@ from ctl.backup.execute.segments.folder import (
 )
 from ctl.backup.execute.series import read_record
 from ctl.backup.execute.store import HINTS, ObjectStore
-from ctl.backup.plan.archive.catalog import INDEX, Catalog, decode_catalog, is_archive_name, is_file_name
+from ctl.backup.plan.archive.catalog import (
+    INDEX,
+    ArchiveCatalog,
+    decode_catalog,
+    is_archive_name,
+    is_file_name,
+)
 from ctl.backup.plan.archive.index import CHANGES, ArchiveIndex, StartingPoint
 from ctl.backup.plan.archive.records import Checkpoint, Record
 from ctl.backup.plan.archive.segment import DAMAGED, SegmentCodec, segment_name
@@ -90,7 +96,7 @@ def _open_local(folder: Path, copies: _Copies) -> Archive:
     return Archive(folder, copies, catalog, index, (data or b"")[: codec.size_bytes])
 
 
-def _read_consistently(folder: Path) -> tuple[Catalog, bytes | None]:
+def _read_consistently(folder: Path) -> tuple[ArchiveCatalog, bytes | None]:
     """The catalog and its open segment. Starts again if the archiver seals that one meanwhile."""
     while (catalog := read_catalog(folder)) is not None:
         data = read_file(folder / CHANGES / segment_name(catalog.open_segment))
@@ -152,7 +158,7 @@ class Archive:
     """`index` has only the times that a usable backup leads to. Methods raise CtlError."""
 
     def __init__(
-        self, folder: Path, copies: _Copies, catalog: Catalog, index: ArchiveIndex, tail: bytes | None
+        self, folder: Path, copies: _Copies, catalog: ArchiveCatalog, index: ArchiveIndex, tail: bytes | None
     ) -> None:
         """`tail` is the intact part of the open segment; None if only the store is left."""
         self.index = index

@@ -13,10 +13,11 @@ import trio
 
 from ctl.backup.execute.archive.writer import ArchiveWriter
 from ctl.backup.plan.archive.checkpoints import Timeline
-from ctl.backup.plan.archive.events import Archiving, Gap, OnEvent, Problem
+from ctl.backup.plan.archive.events import Archiving, OnEvent, Problem
 from ctl.backup.plan.archive.index import StartingPoint
 from ctl.backup.plan.archive.lineage import Lineage
 from ctl.backup.plan.archive.records import Branch, Checkpoint, Chunk, Position, Record, Resync
+from ctl.backup.plan.archive.times import Gap
 from ctl.backup.plan.backup import Manifest, ShardFile
 
 UNFLUSHED_BYTES_MAX = 16 << 20

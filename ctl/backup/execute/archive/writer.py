@@ -29,7 +29,7 @@ from ctl.backup.execute.segments.folder import (
 )
 from ctl.backup.execute.segments.sealed import Report, SealedSegments
 from ctl.backup.execute.store import ObjectStore
-from ctl.backup.plan.archive.catalog import Catalog
+from ctl.backup.plan.archive.catalog import ArchiveCatalog
 from ctl.backup.plan.archive.index import CHANGES, ArchiveIndex, StartingPoint
 from ctl.backup.plan.archive.lineage import Lineage
 from ctl.backup.plan.archive.records import Checkpoint, Chunk, Record, Resync
@@ -68,8 +68,8 @@ async def open_writer(
                 await writer.close()
 
 
-def _create(folder: Path) -> Catalog:
-    catalog = Catalog(f"{CHANGES}-{name_at(round(time.time() * 1000), ())}-{secrets.token_hex(4)}")
+def _create(folder: Path) -> ArchiveCatalog:
+    catalog = ArchiveCatalog(f"{CHANGES}-{name_at(round(time.time() * 1000), ())}-{secrets.token_hex(4)}")
     codec = SegmentCodec(catalog.name, catalog.open_segment)
     with partial_directory(folder / CHANGES) as directory:
         write_atomically(directory / codec.name, codec.header())
@@ -102,7 +102,7 @@ class ArchiveWriter:
         self._codec = self._recover(catalog)
         self._flushed_ms = self.last_checkpoint.time_ms if self.last_checkpoint else 0
 
-    def _recover(self, catalog: Catalog) -> SegmentCodec:
+    def _recover(self, catalog: ArchiveCatalog) -> SegmentCodec:
         write_catalog(self._directory, catalog)  # the copies may differ after a kill
         path = self._directory / segment_name(catalog.open_segment)
         data = read_file(path)
@@ -201,7 +201,7 @@ class ArchiveWriter:
             write_atomically, self._directory / self._codec.name, self._codec.header()
         )
 
-        def sealed(catalog: Catalog) -> Catalog:
+        def sealed(catalog: ArchiveCatalog) -> ArchiveCatalog:
             return replace(
                 catalog,
                 index=catalog.retained(index),

@@ -12,7 +12,7 @@ from ctl.backup.plan.archive.catalog import (
     INDEX,
     REPLACE_INDEX,
     SPARE_INDEX,
-    Catalog,
+    ArchiveCatalog,
     decode_catalog,
     encode_catalog,
 )
@@ -53,7 +53,7 @@ def has_archive(folder: Path) -> bool:
     return read_file(folder / CHANGES / INDEX) is not None or any((folder / CHANGES).glob(SEGMENTS))
 
 
-def read_catalog(folder: Path, on_damage: Callable[[str], None] = lambda _: None) -> Catalog | None:
+def read_catalog(folder: Path, on_damage: Callable[[str], None] = lambda _: None) -> ArchiveCatalog | None:
     """None if the folder has no archive. `on_damage` is told if the spare copy is used. Raises CtlError."""
     if not has_archive(folder):
         return None
@@ -70,13 +70,13 @@ def read_catalog(folder: Path, on_damage: Callable[[str], None] = lambda _: None
         return catalog
 
 
-def _read_index(path: Path) -> Catalog:
+def _read_index(path: Path) -> ArchiveCatalog:
     if (data := read_file(path)) is None:
         raise BackupError(f"{CHANGES}/{path.name} is missing", REPLACE_INDEX)
     return decode_catalog(data)
 
 
-def write_catalog(directory: Path, catalog: Catalog) -> None:
+def write_catalog(directory: Path, catalog: ArchiveCatalog) -> None:
     """Raises OSError."""
     data = encode_catalog(catalog)
     for name in (SPARE_INDEX, INDEX):
@@ -94,7 +94,7 @@ def usable_points(folder: Path, index: ArchiveIndex, *, stored_only: bool = Fals
 
 
 def scan_open_segment(
-    catalog: Catalog, data: bytes | None, on_record: Callable[[Record], None]
+    catalog: ArchiveCatalog, data: bytes | None, on_record: Callable[[Record], None]
 ) -> tuple[SegmentCodec, str]:
     """Returns the codec after the last intact record, and the damage that follows, if any."""
     codec = SegmentCodec(catalog.name, catalog.open_segment)
@@ -110,7 +110,7 @@ def scan_open_segment(
     return codec, ""
 
 
-def require_current(folder: Path, catalog: Catalog) -> None:
+def require_current(folder: Path, catalog: ArchiveCatalog) -> None:
     """Raises BackupError if the log has gone on beyond the catalog, which must then be an old copy."""
     numbers = sorted(int(path.stem) for path in (folder / CHANGES).glob(SEGMENTS))
     if not numbers or numbers[-1] <= catalog.open_segment:

@@ -22,7 +22,7 @@ from ctl.backup.execute.segments.folder import SEGMENTS, read_file, usable_point
 from ctl.backup.execute.store import ObjectStore
 from ctl.backup.plan.archive.catalog import (
     INDEX,
-    Catalog,
+    ArchiveCatalog,
     decode_catalog,
     encode_catalog,
     oldest_needed,
@@ -38,7 +38,7 @@ Report = Callable[[str], None]
 class SealedSegments:
     """Owns the catalog. The caller holds the archive's lock. Methods raise CtlError, and can be retried."""
 
-    def __init__(self, folder: Path, catalog: Catalog, store: ObjectStore, report: Report) -> None:
+    def __init__(self, folder: Path, catalog: ArchiveCatalog, store: ObjectStore, report: Report) -> None:
         self.catalog = catalog
         self._folder = folder
         self._directory = folder / CHANGES
@@ -48,7 +48,7 @@ class SealedSegments:
         self._is_old_copy = False
         self._committing, self._uploading, self._pruning = trio.Lock(), trio.Lock(), trio.Lock()
 
-    async def commit(self, change: Callable[[Catalog], Catalog]) -> None:
+    async def commit(self, change: Callable[[ArchiveCatalog], ArchiveCatalog]) -> None:
         async with self._committing:
             if (catalog := change(self.catalog)) != self.catalog:
                 with writing(self._directory):
@@ -74,13 +74,13 @@ class SealedSegments:
             else:  # waiting for it would keep all later changes out of the store
                 self._report(f"{CHANGES}/{file} is missing, and was not stored.")
 
-        def stored(catalog: Catalog) -> Catalog:
+        def stored(catalog: ArchiveCatalog) -> ArchiveCatalog:
             first = catalog.first_stored if catalog.first_stored < catalog.first_local else segment
             return replace(catalog, first_stored=first, first_local=segment + 1)
 
         await self.commit(stored)
 
-    async def _upload_index(self, catalog: Catalog) -> None:
+    async def _upload_index(self, catalog: ArchiveCatalog) -> None:
         points = await self._usable_points(catalog.index)
         index = catalog.index.restricted_to(points)
         if not index.periods or index == self._stored_index:
@@ -103,7 +103,7 @@ class SealedSegments:
         )
         self._stored_index = index
 
-    async def _fetch_catalog(self, name: str) -> Catalog | None:
+    async def _fetch_catalog(self, name: str) -> ArchiveCatalog | None:
         """None if it cannot be had, which usually means that there is none."""
         if not self._store.fetch:
             return None
@@ -185,7 +185,7 @@ class SealedSegments:
             self._report(f"{count(len(errors), 'old file')} may still be in the store: {errors[0]}")
 
 
-def _without_removed_resyncs(catalog: Catalog) -> Catalog:
+def _without_removed_resyncs(catalog: ArchiveCatalog) -> ArchiveCatalog:
     kept = {
         file: segment
         for file, segment in catalog.resyncs.items()

@@ -26,7 +26,7 @@ is_file_name = re.compile(r"\w[\w.-]*").fullmatch
 
 
 @dataclass(frozen=True, slots=True)
-class Catalog:
+class ArchiveCatalog:
     """`name` is unique, and is the archive's directory in a store. `previous` is its predecessor there.
 
     The log runs from `first_segment` to `open_segment`. `resyncs` gives the segment of each Resync's file,
@@ -53,7 +53,7 @@ class Catalog:
     def files_of(self, segment: int) -> list[str]:
         return [*(file for file, number in self.resyncs.items() if number == segment), segment_name(segment)]
 
-    def cut_at(self, point: StartingPoint) -> Catalog:
+    def cut_at(self, point: StartingPoint) -> ArchiveCatalog:
         """Gives up the time before `point`."""
         cut = replace(self, first_segment=point.segment)
         return replace(cut, index=cut.retained(self.index))
@@ -93,13 +93,13 @@ def oldest_needed(
     return present[0] if present else None
 
 
-def encode_catalog(catalog: Catalog) -> bytes:
+def encode_catalog(catalog: ArchiveCatalog) -> bytes:
     document = {"format": FORMAT, "kind": KIND, **asdict(catalog)}
     document["last_checkpoint"] = catalog.last_checkpoint and astuple(catalog.last_checkpoint)
     return json.dumps({**document, "checksum": checksum_of(document)}, separators=(",", ":")).encode()
 
 
-def decode_catalog(data: bytes, hint: str = REPLACE_INDEX) -> Catalog:
+def decode_catalog(data: bytes, hint: str = REPLACE_INDEX) -> ArchiveCatalog:
     """Raises BackupError."""
     try:
         document = json.loads(data)
@@ -109,7 +109,7 @@ def decode_catalog(data: bytes, hint: str = REPLACE_INDEX) -> Catalog:
             raise NewerFormatError(f"{CHANGES}/{INDEX}", document["format"])
         if document["checksum"] != checksum_of(document):
             raise ValueError("the checksum does not match")
-        fields = {name: document[name] for name in Catalog.__dataclass_fields__}
+        fields = {name: document[name] for name in ArchiveCatalog.__dataclass_fields__}
         points = tuple(StartingPoint(**each) for each in fields["index"]["starting_points"])
         fields["index"] = ArchiveIndex(points, tuple(Period(**each) for each in fields["index"]["periods"]))
         fields["last_checkpoint"] = fields["last_checkpoint"] and checkpoint_of(fields["last_checkpoint"])
@@ -117,6 +117,6 @@ def decode_catalog(data: bytes, hint: str = REPLACE_INDEX) -> Catalog:
             map(is_file_name, [fields["name"], *fields["resyncs"], *(each.backup for each in points)])
         ):
             raise ValueError("invalid file name")
-        return Catalog(**fields)
+        return ArchiveCatalog(**fields)
     except (ValueError, KeyError, TypeError) as error:
         raise BackupError(f"{CHANGES}/{INDEX} is damaged: {error}", hint) from error

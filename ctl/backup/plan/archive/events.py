@@ -6,6 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TypeAlias
 
+from ctl.backup.plan.archive.times import Gap
 from ctl.backup.plan.backup import ShardFile
 from ctl.backup.plan.series import ScheduleResult
 
@@ -26,13 +27,6 @@ class Archiving:
     """The first checkpoint of this run, or after a stall."""
 
     since_ms: int
-
-
-@dataclass(frozen=True, slots=True)
-class Gap:
-    after_ms: int
-    before_ms: int
-    reason: str
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,12 +8,12 @@ from itertools import product
 import pytest
 
 from archive_folders import checkpoint
-from ctl.backup.plan.archive.catalog import Catalog, decode_catalog, encode_catalog
+from ctl.backup.plan.archive.catalog import ArchiveCatalog, decode_catalog, encode_catalog
 from ctl.backup.plan.archive.index import ArchiveIndex, Period, StartingPoint
 from ctl.backup.plan.backup import BackupError
 
 INDEX = ArchiveIndex((StartingPoint("backup", 1, 5),), (Period(5, 9, ""), Period(20, 30, "a gap")))
-CATALOG = Catalog("archive", index=INDEX, resyncs={"resync-1.rdb": 1}, last_checkpoint=checkpoint(1))
+CATALOG = ArchiveCatalog("archive", index=INDEX, resyncs={"resync-1.rdb": 1}, last_checkpoint=checkpoint(1))
 
 
 def test_every_flipped_bit_and_truncation_is_detected() -> None:
