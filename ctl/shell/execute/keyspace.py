@@ -3,6 +3,7 @@
 Shards answer at different times, so a key that moves meanwhile could be missed or counted twice. Each primary
 is therefore asked for its own slots before and after the command. The reply counts only if every slot had one
 owner, none was moving key by key, and nothing has changed. Epochs reveal a slot that left and returned.
+An atomic migration matters only at its handover, because the servers hide its copies.
 """
 
 from __future__ import annotations
@@ -19,15 +20,13 @@ from ctl.shell.execute.connections import Value
 from ctl.shell.execute.fanout import ask_all, call_node, is_unconcerned, reachable_primaries
 from ctl.shell.execute.router import Request, Retries, Router
 from ctl.shell.plan.policies import CHOOSE_NODE, FLUSHES, policy_of
-from ctl.snapshot import Address, parse_cluster_nodes, parse_info
+from ctl.snapshot import Address, parse_cluster_nodes
 from gossip.slots import SlotSet
 from node.resp.client import LinkError, ReplyError
 
 _CHECKSUMS = 999_983
 _CURSOR_DIGITS_MAX = 40
 _SCAN_KEYS = 10
-_COPYING = ("cluster_slot_migration_active_tasks", "cluster_slot_migration_active_trim_running")
-"""Redis 8 counts the copies that an atomic migration has imported, or has yet to delete."""
 
 
 class _Shard(NamedTuple):
@@ -45,7 +44,7 @@ async def on_all_keys(router: Router, request: Request) -> Value:
     while True:
         nodes = await reachable_primaries(router, retries)
         try:
-            layout = await _layout(router, nodes, spec.name)
+            layout = await _layout(router, nodes)
         except LinkError as error:
             await retries.pause(Address.parse(error.peer), error)
             continue
@@ -55,7 +54,7 @@ async def on_all_keys(router: Router, request: Request) -> Value:
             else:
                 reply = await _scan(router, layout, request)
             with suppress(LinkError, ReplyError):
-                if layout == await _layout(router, nodes, spec.name):
+                if layout == await _layout(router, nodes):
                     return reply
             if spec.name in FLUSHES:
                 raise ReplyError(f"UNCONFIRMED the cluster changed during {spec.title}, so keys may be left")
@@ -66,16 +65,17 @@ async def on_all_keys(router: Router, request: Request) -> Value:
             )
 
 
-async def _layout(router: Router, nodes: Sequence[Address], command: str) -> _Layout | None:
+async def _layout(router: Router, nodes: Sequence[Address]) -> _Layout | None:
     """None unless each key is on exactly one of `nodes`. Raises LinkError or ReplyError."""
     layout: _Layout = {}
 
     async def ask(node: Address) -> None:
-        lines = (await _cluster(router, node, "NODES")).splitlines()
+        [reply] = await (await router.pool.get(node)).call(("CLUSTER", "NODES"))
+        if isinstance(reply, ReplyError):
+            raise ReplyError(f"{reply.text} (asking {node} whether slots are moving)")
+        lines = reply.decode(errors="replace").splitlines()
         [own] = parse_cluster_nodes(next(line for line in lines if " myself," in line))
-        info = parse_info(await _cluster(router, node, "INFO")) if command == "dbsize" else {}
-        is_moving = own.migrating or own.importing or any(int(info.get(field, 0)) for field in _COPYING)
-        if own.is_primary and not is_moving:
+        if own.is_primary and not (own.migrating or own.importing):
             layout[node] = _Shard(own.node_id, own.config_epoch, own.slots)
 
     await concurrently(partial(ask, node) for node in nodes)
@@ -83,13 +83,6 @@ async def _layout(router: Router, nodes: Sequence[Address], command: str) -> _La
     covered = reduce(or_, owned, SlotSet())
     has_gap = len(layout) < len(nodes) or any(line.slots - covered for line in router.topology.nodes.values())
     return None if has_gap or len(covered) < sum(map(len, owned)) else layout
-
-
-async def _cluster(router: Router, node: Address, subcommand: str) -> str:
-    [reply] = await (await router.pool.get(node)).call(("CLUSTER", subcommand))
-    if isinstance(reply, ReplyError):
-        raise ReplyError(f"{reply.text} (asking {node} whether slots are moving)")
-    return str(reply, errors="replace")
 
 
 async def _scan(router: Router, layout: _Layout, request: Request) -> Value:
