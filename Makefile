@@ -213,6 +213,7 @@ bench: $(VENV)/installed-for-tests
 	@$(BIN)/python tests/bench/live_import.py
 	@$(BIN)/python tests/bench/archive.py
 	@$(BIN)/python tests/bench/replay.py
+	@$(BIN)/python tests/bench/key_browser.py
 	@$(BIN)/python tests/bench/verify.py
 	@$(BIN)/python tests/bench/recall.py
 	@$(BIN)/python tests/bench/indexed_writes.py

@@ -61,7 +61,7 @@ class KeyRoutes:
             async with self._new_fleet() as fleet:
                 try:
                     yield Session(fleet, self._snapshot(), db)
-                except (LookupError, TypeError, ValueError) as error:
+                except (AttributeError, LookupError, TypeError, ValueError) as error:
                     # Modules differ between servers. One odd reply must not end the dashboard.
                     raise CtlError(f"unexpected reply from a node: {error!r}", "Try ctl shell.") from error
 
@@ -74,7 +74,6 @@ class KeyRoutes:
             version=fields["version"],
             element=unescape(fields["element"]),
             value=unescape(fields["value"]) if fields["escaped"] else utf8(fields["value"]),
-            page=_page_request(fields),
         )
         commands = await edits.prepare(key, edit)
         self._number, self._planned = self._number + 1, edit
@@ -90,21 +89,14 @@ class KeyRoutes:
 
 
 async def _read(key: RoutedKey, fields: Mapping[str, str]) -> Json:
-    view = await read_key(key, _page_request(fields))
+    view = await read_key(
+        key, PageRequest(fields["at"], fields["match"], fields["path"], bool(fields["force"]))
+    )
     able = element_commands(view.type)
-    return {
-        **asdict(view),
-        "version": view.version,
-        "can_set": bool(able.set),
-        "can_remove": bool(able.remove),
-    }
+    return {**asdict(view), "can_set": bool(able.set), "can_remove": bool(able.remove)}
 
 
 async def _plot(key: RoutedKey, fields: Mapping[str, str]) -> Json:
     return asdict(
         await read_plot(key, *(parse_number(fields[name], name) for name in ("first", "last", "at")))
     )
-
-
-def _page_request(fields: Mapping[str, str]) -> PageRequest:
-    return PageRequest(fields["at"], fields["match"], fields["path"], bool(fields["force"]))

@@ -16,7 +16,7 @@ from ctl.errors import CtlError, UsageError
 from ctl.render.autopilot_status import autopilot_fields
 from ctl.render.json_output import Json
 from ctl.text import json_text
-from node.base.http_server import Reply, Request
+from node.base.http_server import BODY_MAX, Reply, Request
 
 KINDS = {
     "css": "text/css; charset=utf-8",
@@ -122,6 +122,8 @@ class DashboardRoutes:
         changer = self._changer
         if changer is None:
             return _json_reply(403, READ_ONLY)
+        if len(body) > BODY_MAX:  # only keys need more, and it might not fit on a command line
+            return text(413, "The request is too large.")
         try:
             match what:
                 case "plan":

@@ -1,24 +1,24 @@
 // The dialog that edits a key. As with changes to the cluster, the equivalent command is shown before it runs.
 
 import { button, byId, make, note, onSubmit } from "./dom.js";
-import { nameOf } from "./key_parts.js";
+import { TYPES, nameOf } from "./key_parts.js";
 import { indented } from "./key_string.js";
 import { failed, post } from "./requests.js";
 
 export class KeyEditor {
-  // `request` has read `view`. `done` gets a sentence after each edit.
+  // `request` names the key of `view`. `done` gets a sentence after each edit.
   constructor(request, view, done) {
     [this.request, this.view, this.done] = [request, view, done];
   }
 
   keyButtons() {
-    const { version, ttl_ms } = this.view;
+    const { ttl_ms } = this.view;
     const expire = () => {
       const input = make("input", { name: "value", inputmode: "numeric", autocomplete: "off", value: ttl_ms > 0 ? Math.ceil(ttl_ms / 1000) : "" });
       const field = make("label", {}, "Seconds from now (empty: no expiry)", input);
-      this.open("Set the TTL of", "The TTL was changed.", () => ({ action: "expire", version, value: input.value.trim() }), field);
+      this.open("Set the TTL of", "The TTL was changed.", () => ({ action: "expire", value: input.value.trim() }), field);
     };
-    const remove = () => this.open("Delete", "The key was deleted.", () => ({ action: "delete", version }));
+    const remove = () => this.open("Delete", "The key was deleted.", () => ({ action: "delete" }));
     return [button("Set TTL", expire), button("Delete", remove, { class: "bad" })];
   }
 
@@ -35,16 +35,21 @@ export class KeyEditor {
 
   edit({ cells, element, version, children }) {
     const { text, escaped } = cells.at(-1);
+    const title = make("span", {}, this.view.page.columns.at(-1) ?? "Value", ...(cells.length > 1 ? [" of ", nameOf(element)] : []));
+    const open = (entered, field, ...more) =>
+      this.open("Edit", "The value was saved.", () => ({ action: "set", element, version, ...entered() }), make("label", {}, title, field), ...more);
+    if (TYPES.get(this.view.type).numeric) {
+      const input = make("input", { name: "value", autocomplete: "off", value: text });
+      return open(() => ({ value: input.value.trim() }), input);
+    }
     const area = make("textarea", { name: "value", class: "data", spellcheck: "false" });
     area.value = children && !escaped ? indented(text) : text;
     area.rows = Math.min(14, area.value.split("\n").length + Math.ceil(text.length / 70) + 1);
     // Without its escapes, a binary value would be written back as different bytes.
     const escapes = make("input", { type: "checkbox", checked: escaped, disabled: escaped });
-    const title = make("span", {}, this.view.page.columns.at(-1) ?? "Value", ...(cells.length > 1 ? [" of ", nameOf(element)] : []));
-    this.open(
-      "Edit", "The value was saved.",
-      () => ({ action: "set", element, version, value: area.value, escaped: escapes.checked ? "yes" : "" }),
-      make("label", {}, title, area),
+    open(
+      () => ({ value: area.value, escaped: escapes.checked ? "yes" : "" }),
+      area,
       make("label", { class: "inline" }, escapes, "Read \\xHH as a byte, and \\\\ as a backslash"),
     );
   }
@@ -65,7 +70,7 @@ export class KeyEditor {
       const result = await post("keys/run", { number });
       for (const each of form.elements) each.inert = false;
       if (!result.error) {
-        dialog.close();
+        if (form.isConnected) dialog.close(); // otherwise it shows another edit by now
         return this.done(outcome);
       }
       show(); // it may have been closed meanwhile
@@ -86,6 +91,7 @@ export class KeyEditor {
     onSubmit(form, preview).addEventListener("input", () => offerPlan());
     offerPlan();
     show();
+    form.querySelector("input[name=value]")?.select();
     if (!fields.length) preview();
   }
 }

@@ -20,7 +20,7 @@ function branch(row, tree, firstPage) {
   function show(page, { at, match } = {}) {
     const rows = page.rows.map((each) => branch(each, tree));
     const paged = page.next || page.note || at || match;
-    children.replaceChildren(paged ? pager(row, page.next, match, load) : "", ...(rows.length ? rows : [note(page.note || "Nothing here.")]));
+    children.replaceChildren(paged ? pager(row, page.next, match, load) : "", ...rows, page.note || !rows.length ? note(page.note || "Nothing here.") : "");
   }
 
   async function load(where) {

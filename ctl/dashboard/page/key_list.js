@@ -21,7 +21,7 @@ export class KeyList {
     const { db, pattern, type } = this.fields;
     type.append(new Option("all", ""), ...[...TYPES].map(([value, { name }]) => new Option(name, value)));
     const submit = () => {
-      this.search = null;
+      this.searched = null;
       const search = { db: db.value, pattern: pattern.value, type: type.value };
       go(search, () => this.show(search));
     };
@@ -32,8 +32,9 @@ export class KeyList {
   show({ db, pattern, type, key }) {
     this.selected = key;
     for (const [name, row] of this.rows) row.firstChild.setAttribute("aria-current", name === key);
-    if (this.search && hrefOf(this.search) === hrefOf({ db, pattern, type })) return;
     this.search = { db, pattern, type };
+    if (this.searched === hrefOf(this.search)) return;
+    this.searched = hrefOf(this.search);
     [this.cursor, this.examined, this.seen] = ["", 0, new Set()];
     [this.fields.pattern.value, this.fields.type.value] = [pattern, type];
     this.alert.replaceChildren();

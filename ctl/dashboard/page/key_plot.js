@@ -48,12 +48,18 @@ async function load(first, last, ask) {
   point(null);
 }
 
-const figure = (value) => (Math.abs(value) >= 1e8 ? value.toExponential(3) : String(Number(value.toPrecision(5))));
+// With enough digits to tell apart values that are `spread` apart.
+function figure(value, spread) {
+  const digits = spread ? 3 + Math.ceil(Math.log10(Math.max(1, Math.abs(value) / spread))) : Infinity;
+  const rounded = Number(value.toPrecision(Math.min(17, digits)));
+  return String(rounded).length > Math.max(9, rounded.toExponential().length) ? rounded.toExponential() : String(rounded);
+}
+
 const moment = (ms) => utc(ms) || String(ms);
 
 function point(at) {
   shown.pointed = at;
-  caption.textContent = at ? `${moment(at.time)}: average ${figure(at.mean)}, from ${figure(at.low)} to ${figure(at.high)}` : shown.text;
+  caption.textContent = at ? `${moment(at.time)}: average ${figure(at.mean, at.high - at.low)}, from ${at.low} to ${at.high}` : shown.text;
   drawing.change();
 }
 
@@ -69,7 +75,7 @@ function paint(pen, width, height) {
     pen.fillStyle = ink("line");
     pen.fillRect(LEFT, Math.round(y(value)), width, 1);
     pen.fillStyle = ink("soft");
-    pen.fillText(figure(value), LEFT - 6, y(value) + 4, LEFT - 6);
+    pen.fillText(figure(value, most - least), LEFT - 6, y(value) + 4, LEFT - 6);
   }
   pen.fillText(moment(last), width, height - 4, (width - LEFT) / 2 - 6);
   pen.textAlign = "left";

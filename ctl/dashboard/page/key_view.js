@@ -33,11 +33,10 @@ export class KeyView {
     const { db, key, at, match } = this.place;
     this.element.setAttribute("aria-busy", key !== null);
     if (key === null) return;
-    const request = { db, key, at, match, force: this.force };
-    const view = await post("keys/read", request, signal);
+    const view = await post("keys/read", { db, key, at, match, force: this.force }, signal);
     if (signal.aborted) return;
     const exists = !view.error && view.type !== "none";
-    const editor = exists && this.editable ? new KeyEditor(request, view, (text) => this.load(text)) : null;
+    const editor = exists && this.editable ? new KeyEditor({ db, key }, view, (text) => this.edited(db, key, text)) : null;
     const parts = [this.heading(exists && view.type, editor), outcome && make("p", { class: "good", role: "status" }, outcome)];
     if (view.error) parts.push(...failed(view), (at || match) && button("First page", () => this.turn({ at: "", match: "" })));
     else if (exists) parts.push(...this.body(view, editor, (route, more) => post(`keys/${route}`, { db, key, ...more }, signal)));
@@ -45,6 +44,13 @@ export class KeyView {
     this.element.replaceChildren(...parts.filter(Boolean));
     this.element.setAttribute("aria-busy", false);
     if (!view.error) this.list.update(key, view);
+  }
+
+  // The user may have gone on to another key while the edit ran.
+  async edited(db, key, outcome) {
+    if (db === this.place.db && key === this.place.key) return this.load(outcome);
+    const view = await post("keys/read", { db, key });
+    if (!view.error && db === this.place.db) this.list.update(key, view);
   }
 
   turn(change) {

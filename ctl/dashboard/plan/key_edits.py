@@ -10,7 +10,6 @@ from dataclasses import dataclass
 from typing import TypeAlias
 
 from ctl.dashboard.plan.notation import VALUE_BYTES, parse_number
-from ctl.dashboard.plan.value_page import PageRequest
 from ctl.errors import UsageError
 from ctl.text import one_line
 from node.base.quoting import quote
@@ -18,7 +17,9 @@ from node.base.quoting import quote
 Command: TypeAlias = Sequence[bytes | str | int]
 
 JSON = "ReJSON-RL"
+SERIES = "TSDB-TYPE"
 TTL_LIMIT_S = 10**12
+_NUMBER = re.compile(rb"[+-]?((\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?|inf|nan)", re.IGNORECASE)
 _ONE_PLACE = re.compile(rb'\$(?:\[(?:[0-9]+|"(?:[^"\\]|\\.)*")\])*')
 
 
@@ -27,7 +28,7 @@ class Edit:
     """An edit requested on the page.
 
     `action` is `set` or `remove` for an `element`, and `expire` or `delete` for the key. `version` is that of
-    the element's row, or else of the `page` that the user saw. For `expire`, `value` is in seconds, or empty.
+    the element's row. For `expire`, `value` is in seconds, or empty.
     """
 
     db: int
@@ -37,11 +38,15 @@ class Edit:
     version: str
     element: bytes
     value: bytes
-    page: PageRequest
 
     @property
     def is_of_element(self) -> bool:
         return self.action in ("set", "remove")
+
+    @property
+    def can_conflict(self) -> bool:
+        """Whether it could overwrite a newer value. A set's member and a stream's entry never change."""
+        return self.action == "set" or (self.action == "remove" and self.type not in ("set", "stream"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +89,7 @@ ELEMENTS: Mapping[str, Callable[[bytes, bytes, bytes], ElementCommands]] = {
     JSON: lambda key, path, value: ElementCommands(
         [("JSON.GET", key, path)], [("JSON.SET", key, path, value)], [("JSON.DEL", key, path)]
     ),
-    "TSDB-TYPE": lambda key, time, value: ElementCommands(
+    SERIES: lambda key, time, value: ElementCommands(
         [("TS.RANGE", key, time, time, "COUNT", 1)],
         [("TS.ADD", key, time, value, "ON_DUPLICATE", "LAST")],
         [("TS.DEL", key, time, time)],
@@ -123,11 +128,8 @@ def commands_of(edit: Edit) -> list[Command]:
 def _check_value(edit: Edit) -> None:
     if edit.type == "set" and edit.value == edit.element:
         raise UsageError("the member is unchanged")
-    if edit.type in ("zset", "TSDB-TYPE"):
-        try:
-            float(edit.value)
-        except ValueError:
-            raise UsageError("the value must be a number") from None
+    if edit.type in ("zset", SERIES) and not _NUMBER.fullmatch(edit.value):
+        raise UsageError("the value must be a number")
     if edit.type == JSON or (edit.type == "vectorset" and edit.value):
         try:
             json.loads(edit.value)

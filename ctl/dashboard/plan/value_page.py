@@ -118,10 +118,3 @@ class KeyView:
     slot: int
     node: str
     page: ValuePage
-
-    @property
-    def version(self) -> str:
-        """Covers the content on the page, but not what changes by itself, such as TTLs and idle times."""
-        page = self.page
-        rows = sorted(repr((row.cells, row.children)) for row in page.rows)
-        return version_of(self.type, self.length, page.facts, page.parent, rows)

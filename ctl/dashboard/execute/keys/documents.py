@@ -57,7 +57,10 @@ async def read_document(key: RoutedKey, request: PageRequest) -> ValuePage:
                 places.append((name, b"%s[%s]" % (path, quoted.encode())))
             else:
                 page.rows.append(plain_row(name, Truncated.of(b"", 0)))
-        page.rows += await _rows(key, places)
+        rows = await _rows(key, places)
+        if len(rows) < len(places) and not request.match:
+            page.note = "Some children are missing: they were just removed, or no path can name them."
+        page.rows += rows
         at += BATCH
     page.next = str(at) if at < len(names) else None
     return page

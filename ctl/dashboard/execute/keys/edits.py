@@ -1,7 +1,9 @@
-"""Edits a key, provided that it still holds what the user saw.
+"""Edits an element, provided that it still holds what the user saw.
 
 The comparison runs under WATCH and the edit in a transaction, so no write can come between them. That needs
 no scripts, and works on every server. An edit whose outcome is unknown is never sent again.
+
+Deleting a key or setting its TTL only requires the same type, so it works on a key that changes constantly.
 """
 
 from __future__ import annotations
@@ -10,8 +12,8 @@ from collections.abc import Sequence
 
 from ctl.dashboard.execute.keys.connection import checked
 from ctl.dashboard.execute.keys.session import RoutedKey
-from ctl.dashboard.execute.keys.values import read_key
-from ctl.dashboard.plan.key_edits import Command, Edit, command_line, commands_of, element_commands
+from ctl.dashboard.execute.keys.summaries import facts_of
+from ctl.dashboard.plan.key_edits import SERIES, Command, Edit, command_line, commands_of, element_commands
 from ctl.dashboard.plan.notation import Truncated, escape
 from ctl.dashboard.plan.value_page import version_of
 from ctl.errors import CtlError, UnreachableError
@@ -27,10 +29,17 @@ async def prepare(key: RoutedKey, edit: Edit) -> list[Command]:
     ReplyError.
     """
     commands = commands_of(edit)
-    if await _current_version(key, edit) != edit.version:
-        hint = "Nothing was written. Refresh the key and try again"
-        anyway = "." if edit.is_of_element else f", or run: {command_line(edit.db, commands)}"
-        raise CtlError("the value has changed since the page read it", hint + anyway)
+    hint = "Nothing was written. Refresh the key."
+    if escape(await key.call("TYPE")) != edit.type:
+        raise CtlError("the key has been deleted or replaced since the page read it", hint)
+    if not edit.is_of_element:
+        return commands
+    replies = checked(await key.pipeline(element_commands(edit.type, key.name, edit.element).reads))
+    if any(isinstance(reply, Truncated) for reply in replies) or version_of(*replies) != edit.version:
+        raise CtlError("the value has changed since the page read it", hint)
+    if edit.type == SERIES and edit.action == "set":
+        [[(_, old)]] = replies
+        return [(*commands[0][:-1], await _duplicate_policy(key, float(edit.value) - float(old)))]
     if edit.type == "hash" and edit.action == "set":
         commands += await _restore_field_ttl(key, edit.element)
     return commands
@@ -38,9 +47,10 @@ async def prepare(key: RoutedKey, edit: Edit) -> list[Command]:
 
 async def apply(key: RoutedKey, edit: Edit) -> None:
     """Raises what `prepare` does."""
+    watch = [("WATCH", key.name)] if edit.can_conflict else []
     for _ in range(ATTEMPTS):
         # TYPE finds the key of a half-moved slot, whether or not the server redirects WATCH.
-        checked(await key.pipeline([("WATCH", key.name), ("TYPE", key.name)]))
+        checked(await key.pipeline([*watch, ("TYPE", key.name)]))
         watching = key.connection
         commands = await prepare(key, edit)
         if key.connection is watching and await _commit(key, commands):
@@ -51,13 +61,11 @@ async def apply(key: RoutedKey, edit: Edit) -> None:
     )
 
 
-async def _current_version(key: RoutedKey, edit: Edit) -> str | None:
-    if escape(await key.call("TYPE")) != edit.type:
-        return None
-    if not edit.is_of_element:
-        return (await read_key(key, edit.page)).version
-    replies = checked(await key.pipeline(element_commands(edit.type, key.name, edit.element).reads))
-    return None if any(isinstance(reply, Truncated) for reply in replies) else version_of(*replies)
+async def _duplicate_policy(key: RoutedKey, change: float) -> str:
+    """Under LAST, a series with IGNORE would silently drop a small change to its newest sample."""
+    if 0 < abs(change) <= float(facts_of(await key.call("TS.INFO")).get("ignoreMaxValDiff", 0)):
+        return "MAX" if change > 0 else "MIN"
+    return "LAST"
 
 
 async def _restore_field_ttl(key: RoutedKey, name: bytes) -> list[Command]:

@@ -13,7 +13,15 @@ from typing import Any, TypeAlias
 from ctl.dashboard.execute.keys.connection import checked, optional, pairs
 from ctl.dashboard.execute.keys.session import RoutedKey
 from ctl.dashboard.execute.keys.summaries import facts_of
-from ctl.dashboard.plan.notation import VALUE_BYTES, Truncated, escape, parse_number, parse_pattern, unescape
+from ctl.dashboard.plan.notation import (
+    VALUE_BYTES,
+    Truncated,
+    escape,
+    is_literal,
+    parse_number,
+    parse_pattern,
+    unescape,
+)
 from ctl.dashboard.plan.value_page import (
     PAGE_BYTES,
     PAGE_ROWS,
@@ -35,6 +43,8 @@ FETCHED_BYTES = 16 * VALUE_BYTES
 """A longer value of a hash is not read at all."""
 ARRAY_INDEXES = 2**64 - 1
 COMPONENTS_SHOWN = 8
+ENTRY_FIELDS = 1000
+PAGE_CELLS = 4000
 
 Batch: TypeAlias = tuple[list[Row], str | None]
 ReadBatch: TypeAlias = Callable[[str, int], Awaitable[Batch]]
@@ -50,6 +60,8 @@ async def _fill(key: RoutedKey, request: PageRequest, read: ReadBatch) -> Batch:
             break
         found, at = await read(at, min(count, PAGE_ROWS - len(rows)))
         rows += found
+        if sum(len(row.cells) for row in rows) >= PAGE_CELLS:
+            break
         count = min(2 * count, BATCH_MAX)
     return rows, at
 
@@ -99,6 +111,8 @@ async def read_hash(key: RoutedKey, request: PageRequest) -> ValuePage:
             values.update(zip(small, await key.call("HMGET", *small), strict=True))
         return await with_values([each for pair in values.items() if pair[1] is not None for each in pair])
 
+    if is_literal(name := parse_pattern(request.match)):
+        return ValuePage(("Field", "Value"), await without_values([name]))
     try:
         batch = await _scan(key, request, without_values, "HSCAN", "NOVALUES")
     except ReplyError as error:
@@ -112,6 +126,8 @@ async def read_set(key: RoutedKey, request: PageRequest) -> ValuePage:
     async def rows_of(members: list[bytes]) -> list[Row]:
         return [element_row(member, (member,), 1) for member in members]
 
+    if is_literal(name := parse_pattern(request.match)):
+        return ValuePage(("Member",), await rows_of([name] if await key.call("SISMEMBER", name) else []))
     return ValuePage(("Member",), *await _scan(key, request, rows_of, "SSCAN"))
 
 
@@ -200,10 +216,9 @@ async def read_stream(key: RoutedKey, request: PageRequest) -> ValuePage:
 
 def _entry_row(entry: list[Any]) -> Row:
     entry_id, fields = entry
-    listed = fields[: 2 * PAGE_ROWS]
-    if omitted := (len(fields) - len(listed)) // 2:
-        listed += ["…", f"{omitted:,} more fields"]
-    return element_row(entry_id, (entry_id, *listed), [entry])
+    if (omitted := len(fields) // 2 - ENTRY_FIELDS) > 0:
+        return plain_row(entry_id, *fields[: 2 * ENTRY_FIELDS], "…", f"{omitted:,} more fields")
+    return element_row(entry_id, (entry_id, *fields), [entry])
 
 
 async def _groups(key: RoutedKey) -> list[Table]:

@@ -22,8 +22,9 @@ from ctl.dashboard.plan.notation import NAME_BYTES, Truncated, escape, is_litera
 from ctl.dashboard.plan.value_page import PAGE_BYTES, PAGE_ROWS
 from ctl.errors import UsageError
 from ctl.execute.gather import gather_only
+from ctl.execute.redirects import parse_redirect
 from ctl.plan.unsharded import databases_in
-from ctl.snapshot import Address, NodeView, keys_by_database
+from ctl.snapshot import Address, NodeLine, NodeView, keys_by_database
 from ctl.text import slots_named
 from gossip.slots import SlotSet, database_slot
 from node.resp.client import LinkError, ReplyError
@@ -37,29 +38,35 @@ LABEL_BYTES = 200
 
 @dataclass(slots=True)
 class Cursor:
-    """The state of a search. `half_done` are the pending, half-moved slots whose source has been scanned.
+    """The state of a search. `half_done` maps half-moved slots whose source has been scanned to their target.
 
     The pass in progress covers `slots` on the process `run_id` of `node_id`, and has reached `position`.
     """
 
     pending: SlotSet
-    half_done: SlotSet = field(default_factory=SlotSet)
+    half_done: dict[int, str] = field(default_factory=dict)
     slots: SlotSet = field(default_factory=SlotSet)
     node_id: str = ""
     run_id: str = ""
     position: int = 0
 
     def __str__(self) -> str:
-        sets = [each.ranges() for each in (self.pending, self.half_done, self.slots)]
-        return json.dumps([sets, self.node_id, self.run_id, self.position])
+        sets = [self.pending.ranges(), self.slots.ranges()]
+        half_done = [each for each in self.half_done.items() if each[0] in self.pending]
+        return json.dumps([sets, half_done, self.node_id, self.run_id, self.position])
+
+    def awaited_on(self, line: NodeLine) -> SlotSet:
+        """The slots that the node is importing, and whose source has been scanned during that move."""
+        return SlotSet(slot for slot in line.importing if self.half_done.get(slot) == line.node_id)
 
     @classmethod
     def parse(cls, text: str) -> Cursor:
         """Raises UsageError."""
         try:
-            sets, node_id, run_id, position = json.loads(text)
-            pending, half_done, slots = map(SlotSet.from_ranges, sets)
-            return cls(pending, half_done, slots, str(node_id), str(run_id), int(position))
+            sets, half_done, node_id, run_id, position = json.loads(text)
+            pending, slots = map(SlotSet.from_ranges, sets)
+            targets = {int(slot): str(target) for slot, target in half_done}
+            return cls(pending, targets, slots, str(node_id), str(run_id), int(position))
         except (ValueError, TypeError, OverflowError, RecursionError):
             raise UsageError("invalid cursor", "Search again.") from None
 
@@ -108,15 +115,14 @@ class KeyScan:
     async def run(self) -> KeyPage:
         """Raises CtlError, LinkError, ReplyError."""
         page = self._page
-        await (self._look_up() if is_literal(self._pattern) else self._search())
+        await (self._look_up(self._pattern) if is_literal(self._pattern) else self._search())
         for member, slots in self._session.shards():
             unknown = dict.fromkeys(databases_in(self._session.snapshot, slots), 0)
             for db, keys in (keys_by_database(member.view.info) if member.view else unknown).items():
                 page.databases[db] = page.databases.get(db, 0) + keys
         return page
 
-    async def _look_up(self) -> None:
-        name = self._pattern
+    async def _look_up(self, name: bytes) -> None:
         kind, ttl_ms = await RoutedKey(self._session, name).pipeline([("TYPE", name), ("PTTL", name)])
         checked([kind])
         if self._kind in (b"", kind):
@@ -153,7 +159,7 @@ class KeyScan:
         holders: dict[str, SlotSet] = {}
         left = self._cursor.pending
         for member in self._session.snapshot.primaries:
-            holders[member.node_id] = SlotSet(member.line.importing) & self._cursor.half_done & left
+            holders[member.node_id] = self._cursor.awaited_on(member.line) & left
             left -= holders[member.node_id]
         for member, slots in self._session.shards():
             holders[member.node_id] |= slots & left
@@ -184,9 +190,9 @@ class KeyScan:
 
     def _held(self, view: NodeView) -> SlotSet:
         """The pending slots that a pass on this node would advance, according to the node itself."""
-        line, half_done = view.myself, self._cursor.half_done
-        owned = line.slots - (SlotSet(line.migrating) & half_done)
-        return (owned | (SlotSet(line.importing) & half_done)) & self._cursor.pending
+        line, cursor = view.myself, self._cursor
+        scanned = SlotSet(slot for slot, _ in line.migrating.items() & cursor.half_done.items())
+        return ((line.slots - scanned) | cursor.awaited_on(line)) & cursor.pending
 
     async def _visit(self, address: Address) -> None:
         """Starts or continues a pass, until it ends or the page is full."""
@@ -205,7 +211,7 @@ class KeyScan:
         cursor.slots &= self._held(view)
         if not cursor.position:
             leaving = cursor.slots & SlotSet(view.myself.migrating)
-            cursor.half_done |= leaving
+            cursor.half_done |= {slot: view.myself.migrating[slot] for slot in leaving}
             cursor.pending -= cursor.slots - leaving
             cursor.slots = SlotSet()
 
@@ -228,7 +234,10 @@ class KeyScan:
                 commands = [(each, name) for name in names for each in ("TYPE", "PTTL")]
                 replies = await send(connection, commands, asking=bool(view.myself.importing))
                 for name, (kind, ttl_ms) in zip(names, pairs(replies), strict=True):
-                    self._add(name, optional(kind), optional(ttl_ms))
+                    if parse_redirect(view.address, kind):
+                        await self._look_up(name)
+                    else:
+                        self._add(name, optional(kind), optional(ttl_ms))
             cursor.position = int(position)
             self._page.examined += count
             if not cursor.position or self._is_full():

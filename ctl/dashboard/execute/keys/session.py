@@ -49,6 +49,8 @@ class Session:
             except ReplyError as error:
                 raise CtlError(f"cannot open database {self.db} on {address}: {error.text}") from error
             known = self._connections[address] = BoundedConnection(client)
+            # Browsing should not affect eviction or make keys hot. Before Redis 7.2, the reply is an error.
+            await known.pipeline([("CLIENT", "NO-TOUCH", "ON")])
         return known
 
     async def refresh(self) -> bool:
@@ -119,6 +121,5 @@ async def send(connection: BoundedConnection, commands: Sequence[Command], *, as
     """Sends `commands`; with `asking`, to a node that is importing their slot."""
     if not asking:
         return await connection.pipeline(commands)
-    return (await connection.pipeline([each for command in commands for each in (("ASKING",), command)]))[
-        1::2
-    ]
+    replies = await connection.pipeline([each for command in commands for each in (("ASKING",), command)])
+    return replies[1::2]

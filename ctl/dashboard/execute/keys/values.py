@@ -12,11 +12,14 @@ from ctl.dashboard.execute.keys.connection import checked, optional
 from ctl.dashboard.execute.keys.documents import read_document
 from ctl.dashboard.execute.keys.series import read_series
 from ctl.dashboard.execute.keys.session import RoutedKey
-from ctl.dashboard.plan.key_edits import JSON
+from ctl.dashboard.plan.key_edits import JSON, SERIES
 from ctl.dashboard.plan.notation import VALUE_BYTES, escape, parse_number
 from ctl.dashboard.plan.value_page import KeyView, PageRequest, ValuePage, element_row, plain_row
 
 HUGE_BYTES = 16 * 1024 * 1024
+SMALL_ELEMENT_BYTES = 256
+MEASURED_ELEMENTS = 100_000
+"""Takes a node a few milliseconds. The default of 5 would miss a huge element in all but tiny collections."""
 
 
 async def _read_string(key: RoutedKey, request: PageRequest) -> ValuePage:
@@ -43,7 +46,7 @@ READERS: Mapping[str, tuple[Callable[[RoutedKey, PageRequest], Awaitable[ValuePa
     "array": (elements.read_array, "ARCOUNT"),
     "vectorset": (elements.read_vector_set, "VCARD"),
     JSON: (read_document, None),
-    "TSDB-TYPE": (read_series, None),
+    SERIES: (read_series, None),
     "MBbloom--": (partial(summaries.read_filter, "BF"), None),
     "MBbloomCF": (partial(summaries.read_filter, "CF"), None),
     "CMSk-TYPE": (summaries.read_count_min, None),
@@ -56,7 +59,8 @@ READERS: Mapping[str, tuple[Callable[[RoutedKey, PageRequest], Awaitable[ValuePa
 
 async def read_key(key: RoutedKey, request: PageRequest) -> KeyView:
     """A missing key has the type `none`. Raises CtlError, LinkError, ReplyError."""
-    replies = await key.pipeline([("TYPE", key.name), ("PTTL", key.name), ("MEMORY", "USAGE", key.name)])
+    usage = ("MEMORY", "USAGE", key.name, "SAMPLES", MEASURED_ELEMENTS)
+    replies = await key.pipeline([("TYPE", key.name), ("PTTL", key.name), usage])
     kind = escape(checked(replies[:1])[0])
     ttl_ms, memory_bytes = map(optional, replies[1:])
     read, counter = READERS.get(kind, (None, None))
@@ -66,7 +70,7 @@ async def read_key(key: RoutedKey, request: PageRequest) -> KeyView:
     elif read is None:
         page = ValuePage(note=f"The page cannot show the module type {kind}. Use its commands in ctl shell.")
     elif kind != "string" and _may_have_huge_elements(length, memory_bytes) and not request.force:
-        note = "This key has large elements. Reading one may delay the node's other clients."
+        note = "This key may have a huge element. Reading one would delay the node's other clients."
         page = ValuePage(note=note, withheld=True)
     else:
         page = await read(key, request)
@@ -74,5 +78,5 @@ async def read_key(key: RoutedKey, request: PageRequest) -> KeyView:
 
 
 def _may_have_huge_elements(length: int | None, memory_bytes: int | None) -> bool:
-    """Only the average size is known. A high one may come from a single element."""
-    return bool(length and memory_bytes and memory_bytes > max(HUGE_BYTES, length * VALUE_BYTES))
+    """Only the total is known. Whatever small elements do not account for may be in a single one."""
+    return bool(length and memory_bytes and memory_bytes > HUGE_BYTES + length * SMALL_ELEMENT_BYTES)

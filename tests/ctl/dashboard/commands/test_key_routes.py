@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import json
 import os
 import subprocess
 import sys
 import tracemalloc
 from collections.abc import Iterator
-from contextlib import nullcontext
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
@@ -17,7 +19,7 @@ import trio
 
 from ctl.dashboard.commands.key_routes import KeyRoutes
 from ctl.dashboard.execute.keys import connection, documents, edits, scan, series, session, values
-from ctl.dashboard.plan.notation import VALUE_BYTES, escape
+from ctl.dashboard.plan.notation import VALUE_BYTES, escape, unescape
 from ctl.errors import CtlError
 from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.gather import gather
@@ -26,13 +28,15 @@ from ctl.snapshot import Address, ClusterSnapshot
 from ctl.text import json_text
 from gossip.slots import database_slot
 from programs import server_program
-from shoal.testing import Cluster
+from random_commands import Generator
+from random_commands.table import FAMILIES
+from shoal.testing import Cluster, Node
 from waiting import TIMEOUT_S, wait_until
 
 pytestmark = pytest.mark.extended
 
 SERVERS = ["shoal", "redis-server", "redis-8/redis-server", "valkey-9/valkey-server"]
-CONFIG = {"cluster-node-timeout": 120_000, "repl-diskless-sync-delay": 0}
+CONFIG = {"cluster-node-timeout": 120_000, "repl-diskless-sync-delay": 0, "maxmemory-policy": "allkeys-lru"}
 
 
 class Page:
@@ -68,21 +72,27 @@ class Page:
             if reply["stalled"] or not reply["cursor"]:
                 return names, reply
 
-    def rows(self, **fields: str) -> list[list[str]]:
-        """The texts of all pages."""
-        rows, at = [], ""
+    def elements(self, **fields: str) -> Iterator[Any]:
+        """The rows of all pages."""
+        at = ""
         while at is not None:
             page = self.ask("read", at=at, **fields)["page"]
-            assert len(page["rows"]) < 200
-            rows += [[cell["text"] for cell in row["cells"]] for row in page["rows"]]
+            yield from page["rows"]
             at = page["next"]
-        return rows
+
+    def rows(self, **fields: str) -> list[list[str]]:
+        assert len(self.ask("read", **fields)["page"]["rows"]) < 200
+        return [[cell["text"] for cell in row["cells"]] for row in self.elements(**fields)]
 
     def plan(self, action: str, **fields: str) -> Any:
         """Plans an edit of the key, or of its first row."""
         view = self.ask("read", **fields)
         seen = view["page"]["rows"][0] if action in ("set", "remove") else view
-        target = {"version": seen["version"], "element": seen.get("element", ""), "type": view["type"]}
+        target = {
+            "version": seen.get("version", ""),
+            "element": seen.get("element", ""),
+            "type": view["type"],
+        }
         return self.ask("plan", action=action, **{**target, **fields})
 
     def edit(self, action: str, **fields: str) -> None:
@@ -164,24 +174,59 @@ def test_a_half_moved_slot_is_listed_read_and_edited(any_cluster: Cluster) -> No
         check_move(emptied(any_cluster))
 
 
-def check_move(page: Page) -> None:
-    names, source, slot = page.fill(), page.node, page.cluster.slot_of("k")
+@contextmanager
+def half_moved(page: Page, moved: int = 150) -> Iterator[tuple[Node, Node]]:
+    """Moves some of the keys that `fill` puts in the slot of `k`, and the rest on exit."""
+    source, slot = page.cluster.primary_of("k"), page.cluster.slot_of("k")
     [target] = [node for node in page.cluster.primaries if node.port != source.port]
-    first = page.ask("scan")
     target.call("CLUSTER", "SETSLOT", slot, "IMPORTING", source.node_id)
     source.call("CLUSTER", "SETSLOT", slot, "MIGRATING", target.node_id)
     migrate = ("MIGRATE", target.host, target.port, "", 0, 60_000, "KEYS")
-    source.call(*migrate, *(f"{{k}}{number}" for number in range(150)))
-    assert page.search()[0] == names
-    for key, node in (("{k}0", target), ("{k}299", source)):
-        page.edit("set", key=key, value="new")
-        assert page.rows(key=key) == [["new"]]
-        assert page.ask("read", key=key)["node"] == f"{node.host}:{node.port}"
-    source.call(*migrate, *(f"{{k}}{number}" for number in range(150, 300)))
-    for node in (target, source):
-        node.call("CLUSTER", "SETSLOT", slot, "NODE", target.node_id)
-    page.cluster.settle()
+    source.call(*migrate, *(f"{{k}}{number}" for number in range(moved)))
+    try:
+        yield source, target
+    finally:
+        source.call(*migrate, *(f"{{k}}{number}" for number in range(moved, 300)))
+        for node in (target, source):
+            node.call("CLUSTER", "SETSLOT", slot, "NODE", target.node_id)
+        page.cluster.settle()
+
+
+def check_move(page: Page) -> None:
+    names, first = page.fill(), page.ask("scan")
+    with half_moved(page) as (source, target):
+        assert page.search()[0] == names
+        for key, node in (("{k}0", target), ("{k}299", source)):
+            page.edit("set", key=key, value="new")
+            assert page.rows(key=key) == [["new"]]
+            assert page.ask("read", key=key)["node"] == f"{node.host}:{node.port}"
     assert names_in(first) | page.search(cursor=first["cursor"])[0] == names
+
+
+def test_a_key_that_moves_while_it_is_listed_has_a_type(ours: Page, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def moving(*arguments: Any, asking: bool) -> Any:
+        monkeypatch.setattr(scan, "send", session.send)
+        await trio.to_thread.run_sync(stack.enter_context, half_moved(ours))
+        return await session.send(*arguments, asking=asking)
+
+    ours.fill()
+    monkeypatch.setattr(scan, "send", moving)
+    monkeypatch.setattr(scan, "WORK_S", TIMEOUT_S)
+    with ExitStack() as stack:
+        assert {key["type"] for key in ours.ask("scan", pattern="{k}?")["keys"]} == {"string"}
+
+
+def test_a_paused_search_tells_two_moves_of_a_slot_apart(ours: Page, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(scan, "WORK_S", 0)  # so that a request ends with the pass on the source
+    monkeypatch.setattr(scan, "COUNT_MIN", 500)
+    names, found, cursor = ours.fill(), set(), ""
+    with half_moved(ours):
+        while not (cursor and scan.Cursor.parse(cursor).half_done):
+            reply = ours.ask("scan", cursor=cursor)
+            found, cursor = found | names_in(reply), reply["cursor"]
+    with half_moved(ours, moved=1):
+        found |= ours.search(cursor=cursor)[0]
+    assert found == names
 
 
 @pytest.mark.parametrize("server", SERVERS[:2])
@@ -222,6 +267,10 @@ def test_collections_are_read_in_pages(page: Page) -> None:
     assert {item for [item] in page.rows(key="{k}s")} == set(items)
     assert dict(page.rows(key="{k}h")) == dict(numbered)
     assert page.rows(key="{k}h", match="27[7]") == [["277", "m277"]]
+    for key, name, rows in (("{k}h", "277", [["277", "m277"]]), ("{k}s", "m277", [["m277"]])):
+        page.call("CONFIG RESETSTAT")
+        assert (page.rows(key=key, match=name), page.rows(key=key, match="absent")) == (rows, [])
+        assert b"scan" not in page.call("INFO commandstats")
     assert page.rows(key="{k}z") == [[rank, item, rank] for rank, item in numbered]
     assert page.rows() == [[f"{number}-0", "n", str(number)] for number in range(250, 0, -1)]
 
@@ -229,15 +278,14 @@ def test_collections_are_read_in_pages(page: Page) -> None:
 def check_edits(page: Page, create: str, conflict: str) -> None:
     page.call(create)
     page.call("PEXPIREAT k", 2**45)
-    for action in ("set", "expire", "delete"):
-        page.edit("set", value="7")
-        assert (page.rows()[0][-1], page.call("PEXPIRETIME k")) == ("7", 2**45)
-        plan = page.plan(action, value="8")
-        for line in conflict.split(";"):
-            page.call(line)
-        with pytest.raises(CtlError, match="has changed"):
-            page.ask("run", number=plan["number"])
-        assert page.rows()[0][-1] == "9"
+    page.edit("set", value="7")
+    assert (page.rows()[0][-1], page.call("PEXPIRETIME k")) == ("7", 2**45)
+    plan = page.plan("set", value="8")
+    for line in conflict.split(";"):
+        page.call(line)
+    with pytest.raises(CtlError, match="has changed"):
+        page.ask("run", number=plan["number"])
+    assert page.rows()[0][-1] == "9"
     page.edit("expire", value="5000")
     assert 4000 < page.call("TTL k") <= 5000
     page.edit("expire")
@@ -253,16 +301,17 @@ def test_edits_keep_the_ttl_and_refuse_a_changed_value(page: Page) -> None:
     check_edits(page, "RPUSH k 1", "LSET k 0 9")
     check_edits(page, "SADD k 1", "SADD k 9;SREM k 7")
     check_edits(page, "ZADD k 1 m", "ZADD k 9 m")
+    if all(page.call("COMMAND INFO ARSET VADD")):
+        check_edits(page, f"ARSET k {2**64 - 5} 1", f"ARSET k {2**64 - 5} 9")
+        check_edits(page, "VADD k VALUES 2 1 2 e", "VSETATTR k e 9")
     page.call("XADD k 1 f v")
     page.edit("remove")
     assert page.call("XLEN k") == 0
 
 
-def test_the_newer_types_are_edited(ours: Page) -> None:
-    check_edits(ours, f"ARSET k {2**64 - 5} 1", f"ARSET k {2**64 - 5} 9")
+def test_documents_and_series_are_edited(ours: Page) -> None:
     check_edits(ours, r'JSON.SET k $ {"a\"].*\\":1}', "JSON.SET k $.* 9")
     check_edits(ours, f"TS.ADD k {2**62 + 1} 1", f"TS.ADD k {2**62 + 1} 9 ON_DUPLICATE LAST")
-    check_edits(ours, "VADD k VALUES 2 1 2 e", "VSETATTR k e 9")
 
 
 @pytest.mark.parametrize(("field", "expected"), [("f", b"theirs"), ("other", b"ours")])
@@ -281,6 +330,30 @@ def test_a_write_just_before_the_transaction_is_kept(
     with pytest.raises(CtlError, match="has changed") if field == "f" else nullcontext():
         ours.edit("set", value="ours")
     assert ours.call("HMGET k f", field) == [expected, b"theirs"]
+
+
+def test_a_key_that_changes_constantly(ours: Page, monkeypatch: pytest.MonkeyPatch) -> None:
+    commit = edits._commit
+
+    async def late(*arguments: Any) -> bool:
+        ours.call("XADD k * f v")
+        return await commit(*arguments)
+
+    monkeypatch.setattr(edits, "_commit", late)
+    ours.call("XADD k 1 f v")
+    ours.edit("remove")
+    assert ours.call("XRANGE k 1 1") == []
+    ours.edit("expire", value="5000")
+    assert ours.call("TTL k") > 0
+    ours.edit("delete")
+    assert not ours.call("EXISTS k")
+
+
+def test_viewing_is_not_an_access(ours: Page) -> None:
+    ours.call("SET k v")
+    ours.call("RESTORE k 0", ours.call("DUMP k"), "REPLACE", "IDLETIME", 5000)
+    assert ours.rows() == [["v"]]
+    assert ours.call("OBJECT IDLETIME k") > 4000
 
 
 def test_a_field_keeps_its_ttl(ours: Page) -> None:
@@ -374,6 +447,33 @@ def test_huge_elements_and_names_take_little_memory(ours: Page) -> None:
         tracemalloc.stop()
 
 
+@pytest.mark.parametrize("add", ["RPUSH k", "SADD k"])
+def test_a_huge_element_among_small_ones_is_noticed(page: Page, add: str) -> None:
+    page.call(add, *(f"m{number:020}" for number in range(5000)))
+    assert not page.ask("read")["page"]["withheld"]
+    page.call(add, bytes(20_000_000))
+    assert page.ask("read")["page"]["withheld"]
+
+
+def test_wide_stream_entries_make_short_pages(ours: Page) -> None:
+    for fields in (1000, 1000, 1000, 1005):
+        ours.call("XADD k *", *range(2 * fields))
+    assert [row[-1] for row in ours.rows()] == ["5 more fields", "1999", "1999", "1999"]
+    assert [bool(row["version"]) for row in ours.ask("read")["page"]["rows"]] == [False, True, True]
+
+
+def test_children_that_cannot_be_read_are_reported(ours: Page, monkeypatch: pytest.MonkeyPatch) -> None:
+    ours.call("JSON.SET k $ [1,2,3]")
+    read = documents._rows
+
+    async def shrinking(*arguments: Any) -> Any:
+        ours.call("JSON.ARRPOP k")
+        return await read(*arguments)
+
+    monkeypatch.setattr(documents, "_rows", shrinking)
+    assert "missing" in ours.ask("read")["page"]["note"]
+
+
 def test_a_document_is_read_one_level_at_a_time(ours: Page, monkeypatch: pytest.MonkeyPatch) -> None:
     numbers = [2**64 - 1 - number for number in range(250)]
     ours.call("JSON.SET k $", json_text({"a": numbers, "o": dict.fromkeys(range(250))}))
@@ -422,9 +522,91 @@ def test_bad_input_gets_a_clear_error(ours: Page) -> None:
         ("read", {"db": "-1"}, "whole number"),
         ("read", {"path": "$..*"}, "invalid path"),
         ("plan", {"action": "expire", "value": "0"}, "would delete"),
-        ("plan", {"action": "set", "type": "zset", "value": "x"}, "must be a number"),
+        ("plan", {"action": "set", "type": "zset", "value": "1_0"}, "must be a number"),
         ("plan", {"action": "set", "type": "ReJSON-RL", "element": "$", "value": "{"}, "invalid JSON"),
         ("plan", {"action": "rename"}, "no action"),
     ):
         with pytest.raises(CtlError, match=message):
             ours.ask(what, **fields)
+
+
+def bytes_of(row: Any) -> list[bytes]:
+    return [unescape(cell["text"]) if cell["escaped"] else cell["text"].encode() for cell in row["cells"]]
+
+
+def document_at(page: Page, key: str, row: Any) -> Any:
+    if not row["children"]:
+        return json.loads(bytes_of(row)[1])
+    rows = page.elements(key=key, path=row["element"])
+    children = {bytes_of(each)[0].decode(): document_at(page, key, each) for each in rows}
+    return children if row["json_type"] == "object" else list(children.values())
+
+
+def check_shown_whole(page: Page, key: str) -> None:
+    def call(command: str, *args: Any) -> Any:
+        return page.call(command, unescape(key), *args)
+
+    def cut(rows: Any) -> list[list[bytes]]:
+        return [
+            [b"%d" % each if isinstance(each, int) else each[:VALUE_BYTES] for each in row] for row in rows
+        ]
+
+    view, elements = page.ask("read", key=key), list(page.elements(key=key))
+    rows = list(map(bytes_of, elements))
+    match view["type"]:
+        case "string":
+            assert b"".join(part for [part] in rows) == call("GET")
+        case "hash":
+            assert sorted(rows) == sorted(cut(connection.pairs(call("HGETALL"))))
+        case "set":
+            assert sorted(rows) == sorted(cut(zip(call("SMEMBERS"))))
+        case "list":
+            assert rows == cut(enumerate(call("LRANGE", 0, -1)))
+        case "zset":
+            assert [row[1:] for row in rows] == cut(connection.pairs(call("ZRANGE", 0, -1, "WITHSCORES")))
+        case "stream":
+            assert rows == cut([entry, *fields] for entry, fields in call("XREVRANGE", "+", "-"))
+        case "array":
+            assert rows == cut(call("ARSCAN", 0, 2**64 - 2))
+        case "vectorset":
+            assert [row[:1] for row in rows] == cut(zip(call("VRANGE", "-", "+", -1)))
+        case "TSDB-TYPE":
+            assert rows == cut(call("TS.REVRANGE", "-", "+"))
+        case "ReJSON-RL":
+            assert document_at(page, key, view["page"]["parent"]) == json.loads(call("JSON.GET"))
+    if elements and elements[0]["version"]:
+        page.plan("remove" if view["can_remove"] else "set", key=key)  # finds no false conflict
+
+
+@pytest.mark.slow
+def test_the_pages_of_random_data_are_complete(page: Page) -> None:
+    checked = 0
+    for seed in range(len(FAMILIES)):
+        page.call("FLUSHALL")
+        with redis.Redis(page.node.host, page.node.port, protocol=2) as client:
+            client.response_callbacks.clear()
+            for request in islice(Generator(seed, prefix=b"{k}"), 400):
+                if request[0].upper() not in (b"HELLO", b"SELECT", b"CONFIG"):
+                    with suppress(redis.RedisError):
+                        client.execute_command(*request)
+        names = page.search(pattern="{k}*")[0]
+        assert names == set(map(escape, page.call("KEYS {k}*"))), seed
+        for name in names:
+            check_shown_whole(page, name)
+        checked += len(names)
+    assert checked > len(FAMILIES)
+
+
+def test_members_with_odd_names_are_edited_alone(ours: Page) -> None:
+    names = ["", "a.b", 'a","0', r"\n", r"\u0000", *"*$0n'\"\\\n\0\x7f😀"]
+    ours.call("JSON.SET k $", json.dumps(dict.fromkeys(names, -1)))
+    for number, row in enumerate(ours.elements()):
+        ours.edit("set", element=row["element"], version=row["version"], value=str(number))
+    assert json.loads(ours.call("JSON.GET k")) == {name: number for number, name in enumerate(names)}
+
+
+def test_a_sample_is_edited_though_the_series_ignores_small_changes(ours: Page) -> None:
+    ours.call("TS.ADD k 1 5 DUPLICATE_POLICY LAST IGNORE 10 10")
+    for value in ("6", "4"):
+        ours.edit("set", value=value)
+        assert ours.rows() == [["1", value]]

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
 import redis
 
-from shoal.testing import Cluster
+from shoal.testing import Cluster, Tls
 
 pytestmark = pytest.mark.extended
 
@@ -63,11 +64,6 @@ def status_of(browser: Any, route: str, kind: str = "application/json") -> Any:
     return browser.run(f"return fetch(arguments[0], {request}).then((r) => r.status)", f"keys/{route}", kind)
 
 
-def type_into(browser: Any, selector: str, text: str) -> None:
-    browser.run("const field = document.querySelector(arguments[0]); field.focus(); field.select()", selector)
-    browser.press(*text)
-
-
 def test_allowing_changes_shows_no_keys(cluster: Cluster, data: Any, browser: Any, start: Any) -> None:
     data.set("user:1", "secret")
     browser.open(start("--allow-changes"))
@@ -77,6 +73,9 @@ def test_allowing_changes_shows_no_keys(cluster: Cluster, data: Any, browser: An
     browser.click("Keys", "a")
     browser.shows("body", "--show-values")
     assert {status_of(browser, route) for route in ("scan", "read", "plot", "plan", "run")} == {403}
+    too_long = {"verb": "set-config", "values": {"name": "x" * 200_000, "value": "1"}}
+    post = "return import('./requests.js').then(({ post }) => post('changes/plan', arguments[0]))"
+    assert "too large" in browser.run(post, too_long)["error"]
 
 
 def test_every_type_is_shown_read_only(data: Any, browser: Any, start: Any) -> None:
@@ -93,6 +92,12 @@ def test_every_type_is_shown_read_only(data: Any, browser: Any, start: Any) -> N
     browser.shows(".leaf", BIG)
     assert [status_of(browser, route) for route in ("read", "plan", "run")] == [200, 403, 403]
     assert status_of(browser, "read", "text/plain") == 403
+
+    data.execute_command("TS.ADD", "counter", 1, 1_000_003)
+    browser.open(f"{url}#keys?key=counter")
+    browser.shows(".plot", "Average and range")
+    browser.run("document.querySelector('.plot canvas').dispatchEvent(new PointerEvent('pointermove'))")
+    browser.shows(".plot", "average 1000003")
 
 
 def test_links_lead_to_keys_and_back(data: Any, browser: Any, start: Any) -> None:
@@ -134,16 +139,17 @@ def test_edits_are_previewed_and_confirmed(data: Any, browser: Any, start: Any) 
     assert data.ttl("k") > 0
 
     browser.click("Set TTL")
-    type_into(browser, "dialog input", "300000" + ENTER)
+    browser.press(*"300000", ENTER)
     browser.shows("dialog", "ctl shell EXPIRE k 300000")
     browser.click("Do this")
     browser.shows("#key-names", "3 days")
 
     browser.click("Delete")
     browser.shows("dialog", "ctl shell UNLINK k")
-    data.set("k", "theirs")
+    data.delete("k")
+    data.rpush("k", "theirs")
     browser.click("Do this")
-    browser.shows("dialog", "has changed")
+    browser.shows("dialog", "deleted or replaced")
     browser.click("Not now")
     browser.click("Refresh")
     browser.shows("#key", "theirs")
@@ -151,6 +157,40 @@ def test_edits_are_previewed_and_confirmed(data: Any, browser: Any, start: Any) 
     browser.click("Do this")
     browser.shows("#keys", "was deleted", "This database is empty")
     assert not data.exists("k")
+
+
+def test_a_late_reply_leaves_the_next_key_alone(data: Any, browser: Any, start: Any) -> None:
+    data.set("old", 1)
+    data.zadd("scores", {"ada": 1})
+    browser.open(start("--show-values", "--allow-changes") + "#keys?key=old")
+    browser.shows("#key-status", "2 keys in all")
+    browser.run("""const send = fetch, held = new Promise((resolve) => (window.release = resolve));
+        window.fetch = async (path, rest) => (path === "keys/run" && (await held), send(path, rest))""")
+    browser.click("Delete")
+    browser.click("Do this")
+    browser.click("scores", "#key-names a > *")
+    browser.shows("#key", "ada")
+    browser.click("Edit")
+    browser.run("release()")
+    browser.shows("#key-status", "1 key in all")
+    assert "deleted" not in browser.text("#key")
+    browser.press(*"2.5", ENTER)
+    browser.click("Do this")
+    browser.shows("#key", "ada\t2.5")
+
+
+def test_nodes_with_tls(certificates: Path, browser: Any, dashboard: Callable[..., str]) -> None:
+    ca, cert, key = (certificates / name for name in ("ca.crt", "node.crt", "node.key"))
+    with Cluster(shards=1, replicas=0, tls=Tls(ca, cert, key)) as cluster:
+        [node] = cluster.nodes
+        node.call("SET", "k", "private")
+        tls = ("--tls", f"--cacert={ca}", f"--cert={cert}", f"--key={key}")
+        browser.look(width=1300, height=900)
+        browser.open(dashboard(node.address, *tls, "--show-values", "--allow-changes") + "#keys?key=k")
+        browser.shows("body", f"rediss://{node.address}", "1 key in all", "private")
+        browser.click("Delete")
+        browser.click("Do this")
+        browser.shows("#key", "was deleted", "no such key")
 
 
 def test_a_search_can_be_stopped_and_reports_a_dead_shard(
