@@ -139,7 +139,7 @@ class KeyScan:
                     self._failures[node.myself.node_id] = why
                     cursor.slots = SlotSet()
                     continue
-                if self._is_full():
+                if page.examined and self._is_full():  # a slow refresh must not prevent all progress
                     break
             elif not await self._session.refresh():
                 page.stalled = True
