@@ -70,7 +70,7 @@ def _load_node() -> Program:
     from node.app.forkserver import preload
     from node.app.node import Node
     from node.app.start import start
-    from node.base.features import FEATURES
+    from node.base.features import CLUSTER_QUERIES
     from node.base.platform import show_command
     from node.commands import load_for_sentinels
     from node.config.config import Config
@@ -80,8 +80,7 @@ def _load_node() -> Program:
         return start(arguments)
 
     preload()
-    for feature in FEATURES:
-        feature.load()
+    CLUSTER_QUERIES.load()
     load_for_sentinels()
     for module in ("node.app.run_sentinel", "node.sentinel.service"):
         import_module(module)

@@ -107,7 +107,7 @@ class TestCommand:
 
 class TestStart:
     def test_an_empty_node_is_small(self, ready_node):
-        """Measured: 44 MB, most of them Python and its libraries."""
+        """Measured: 44 MB, or 52 on Python 3.14, most of them Python and its libraries."""
         info = ready_node().connect().call("INFO", "memory").decode()
         assert int(info.partition("used_memory_rss:")[2].split()[0]) < 54 << 20
 
