@@ -269,6 +269,7 @@ def test_a_store_that_fails_or_hangs_loses_nothing(
         "restore", str(tmp_path / old), "--replace", "--yes", "--fetch-with", "true", status=1
     )
     cuts = PUT.format(store).replace("cp ", "head -c 3000 ").replace('" "', '" >"')
+    cuts = f"case $BACKUP_NAME in *.rdb) {cuts};; *) {PUT.format(store)};; esac"
     back = ("--test-restore", "--fetch-with", GET.format(store))
     said = source("backup", *options, "--store-with", cuts, *back, status=1)
     assert "the file fetched from the store differs from the one stored: shard-00.rdb has 3,000 bytes" in said
