@@ -110,6 +110,7 @@ cdef class Client:
     cdef PyObject* block  # while it is blocked, one of the next three; else NULL
     cdef Block python_block, key_block, replica_block
     cdef list postponed  # the request to run again when it resumes
+    cdef bint is_postponed_by_snapshot
     cdef public bint closing  # no further request is run
     cdef readonly bint is_connected
     cdef readonly int fd

@@ -33,7 +33,7 @@ from node.registry.command cimport (
     ALLOW_BUSY, DENYOOM, EXEC, LOADING, MAY_REPLICATE, MOVE_OR_COPY, MULTI, NO_ASYNC_LOADING, NO_AUTH, NO_MULTI, PING, PUBSUB,
     READONLY, RESERVE, SCRIPTING, STALE, SUBSCRIPTION, WATCH, WRITE,
 )
-from node.workers.exclusion cimport COMMAND, EVICTION, MODE, SCRIPT
+from node.workers.exclusion cimport COMMAND, EVICTION, MODE, SCRIPT, SNAPSHOT
 
 from node.client.transaction import as_one
 from node.workers.exclusion import pause_workers
@@ -82,7 +82,7 @@ cdef class Checks:
                     return _reject(call, b"NOAUTH Authentication required.")
         if transaction != NULL:
             if transaction.was_reserved and not call.command.is_queued:
-                return _leave_to_main(call) if is_parallel else self.reservations.conclude(call)
+                return _leave_to_main(call, MODE) if is_parallel else self.reservations.conclude(call)
             if flags & NO_MULTI:
                 return _reject(call, b"ERR Command not allowed inside a transaction")
         if call.permissions is not None and not self.is_permitted(call) and self.ask_acl(call) == REJECTED:
@@ -112,8 +112,7 @@ cdef class Checks:
             return BLOCKED
         if state & MAXMEMORY and self._lacks_memory(call):
             if is_parallel:
-                call.deferral = EVICTION
-                return RUN_ON_MAIN
+                return _leave_to_main(call, EVICTION)
             if call.client.is_connected:
                 call.commit(False)  # a reply buffer that has grown is freed
             self._changes_seen = call.client.changes.total
@@ -150,7 +149,7 @@ cdef class Checks:
             return BLOCKED
         if state & SLOTS_RESERVED and not state & BUSY and self.reservations.concerns(call, flags):
             if is_parallel:
-                return _leave_to_main(call)
+                return _leave_to_main(call, MODE)
             if self.reservations.postpones(call, flags):
                 return BLOCKED
         return _await_snapshot(self, call) if state & SNAPSHOTTING else ADMITTED
@@ -335,8 +334,8 @@ cdef dict _keys_by_slot(Call call):
     return found
 
 
-cdef inline int _leave_to_main(Call call) noexcept nogil:
-    call.deferral = MODE
+cdef inline int _leave_to_main(Call call, int reason) noexcept nogil:
+    call.deferral = reason
     return RUN_ON_MAIN
 
 
@@ -345,7 +344,7 @@ cdef int _await_snapshot(Checks checks, Call call) except -1 nogil:
     if not (call.client.is_connected and find_awaited_key(call, &key) and checks.flags_of(call) & MAY_WRITE):
         return ADMITTED
     if is_parallel:
-        return _leave_to_main(call)
+        return _leave_to_main(call, SNAPSHOT)
     with gil:
         checks.deps.snapshot_waits.postpone(call.client, <object> key.db, key.name[:key.size])
     return BLOCKED
@@ -366,8 +365,7 @@ cdef int _exchange_scripts(Checks checks, Call call, bint* may_count) except -1 
     if exchange is None:
         return ADMITTED
     if is_parallel:
-        call.deferral = SCRIPT
-        return RUN_ON_MAIN
+        return _leave_to_main(call, SCRIPT)
     block = exchange.prepare(call.client, call.command, call.arguments())
     if block is not None:
         return checks._postpone(call, block)

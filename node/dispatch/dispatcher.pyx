@@ -178,6 +178,7 @@ cdef class Dispatcher(CallStack):
 
     cdef int _process_postponed(self, Call call) except -1 with gil:
         arguments, call.client.postponed = call.client.postponed, None
+        call.client.is_postponed_by_snapshot = False
         call.use_args(arguments)
         self.process(call)
         return self.checks.reservations.retried(call.client)

@@ -26,7 +26,7 @@ from node.engine.keys.scan cimport ScanReach, clusterscan_reach, scan_reach
 from node.engine.keyspace.key_counts cimport publish_key_counts
 from node.engine.keyspace.slots cimport table_at
 from node.registry.command cimport ADMIN, DBSIZE, EXEC, READONLY, SCAN, SESSION
-from node.workers.exclusion cimport COMMAND, MODE, SCRIPT, SLOW_REPLICA, must_stop
+from node.workers.exclusion cimport COMMAND, MODE, SCRIPT, SLOW_REPLICA, SNAPSHOT, must_stop
 from node.workers.slot_locks cimport acquire_token, lock_slots, locks_of, prefetch_lock, release_token, try_slot, unlock_slots
 
 cdef enum:
@@ -52,7 +52,9 @@ cdef class LockSet:
     cdef int exclusive_reason(self, Client client) noexcept nogil:
         """Why none of the client's requests may run in parallel now; GRANTED if they may."""
         cdef Py_ssize_t at
-        if client.intercept is not None or client.intercept_many is not None or client.postponed is not None or client.moves_slots:
+        if client.postponed is not None:
+            return SNAPSHOT if client.is_postponed_by_snapshot else MODE
+        if client.intercept is not None or client.intercept_many is not None or client.moves_slots:
             return MODE
         for at in range(list_len(self._effects.log.sinks)):
             if not is_instance(list_item(self._effects.log.sinks, at), <PyObject*> Sink):

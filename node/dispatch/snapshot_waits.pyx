@@ -119,6 +119,7 @@ cdef class SnapshotWaits:
     def postpone(self, Client client not None, db, bytes key):
         """Blocks the client until the key can be written."""
         self._add(client, db, key, self._resumed.get((client.id, client.total_commands)))
+        client.is_postponed_by_snapshot = True
         self._clients.start_block(client, _WAITING)
 
     def event_for(self, db, bytes key):

@@ -13,9 +13,10 @@ cpdef enum ExclusiveReason:  # why a thread runs alone
     SLOW_REPLICA
     SCRIPT  # it is compiled, calls such a command, or runs for long
     MODE  # loading, a pause, MONITOR, a migration, import mode, a module that watches changes
+    SNAPSHOT  # a write begins to wait for one, or runs after that wait
 
 cdef enum:
-    REASONS = 8
+    REASONS = 9
 
 cdef enum:  # what a thread does
     IDLE  # it waits for sockets, or for the thread that runs alone

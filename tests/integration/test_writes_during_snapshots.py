@@ -65,6 +65,26 @@ def test_the_writes_run_and_the_file_has_none_of_them(workers):
         assert {client.llen(key) for key in KEYS} == {LENGTH}
 
 
+def test_info_names_the_snapshot_as_the_reason_why_waiting_writes_stop_the_workers():
+    with (
+        Node(config={"worker-threads": 2}) as node,
+        redis.Redis.from_url(node.url, socket_timeout=60) as client,
+    ):
+
+        def has_a_worker_passed_on_a_write():  # a busy main thread reads their connections itself
+            client.flushall()
+            fill(client)
+            begin_save(node)
+            push_in_every_way(client)
+            end_save(node)
+            threads = client.info("threads")
+            assert threads["exclusive_usec_mode"] == 0
+            return threads["exclusive_usec_snapshot"] > 0
+
+        client.config_resetstat()
+        wait_until(has_a_worker_passed_on_a_write)
+
+
 @pytest.mark.extended
 def test_no_waiting_write_is_acknowledged_after_the_final_save():
     with Node() as node, socket.create_connection(("127.0.0.1", node.port), 60) as writer:

@@ -44,6 +44,7 @@ SERIAL = {
         "loading, pauses, MONITOR, migrations or a module that watches changes",
         "Look for a client in MONITOR: ctl cluster call CLIENT LIST",
     ),
+    "exclusive_usec_snapshot": ("writes that waited for a snapshot", "Save less often, or add shards."),
     "exclusive_usec_script": (
         "new scripts, or scripts that call commands on the whole node",
         "Pass values as arguments, not in a script's text.",

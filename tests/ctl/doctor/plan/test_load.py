@@ -12,6 +12,7 @@ from ctl.inspection import Inspection
 from ctl.memory.plan import MemoryScan, ScannedKey
 from ctl.plan.check import Finding
 from ctl.plan.sizes import MIB, size
+from node.workers.exclusion import ExclusiveReason
 
 
 def look(
@@ -149,3 +150,9 @@ def test_what_holds_up_worker_threads_is_named(clusters: Any) -> None:
     assert found.text.endswith("spent 31% of its time on commands that stop all workers (SCAN, CONFIG GET)")
     assert not look(clusters, threads=threads | {"exclusive_usec_command": "9000000"})
     assert not look(clusters, threads={"observed_usec": "1000000", "exclusive_usec_mode": "900000"})
+
+
+@pytest.mark.parametrize("reason", ExclusiveReason)
+def test_every_reason_to_stop_workers_is_known(clusters: Any, reason: ExclusiveReason) -> None:
+    threads = {"observed_usec": "100000000", f"exclusive_usec_{reason.name.lower()}": "50000000"}
+    assert [each.code for each in look(clusters, threads=threads)] == ["workers-held-up"]
