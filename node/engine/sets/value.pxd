@@ -137,7 +137,7 @@ cdef inline bint next_member(Cursor* cursor, Member* member) noexcept nogil:
     if not cursor.left:
         return False
     cursor.left -= 1
-    member.hashed = 0
+    member.hashed = member.number = 0
     if cursor.table != NULL:
         record = following(cursor.table, &cursor.bucket, &cursor.position)
         member.text, member.size = key_of(record), key_bytes(record)
