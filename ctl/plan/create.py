@@ -10,7 +10,8 @@ when every node reports ok and the same map.
 A node announces its slots and role only in the headers of its own messages, and they are ignored during a
 handshake. After the handshake, redis-server pings one node of its choice per second, so six nodes need up to
 eight seconds until each has heard from all others. A MEET between nodes that already know each other is sent
-at once and handled like a ping, so a second round of MEETs cuts this to a fraction of a second.
+at once and handled like a ping, so a second round of MEETs cuts this to a fraction of a second. Such a
+MEET also replaces the link, which Valkey reopens only after a twentieth of the node timeout.
 
 In a large cluster each announcement costs a message to every node, so its shards are formed first. The first
 heartbeat on each link then says all that there is to know. Every node meets only one other. Every new link

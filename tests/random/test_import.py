@@ -25,7 +25,7 @@ STEPS_PER_SEED = 2000
 STEPS_PER_TURN = 50
 CUTOVER_TURNS = 80
 SEEDS = seeds(3 * STEPS_PER_SEED, STEPS_PER_SEED, share=0.01)
-_CONFIG = {**SYNC_AT_ONCE, "cluster-node-timeout": 600_000}
+_CONFIG = {**SYNC_AT_ONCE, "cluster-node-timeout": 60_000}  # forming a Valkey cluster takes a twentieth of it
 _ENDING_A_SYNC = {b"FLUSHALL", b"FLUSHDB", b"SWAPDB"}
 
 
