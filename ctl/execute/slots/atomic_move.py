@@ -21,7 +21,8 @@ from ctl.errors import CtlError, UnreachableError
 from ctl.execute.databases import require_databases
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import ask, refused
-from ctl.execute.slots.slot_move import MovedKeys, MoveRoute
+from ctl.execute.slots.slot_move import MovedKeys, MoveRoute, agreed
+from ctl.inspection import parse_map, text_of
 from ctl.plan.capacity import REMEDY
 from ctl.snapshot import Address
 from ctl.text import slots_named
@@ -105,8 +106,7 @@ def with_cause(job: MigrationJob, other_end: Address, message: str) -> Migration
 def fields_of(entry: Reply) -> dict[str, str]:
     """Turns a flat list of names and values into a dict."""
     assert isinstance(entry, list), entry
-    items = [item.decode() if isinstance(item, bytes) else str(item) for item in entry]
-    return dict(zip(items[::2], items[1::2], strict=True))
+    return {name: text_of(value) for name, value in parse_map(entry).items()}
 
 
 def slots_of(text: str) -> SlotSet:
@@ -151,7 +151,12 @@ class AtomicMover:
         try:
             await require_databases(self._fleet, route.source, route.target)
             while left := wanted & (await ask(self._fleet, route.source)).myself.slots:
-                job = await self._run(route, left)
+                try:
+                    job = await self._run(route, left)
+                except CtlError:
+                    if await self._have_any_arrived(route, left):
+                        continue
+                    raise
                 if job.state == "success":
                     self._on_moved(MovedKeys(pause_ms=job.pause_ms))
                     await trio.sleep(LOOK_EVERY_S)
@@ -168,6 +173,18 @@ class AtomicMover:
                 str(error), "Run `ctl cluster resume` when the node or its replica answers."
             ) from error
         self._on_moved(MovedKeys(slots=len(wanted)))
+
+    async def _have_any_arrived(self, route: MoveRoute, slots: SlotSet) -> bool:
+        """Whether the target owns some of `slots`. If so, it waits until the source knows.
+
+        The target takes slots over before the source hears of it, so a job may be refused as needless.
+        """
+        arrived = SlotSet()
+        with suppress(LinkError, ReplyError):
+            arrived = slots & (await ask(self._fleet, route.target)).myself.slots
+        if arrived:
+            await agreed(self._fleet, [route.source], dict.fromkeys(arrived, route.target_id))
+        return bool(arrived)
 
     async def finish(self, source: Address, slots: SlotSet, *, cancel: bool) -> None:
         """Returns once `source` is no longer exporting any of `slots`.
