@@ -15,10 +15,10 @@ import trio
 
 from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet
-from ctl.execute.gather import refused
 from ctl.execute.slots.atomic_move import (
     LOOK_EVERY_S,
     AtomicMover,
+    JobRefusedError,
     MigrationJob,
     fields_of,
     knows_atomic,
@@ -100,7 +100,7 @@ class ImportMover(AtomicMover):
                 name = await self._fleet.call(route.target, "CLUSTER", "MIGRATION", "IMPORT", *bounds)
             except ReplyError as error:
                 if BUSY not in str(error):
-                    raise refused(route.target, "CLUSTER MIGRATION IMPORT", error) from error
+                    raise JobRefusedError(route.target, "CLUSTER MIGRATION IMPORT", error) from error
                 await trio.sleep(LOOK_EVERY_S)
                 continue
             assert isinstance(name, bytes), name

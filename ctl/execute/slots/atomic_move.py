@@ -44,6 +44,14 @@ _LINK_LOST = ("Connection lost", "Main channel", "RDB channel")
 PAUSE_FIELDS = ("pause_ms", "pause_duration_ms", "handover_pause_ms")
 
 
+class JobRefusedError(CtlError):
+    """A node would not start a migration."""
+
+    def __init__(self, node: Address, command: str, reply: ReplyError) -> None:
+        error = refused(node, command, reply)
+        super().__init__(error.text, error.hint)
+
+
 class MigrationJob(NamedTuple):
     """A migration as a node reports it. `pause_ms` is None if the node does not report it."""
 
@@ -153,7 +161,7 @@ class AtomicMover:
             while left := wanted & (await ask(self._fleet, route.source)).myself.slots:
                 try:
                     job = await self._run(route, left)
-                except CtlError:
+                except JobRefusedError:
                     if await self._have_any_arrived(route, left):
                         continue
                     raise
@@ -219,7 +227,7 @@ class AtomicMover:
                 route.source, "CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", *bounds, "NODE", route.target_id
             )
         except ReplyError as error:
-            raise refused(route.source, "CLUSTER MIGRATESLOTS", error) from error
+            raise JobRefusedError(route.source, "CLUSTER MIGRATESLOTS", error) from error
         started = [
             job
             for job in await exports(self._fleet, route.source)

@@ -9,6 +9,7 @@ import trio
 
 from ctl.errors import CtlError
 from ctl.execute.fleet import Credentials, Fleet
+from ctl.execute.lock import LockLostError
 from ctl.execute.slots.atomic_import import mover_class
 from ctl.execute.slots.slot_move import MovedKeys, MoveRoute
 from ctl.snapshot import Address
@@ -67,6 +68,17 @@ def test_an_earlier_job_may_end_just_before_the_new_one_starts(server: str) -> N
                 cluster.reshard(earlier.pop(), to=cluster.nodes[1])
 
         check_move(cluster, end_the_earlier_job)
+
+
+def test_a_lost_lock_is_reported_although_the_slots_have_arrived() -> None:
+    with two_shards("shoal") as cluster:
+
+        def lose_the_lock() -> None:
+            cluster.reshard(SLOTS, to=cluster.nodes[1])
+            raise LockLostError("ctl lost its lock")
+
+        with pytest.raises(LockLostError):
+            check_move(cluster, lose_the_lock)
 
 
 def test_other_refusals_are_reported() -> None:
