@@ -41,7 +41,7 @@ SERIAL = {
         "Check the replica's CPU and network, or add shards.",
     ),
     "exclusive_usec_mode": (
-        "loading, pauses, MONITOR, migrations or a module that watches changes",
+        "loading, pauses, MONITOR, migrations, transactions across shards or a module that watches changes",
         "Look for a client in MONITOR: ctl cluster call CLIENT LIST",
     ),
     "exclusive_usec_snapshot": ("writes that waited for a snapshot", "Save less often, or add shards."),
