@@ -365,9 +365,13 @@ class Admin:
         self._ctx.local.append(FlushAll())
         self._ctx.me.shard_id = random_node_id(self._ctx.rng)
 
-    def failover(self, mode: FailoverMode) -> None:
+    def failover(self, mode: FailoverMode, *, may_lose: bool) -> None:
         ctx = self._ctx
         primary = ctx.me.primary
+        if ctx.awaits_election and mode is not FailoverMode.NORMAL and may_lose:
+            ctx.log(LogLevel.NOTICE, "Forced election user request accepted.")
+            ctx.is_taking_over = True
+            return
         if ctx.me.is_primary:
             raise ClusterError("You should send CLUSTER FAILOVER to a replica")
         if primary is None:
@@ -380,9 +384,10 @@ class Admin:
             ctx.log(LogLevel.NOTICE, "Taking over the master (user request).")
             self._epochs.bump()
             self._roles.promote()
+            ctx.is_taking_over = ctx.record is not None
         elif mode is FailoverMode.FORCE:
             ctx.log(LogLevel.NOTICE, "Forced failover user request accepted.")
-            self._manual.start(may_ask=True)
+            self._manual.start(may_ask=True, may_lose=may_lose)
         else:
             ctx.log(LogLevel.NOTICE, "Manual failover user request accepted.")
             self._manual.start(may_ask=False)
@@ -404,6 +409,8 @@ class Admin:
             if not member.myself:
                 self._handshake.forget(member)
         state.forgotten.clear()
+        if me.shard_id in state.records:  # the voters keep it, and we may meet them again
+            me.shard_id = random_node_id(ctx.rng)
         state.last_backup, state.voter_set = None, NEVER_NAMED
         state.archived_until_ms = 0
         if hard:

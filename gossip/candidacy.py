@@ -25,13 +25,13 @@ CANDIDATE_FLAGS = MessageFlag.STANDING | MessageFlag.TAKING_OVER
 
 def can_be_bypassed(ctx: Context) -> bool:
     """Whether our primary can confirm writes without us."""
-    return 0 < ctx.settings.confirming_replicas <= len(ctx.state.siblings())
+    return not ctx.is_recorded and 0 < ctx.settings.confirming_replicas <= len(ctx.state.siblings())
 
 
 def add_candidate(ctx: Context, sender: Member, header: Header) -> None:
     """Records the sender of a flagged header, if it belongs to our shard."""
     is_ours = header.replica_of == (ctx.me.primary or ctx.me).node_id or same_shard(sender, ctx.me)
-    if is_ours and sender.node_id not in ctx.state.candidates:
+    if is_ours and not ctx.is_recorded and sender.node_id not in ctx.state.candidates:
         ctx.state.candidates |= {sender.node_id}
         ctx.save(fsync=True)
         text = f"Writes are not confirmed until {sender.label} reports the result of its election."

@@ -34,6 +34,7 @@ from gossip.effects import (
 from gossip.member import Link, LinkId, Member, same_shard
 from gossip.messages import MessageType, NodeId, Ping, Position
 from gossip.pacing import BusPacer
+from gossip.records import ShardRecord
 from gossip.settings import Host, Settings
 from gossip.state import ClusterState
 from gossip.timers import DeadlineHeap
@@ -66,6 +67,7 @@ class TimedTask(Enum):
     MANUAL_FAILOVER = "manual failover"
     REPLICA_MIGRATION = "replica migration"
     DISPUTE = "dispute"
+    RECORD = "record"
 
 
 @dataclass(slots=True)
@@ -74,7 +76,7 @@ class ManualFailoverState:
 
     On the primary, `paused` and `replica` are set while it pauses writes. On the replica, `primary_offset` is
     the offset to catch up with, once known; `asked_ms` is when it last sent MFSTART; and `may_ask` lets it
-    ask for votes although its primary is healthy.
+    ask for votes although its primary is healthy. With `may_lose`, the operator accepts a loss of writes.
     """
 
     end_ms: int = 0
@@ -83,6 +85,7 @@ class ManualFailoverState:
     primary_offset: int | None = None
     primary_lineage: int | None = None
     may_ask: bool = False
+    may_lose: bool = False
     asked_ms: int = 0
 
     @property
@@ -127,6 +130,12 @@ class Context:
 
     own_position: OwnPosition = field(default_factory=OwnPosition)
 
+    capabilities: int = 0  # as message flags
+    leads_epoch: int = 0  # of the record that this process has won
+    is_learner: bool = False  # whether our shard's record does not vouch for our data
+    is_taking_over: bool = False  # TAKEOVER has made us a primary, and the record has yet to say so
+    decisions: Counter[str] = field(default_factory=Counter)  # how often each safety rule has applied
+
     me: Member = field(init=False)
 
     def __post_init__(self) -> None:
@@ -139,6 +148,32 @@ class Context:
     @property
     def is_gathering(self) -> bool:
         return self.now_ms < self.gathers_until_ms
+
+    @property
+    def record(self) -> ShardRecord | None:
+        """Our shard's record, if it is reserved or active."""
+        record = self.state.records.get(self.me.shard_id)
+        return record if record is not None and record.minimum else None
+
+    @property
+    def is_recorded(self) -> bool:
+        """Whether our shard follows `gossip.durable`, and not Redis's elections."""
+        return (record := self.record) is not None and record.is_active
+
+    @property
+    def is_leader(self) -> bool:
+        """Whether this process is the primary that our shard's record names."""
+        record, me = self.record, self.me
+        return (
+            record is not None
+            and me.is_primary
+            and (record.epoch, record.primary) == (self.leads_epoch, me.node_id)
+        )
+
+    @property
+    def awaits_election(self) -> bool:
+        """Whether we are a primary that may not act as one, because it has restarted or been replaced."""
+        return self.me.is_primary and self.record is not None and not self.is_leader
 
     def position(self) -> Position:
         """The replication position of our data."""

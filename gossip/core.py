@@ -41,6 +41,7 @@ from gossip.context import Context, TimedTask
 from gossip.data_loss import DataLoss
 from gossip.detector import FailureDetector
 from gossip.duplicate_ids import DuplicateIds
+from gossip.durable.protocol import DurableProtocol
 from gossip.effects import Effect, LogLevel
 from gossip.election import Candidate, Voter
 from gossip.enrolment import Enrolment
@@ -55,10 +56,21 @@ from gossip.introductions import Introductions
 from gossip.links import BusLinks
 from gossip.lost_claims import LostClaims
 from gossip.member import Link, LinkId, Member, lineage_from
-from gossip.messages import NOTES, Header, Message, MessageType, Module, NodeFlag, NodeId, Publish
+from gossip.messages import (
+    NOTES,
+    Header,
+    Message,
+    MessageFlag,
+    MessageType,
+    Module,
+    NodeFlag,
+    NodeId,
+    Publish,
+)
 from gossip.nodes_conf import record_of
 from gossip.presence import LivenessCheck
 from gossip.reception import Receiver
+from gossip.records import CommitRule, DataPosition, DurableHost, SavedPosition, ShardRecord
 from gossip.replica_migration import ReplicaMigration
 from gossip.sender import Sender
 from gossip.settings import Host, Settings
@@ -94,11 +106,19 @@ class Core:
     """One node's part in the cluster. `state` is for reading; only the core changes it."""
 
     def __init__(
-        self, settings: Settings, state: ClusterState, host: Host, rng: Random, now_ms: int, run: int
+        self,
+        settings: Settings,
+        state: ClusterState,
+        host: Host,
+        rng: Random,
+        now_ms: int,
+        run: int,
+        durable_host: DurableHost | None = None,
     ) -> None:
         """Start up, alone or with the members that `state` loaded from a file.
 
-        `run` is this process's run id: unique among all processes of all nodes, and never 0.
+        `run` is this process's run id: unique among all processes of all nodes, and never 0. Without a
+        `durable_host` the node keeps no records, like a release before 0.11.
         """
         assert run
         ctx = self._ctx = Context(state, settings, host, rng, now_ms, run)
@@ -184,6 +204,24 @@ class Core:
             manual=self._manual,
             candidate=self._candidate,
         )
+        self._durable: DurableProtocol | None = None
+        if durable_host is None:
+            state.records, state.registers = {}, {}
+        else:
+            ctx.capabilities = MessageFlag.KEEPS_RECORDS
+            self._durable = DurableProtocol(
+                ctx,
+                durable_host,
+                outgoing=self._outgoing,
+                presence=presence,
+                voter=self._voter,
+                epochs=self._epochs,
+                roles=self._roles,
+                claims=self._claims,
+                health=self._health,
+                duplicates=self._copies,
+                on_retired=self._candidate.reset,
+            )
         self._reception = Receiver(
             ctx=ctx,
             outgoing=self._outgoing,
@@ -205,6 +243,7 @@ class Core:
             handover=self._handover,
             voter_sync=voter_sync,
             voter_change=self._voter_change,
+            durable=self._durable,
         )
         self._duties: dict[TimedTask, Callable[[], None]] = {
             TimedTask.ALIVE: self._stay_awake,
@@ -224,6 +263,7 @@ class Core:
             TimedTask.MANUAL_FAILOVER: self._manual.proceed,
             TimedTask.REPLICA_MIGRATION: self._migration.check,
             TimedTask.DISPUTE: self._copies.proceed,
+            TimedTask.RECORD: lambda: None,  # its work follows every input
         }
         self._frame = _Input(ctx, self._apply_consequences)
         self._start()
@@ -279,6 +319,8 @@ class Core:
                 self._manual.proceed()
             self._candidate.proceed()
         self._voter.proceed()
+        if self._durable is not None and (self.state.has_named_voters or self._durable.is_engaged):
+            self._durable.proceed()
         if self.state.taken:
             self._claims.take_back()
         if self._lost_claims.stranded or self.state.importing:
@@ -298,6 +340,8 @@ class Core:
         self._candidate.reset()
         self._detector.voters_changed()
         self._handover.voters_changed()
+        if self._durable is not None:
+            self._durable.voters_changed()
         if self._confirmation.active:
             self._confirmation.ask()
         if self._ctx.me.is_replica and not self._enrolment.done:
@@ -575,11 +619,11 @@ class Core:
         with self._input(now_ms):
             self._admin.replicate_no_one()
 
-    def failover(self, mode: FailoverMode, now_ms: int) -> None:
-        """CLUSTER FAILOVER."""
+    def failover(self, mode: FailoverMode, now_ms: int, *, may_lose: bool = True) -> None:
+        """CLUSTER FAILOVER. Without `may_lose`, FORCE does not override the shard's record."""
         with self._input(now_ms):
             self._copies.check_is_none()
-            self._admin.failover(mode)
+            self._admin.failover(mode, may_lose=may_lose)
 
     def reset(self, now_ms: int, *, hard: bool) -> None:
         """CLUSTER RESET."""
@@ -753,21 +797,33 @@ class Core:
         return self._health.down
 
     def keep_whole(self) -> None:
-        """Record in nodes.conf whether a replica's files hold what it acknowledges; call before each ack."""
+        """Record in nodes.conf whether our files hold what we acknowledge. Call this before each
+        acknowledgement, and on a leader whenever the answer may have changed.
+        """
         ctx = self._ctx
         if ctx.settings.must_acknowledge:
             ctx.position()  # notes the stream's epoch, in case the link breaks before our next heartbeat
-        if ctx.me.is_replica and (whole := ctx.host.whole()) != self.state.whole:
+        if (ctx.me.is_replica or ctx.is_leader) and (whole := ctx.host.whole()) != self.state.whole:
             self.state.whole = whole
             ctx.save(fsync=True)
 
     @property
     def may_follow(self) -> bool:
         """Whether this replica may receive and acknowledge its primary's stream."""
+        record, primary = self._ctx.record, self._ctx.me.primary
+        if (
+            record is not None
+            and primary is not None
+            and not (record.history and record.primary == primary.node_id)
+        ):
+            return False
         return self._copies.may_follow and not self._ctx.me.doubts
 
     def knows_history(self, history: int) -> bool:
-        """Whether this replica may replace its data with a new history of its primary."""
+        """Whether this replica may take a new history of its primary. With a `record`, ask for every sync."""
+        if (record := self._ctx.record) is not None:
+            self._ctx.decisions["unrecorded stream refused"] += history != record.history
+            return history == record.history
         return self._succession.knows_history(history)
 
     def ping_primary(self, now_ms: int) -> None:
@@ -779,6 +835,8 @@ class Core:
     @property
     def may_confirm(self) -> bool:
         """Whether this replica's acknowledgements may count towards confirming writes."""
+        if (record := self._ctx.record) is not None and record.is_active:
+            return self._ctx.me.is_replica and self._ctx.host.history() == record.history
         primary, is_asked = self._ctx.me.primary, self._ctx.settings.must_acknowledge
         if primary is None or primary.failed or awaits_candidate(self._ctx):
             return False
@@ -787,7 +845,57 @@ class Core:
     @property
     def leads(self) -> bool:
         """Whether this primary may confirm writes. A manual failover's pause lets the last ones finish."""
+        if self._ctx.is_recorded:
+            return self._ctx.is_leader and (self._ctx.ok or self.down is DownReason.UNCOVERED)
         return self._ctx.ok and (self._ctx.manual.paused or not awaits_candidate(self._ctx))
+
+    # the durable mode (`gossip.durable`)
+
+    @property
+    def record(self) -> ShardRecord | None:
+        """Our shard's record, if it is reserved or active."""
+        return self._ctx.record
+
+    @property
+    def commit_rule(self) -> CommitRule:
+        return CommitRule() if self._durable is None else self._durable.rule
+
+    def renew_lease(self, now_ms: int) -> None:
+        """Ask for a lease that covers all commands that have run so far, until it is granted."""
+        with self._input(now_ms):
+            if self._durable is not None:
+                self._durable.lease.want()
+
+    def data_position(self) -> DataPosition:
+        return DataPosition() if self._durable is None else self._durable.shard.position()
+
+    def position_to_save(self) -> SavedPosition | None:
+        """Our position, if it is in the recorded stream. The files must state its epoch before this node
+        acknowledges or confirms anything, and then each offset for as long as the history lasts.
+        """
+        record, position = self._ctx.record, self.data_position()
+        if record is None or (record.epoch, record.history) != (position.epoch, self._ctx.host.history()):
+            return None
+        return SavedPosition(record.shard, record.epoch, record.history, position.offset)
+
+    @property
+    def is_in_sync(self) -> bool:
+        """Whether the record vouches for this process's data."""
+        return self._ctx.is_recorded and not self._ctx.is_learner
+
+    @property
+    def election_wait(self) -> tuple[str, str] | None:
+        """If our shard needs an election and this node does not win it: a code for why, and a sentence."""
+        if self._durable is not None and (why := self._durable.candidate.hindrance):
+            return why.name.lower().replace("_", "-"), why.value
+        return self._candidate.waits_for
+
+    @property
+    def decisions(self) -> Counter[str]:
+        """How often each safety rule has refused or delayed something."""
+        return self._ctx.decisions
+
+    # statistics and links
 
     @property
     def copies(self) -> DuplicateIds:

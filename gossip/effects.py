@@ -3,7 +3,7 @@
 A batch is ordered so that its parts are safe to interrupt anywhere:
 
     1. local     Log, FollowPrimary, BecomePrimary, SlotsLost, OldKeysFound, PauseWrites, ResumeWrites,
-                 FlushAll, Deliver, DeliverNote
+                 FlushAll, Deliver, DeliverNote, StartHistory, AdoptMinimum, CommitRuleChanged, RequestAcks
     2. routing   RoutesChanged (at most one)
     3. disk      Persist or PersistSlots (at most one), PersistEpochs (at most one)
     4. network   OpenLink, CloseLink, Send
@@ -133,6 +133,27 @@ class FlushAll:
     """CLUSTER RESET of a replica: its data belonged to its primary, empty the database."""
 
 
+@dataclass(frozen=True, slots=True)
+class StartHistory:
+    """This primary was elected again: continue under a new replication id, and disconnect the replicas."""
+
+
+class AdoptMinimum(NamedTuple):
+    """Change the settings so that `minimum_copies` is that of the shard that we now lead."""
+
+    copies: int
+
+
+@dataclass(frozen=True, slots=True)
+class CommitRuleChanged:
+    """Apply `Core.commit_rule`."""
+
+
+@dataclass(frozen=True, slots=True)
+class RequestAcks:
+    """Ask the replicas to acknowledge their offsets."""
+
+
 class Deliver(NamedTuple):
     """A message published on another node, for our subscribers."""
 
@@ -165,6 +186,10 @@ Local = (
     | FlushAll
     | Deliver
     | DeliverNote
+    | StartHistory
+    | AdoptMinimum
+    | CommitRuleChanged
+    | RequestAcks
 )
 Network = OpenLink | CloseLink | Send
 Effect = Local | RoutesChanged | Persist | PersistSlots | PersistEpochs | Network

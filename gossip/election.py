@@ -81,9 +81,21 @@ from gossip.duplicate_ids import DuplicateIds
 from gossip.effects import LogLevel
 from gossip.epochs import Epochs
 from gossip.failover import RoleChanges
-from gossip.member import LinkId, Member
-from gossip.messages import REPLICAS_MAX, AuthAck, AuthRequest, Fail, Header, MessageFlag, NodeId, Position
+from gossip.member import LinkId, Member, same_shard
+from gossip.messages import (
+    REPLICAS_MAX,
+    AuthAck,
+    AuthRequest,
+    Fail,
+    Header,
+    MessageFlag,
+    NodeId,
+    Position,
+    RecordMessage,
+    RecordStep,
+)
 from gossip.presence import LivenessCheck
+from gossip.records import ShardRecord
 from gossip.sender import Sender, open_links
 from gossip.settings import StreamState
 
@@ -125,6 +137,10 @@ class Voter:
         refusal = self._refusal(candidate, header)
         if refusal:
             ctx.log(LogLevel.WARNING, f"Failover auth denied to {candidate.label}: {refusal}")
+            if record := self._record_of(candidate):
+                ctx.decisions["vote refused for a record"] += 1
+                news = RecordMessage(self._outgoing.header(), RecordStep.INQUIRE, record.shard, is_reply=True)
+                self._outgoing.send(candidate.link, news._replace(record=record))
         elif self._is_needless(candidate, header):
             ctx.log(LogLevel.NOTICE, f"Failover auth for {candidate.label} postponed: its master responds")
             self._postponed = candidate, header
@@ -186,6 +202,22 @@ class Voter:
             for each in self._ctx.state.slot_owners()
         )
 
+    def may_have_replaced(self, primary: Member) -> bool:
+        """Whether a vote of ours may have elected a successor that this primary does not know of."""
+        ctx = self._ctx
+        if ctx.now_ms < self.pause_ends_ms(primary) or (ctx.candidacy and same_shard(primary, ctx.me)):
+            return True
+        return any(
+            epoch > primary.config_epoch and same_shard(ctx.state.members[node], primary)
+            for node, epoch in ctx.state.open_votes.items()
+        )
+
+    def _record_of(self, candidate: Member) -> ShardRecord | None:
+        """The record that we keep for the candidate's shard, unless it is retired."""
+        shard = (candidate.said and candidate.said.shard_id) or candidate.shard_id
+        register = self._ctx.state.registers.get(shard) or self._ctx.state.registers.get(candidate.shard_id)
+        return register.accepted if register and register.accepted and register.accepted.minimum else None
+
     def _refusal(self, candidate: Member, header: Header) -> str:
         """Why we do not vote for the candidate, "" if we do."""
         ctx = self._ctx
@@ -195,6 +227,8 @@ class Voter:
             return "it has another version of the voters"
         if ctx.state.has_named_voters and self._copies.disputed:
             return "another node has my ID"
+        if self._record_of(candidate):
+            return "its shard has a record"
         if header.current_epoch < current:
             return f"reqEpoch ({header.current_epoch}) < curEpoch({current})"
         if ctx.state.last_vote_epoch == current:
@@ -266,6 +300,14 @@ class Candidate:
         self._sibling_positions: dict[Member, Position] = {}  # as of their last requests for votes
         self._logged_reason = ""
         self._logged_ms = 0
+
+    @property
+    def waits_for(self) -> tuple[str, str] | None:
+        """Why the present election is stalled, as in `Core.election_wait`."""
+        primary = self._ctx.me.primary
+        if primary is None or not self._called_for(primary, manual=self._ctx.manual.may_ask):
+            return None
+        return ("no-record", self._logged_reason) if self._logged_reason else None
 
     def reset(self) -> None:
         """Forget the current attempt; the next one need not wait for it."""
@@ -366,12 +408,14 @@ class Candidate:
 
     def _called_for(self, primary: Member, *, manual: bool) -> bool:
         ctx = self._ctx
+        if ctx.is_recorded:
+            return False
         return manual or ctx.me.contests or (primary.failed and not ctx.settings.replica_no_failover)
 
     def is_fit(self) -> bool:
         """Whether we could replace a primary that has not failed. Confirmed writes do not go stale."""
         ctx = self._ctx
-        if ctx.settings.replica_no_failover or ctx.host.stream() is StreamState.STUCK:
+        if ctx.is_recorded or ctx.settings.replica_no_failover or ctx.host.stream() is StreamState.STUCK:
             return False
         if not (wanted := ctx.settings.confirming_replicas):
             return self._data_is_fresh(manual=False)

@@ -50,7 +50,7 @@ class Epochs:
     def bump(self) -> bool:
         """Take a new config epoch without a vote, unless ours is the greatest or frozen; True if taken."""
         ctx = self._ctx
-        if ctx.epoch_held or 0 != ctx.me.config_epoch == ctx.state.greatest_epoch():
+        if ctx.epoch_held or ctx.awaits_election or 0 != ctx.me.config_epoch == ctx.state.greatest_epoch():
             return False
         ctx.me.config_epoch = self.next()
         ctx.log(LogLevel.NOTICE, f"New configEpoch set to {ctx.me.config_epoch}")
@@ -66,7 +66,7 @@ class Epochs:
         me = ctx.me
         if not (me.is_primary and sender.is_primary):
             return
-        if sender.node_id <= me.node_id or ctx.epoch_held:
+        if sender.node_id <= me.node_id or ctx.epoch_held or ctx.awaits_election:
             return
         me.config_epoch = self.next()
         text = f"configEpoch collision with node {sender.label}. configEpoch set to {me.config_epoch}"

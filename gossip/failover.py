@@ -63,6 +63,7 @@ class RoleChanges:
         """
         ctx = self._ctx
         ctx.position()
+        ctx.is_taking_over = False
         self._data_ms = self._data_time_ms() if ctx.me.shard_id == primary.shard_id else None
         # If the new primary is a former sibling, the open slots propagated within the shard still hold.
         if ctx.me.is_primary or ctx.me.shard_id != primary.shard_id:
@@ -150,12 +151,12 @@ class ManualFailover:
 
     # the replica's side
 
-    def start(self, *, may_ask: bool) -> None:
+    def start(self, *, may_ask: bool, may_lose: bool = False) -> None:
         """Start CLUSTER FAILOVER on this replica; `may_ask` skips agreeing on an offset."""
         ctx = self._ctx
         self.reset()
         ctx.manual.end_ms = ctx.now_ms + ctx.settings.manual_failover_timeout_ms
-        ctx.manual.may_ask = may_ask
+        ctx.manual.may_ask, ctx.manual.may_lose = may_ask, may_lose
         if may_ask:
             ctx.timers.at(TimedTask.MANUAL_FAILOVER, ctx.manual.end_ms + 1)
         else:
@@ -166,7 +167,7 @@ class ManualFailover:
         know yet. Returns when to check again.
         """
         ctx = self._ctx
-        if ctx.host.stream() is not StreamState.UP:
+        if ctx.host.stream() is not StreamState.UP or ctx.is_learner:
             return ctx.now_ms + CATCH_UP_POLL_MS
         if ctx.now_ms >= ctx.manual.asked_ms + ASK_PERIOD_MS:
             ctx.manual.asked_ms = ctx.now_ms

@@ -3,6 +3,7 @@
 The state is down, and clients are refused, when (in order of precedence):
 - another node has our id (`gossip.duplicate_ids`);
 - this node came back from a pause or a restart, and a majority has not confirmed it (`gossip.confirmation`);
+- this node is a primary, but not the one that its shard's record names (`gossip.durable`);
 - slots are not covered, or their owner has failed, and full coverage is required;
 - most of the voters (`gossip.voters`) cannot be reached: we may be the ones cut off, and the majority may
   elect replacements for us.
@@ -67,6 +68,7 @@ class DownReason(Enum):
     PAUSED = "this node was paused and is waiting to be confirmed by a majority of masters"
     REJOINING = "this node restarted and is waiting to learn the current configuration"
     EMPTY = "this node restarted without its data, which its replicas may have"
+    UNELECTED = "this node restarted or was replaced, and its durable shard has not elected it"
     UNCOVERED = "not all slots are served"
     MINORITY = "most masters cannot be reached"
 
@@ -116,7 +118,7 @@ class Health:
             if ctx.now_ms < ready_ms:
                 ctx.timers.by(TimedTask.HEALTH, ready_ms)
                 down = DownReason.REJOINING
-        if down is DownReason.NOT and self._data_loss.holds():
+        if down is DownReason.NOT and not ctx.is_recorded and self._data_loss.holds():
             down = DownReason.EMPTY
         if down is DownReason.NOT and self._succession.holds():
             down = DownReason.REJOINING
@@ -150,6 +152,8 @@ class Health:
             return DownReason.PAUSED if self._confirmation.paused else DownReason.REJOINING
         if in_minority:
             return DownReason.MINORITY
+        if ctx.awaits_election:
+            return DownReason.UNELECTED
         if ctx.settings.require_full_coverage and not self._is_covered():
             return DownReason.UNCOVERED
         if not ctx.state.size:

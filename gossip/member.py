@@ -139,6 +139,7 @@ class Member:
     inbound_link: Link | None = field(default=None, repr=False)
 
     named_vote: bool | None = None  # whether the voter set gives it a vote; None: its slots decide
+    keeps_records: bool | None = None  # whether it supports `gossip.durable`; None until it has spoken
     voters_tag: int = 0  # the stage of the voter set in its last header
     heartbeat_tag: int = 0  # and in its last heartbeat
 

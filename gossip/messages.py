@@ -12,6 +12,7 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import NamedTuple
 
+from gossip.records import NO_DATA, DataPosition, Register, ShardRecord
 from gossip.slots import SlotSet
 from gossip.voters import Proposal, VoterSet
 
@@ -65,6 +66,7 @@ class MessageFlag:
     PAUSED = 1  # the sender, a primary, has paused writes for a manual failover
     FORCE_ACK = 2  # vote although the primary is not in FAIL (manual failover)
     EXT_DATA = 4  # extensions follow the gossip section
+    KEEPS_RECORDS = 16  # Shoal's: the sender supports `gossip.durable`
     OPEN_VOTE = 32  # Shoal's: this PONG does not count towards the receiver's enrolment
     STANDING = 64  # Shoal's: the sender may be elected, and will report the result (`gossip.candidacy`)
     TAKING_OVER = 128  # Shoal's: the sender may be elected on its primary's pause
@@ -271,7 +273,7 @@ class VoterMessage(NamedTuple):
     """A request about the voter set, or the reply to one. `voter_set` is the sender's.
 
     A reply to PREPARE or ACCEPT has the promised `ballot`, the accepted `proposal`, and a checksum of the
-    sender's `members`.
+    sender's `members`. The shards' `registers` travel with the `view`, from the old voters to the new ones.
     """
 
     header: Header
@@ -282,9 +284,65 @@ class VoterMessage(NamedTuple):
     proposal: Proposal | None = None
     members: int = 0
     view: tuple[MemberView, ...] = ()
+    registers: tuple[Register, ...] = ()
 
 
-Message = Ping | Fail | Update | AuthRequest | AuthAck | ManualFailoverStart | Publish | Module | VoterMessage
+class RecordStep(IntEnum):
+    """STATUS goes to the nodes of the sender's shard, all others to the voters (`gossip.durable`)."""
+
+    STATUS = 0
+    INQUIRE = 1  # has the voter lost the recorded primary too?
+    LEASE = 2
+    PREPARE = 3
+    ACCEPT = 4
+
+
+class NodeStatus(NamedTuple):
+    """What a node tells its shard about itself. The defaults describe a node that is not in the shard."""
+
+    copy_id: int = 0
+    position: DataPosition = NO_DATA
+    is_usable: bool = True
+    has_whole_files: bool = False
+    is_willing: bool = False  # to be elected
+    is_leader: bool = False
+    is_yielding: bool = False
+    has_lost_primary: bool = False
+
+
+class RecordMessage(NamedTuple):
+    """A request about a shard's record, or the reply, which repeats its `number`: a ballot, time or epoch.
+
+    `record` is the latest that the sender knows to be chosen; in ACCEPT, the proposal; in a voter's reply,
+    what it has accepted. The fields from `agrees` on are a voter's. `lease_ms` is what is left of its last
+    lease, and `view` has the claims that the requester lacks.
+    """
+
+    header: Header
+    step: RecordStep
+    shard: str
+    is_reply: bool = False
+    number: int = 0
+    record: ShardRecord | None = None
+    status: NodeStatus = NodeStatus()
+    agrees: bool = False
+    promised: int = 0
+    lease_ms: int = 0
+    view: tuple[MemberView, ...] = ()
+
+
+Message = (
+    Ping
+    | Fail
+    | Update
+    | AuthRequest
+    | AuthAck
+    | ManualFailoverStart
+    | Publish
+    | Module
+    | VoterMessage
+    | RecordMessage
+)
 
 _TYPES: dict[type[Message], MessageType] = {
     Fail: MessageType.FAIL,
@@ -294,6 +352,7 @@ _TYPES: dict[type[Message], MessageType] = {
     ManualFailoverStart: MessageType.MFSTART,
     Module: MessageType.MODULE,
     VoterMessage: MessageType.MODULE,
+    RecordMessage: MessageType.MODULE,
 }
 
 

@@ -25,6 +25,11 @@ the promise and the proposal of `gossip.voter_change` and the replicas of `gossi
 
     vars shoal-voters <set> shoal-promised <ballot> shoal-accepted <ballot>:<set> shoal-enrolled <id>:<id>,…
 
+The records of durable shards (`gossip.records`) follow it: the node's own, and those it keeps as a voter.
+
+    vars shoal-record <record>
+    vars shoal-register <shard>/<promised ballot>/<accepted record>
+
 CLUSTER NODES shows the same node lines without aux fields.
 
 Lines appended since the file was written may follow, each with the new state of one slot:
@@ -48,18 +53,19 @@ Source: the CLUSTER NODES page; files of Redis 7.0.15 in tests/fixtures/nodes_co
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from ipaddress import ip_address
 from random import Random
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 from urllib.parse import quote, unquote
 
 from gossip.errors import NodesConfError
 from gossip.member import Member
 from gossip.messages import NodeFlag, NodeId
 from gossip.node_lines import parse_slots, split_line
+from gossip.records import Register, ShardRecord
 from gossip.slots import SLOT_COUNT, SlotSet
 from gossip.state import Backup, ClusterState, is_node_id, random_node_id, slots_of
 from gossip.voters import NEVER_NAMED, Proposal, VoterSet
@@ -96,10 +102,14 @@ _PROMISED = "shoal-promised"
 _ACCEPTED = "shoal-accepted"
 _ENROLLED = "shoal-enrolled"
 _ANNOUNCED = "vars shoal-announced "
+_RECORD = "vars shoal-record "
+_REGISTER = "vars shoal-register "
 _SLOT = "shoal-slot"
 _ADDED = f"vars {_SLOT} "
 _OWN_VARS = (_GIVEN, _LEAVING, _TAKEN, _WHOLE, _CANDIDATES, _OPEN_VOTES, _BACKUP, _ARCHIVED, _UNSHARDED)
 _EPOCHS = {"currentepoch": "currentEpoch", "lastvoteepoch": "lastVoteEpoch"}
+
+T = TypeVar("T")
 
 _slot_change = re.compile(r"([0-9]{1,5}):([^:]*):([^:]*):([^:]*)").fullmatch
 
@@ -173,6 +183,8 @@ class NodesConf:
     accepted: Proposal | None = None
     enrolled: frozenset[tuple[NodeId, NodeId]] = frozenset()
     archived_until_ms: int = 0
+    shard_records: tuple[ShardRecord, ...] = ()
+    registers: tuple[Register, ...] = ()
 
     @property
     def myself(self) -> NodeRecord:
@@ -198,6 +210,8 @@ def _file(lines: list[str], conf: NodesConf) -> bytes:
     """The lines, followed by the variables of `conf`."""
     if conf.voter_set != NEVER_NAMED or conf.promised:
         lines.append(_voters_line(conf))
+    lines += [f"{_RECORD}{each}\n" for each in conf.shard_records]
+    lines += [f"{_REGISTER}{each}\n" for each in conf.registers]
     variables = f"vars currentEpoch {conf.current_epoch}"
     if conf.given:
         variables += f" {_GIVEN} {_with_commas(conf.given)}"
@@ -331,6 +345,8 @@ def parse(data: bytes) -> NodesConf:
             announced[number] = line.removeprefix(_ANNOUNCED)
         elif line.startswith(f"vars {_VOTERS} "):
             voters_line = number
+        elif line.startswith((_RECORD, _REGISTER)):
+            continue
         elif line.lower().startswith("vars "):
             variables = _parse_vars(number, line, (*_EPOCHS, *_OWN_VARS))
             given |= _parse_commas(number, variables.pop(_GIVEN, ""))
@@ -368,8 +384,21 @@ def parse(data: bytes) -> NodesConf:
         archived_until_ms=archived_until_ms,
         changes=tuple(changes),
         has_unsharded=has_unsharded,
+        shard_records=_parse_lines(lines, _RECORD, ShardRecord.parse),
+        registers=_parse_lines(lines, _REGISTER, Register.parse),
     )
     return _with_voters(conf, voters_line, lines[voters_line - 1]) if voters_line else conf
+
+
+def _parse_lines(lines: list[str], prefix: str, parse_value: Callable[[str], T]) -> tuple[T, ...]:
+    values = []
+    for number, line in enumerate(lines, 1):
+        if line.startswith(prefix):
+            try:
+                values.append(parse_value(line.removeprefix(prefix).strip()))
+            except ValueError as error:
+                raise NodesConfError(number, str(error)) from None
+    return tuple(values)
 
 
 def _with_voters(conf: NodesConf, number: int, line: str) -> NodesConf:
@@ -639,6 +668,8 @@ def dump(state: ClusterState) -> bytes:
         promised=state.promised,
         accepted=state.accepted,
         enrolled=state.enrolled,
+        shard_records=tuple(state.records.values()),
+        registers=tuple(state.registers.values()),
     )
     return _file(lines, conf)
 
@@ -748,6 +779,8 @@ def load(data: bytes, now_ms: int, rng: Random) -> ClusterState:
         _apply(state, change)
     state.last_backup, state.has_unsharded = conf.last_backup, conf.has_unsharded
     state.archived_until_ms = conf.archived_until_ms
+    state.records = {each.shard: each for each in conf.shard_records}
+    state.merge_registers(conf.registers)
     state.voter_set = conf.voter_set
     state.promised, state.accepted = conf.promised, conf.accepted
     state.candidates = conf.candidates.intersection(members)

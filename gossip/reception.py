@@ -19,6 +19,7 @@ from gossip.confirmation import RejoinConfirmation
 from gossip.context import Context
 from gossip.detector import FailureDetector
 from gossip.duplicate_ids import DuplicateIds, is_refusal
+from gossip.durable.protocol import DurableProtocol
 from gossip.effects import Deliver, DeliverNote, LogLevel
 from gossip.election import Candidate, Voter
 from gossip.enrolment import Enrolment
@@ -47,6 +48,7 @@ from gossip.messages import (
     Ping,
     Position,
     Publish,
+    RecordMessage,
     Update,
     VoterMessage,
     type_of,
@@ -81,6 +83,7 @@ class Receiver:
     handover: SlotHandover
     voter_sync: VoterSync
     voter_change: VoterChange
+    durable: DurableProtocol | None
 
     def receive(self, link: Link, message: Message) -> None:
         ctx, header = self.ctx, message.header
@@ -164,6 +167,7 @@ class Receiver:
             self.outgoing.learn_dialect(sender, header.flags)
         self.epochs.observe(sender, header)
         sender.says_ok, sender.voters_tag = header.state_ok, header.voters_tag
+        sender.keeps_records = bool(header.message_flags & MessageFlag.KEEPS_RECORDS)
         if sender.run in (None, header.run):  # the process at its address
             sender.unproven, sender.doubts = header.unproven, header.doubts
             sender.lineage = None if header.replica_of else header.lineage or lineage_from(header.run)
@@ -279,5 +283,7 @@ class Receiver:
                 self.ctx.local.append(DeliverNote(sender.node_id, payload, module_id))
             case VoterMessage() if sender is link.member:
                 self.voter_change.receive(link, sender, message)
-            case Module() | Ping() | VoterMessage():
+            case RecordMessage() if sender is link.member and self.durable is not None:
+                self.durable.receive(link, sender, message)
+            case Module() | Ping() | VoterMessage() | RecordMessage():
                 pass

@@ -3,6 +3,7 @@
 A primary is orphaned when it serves slots, had replicas once (`migrate_to`) and has no working one now. A
 replica moves there when all of these hold:
 - the cluster's state is ok, and `allow_replica_migration` is set;
+- its shard is not durable: there it may be the only replica with a confirmed write;
 - its own primary keeps at least `migration_barrier` working replicas without it;
 - its primary has at least two working replicas, and no primary has more;
 - it has the smallest id among the working replicas of all such primaries, so that (usually) only one moves;
@@ -37,6 +38,8 @@ class ReplicaMigration:
         ctx.timers.at(TimedTask.REPLICA_MIGRATION, ctx.now_ms + CHECK_PERIOD_MS)
         mine = ctx.me.primary
         if mine is None or len(mine.replicas) < 2 or not ctx.settings.allow_replica_migration:
+            return
+        if ctx.settings.confirming_replicas or ctx.record is not None:
             return
         target = self._orphan()
         if target is None or not ctx.ok or not self._is_up_to_us(mine):

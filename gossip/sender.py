@@ -79,7 +79,7 @@ class Sender:
         ctx = self._ctx
         me, settings, primary = ctx.me, ctx.settings, ctx.me.primary
         stands_for = primary or me
-        flags = MessageFlag.EXT_DATA | ctx.candidacy | message_flags
+        flags = MessageFlag.EXT_DATA | ctx.capabilities | ctx.candidacy | message_flags
         if ctx.manual.paused and not ctx.host.has_pending_writes():
             flags |= MessageFlag.PAUSED
         position, replicas = NOWHERE, 0

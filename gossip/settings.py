@@ -12,7 +12,7 @@ class Settings:
     """The core's configuration; assign a changed copy to `Core.settings` at run time.
 
     Fields are named after the directives `cluster-*`, `repl-ping-replica-period` and `port`. An `announce_*`
-    of 0 or "" means: announce the real value, and let peers use the address they see. The last three fields
+    of 0 or "" means: announce the real value, and let peers use the address they see. Three fields
     have no directive in Redis: how long a forgotten node is kept out, and whether and how soon refused
     connections make a node suspect (`gossip.detector`).
 
@@ -22,7 +22,7 @@ class Settings:
 
     `must_acknowledge` is how many replicas must have a write before it is answered
     (`min-replicas-to-acknowledge`). With `may_degrade`, writes are answered without those replicas instead of
-    being refused (`min-replicas-policy`).
+    being refused (`min-replicas-policy`). With `may_shrink`, a shard's record may list its primary alone.
     """
 
     node_timeout_ms: int = 15_000
@@ -59,6 +59,8 @@ class Settings:
     refusals_are_evidence: bool = True
     refusal_window_ms: int = 100
 
+    may_shrink: bool = False
+
     def replace(self, **changes: int | str | bool) -> Settings:
         """A copy with some fields changed."""
         return replace(self, **changes)  # type: ignore[arg-type]
@@ -88,6 +90,11 @@ class Settings:
     def confirming_replicas(self) -> int:
         """How many replicas are certain to have every acknowledged write."""
         return 0 if self.may_degrade else self.must_acknowledge
+
+    @property
+    def minimum_copies(self) -> int:
+        """The minimum for the record of a shard that this node leads; 0 if it needs no record."""
+        return self.confirming_replicas and (1 if self.may_shrink else self.confirming_replicas + 1)
 
     @property
     def rejoin_delay_ms(self) -> int:
@@ -124,7 +131,7 @@ class Host(Protocol):
         """
 
     def whole(self) -> str:
-        """On a replica, whether its files hold all that it acknowledges: "always"; an id of the machine's
+        """Whether the node's files hold all that it acknowledges: "always"; an id of the machine's
         current boot, if only until the machine stops; or "" for no.
         """
 

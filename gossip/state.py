@@ -27,6 +27,7 @@ from typing import NamedTuple
 
 from gossip.member import NO_SLOTS, Member, same_shard
 from gossip.messages import NodeId
+from gossip.records import Register, ShardRecord
 from gossip.slots import SLOT_COUNT, SlotSet
 from gossip.voters import NEVER_NAMED, PRIMARIES, Proposal, VoterSet
 
@@ -81,6 +82,8 @@ class ClusterState:
         self.candidates: frozenset[NodeId] = frozenset()  # that rely on us: `gossip.candidacy`
         self.open_votes: dict[NodeId, int] = {}  # epochs by candidate, likewise
         self.enrolled: frozenset[tuple[NodeId, NodeId]] = frozenset()  # replica, primary: `gossip.voter_sync`
+        self.records: dict[str, ShardRecord] = {}  # the latest chosen one of each shard that we have been in
+        self.registers: dict[str, Register] = {}  # by shard: what we keep as a voter
         self.forgotten: dict[NodeId, int] = {}
         self.tls_first = False  # whether members' first port is the TLS port
         self._order: list[Member] = [me]
@@ -123,6 +126,15 @@ class ClusterState:
         self._order.remove(member)
         for other in self._order:
             other.failure_reports.pop(member.node_id, None)
+        for shard, register in list(self.registers.items()):
+            if register.accepted is not None and self._was_last_of(member, register.accepted):
+                del self.registers[shard]
+
+    def _was_last_of(self, removed: Member, record: ShardRecord) -> bool:
+        nodes = record.in_sync | {record.primary}
+        return removed.node_id in nodes and not any(
+            each.node_id in nodes or each.shard_id == record.shard for each in self._order
+        )
 
     def rename(self, member: Member, node_id: NodeId) -> None:
         assert node_id not in self.members, node_id
@@ -327,7 +339,9 @@ class ClusterState:
 
     @voter_set.setter
     def voter_set(self, voter_set: VoterSet) -> None:
-        """Enter a stage, in which nothing has been promised or accepted yet."""
+        """Enter a stage, in which nothing has been promised or accepted yet. Records need named voters."""
+        if not voter_set.current:
+            self.records, self.registers = {}, {}
         self._voter_set, self.voters_tag = voter_set, voter_set.tag
         self.has_named_voters = bool(voter_set.named)
         self.promised, self.accepted = 0, None
@@ -339,6 +353,10 @@ class ClusterState:
             member.named_vote = True
         else:
             member.named_vote = None if PRIMARIES in self._voter_set.sets else False
+
+    def merge_registers(self, registers: Iterable[Register]) -> None:
+        for each in registers:
+            self.registers[each.shard] = each.merged(self.registers.get(each.shard, each))
 
     def is_other_stage(self, tag: int) -> bool:
         """Whether a header's `voters_tag` names a stage other than ours."""

@@ -13,9 +13,9 @@ a majority of the new voters, without which the joint stage would stop the clust
 Redis's rule needs every member, and all must know the same members. Then only one proposal is ever accepted,
 although the primaries may change meanwhile.
 
-After COLLECT, the old voters alone decide nothing more, and the coordinator knows the epochs, claims and
-replicas that any majority of them knew. A voter holds its view back while the result of an earlier vote is
-open, because the new voters would not wait for that winner (`gossip.election`).
+After COLLECT, the old voters alone decide nothing more, and the coordinator knows the epochs, claims,
+replicas and shards' records that any majority of them knew. A voter holds its view back while the result of
+an earlier vote is open, because the new voters would not wait for that winner (`gossip.election`).
 
 A primary that is cut off serves until its lease ends (`gossip.health`). New voters may have missed it for
 longer than the old ones, and could replace it sooner. So RELEASE waits for every primary with slots, or until
@@ -156,6 +156,8 @@ class VoterChange:
             member = state.members.get(node)
             if (member is None or member.handshake) and node not in state.voter_set.named:
                 raise ClusterError(f"Unknown node {node}")
+            if member is not None and member.keeps_records is False and (state.registers or state.records):
+                raise ClusterError(f"Node {node} is too old to keep the records of durable shards")
             if nodes.count(node) > 1:
                 raise ClusterError(f"Node {node} specified multiple times")
         return frozenset(nodes)
@@ -180,6 +182,9 @@ class VoterChange:
         state = self._ctx.state
         if message.step is VoterStep.STATE or message.voter_set != state.voter_set or self._copies.disputed:
             return
+        if state.registers and state.voter_set.next and not sender.keeps_records:
+            return  # an older release would not pass them on
+        state.merge_registers(message.registers)
         if message.is_reply:
             self._count(sender, message)
             self._advance()
@@ -203,13 +208,18 @@ class VoterChange:
                 return reply._replace(ballot=state.promised, proposal=state.accepted, members=self._members())
             case VoterStep.COLLECT:
                 is_open = self._voter.awaits_winner(self._stage_ms)
-                return None if is_open else reply._replace(view=self._outgoing.view())
+                return None if is_open else self._with_view(reply)
             case VoterStep.INSTALL:
                 self._sync.merge(request.view, state.voter_set)
                 ctx.save(fsync=True)
                 return reply
             case _:
                 return None if self._health.relies_on_kept_lease() else reply
+
+    def _with_view(self, message: VoterMessage) -> VoterMessage:
+        state = self._ctx.state
+        registers = tuple(state.registers.values()) if state.voter_set.next else ()
+        return message._replace(view=self._outgoing.view(), registers=registers)
 
     def _members(self) -> int:
         """A checksum of the members' ids, where they must be equal."""
@@ -272,11 +282,9 @@ class VoterChange:
         self._wanted = None
 
     def _begin(self, step: VoterStep, ballot: int = 0, proposal: Proposal | None = None) -> None:
-        view = self._outgoing.view() if step is VoterStep.INSTALL else ()
         header, voter_set = self._outgoing.header(), self._ctx.state.voter_set
-        self._round = _Round(
-            VoterMessage(header, step, voter_set, ballot=ballot, proposal=proposal, view=view)
-        )
+        request = VoterMessage(header, step, voter_set, ballot=ballot, proposal=proposal)
+        self._round = _Round(self._with_view(request) if step is VoterStep.INSTALL else request)
 
     def _advance(self) -> None:
         """Take every step that is due. We answer our own requests first, so a ballot is never used twice."""

@@ -21,8 +21,13 @@ What follows the full header depends on the type:
 The fields from history epoch to lineage, and the voters tag, are our additions, in bytes that Redis reserves
 and zeroes. A `VoterMessage` is a MODULE frame with the id "ShoalVot", its step as the type, and this payload:
 
-    is reply · ballot · proposal's ballot · members · voter set and proposal, as NUL-terminated text ·
+    is reply · ballot · proposal's ballot · members · voter set, as NUL-terminated text ·
+    the proposal and a space before each register, likewise ·
     for each member of the view: gossip entry · replica of · config epoch · range count · slot ranges
+
+A `RecordMessage` has the id "ShoalRec", and this payload:
+
+    shard · is reply · number · agrees · promised · lease · the fields of the status · record, as text · view
 
 Only PUBLISH, PUBLISHSHARD and MODULE have a light form (Valkey); a light message names no sender. A real node
 reads and writes published messages in compiled code: see node/cluster/frames.pxd.
@@ -80,12 +85,16 @@ from gossip.messages import (
     Module,
     NodeFlag,
     NodeId,
+    NodeStatus,
     Ping,
     Publish,
+    RecordMessage,
+    RecordStep,
     Update,
     VoterMessage,
     VoterStep,
 )
+from gossip.records import DataPosition, Register, ShardRecord
 from gossip.slots import SlotSet
 from gossip.voters import Proposal, VoterSet
 
@@ -103,8 +112,10 @@ _UPDATE = Struct("!Q40s2048s")
 _PUBLISH = Struct("!II")
 _MODULE = Struct("!QIB")
 _VOTERS = Struct("!?QQI")
+_RECORD = Struct("!40s?Q?QHQQQ6?")
 _VIEW = Struct("!40sQH")
 _RANGE = Struct("!HH")
+_RECORD_MODULE = int.from_bytes(b"ShoalRec")
 _VOTERS_MODULE = int.from_bytes(b"ShoalVot")
 
 HEADER_BYTES = _HEADER.size
@@ -174,15 +185,29 @@ def encode(message: Message) -> bytes:
             return _payload_frame(maybe_header, MessageType.MODULE, body)
         case VoterMessage():
             return encode(Module(message.header, _VOTERS_MODULE, message.step, _encode_voters(message)))
+        case RecordMessage():
+            return encode(Module(message.header, _RECORD_MODULE, message.step, _encode_record(message)))
 
 
 def _encode_voters(message: VoterMessage) -> bytes:
     proposed_in, joint = message.proposal or (0, "")
-    parts = [
-        _VOTERS.pack(message.is_reply, message.ballot, proposed_in, message.members),
-        f"{message.voter_set}\0{joint}\0".encode(),
-    ]
-    for entry, replica_of, config_epoch, slots in message.view:
+    fixed = _VOTERS.pack(message.is_reply, message.ballot, proposed_in, message.members)
+    registers = "".join(f" {each}" for each in message.registers)
+    return fixed + f"{message.voter_set}\0{joint}{registers}\0".encode() + _encode_view(message.view)
+
+
+def _encode_record(message: RecordMessage) -> bytes:
+    copy_id, position, *flags = message.status
+    fixed = _RECORD.pack(
+        _id_bytes(message.shard), message.is_reply, message.number, message.agrees, message.promised,
+        message.lease_ms, copy_id, *position, *flags,
+    )  # fmt: skip
+    return fixed + f"{message.record or ''}\0".encode() + _encode_view(message.view)
+
+
+def _encode_view(view: Iterable[MemberView]) -> bytes:
+    parts: list[bytes] = []
+    for entry, replica_of, config_epoch, slots in view:
         ranges = [_RANGE.pack(*each) for each in slots.ranges()]
         parts += [
             *_encode_gossip([entry]),
@@ -511,33 +536,51 @@ def _decode_any_publish(header: Header | None, body: memoryview, *, sharded: boo
     return Publish(header, bytes(body[_PUBLISH.size : end]), bytes(body[end:]), sharded)
 
 
-def _decode_module(header: Header | None, body: memoryview) -> Module | VoterMessage:
+def _decode_module(header: Header | None, body: memoryview) -> Module | VoterMessage | RecordMessage:
     if len(body) < _MODULE.size:
         raise WireError(f"a module message of {len(body)} bytes is too short")
     module_id, payload_bytes, type_ = _MODULE.unpack_from(body)
     _check_body(body, _MODULE.size + payload_bytes)
     payload = bytes(body[_MODULE.size :])
-    if module_id != _VOTERS_MODULE or header is None or type_ > max(VoterStep):
-        return Module(header, module_id, type_, payload)
     try:
-        return _decode_voters(header, VoterStep(type_), payload)
+        if module_id == _RECORD_MODULE and header is not None and type_ <= RecordStep.ACCEPT:
+            return _decode_record(header, RecordStep(type_), payload)
+        if module_id == _VOTERS_MODULE and header is not None and type_ <= max(VoterStep):
+            return _decode_voters(header, VoterStep(type_), payload)
     except (ValueError, struct_error) as wrong:
-        raise WireError(f"invalid message about the voters: {wrong}") from None
+        subject = "the voters" if module_id == _VOTERS_MODULE else "a shard's record"
+        raise WireError(f"invalid message about {subject}: {wrong}") from None
+    return Module(header, module_id, type_, payload)
+
+
+def _decode_record(header: Header, step: RecordStep, data: bytes) -> RecordMessage:
+    shard, is_reply, number, agrees, promised, lease_ms, copy_id, *rest = _RECORD.unpack_from(data)
+    text, members = data[_RECORD.size :].split(b"\0", 1)
+    record = ShardRecord.parse(text.decode()) if text else None
+    if record is not None and record.shard != _id(shard):
+        raise ValueError("its record is another shard's")
+    if max(number, promised) >> 63:
+        raise ValueError("its ballot is out of range")
+    status = NodeStatus(copy_id, DataPosition(*rest[:2]), *rest[2:])
+    view = tuple(_decode_view(memoryview(members)))
+    return RecordMessage(
+        header, step, _id(shard), is_reply, number, record, status, agrees, promised, lease_ms, view
+    )
 
 
 def _decode_voters(header: Header, step: VoterStep, data: bytes) -> VoterMessage:
     is_reply, ballot, proposed_in, members = _VOTERS.unpack_from(data)
-    present, joint, rest = data[_VOTERS.size :].split(b"\0", 2)
+    present, words, rest = data[_VOTERS.size :].split(b"\0", 2)
     voter_set = VoterSet.parse(present.decode())
+    joint, *kept = words.split(b" ")
+    registers = tuple(Register.parse(each.decode()) for each in kept)
     proposal = Proposal(proposed_in, VoterSet.parse(joint.decode())) if joint else None
     if proposal is not None and not proposal.joint.follows(voter_set):
         raise ValueError("its proposal is not the next stage")
     if step is not VoterStep.STATE and (step <= VoterStep.ACCEPT) != (voter_set.next is None):
         raise ValueError(f"{step.name} does not belong to its stage")
     view = tuple(_decode_view(memoryview(rest)))
-    return VoterMessage(
-        header, step, voter_set, is_reply, ballot=ballot, proposal=proposal, members=members, view=view
-    )
+    return VoterMessage(header, step, voter_set, is_reply, ballot, proposal, members, view, registers)
 
 
 def _decode_view(data: memoryview) -> Iterator[MemberView]:

@@ -1,0 +1,1 @@
+"""The protocol of the durable mode: see README.md."""

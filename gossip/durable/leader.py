@@ -1,0 +1,222 @@
+"""The primary's part: it keeps the record in line with the replicas that keep up.
+
+A write is confirmed once *every* in-sync node has it. Other replicas are *learners*, and count for nothing.
+
+- **Grow.** The leader first waits for a learner as if it were in sync. It records the learner once that has
+  all that was written before. A restarted node gets its new copy id recorded in the same way.
+- **Shrink.** It drops the nodes that are late or dead, if the minimum remains. It goes on waiting for each
+  node of any value that it has proposed, until one of its rounds succeeds.
+- **Floor.** Below the minimum nothing is confirmed, so unconfirmed data would stay unreadable. When a reader
+  needs such data, the leader records its position, and no node with less can succeed it.
+
+The previous primary stays in sync after an election, so its successor confirms nothing without it. That
+covers its lease: the leader neither shrinks nor raises the floor before earlier leases have ended.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from functools import partial
+
+from gossip.context import Context, TimedTask
+from gossip.durable.proposer import Proposer
+from gossip.durable.shard import OwnShard
+from gossip.effects import LogLevel, RequestAcks
+from gossip.health import DownReason, Health
+from gossip.messages import NodeId
+from gossip.records import DataPosition, DurableHost, ShardRecord
+
+LATE_MS = 500
+LOOK_MS = 100
+EAGER_LOOK_MS = 20
+EAGER_MS = 1_000
+"""How long the leader looks more often after a change."""
+REJOIN_MS = 1_000
+REJOIN_MS_MAX = 16_000
+
+
+@dataclass(slots=True)
+class _Progress:
+    """One replica. It has owed an acknowledgement of `owed_offset` for `owed_ms`, not counting our stalls.
+
+    `join` is its copy id and the offset that it must reach, from when we start to wait for that copy.
+    """
+
+    owed_offset: int
+    owed_ms: int = 0
+    keeps_up: bool = False
+    join: tuple[int, int] | None = None
+    dropped_ms: int = 0
+    rejoin_pause_ms: int = 0
+
+
+class Leader:
+    """Leads for one epoch. `old_history` is the stream from before the election, which must not continue."""
+
+    def __init__(
+        self,
+        ctx: Context,
+        *,
+        host: DurableHost,
+        shard: OwnShard,
+        proposer: Proposer,
+        health: Health,
+        leases_end_ms: int,
+        old_history: int,
+    ) -> None:
+        self._ctx = ctx
+        self._host = host
+        self._shard = shard
+        self._proposer = proposer
+        self._health = health
+        self._leases_end_ms = leases_end_ms
+        self._old_history = old_history
+        self._replicas: dict[NodeId, _Progress] = {}
+        self._linked: Mapping[NodeId, int] = {}
+        self._proposed: frozenset[NodeId] = frozenset()
+        self._looked_ms = self._changed_ms = self._due_ms = ctx.now_ms
+        self._connected_ms = 0  # when enough replicas last had a link; 0: never
+
+    def awaited(self, record: ShardRecord) -> frozenset[NodeId]:
+        """The replicas that must acknowledge every write."""
+        joining = {node for node, each in self._replicas.items() if each.join}
+        return (record.in_sync | self._proposed | joining) - {self._ctx.me.node_id}
+
+    def proceed(self, record: ShardRecord) -> None:
+        ctx = self._ctx
+        if ctx.host.history() == self._old_history:  # the adapter has yet to start the new one
+            ctx.timers.by(TimedTask.RECORD, ctx.now_ms + 1)
+            return
+        if ctx.now_ms >= self._due_ms:
+            self._look(record)
+            is_eager = ctx.now_ms < self._changed_ms + EAGER_MS
+            self._due_ms = ctx.now_ms + (EAGER_LOOK_MS if is_eager else LOOK_MS)
+            if not self._proposer.is_busy and (self._proposed or self._wanted(record) != record):
+                self._proposer.propose(partial(self._change, record), self._chosen)
+        ctx.timers.by(TimedTask.RECORD, self._due_ms)
+
+    # watching the replicas
+
+    def _look(self, record: ShardRecord) -> None:
+        ctx, peers = self._ctx, self._shard.peers()
+        passed_ms, self._looked_ms = min(ctx.now_ms - self._looked_ms, 2 * LOOK_MS), ctx.now_ms
+        self._linked, offset = self._host.acknowledged(), self._host.data_offset()
+        nodes = sorted({each.node_id for each in peers} | (record.in_sync - {ctx.me.node_id}))
+        self._replicas = {node: self._replicas.get(node) or _Progress(offset) for node in nodes}
+        for node, progress in self._replicas.items():
+            if node in ctx.state.members and self._linked.get(node, -1) >= progress.owed_offset:
+                progress.keeps_up = progress.owed_ms < LATE_MS
+                progress.owed_offset, progress.owed_ms = offset, 0
+            elif record.history:
+                progress.owed_ms += passed_ms
+                progress.keeps_up &= node in self._linked and progress.owed_ms < LATE_MS
+        for node, progress in self._replicas.items():
+            self._consider_joining(record, node, progress)
+        owing = [node for node in nodes if 0 <= self._linked.get(node, -1) < offset]
+        if any(self._replicas[node].owed_ms < LATE_MS for node in owing):
+            ctx.local.append(RequestAcks())
+        was_yielding, reason = self._shard.is_yielding, self._why_yield(record)
+        self._shard.is_yielding = bool(reason)
+        if reason and not was_yielding:
+            ctx.log(LogLevel.WARNING, f"Asking the replicas to take over, because {reason}.")
+        self._shard.poll(
+            each for each in peers if reason or was_yielding or not self._is_settled(record, each.node_id)
+        )
+
+    def _is_settled(self, record: ShardRecord, node: NodeId) -> bool:
+        report = self._shard.reports.get(node)
+        if report is None or report.record is None or not report.record.has_same_content(record):
+            return False
+        return (node, report.status.copy_id) in record.copies or not self._replicas[node].join
+
+    def _consider_joining(self, record: ShardRecord, node: NodeId, progress: _Progress) -> None:
+        now_ms, report = self._ctx.now_ms, self._shard.reports.get(node)
+        copy_id = report.status.copy_id if report else 0
+        if not (copy_id and progress.keeps_up) or (node, copy_id) in record.copies:
+            progress.join = None
+        elif progress.join is None or progress.join[0] != copy_id:
+            is_needed = sum(map(self._is_sound, record.in_sync)) < record.minimum
+            if is_needed or now_ms >= progress.dropped_ms + progress.rejoin_pause_ms:
+                progress.join, self._changed_ms = (copy_id, self._host.data_offset()), now_ms
+
+    def _has_joined(self, record: ShardRecord, node: NodeId, join: tuple[int, int]) -> bool:
+        status = self._shard.reports[node].status
+        return status.copy_id == join[0] and status.position >= DataPosition(record.epoch, join[1])
+
+    def _is_sound(self, node: NodeId) -> bool:
+        """Whether writes should go on waiting for this node."""
+        member, progress = self._ctx.state.members.get(node), self._replicas.get(node)
+        if member is None or progress is None:
+            return member is not None
+        is_down = member.unreachable or member.link is None or not member.link.is_open
+        return progress.owed_ms < LATE_MS and (node in self._linked or not is_down)
+
+    def _unlinked(self) -> int:
+        """How many live nodes of the shard have no replication link to us."""
+        return sum(not each.failed and each.node_id not in self._linked for each in self._shard.peers())
+
+    def _why_yield(self, record: ShardRecord) -> str:
+        """Why another node would serve the shard better; "" if none would."""
+        ctx = self._ctx
+        if sum(node in self._linked for node in self._replicas) + 1 >= record.minimum:
+            self._connected_ms = ctx.now_ms
+        if not record.is_active:
+            return ""
+        if self._health.down is DownReason.MINORITY:
+            return "this node cannot reach a majority of the voters"
+        is_cut_off = 0 < self._connected_ms < ctx.now_ms - ctx.settings.node_timeout_ms
+        if is_cut_off and self._unlinked() >= record.minimum:
+            return "they cannot connect to this node"
+        keeping_up = sum(each.keeps_up for each in self._replicas.values())
+        return (
+            "this node's disk is slow" if keeping_up >= record.minimum and self._host.has_slow_disk() else ""
+        )
+
+    # changing the record
+
+    def _wanted(self, record: ShardRecord) -> ShardRecord:
+        ctx = self._ctx
+        minimum, have_leases_ended = ctx.settings.minimum_copies, ctx.now_ms > self._leases_end_ms
+        if not minimum:
+            return record.retired()
+        wanted = record._replace(history=ctx.host.history(), minimum=minimum)
+        if not record.history:
+            wanted = wanted._replace(start_offset=self._host.data_offset())
+        copies = {**dict(record.copies), ctx.me.node_id: self._shard.copy_id}
+        for node, progress in self._replicas.items():
+            if progress.join and self._has_joined(record, node, progress.join):
+                copies[node] = progress.join[0]
+        if not record.is_active and len(copies) <= ctx.settings.must_acknowledge:
+            return wanted
+        sound = {node: copy_id for node, copy_id in copies.items() if self._is_sound(node)}
+        if not have_leases_ended and record.is_active:
+            ctx.decisions["earlier lease awaited"] += sound != copies
+        elif len(sound) >= minimum:
+            copies = sound
+        # A floor would keep the replicas from taking over, which they may if they can write without us.
+        elif self._host.has_held_reads() and self._unlinked() < minimum:
+            wanted = wanted._replace(floor=DataPosition(record.epoch, self._host.data_offset()))
+        return wanted.with_copies(copies)
+
+    def _change(self, led: ShardRecord, found: ShardRecord) -> ShardRecord:
+        if not (self._ctx.is_leader and found.has_same_leader(led)) or found.is_retired:
+            self._ctx.decisions["replaced primary stopped"] += 1
+            return found
+        wanted = self._wanted(found)
+        self._proposed |= wanted.in_sync
+        for node in (found.in_sync - wanted.in_sync) & self._replicas.keys():
+            self._delay_rejoin(node)
+        return wanted
+
+    def _delay_rejoin(self, node: NodeId) -> None:
+        """Each time that a slow replica is dropped, writes have paused. So it stays out for longer."""
+        now_ms, progress = self._ctx.now_ms, self._replicas[node]
+        is_repeated = now_ms - progress.dropped_ms < progress.rejoin_pause_ms + REJOIN_MS_MAX
+        doubled_ms = min(max(2 * progress.rejoin_pause_ms, REJOIN_MS), REJOIN_MS_MAX)
+        is_slow = self._linked.get(node, -1) >= 0
+        progress.dropped_ms, progress.rejoin_pause_ms = now_ms, doubled_ms if is_repeated and is_slow else 0
+
+    def _chosen(self, _record: ShardRecord, _leases_end_ms: int) -> None:
+        self._proposed, self._changed_ms = frozenset(), self._ctx.now_ms
+        self._due_ms = min(self._due_ms, self._changed_ms + EAGER_LOOK_MS)
