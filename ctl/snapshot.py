@@ -178,6 +178,27 @@ class NodeView:
         )
 
     @property
+    def record_state(self) -> str:
+        """Whether its shard's record is `active`, `missing` or `off`; empty if the server keeps none."""
+        return self.info.get("cluster_shard_record", "")
+
+    @property
+    def is_in_sync(self) -> bool | None:
+        """Whether its shard's record vouches for its data; None without a record."""
+        return {"0": False, "1": True}.get(self.cluster_info.get("shard_is_in_sync", ""))
+
+    @property
+    def data_position(self) -> tuple[int, int] | None:
+        """The epoch and offset of its data, which hold across restarts; None without a record."""
+        epoch, _, offset = self.cluster_info.get("shard_position", "").partition(":")
+        return (int(epoch), int(offset)) if offset else None
+
+    @property
+    def election_wait(self) -> str:
+        """The node's own sentence on why it is not elected; empty if it waits for nothing."""
+        return self.cluster_info.get("election_wait_reason", "")
+
+    @property
     def current_epoch(self) -> int:
         return int(self.cluster_info.get("cluster_current_epoch", "0"))
 

@@ -43,11 +43,12 @@ from ctl.execute.local.node_conf import ZONE, Directive, parse_options
 from ctl.execute.local.start import start_nodes
 from ctl.plan.copy_users import differences
 from ctl.plan.create import Layout, plan_layout, with_voters
-from ctl.plan.durable import durable_directives
+from ctl.plan.durable import POLICY, durable_directives, single_failure_notes
 from ctl.plan.engines import check_compatible
 from ctl.plan.proxy import proxy_directives
 from ctl.plan.steps import Note, OnEvent
 from ctl.plan.unsharded import require_agreement
+from ctl.plan.voters import VOTERS_MIN
 from ctl.render import created
 from ctl.render.progress import progress, progress_with_notes
 from ctl.snapshot import Address, ClusterSnapshot
@@ -61,6 +62,7 @@ LOCAL_ONLY = (
     "host",
     "zones",
     "durable",
+    "write_alone",
     "proxy_port",
     "node_option",
 )
@@ -103,7 +105,7 @@ def _witness(text: str | Address) -> str | Address:
 @click.option(
     "--voters/--no-voters",
     default=None,
-    help="Let replicas vote in a failover.  [default: with one or two shards]",
+    help="Let replicas vote in a failover.  [default: if durable, or with one or two shards]",
 )
 @click.option(
     "--witness",
@@ -114,6 +116,11 @@ def _witness(text: str | Address) -> str | Address:
     help="One more node, which votes and holds no data.",
 )
 @durable_option
+@click.option(
+    "--write-alone",
+    is_flag=True,
+    help="With --durable: the last node of a shard goes on writing, with one copy.",
+)
 @click.option(
     "--proxy-port",
     type=click.IntRange(1, 65535),
@@ -168,6 +175,11 @@ def command(
         return
     spec = _local_spec(replicas=replicas, credentials=given, directives=directives, **local_options)
     spec = replace(spec, node_count=spec.node_count + opts.witness, voters=voters, witness=opts.witness)
+    if local_options["write_alone"] and (voters is False or spec.node_count < VOTERS_MIN):
+        raise UsageError(
+            "--write-alone needs named voters, which record the surviving node",
+            "Leave out --no-voters." if voters is False else "Add --witness, for a third vote.",
+        )
     named = ctx.get_parameter_source("directory") == ParameterSource.COMMANDLINE
     _make_local(spec, opts, named=named)
 
@@ -210,7 +222,7 @@ def _make_of_running(
     confirm("Create this cluster?", yes=opts.yes, as_json=opts.as_json)
     with progress(quiet=opts.as_json) as on_event:
         snapshot = run(lambda: _join(layout, credentials, on_event, opts.timeout_s))
-    created.show(snapshot, layout.notes, as_json=opts.as_json)
+    created.show(snapshot, [*layout.notes, *single_failure_notes(snapshot)], as_json=opts.as_json)
 
 
 def _make_local(spec: LocalSpec, opts: CreateOptions, *, named: bool) -> None:
@@ -227,7 +239,7 @@ def _make_local(spec: LocalSpec, opts: CreateOptions, *, named: bool) -> None:
     created.show_local(
         snapshot,
         cluster.directory,
-        notes,
+        [*notes, *single_failure_notes(snapshot)],
         has_tls=cluster.credentials.tls is not None,
         named=named,
         as_json=opts.as_json,
@@ -244,6 +256,7 @@ def _local_spec(
     host: str,
     zones: tuple[str, ...] | None,
     durable: bool,
+    write_alone: bool,
     proxy_port: int | None,
     node_option: tuple[str, ...],
     directives: list[str],
@@ -253,6 +266,10 @@ def _local_spec(
     check_host(host, parsed)
     if zones and ZONE in dict(parsed):
         raise UsageError(f"--zones and the directive {ZONE} are mutually exclusive", "Give only one of them.")
+    if write_alone and not durable:
+        raise UsageError("--write-alone needs --durable", "Without it, a primary never waits for replicas.")
+    if write_alone:
+        parsed = _with_defaults({POLICY: "shrink"}, parsed)
     if durable:
         parsed = with_durable(parsed, replicas, server)
     if proxy_port is not None:

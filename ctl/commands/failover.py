@@ -21,7 +21,15 @@ from ctl.commands.common import (
 from ctl.errors import CtlError, UsageError
 from ctl.execute.failover import FailoverReport, run_failover
 from ctl.execute.fleet import Fleet
-from ctl.plan.failover import Failover, Mode, after_override, already_promoted, majority_remedy, plan_failover
+from ctl.plan.failover import (
+    Failover,
+    Mode,
+    after_override,
+    already_promoted,
+    majority_remedy,
+    plan_failover,
+    possible_loss,
+)
 from ctl.plan.steps import OnEvent, StageStarted, Waiting
 from ctl.plan.voters import FORCE_WARNING, lost_majority, voter_risks, voter_steps
 from ctl.render import json_output
@@ -83,13 +91,23 @@ def command(
         for text in (f"{lost_majority(snapshot)}, so the voters are replaced too.", FORCE_WARNING, *risks):
             warn(stderr(), text)
     if mode != "graceful":
-        question = f"Promote {planned.replica.name} in place of {planned.primary.name}? Writes may be lost."
+        if (
+            not as_json
+            and planned.replica.view
+            and planned.replica.view.record_state in ("active", "missing")
+        ):
+            warn(stderr(), f"{planned.replica.name}: {possible_loss(snapshot, planned.replica)}")
+        question = f"Promote {planned.replica.name} {_in_place_of(planned)}? Writes may be lost."
         confirm(question, yes=yes, as_json=as_json)
     with progress(quiet=as_json) as on_event:
         report = run(lambda: _carry_out(where.fleet(), planned, snapshot, on_event, timeout))
     if planned.stays_down:
         _require_serving(run(lambda: look(where)), planned.replica, overridden=planned.voters is not None)
     _show(planned, report, as_json=as_json)
+
+
+def _in_place_of(planned: Failover) -> str:
+    return "again" if planned.replica is planned.primary else f"in place of {planned.primary.name}"
 
 
 def _require_serving(snapshot: ClusterSnapshot, promoted: Member, *, overridden: bool = False) -> None:
@@ -130,7 +148,7 @@ def _show(planned: Failover, report: FailoverReport, *, as_json: bool) -> None:
     if as_json:
         say(json_output.text(_document(planned.mode, planned.replica, planned.primary, report)))
         return
-    say(f"{planned.replica.name} is primary in place of {planned.primary.name}")
+    say(f"{planned.replica.name} is primary {_in_place_of(planned)}")
     if report.writes_refused_ms is not None:
         outcome = write_outcome(report.write_errors)
         say(f"writes to its slots {outcome} for {duration(report.writes_refused_ms)}")

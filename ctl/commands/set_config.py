@@ -11,7 +11,9 @@ from ctl.commands.change import ChangeOptions, build, change_options, make_chang
 from ctl.commands.passthrough import PassthroughVerb
 from ctl.execute.fleet import Fleet
 from ctl.execute.settings import current_settings
-from ctl.plan.change import Change
+from ctl.plan.change import Change, Step
+from ctl.plan.durable import CONFIRMED, POLICY
+from ctl.plan.records import after_setting
 from ctl.plan.set_config import pairs_of, plan_set_config, risks_of, with_masterauth
 from ctl.plan.step_titles import shown_value
 from ctl.render.formatting import plural
@@ -39,7 +41,10 @@ def command(args: tuple[str, ...], reads: bool, no_rewrite: bool, **options: Any
         users = await current_settings(fleet, snapshot, ["masteruser"]) if "requirepass" in given else {}
         values = with_masterauth(given, users)
         current = await current_settings(fleet, snapshot, list(values))
-        steps = plan_set_config(snapshot, values, current, rewrite=not no_rewrite)
+        steps: tuple[Step, ...] = plan_set_config(snapshot, values, current, rewrite=not no_rewrite)
+        if values.keys() & {CONFIRMED, POLICY}:
+            before, *_ = (await current_settings(fleet, snapshot, [CONFIRMED, POLICY])).values()
+            steps += after_setting(snapshot, before | values)
         shown = ", ".join(f"{name} {shown_value(name, value)}" for name, value in values.items())
         title = f"all nodes already have {shown}"
         if steps:

@@ -15,6 +15,7 @@ from ctl.execute.local.versions import version_of
 from ctl.execute.settings import current_settings
 from ctl.execute.upgrade import next_server
 from ctl.plan.change import Change
+from ctl.plan.records import after_upgrade
 from ctl.plan.rolling import (
     ServerProgram,
     already_running,
@@ -78,6 +79,7 @@ def command(
         risks = (*upgrade.risks, *already_running(upgrade, program), *([] if chosen else [FORGOTTEN]))
         risks += (UNKNOWN_SUPPORT,) if snapshot.named_voters and not chosen else ()
         steps = upgrade_steps(upgrade, program, before_upgrade(snapshot, program))
+        steps += after_upgrade(snapshot, upgrade.members, program.name)
         return await build(fleet, snapshot, "upgrade", title, steps, *risks)
 
     make_change(opts, plan)

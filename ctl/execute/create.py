@@ -25,7 +25,7 @@ from ctl.execute.local.proxy_port import proxy_ports, proxy_ports_of, require_fo
 from ctl.execute.local.reservations import reserved_directory, reserved_ports
 from ctl.execute.local.versions import servers_of
 from ctl.execute.runner import run
-from ctl.execute.voters import set_voters
+from ctl.execute.voters import await_records, set_voters
 from ctl.plan.convergence import plan_convergence
 from ctl.plan.create import (
     Layout,
@@ -228,6 +228,9 @@ async def _name_voters(layout: Layout, fleet: Fleet, on_event: OnEvent, timeout_
     on_event(StageStarted(title))
     nodes, ids = [node.address for node in layout.nodes], [node.myself.node_id for node in layout.voters]
     await set_voters(fleet, nodes, ids, lambda text: on_event(Waiting(text)), timeout_s=max(timeout_s, 0))
+    if any(node.record_state == "missing" for node in layout.nodes):
+        left_s = max(started + timeout_s - trio.current_time(), 0)
+        await await_records(fleet, nodes, lambda text: on_event(Waiting(text)), timeout_s=left_s)
     on_event(StageDone(title, round((trio.current_time() - started) * 1000)))
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
 
 import trio
@@ -15,13 +15,15 @@ from ctl.execute.settings import CONFIG, settings_of
 from ctl.plan.durable import (
     CONFIRMED,
     CONNECTED,
+    DIRECTIVES,
     GRACE_S,
     POLICY,
     has_grace_period,
+    inherited_directives,
     needs_replicas,
     required_by,
 )
-from ctl.snapshot import Address, ClusterSnapshot, Member
+from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
 from node.resp.client import LinkError, ReplyError
 
 FIRST_WRITE_S = 10.0
@@ -31,7 +33,17 @@ async def required_replicas(fleet: Fleet, snapshot: ClusterSnapshot) -> dict[str
     """How many replicas a write needs, by the id of each primary that may need any. Raises CtlError."""
     views = [member.view for member in snapshot.primaries if member.view and needs_replicas(member)]
     settings = await settings_of(fleet, views, (CONFIRMED, CONNECTED, POLICY), CONFIG)
-    return {node: required_by(values) for node, values in settings.items()}
+    return {node: required_by(values, snapshot.member(node)) for node, values in settings.items()}
+
+
+async def directives_for(fleet: Fleet, newcomer: NodeView, members: Sequence[NodeView]) -> dict[str, str]:
+    """The directives of the durable mode that a joining node lacks. Raises CtlError."""
+    durable = [view for view in members if "confirmation_state" in view.info]
+    if not durable:
+        return {}
+    settings = await settings_of(fleet, [newcomer, *durable], DIRECTIVES, CONFIG)
+    own = settings.pop(newcomer.myself.node_id)
+    return inherited_directives(settings.values(), own)
 
 
 @asynccontextmanager

@@ -169,6 +169,8 @@ def unwell(snapshot: ClusterSnapshot, nodes: int) -> str:
             return f"{member.name} is considered failed"
         if not member.is_primary and member.link_state != "up":
             return f"{member.name} does not follow its primary"
+        if member.view and member.view.is_in_sync is False:
+            return f"{member.name} is not in sync yet"
     if snapshot.uncovered:
         return f"{count(len(snapshot.uncovered), 'slot', 'has')} no owner"
     if not all(view.state_ok for view in snapshot.views):

@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping
 
 from ctl.errors import CtlError, PausedError, RevertedError, UnreachableError
 from ctl.execute.context import ChangeContext, addresses
-from ctl.execute.durable import write_alone
+from ctl.execute.durable import directives_for, write_alone
 from ctl.execute.gather import gather_only, refused, view_of
 from ctl.execute.local import membership as local_growth
 from ctl.execute.local.cluster import LocalCluster, wait_ready
@@ -20,7 +20,7 @@ from ctl.execute.runner import run
 from ctl.execute.upgrade import restart
 from ctl.execute.upgrade_trial import run_trial
 from ctl.execute.users import give_users, save, shared_users, take_users
-from ctl.execute.voters import set_voters
+from ctl.execute.voters import await_records, set_voters
 from ctl.inspection import parse_library_codes
 from ctl.plan.add_remove import is_needed_there
 from ctl.plan.change import (
@@ -40,9 +40,11 @@ from ctl.plan.change import (
     TrialStart,
 )
 from ctl.plan.create import require_empty
+from ctl.plan.durable import CONFIRMED, POLICY
 from ctl.plan.failover import find_one
 from ctl.plan.membership import plan_attach, plan_join, plan_leave
 from ctl.plan.passwords import AddPassword, AwaitLogins, DropPasswords
+from ctl.plan.records import lacking_records
 from ctl.plan.repairs import AssignSlots, BumpEpoch, Meet
 from ctl.plan.steps import Event, Plan, Waiting
 from ctl.plan.voters import SWITCH_BACK, before_leaving, voter_steps
@@ -161,9 +163,26 @@ async def _join(context: ChangeContext, step: Join) -> None:
     ids = {view.myself.node_id for view in members}
     if not {line.node_id for line in newcomer.others} & ids:
         require_empty([newcomer])
+    await _make_durable(context, newcomer, members)
     await _run(context, plan_join(members, newcomer, must_serve=not context.joins_replica))
     witnesses = {member.address for member in snapshot.witnesses}
     await _copy_functions(context, [view for view in members if view.address not in witnesses], newcomer)
+
+
+async def _make_durable(context: ChangeContext, newcomer: NodeView, members: list[NodeView]) -> None:
+    """Gives a joining node the durable mode's directives, since it may be promoted."""
+    if not (values := await directives_for(context.fleet, newcomer, members)):
+        return
+    member = ClusterSnapshot((newcomer,)).member(newcomer.myself.node_id)
+    assert member is not None
+    await _set(context, member, values)
+    shown = ", ".join(map(" ".join, values.items()))
+    try:
+        await _call(context, member, "CONFIG REWRITE", *context.deployment.rewrite_command(newcomer.address))
+    except CtlError as error:
+        context.note(f"{newcomer.address} has {shown} only until it restarts: {error.text}.")
+    else:
+        context.note(f"{newcomer.address} now has the cluster's {shown}.")
 
 
 async def restore_roles(context: ChangeContext, nodes: Collection[str]) -> None:
@@ -293,6 +312,8 @@ async def _set_voters(context: ChangeContext, step: SetVoters) -> None:
         raise UnreachableError(f"{step.address} does not answer")
     voters = {*step.voters, *joined}
     await set_voters(context.fleet, addresses(snapshot), voters, context.say, timeout_s=context.timeout_s)
+    if lacking_records(snapshot):
+        await await_records(context.fleet, addresses(snapshot), context.say, timeout_s=context.timeout_s)
 
 
 async def _configure(
@@ -316,6 +337,8 @@ async def _configure(
         for member in nodes:
             rewrite = context.deployment.rewrite_command(_address_of(member))
             await _call(context, member, " ".join(rewrite), *rewrite)
+    if snapshot.named_voters and step.values.keys() & {CONFIRMED, POLICY}:
+        await await_records(context.fleet, addresses(snapshot), context.say, timeout_s=context.timeout_s)
     password = step.values.get("requirepass")
     if password is not None and context.local is not None:
         context.local = local_growth.with_password(context.local, next(iter(wanted.values()))["requirepass"])

@@ -10,6 +10,7 @@ import trio
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather_only, pause_after, refused, some_are_silent
+from ctl.plan.records import awaited_record
 from ctl.snapshot import Address, ClusterSnapshot, NodeView
 from node.resp.client import LinkError, ReplyError
 
@@ -44,6 +45,19 @@ async def set_voters(
                 ask_at = trio.current_time() + ASK_AGAIN_S
             say(missing)
             await pause_after(snapshot.views)
+    raise CtlError(f"not done after {round(timeout_s, 1):g} s: {missing}", "See `ctl cluster check`.")
+
+
+async def await_records(
+    fleet: Fleet, nodes: Sequence[Address], say: Callable[[str], None], *, timeout_s: float
+) -> None:
+    """Returns once the durable shards that can have a record have one. Raises CtlError."""
+    missing: str | None = "no node answers"
+    with trio.move_on_after(timeout_s):
+        while missing := awaited_record(snapshot := await gather_only(fleet, nodes, "replication")):
+            say(missing)
+            await pause_after(snapshot.views)
+        return
     raise CtlError(f"not done after {round(timeout_s, 1):g} s: {missing}", "See `ctl cluster check`.")
 
 

@@ -58,6 +58,8 @@ CHECKS: tuple[Check, ...] = (
     logins.refused_logins,
     streams.stream_errors,
     replication.replica_lag,
+    replication.missing_records,
+    replication.replicas_out_of_sync,
     replication.unresolved_elections,
     replication.unconfirmed_writes,
     replication.replica_count,

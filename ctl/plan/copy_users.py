@@ -1,7 +1,8 @@
 """What a joining node gets from the existing members: their ACL users.
 
 If the members already differ, only the operator knows which is right, so the difference is reported and not
-copied. A node that ctl did not start keeps its own settings; important differences are reported too.
+copied. A node that ctl did not start keeps its own settings, except those of the durable mode. Important
+differences are reported too.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from ctl.inspection import Inspection, NodeFacts
+from ctl.plan.durable import inherited_directives
 from ctl.plan.findings.drift import SECRET, config_drift, function_drift, user_drift
 from ctl.snapshot import Member
 
@@ -77,9 +79,10 @@ def differences(inspection: Inspection) -> list[str]:
 
 def _other_settings(others: Sequence[Mapping[str, str]], own: Mapping[str, str]) -> Iterator[str]:
     """Settings on which all members agree but the node differs, among those that all servers share."""
+    inherited = inherited_directives(others, own)
     for name, value in sorted(own.items()):
         theirs = {each.get(name, value) for each in others}
-        if SHARED.fullmatch(name) and len(theirs) == 1 and value not in theirs:
+        if SHARED.fullmatch(name) and name not in inherited and len(theirs) == 1 and value not in theirs:
             [common] = theirs
             yield (
                 f"{name} differs from the other nodes"

@@ -168,11 +168,12 @@ def _notes(shards: Sequence[PlannedShard], voters: Sequence[NodeView] = ()) -> t
 def with_voters(layout: Layout, witnesses: Sequence[NodeView] = (), named: bool | None = None) -> Layout:
     """Adds the witnesses and the named voters to a layout. Raises PlanError if the nodes cannot have them.
 
-    Unless `named` decides, voters are named for a witness, and where replicas could not be elected otherwise.
+    Unless `named` decides, voters are named for a witness, and where the cluster `needs_voters`.
     """
     nodes, shard_count = [*witnesses, *layout.nodes], len(layout.shards)
     if named is None:
-        named = needs_voters(shard_count, len(nodes)) and are_capable(nodes)
+        is_durable = all(node.record_state == "missing" for node in layout.nodes)
+        named = needs_voters(shard_count, len(nodes), is_durable=is_durable) and are_capable(nodes)
     if not (named or witnesses):
         return layout
     require_capable(nodes)

@@ -1,12 +1,13 @@
 """Durable mode, in which no acknowledged write is lost: its directives, and its effect on plans.
 
-A primary replies to a write once a majority of the shard's nodes, itself included, has it. Files are synced
+A write needs at least a majority of the shard's nodes, the primary included. Files are synced
 before the reply is sent, in case all nodes of a shard lose power. See docs/durability.md.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from statistics import mode
 
 from ctl.plan.change import Leave, Move, Restart, Step
 from ctl.plan.steps import PlanError
@@ -16,6 +17,7 @@ from ctl.text import count, listed
 CONFIRMED = "min-replicas-to-acknowledge"
 CONNECTED = "min-replicas-to-write"
 POLICY = "min-replicas-policy"
+DIRECTIVES = ("appendonly", "appendfsync", POLICY, CONFIRMED)
 GRACE_S = 30
 """How long a primary pauses writes for the restart of a replica."""
 
@@ -23,6 +25,20 @@ GRACE_S = 30
 def durable_directives(replicas: int) -> Mapping[str, str]:
     """The directives to start nodes with, given the number of replicas per primary (at least one)."""
     return {CONFIRMED: str((replicas + 1) // 2), "appendonly": "yes", "appendfsync": "always"}
+
+
+def inherited_directives(members: Collection[Mapping[str, str]], own: Mapping[str, str]) -> dict[str, str]:
+    """What a joining node with the settings `own` must change, to be as durable as these members."""
+    durable = [each for each in members if each.get(CONFIRMED, "0") != "0"]
+    if not durable or CONFIRMED not in own:
+        return {}
+    common = {name: mode(each.get(name, "") for each in durable) for name in DIRECTIVES}
+    strictest = {"appendonly": "yes", "appendfsync": "always"}
+    return {
+        name: value
+        for name, value in common.items()
+        if value and own.get(name) not in (value, strictest.get(name))
+    }
 
 
 def confirmation(member: Member) -> str | None:
@@ -45,9 +61,10 @@ def has_grace_period(member: Member) -> bool:
     return member.view is not None and "grace_period_active" in member.view.info
 
 
-def required_by(settings: Mapping[str, str]) -> int:
+def required_by(settings: Mapping[str, str], primary: Member | None = None) -> int:
     """The number of replicas below which a primary with these directives accepts no writes."""
-    confirmed = 0 if settings.get(POLICY) == "degrade" else int(settings.get(CONFIRMED, 0))
+    may_be_alone = primary and primary.view and primary.view.cluster_info.get("shard_min_copies") == "1"
+    confirmed = 0 if may_be_alone or settings.get(POLICY) == "degrade" else int(settings.get(CONFIRMED, 0))
     return max(confirmed, int(settings.get(CONNECTED, 0)))
 
 
@@ -63,10 +80,45 @@ def awaits_first_ack(view: NodeView, linked: int) -> str | None:
 
 
 def unacknowledged(snapshot: ClusterSnapshot, view: NodeView) -> str | None:
-    """Evaluates `awaits_first_ack` for the replicas that are linked in `snapshot`."""
+    """A message while the replicas that are linked to this primary in `snapshot` do not all count yet."""
     if "confirmation_state" not in view.info:
         return None
-    return awaits_first_ack(view, len(_linked(snapshot, view.myself.node_id)))
+    linked = _linked(snapshot, view.myself.node_id)
+    return awaits_first_ack(view, len(linked)) or unrecorded_replica(snapshot, view)
+
+
+def unrecorded_replica(snapshot: ClusterSnapshot, view: NodeView) -> str | None:
+    """A message about a linked replica that this primary's record does not vouch for yet."""
+    for replica in snapshot.replicas_of(view.myself.node_id) if view.is_in_sync else ():
+        if (
+            replica.link_state == "up"
+            and replica.view
+            and replica.view.record_state
+            and not replica.view.is_in_sync
+        ):
+            return f"{replica.name} is not in sync yet"
+    return None
+
+
+def single_failure_notes(snapshot: ClusterSnapshot) -> list[str]:
+    """Sentences about the durable shards in which one failed node stops writes."""
+    fragile = [
+        each.name
+        for each in snapshot.slot_owners
+        if each.view and each.view.record_state in ("active", "missing")
+        if 1
+        < len(snapshot.replicas_of(each.node_id)) + 1
+        <= int(each.view.cluster_info.get("shard_min_copies", 2))
+    ]
+    if not fragile:
+        return []
+    which = "A shard" if len(fragile) == len(snapshot.slot_owners) else f"The shard of {listed(fragile)}"
+    alone = f", or let a survivor write alone: `ctl cluster set-config {POLICY} shrink`" * bool(
+        snapshot.named_voters
+    )
+    return [
+        f"{which} refuses writes while any of its nodes is down. To keep writing, add a replica to it{alone}."
+    ]
 
 
 def require_writable_targets(

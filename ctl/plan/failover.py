@@ -48,7 +48,7 @@ def already_promoted(snapshot: ClusterSnapshot, name: str) -> Member | None:
     for the promotion of its replica, which would fail here, or depose the node that was meant.
     """
     member = find_one(snapshot, name)
-    if member.view is None or not member.is_primary or not member.line.slots:
+    if member.view is None or not member.is_primary or not member.line.slots or member.view.election_wait:
         return None
     was_replica = member.view.info.get("second_repl_offset", "-1") != "-1"
     replaced = any(not (each.reachable or each.line.slots - member.line.slots) for each in snapshot.primaries)
@@ -63,6 +63,12 @@ def plan_failover(snapshot: ClusterSnapshot, name: str, mode: Mode) -> Failover:
     Raises PlanError if there is no such node, or the requested mode cannot work.
     """
     member = find_one(snapshot, name)
+    if mode != "graceful" and member.is_primary and member.view and member.view.election_wait:
+        # It has restarted, and is a candidate like its replicas.
+        rivals = [each for each in snapshot.replicas_of(member.node_id) if each.reachable]
+        if max([member, *rivals], key=_data_of) is member:
+            require_majority(snapshot)
+            return Failover(member, member, mode)
     replica = best_replica(snapshot, member) if member.is_primary else member
     primary = snapshot.member(replica.line.primary_id or "")
     if not replica.reachable:
@@ -165,12 +171,33 @@ def best_replica(snapshot: ClusterSnapshot, primary: Member) -> Member:
     able = [replica for replica in snapshot.replicas_of(primary.node_id) if replica.reachable]
     if not able:
         raise NoAnswerError(f"{primary.name} has no replica that answers", "No node can take over.")
-    return max(able, key=lambda replica: (replica.link_state == "up", replica.replication_offset or 0))
+    return max(able, key=_data_of)
+
+
+def _data_of(node: Member) -> tuple[bool, tuple[int, int]]:
+    """A sort key for how much data a node has."""
+    if node.view and (position := node.view.data_position):
+        return bool(node.view.is_in_sync), position
+    return node.link_state == "up", (0, node.replication_offset or 0)
+
+
+def possible_loss(snapshot: ClusterSnapshot, replica: Member) -> str:
+    """Sentences on what a forced promotion of `replica` may lose."""
+    view = replica.view
+    if view is None or view.record_state in ("", "off"):
+        loss = "Writes that it has not received are lost."
+    elif view.is_in_sync and view.cluster_info.get("election_wait_code") != "unusable-data":
+        return "It is in sync by the last record that it knows, and then has every confirmed write."
+    else:
+        loss = "It may lack confirmed writes, which are then lost for good."
+    siblings = [each for each in snapshot.replicas_of(replica.line.primary_id or "") if each.reachable]
+    best = max([replica, *siblings], key=_data_of)
+    return loss if best is replica else f"{loss} {best.name} has more data."
 
 
 def uninformed(failover: Failover, snapshot: ClusterSnapshot) -> list[Address]:
     """The addresses of reachable nodes that do not know that the replica belongs to this primary."""
-    wanted = (failover.replica.node_id, failover.primary.node_id)
+    wanted = (failover.replica.node_id, failover.replica.line.primary_id)
     return [
         view.address
         for view in snapshot.views
@@ -196,6 +223,11 @@ def unlinked(failover: Failover, snapshot: ClusterSnapshot) -> str | None:
 
 def unmet_condition(failover: Failover, snapshot: ClusterSnapshot) -> str | None:
     """A message about the first reachable node that does not see the promotion yet; None if all do."""
+    own = snapshot.member(failover.replica.node_id)
+    if failover.voters is None and own and own.view and own.is_primary and own.view.is_in_sync is False:
+        return f"the shard's record does not name {own.name} yet"
+    if failover.replica is failover.primary:
+        return None
     for view in snapshot.views:
         line = next((line for line in view.lines if line.node_id == failover.replica.node_id), None)
         if line is None or not line.is_primary:

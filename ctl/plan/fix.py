@@ -26,7 +26,7 @@ from dataclasses import dataclass
 
 from ctl.inspection import Inspection
 from ctl.plan.change import Change, Leave, Roster, Step
-from ctl.plan.failover import find_one
+from ctl.plan.failover import best_replica, find_one
 from ctl.plan.findings.finding import NO_SLOTS, count, names
 from ctl.plan.findings.nodes import moved, strangers
 from ctl.plan.findings.slots import colliding, differing, open_anywhere, strays
@@ -151,11 +151,11 @@ class _Planner:
                 f"{member.name} answers, and a live node cannot be forgotten",
                 f"`ctl cluster remove-node {member.name}` moves its slots away first.",
             )
-        successors = [r for r in self._snapshot.replicas_of(member.node_id) if r.reachable]
-        if successors:
+        if any(each.reachable for each in self._snapshot.replicas_of(member.node_id)):
+            best = best_replica(self._snapshot, member)
             raise PlanError(
-                f"{member.name} has a replica with its data, {successors[0].name}",
-                f"First: ctl cluster failover {successors[0].name} --force",
+                f"{member.name} has a replica with its data, {best.name}",
+                f"First: ctl cluster failover {best.name} --force",
             )
         return member
 

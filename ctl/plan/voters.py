@@ -27,15 +27,20 @@ WITNESS_ZONE = "witness"
 AUTO = "ctl cluster voters --auto"
 FORCE = "ctl cluster voters --force"
 SWITCH_BACK = "First return to Redis's rule: `ctl cluster voters --primaries`."
+WITHOUT_RECORDS = (
+    "Without records, durable shards may serve stale reads, and lose writes in overlapping failures."
+)
 FORCE_WARNING = (
     "The voters that do not answer must be stopped for good. If they still run, or start again with their "
     "files, two primaries may accept writes for the same slots."
 )
 
 
-def needs_voters(shard_count: int, node_count: int) -> bool:
-    """Whether a new cluster gets named voters by default: if they alone let it fail over."""
-    return shard_count < VOTERS_MIN <= node_count
+def needs_voters(shard_count: int, node_count: int, *, is_durable: bool) -> bool:
+    """Whether a new cluster gets named voters by default: to fail over at all, or to keep shards' records."""
+    return node_count >= VOTERS_MIN and (
+        shard_count < VOTERS_MIN or (is_durable and shard_count < node_count)
+    )
 
 
 def select(
@@ -264,5 +269,6 @@ def voter_risks(snapshot: ClusterSnapshot, steps: Iterable[Step]) -> tuple[str, 
     effect = f", so {count(shards, 'shard')} cannot fail over automatically" if shards < VOTERS_MIN else ""
     return (
         f"The cluster returns to Redis's rule: only primaries with slots vote{effect}.",
+        *([WITHOUT_RECORDS] if any(view.record_state == "active" for view in snapshot.views) else []),
         f"`{AUTO}` names voters again, given three nodes or more that all support it.",
     )

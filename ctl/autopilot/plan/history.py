@@ -11,7 +11,7 @@ from ctl.autopilot.plan.health import disagreement, is_down, is_unlinked, is_wor
 from ctl.autopilot.plan.shape import Shape
 from ctl.plan.change import Attach, Change, Join, Start
 from ctl.plan.placement import Location
-from ctl.snapshot import ClusterSnapshot
+from ctl.snapshot import ClusterSnapshot, Member
 from gossip.slots import SlotSet
 
 RETENTION_S = 3600.0
@@ -43,7 +43,8 @@ class Failures(NamedTuple):
 class History:
     """`since_s` has the start of each present condition, by condition and node id.
 
-    `caught_up` are the replicas that have all that their primary had at the previous observation.
+    `caught_up` are the replicas that are in sync by their shard's record, or, without one, have all that
+    their primary had at the previous observation.
     `failures` are by `subject_of` a change. `moves` are the slots that were moved for their load, with the
     time. `zones` are all zones that have had data nodes.
     """
@@ -72,7 +73,7 @@ class History:
             replica.node_id
             for primary, offset in due.items()
             for replica in snapshot.replicas_of(primary)
-            if is_working(replica) and (replica.replication_offset or 0) >= offset
+            if is_working(replica) and _has_caught_up(replica, offset)
         )
         return History(
             shape=self.shape.updated(snapshot),
@@ -107,6 +108,11 @@ def subject_of(change: Change) -> str:
 def shard_loads(snapshot: ClusterSnapshot, loads: Mapping[int, float]) -> dict[str, float]:
     """The load of each shard, by the id of its primary."""
     return {m.node_id: sum(loads.get(slot, 0.0) for slot in m.line.slots) for m in snapshot.slot_owners}
+
+
+def _has_caught_up(replica: Member, offset: int) -> bool:
+    is_in_sync = replica.view.is_in_sync if replica.view else None
+    return (replica.replication_offset or 0) >= offset if is_in_sync is None else is_in_sync
 
 
 def _conditions(observation: Observation) -> Iterator[tuple[Condition, str]]:

@@ -19,6 +19,8 @@ from ctl.autopilot.plan.spares import spares
 from ctl.autopilot.plan.spec import Spec
 from ctl.autopilot.plan.survey import Survey
 from ctl.plan.change import Change, Leave, SetVoters
+from ctl.plan.durable import confirmation
+from ctl.plan.records import awaited_record
 from ctl.plan.voters import voter_noun
 from ctl.text import count, listed, slots_named
 from gossip.slots import SlotSet
@@ -72,7 +74,19 @@ def reconcile(spec: Spec, observation: Observation, history: History) -> Decisio
             if not isinstance(decision, Blocked):
                 return decision
             problems.append(decision)
-    return problems[0] if problems else Settled(_summary(survey))
+    return problems[0] if problems else _unready(survey) or Settled(_summary(survey))
+
+
+def _unready(survey: Survey) -> Wait | None:
+    """What a cluster that has its declared shape still lacks."""
+    for shard in survey.shards:
+        if (view := shard.primary.view) and view.election_wait:
+            return Wait(
+                f"{shard.name} has not elected a primary. {shard.primary.name} says: {view.election_wait}"
+            )
+        if (view and view.is_in_sync is False) or confirmation(shard.primary) in ("refusing", "waiting"):
+            return Wait(f"{shard.name} accepts no writes")
+    return Wait(missing, is_timed=True) if (missing := awaited_record(survey.snapshot)) else None
 
 
 def _obstacle(survey: Survey) -> Wait | Blocked | None:

@@ -127,7 +127,7 @@ class Survey:
         """The shard of these members. Unless replicas are declared, it wants those that are present."""
         others = sorted(others, key=lambda member: self.rank(member.address))
         replicas = tuple(member for member in others if not self.is_absent(member))
-        required = required_by(self.inspection.facts_of(primary).config or {})
+        required = required_by(self.inspection.facts_of(primary).config or {}, primary)
         wanted = len(replicas) if self.spec.replicas is None else max(self.spec.replicas, required)
         return Shard(primary, replicas, tuple(filter(self.is_absent, others)), wanted, required)
 

@@ -1,6 +1,7 @@
 """Rules that keep the named voters and the witnesses complete and well placed.
 
-A cluster under Redis's rule keeps it, unless the file declares witnesses, or too few shards to fail over.
+A cluster under Redis's rule keeps it, unless it is durable, or the file declares witnesses or too few shards
+to fail over.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from ctl.autopilot.plan.health import took_place_of
 from ctl.autopilot.plan.spares import Candidate, add, farthest, no_spare, objection, reliable, spares
 from ctl.autopilot.plan.survey import Survey
 from ctl.plan.placement import Location
+from ctl.plan.records import lacking_records, support_records
 from ctl.plan.steps import PlanError
 from ctl.plan.voters import VOTERS_MIN, WITNESS_ZONE, are_capable, voter_steps, wanted_voters, with_witness
 from ctl.snapshot import Address
@@ -76,9 +78,14 @@ def choose_voters(survey: Survey) -> Iterator[Proposal]:
     if not snapshot.named_voters:
         shards, replicas = spec.shards or VOTERS_MIN, spec.replicas
         is_asked = shards < VOTERS_MIN and (replicas is None or shards * (replicas + 1) >= VOTERS_MIN)
-        if not (is_asked and are_capable(snapshot.views) and all(m.healthy for m in snapshot.members)):
+        if not (are_capable(snapshot.views) and all(member.healthy for member in snapshot.members)):
             return
-        reason = f"a cluster of {count(shards, 'shard')} needs named voters to fail over"
+        if is_asked:
+            reason = f"a cluster of {count(shards, 'shard')} needs named voters to fail over"
+        elif lacking_records(snapshot) and support_records(snapshot.views):
+            reason = "durable shards need named voters to keep their records"
+        else:
+            return
     elif gone := [member for member in lost if member in snapshot.voters]:
         reason = f"the voter {survey.lost[gone[0]]}"
     elif not all(member.healthy for member in snapshot.voters):  # the zone of a silent voter is unknown

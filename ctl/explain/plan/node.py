@@ -3,7 +3,8 @@
 Failure is a matter of opinion. A node suspects (PFAIL) any node that does not answer its pings within the
 node timeout. The voters are the primaries with slots, unless the cluster names others. Once most of them
 agree, one of them declares FAIL, and all nodes follow. A replica of a failed primary then asks for votes,
-unless its own state forbids it. This module checks those conditions one by one, using the replica's figures.
+unless its own state forbids it. A Shoal node says why it waits. For other servers, and before a failure, this
+module checks Redis's conditions one by one, using the replica's figures.
 
 Source: the Redis cluster specification, "Failure detection" and "Replica election and promotion".
 """
@@ -14,6 +15,7 @@ from collections.abc import Iterator, Mapping
 
 from ctl.explain.plan.slot import Explanation, Statement
 from ctl.inspection import Inspection
+from ctl.plan.failover import possible_loss
 from ctl.plan.findings.finding import count, names, role
 from ctl.plan.findings.streams import stream_error
 from ctl.snapshot import Member, NodeLine, NodeView, VoterSet, lag_bytes, majority_of
@@ -163,6 +165,9 @@ def _own_state(member: Member) -> Iterator[Statement]:
     needed, noun = majority_of(voters), "voter" if are_named else "primary"
     if len(reached) < needed:
         why = f"it reaches {len(reached)} of {count(len(voters), noun)}, and a majority is {needed}"
+    elif member.is_primary and view.election_wait:
+        why = "its shard has not elected it since it restarted"
+        evidence = [view.election_wait, *_recorded(view)]
     elif int(info.get("cluster_slots_assigned", "16384")) < 16384:
         why = "it knows no owner for some slots, and cluster-require-full-coverage is on"
     elif int(info.get("cluster_slots_fail", "0")):
@@ -170,6 +175,15 @@ def _own_state(member: Member) -> Iterator[Statement]:
     else:
         why = "it has only just regained contact with the majority"
     yield Statement(f"It refuses commands (cluster_state:fail): {why}.", tuple(evidence), "bad")
+
+
+def _recorded(view: NodeView) -> tuple[str, ...]:
+    """A line that lists the in-sync nodes, if the node's shard has a record."""
+    ids = view.cluster_info.get("shard_in_sync", "").split(",")
+    known = [
+        str(line.address or node[:8]) if (line := view.by_id.get(node)) else node[:8] for node in ids if node
+    ]
+    return (f"in sync by the shard's record: {', '.join(sorted(known))}",) if known else ()
 
 
 def _succession(inspection: Inspection, member: Member) -> Iterator[Statement]:
@@ -201,7 +215,13 @@ def _succession(inspection: Inspection, member: Member) -> Iterator[Statement]:
 
 
 def _candidacy(inspection: Inspection, replica: Member, primary: Member) -> Iterator[Statement]:
+    forced = f"`ctl cluster failover {replica.name} --force` does it now"
+    forced += f". {possible_loss(inspection.snapshot, replica)}"
     obstacles = list(_obstacles(inspection, replica, primary, failed=True))
+    if (view := replica.view) and view.election_wait and (view.is_in_sync is not None or not obstacles):
+        reasons = (*_recorded(view), f"start {primary.name} again if you can", forced)
+        yield Statement(f"{replica.name} is not elected. It says: {view.election_wait}", reasons, "bad")
+        return
     for obstacle in obstacles:
         yield Statement(f"{replica.name} is not elected: {obstacle.text}.", obstacle.evidence, "bad")
     if obstacles:
@@ -215,10 +235,11 @@ def _candidacy(inspection: Inspection, replica: Member, primary: Member) -> Iter
     if ahead:
         evidence.append(f"{names(ahead, 'has')} received more and will ask for votes first")
     timeout_ms = _timeout_ms(inspection, replica)
-    evidence.append(f"a failed election is retried after {timeout_ms * 4 / 1000:g} s (4 × node timeout)")
+    if view and view.is_in_sync is None:
+        evidence.append(f"a failed election is retried after {timeout_ms * 4 / 1000:g} s (4 × node timeout)")
     yield Statement(
         f"Nothing prevents {replica.name} from being elected. It may happen any moment.",
-        (*evidence, f"`ctl cluster failover {replica.name} --force` does it now"),
+        (*evidence, forced),
     )
 
 
@@ -265,7 +286,10 @@ def _obstacles(
         if line is not None and not line.failed:
             flags = ",".join(sorted(line.flags))
             yield Statement(f"it does not see {primary.name} as FAIL", (f"flags that it sees: {flags}",))
-    yield from _stale(inspection, replica)
+    if replica.view.is_in_sync is None:
+        yield from _stale(inspection, replica)
+    elif not replica.view.is_in_sync:
+        yield Statement("it is not in sync, and may lack confirmed writes", _recorded(replica.view))
     lines = replica.view.lines
     up = {line.node_id for line in lines if not (line.failed or line.suspected) and line.link_up}
     if not failed:

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from ctl.inspection import Inspection
 from ctl.plan import unsharded
 from ctl.plan.engines import MISREAD, clash
+from ctl.plan.failover import best_replica, possible_loss
 from ctl.plan.findings.finding import FIX, Finding, Severity, count, names, role
 from ctl.plan.findings.streams import stream_error
 from ctl.plan.voters import is_gone, lost_majority
@@ -84,11 +85,20 @@ def _if_failed(snapshot: ClusterSnapshot, member: Member, *, is_stuck: bool) -> 
             "Its replica lacks writes that it could not apply, so it does not take over by itself.",
             f"Restart it, or accept the loss of those writes: ctl cluster failover {able[0].name} --force",
         )
-    if able:
+    best = best_replica(snapshot, member) if able else None
+    if best and best.view and best.view.record_state in ("active", "missing"):
+        return (
+            f"{best.name} says: {best.view.election_wait}"
+            if best.view.election_wait
+            else "An election is due.",
+            f"Restart it. Only if it will never return: ctl cluster failover {best.name} --force. "
+            + possible_loss(snapshot, best),
+        )
+    if best:
         return (
             "Its replica should take over by itself. To see why it has not: ctl cluster explain --node "
             f"{member.name}",
-            f"ctl cluster failover {able[0].name} --force",
+            f"ctl cluster failover {best.name} --force",
         )
     return (
         "No replica can take over, so its slots are unavailable until it is back.",

@@ -6,8 +6,10 @@ from collections.abc import Iterator
 
 from ctl.inspection import Inspection
 from ctl.plan.durable import confirmation
-from ctl.plan.findings.finding import Finding, count
+from ctl.plan.findings.finding import Finding, count, names
 from ctl.plan.findings.streams import stream_error
+from ctl.plan.records import lacking_records, support_records
+from ctl.plan.voters import AUTO, WITHOUT_RECORDS, best_voters
 from ctl.snapshot import Member
 
 LAG_LIMIT_S = 10
@@ -83,6 +85,7 @@ def unconfirmed_writes(inspection: Inspection) -> Iterator[Finding]:
     for primary in inspection.snapshot.primaries:
         state = confirmation(primary)
         if state == "refusing" and primary.line.slots:
+            policy = "shrink" if primary.view and primary.view.is_in_sync else "degrade"
             yield Finding(
                 "error",
                 "writes-refused",
@@ -90,7 +93,7 @@ def unconfirmed_writes(inspection: Inspection) -> Iterator[Finding]:
                 "min-replicas-policy is refuse: a failover could lose such writes.",
                 (primary.node_id,),
                 "Bring its replicas back; or ctl cluster call --node primaries "
-                "CONFIG SET min-replicas-policy degrade",
+                f"CONFIG SET min-replicas-policy {policy}",
             )
         elif state == "degraded":
             yield Finding(
@@ -100,6 +103,39 @@ def unconfirmed_writes(inspection: Inspection) -> Iterator[Finding]:
                 "min-replicas-policy is degrade: a failover may lose what is written now.",
                 (primary.node_id,),
                 f"ctl cluster explain --node {primary.name}",
+            )
+
+
+def missing_records(inspection: Inspection) -> Iterator[Finding]:
+    snapshot = inspection.snapshot
+    if not (lacking := lacking_records(snapshot)):
+        return
+    if not support_records(snapshot.views):
+        action = "Upgrade every node to Shoal 0.11 or later: ctl cluster upgrade"
+    elif snapshot.named_voters:
+        action = "Bring back or add the replicas that a write needs. The record then appears by itself."
+    else:
+        action = AUTO if best_voters(snapshot) else "ctl cluster add-node --witness"
+    yield Finding(
+        "warning",
+        "no-record",
+        f"{count(len(lacking), 'durable shard', 'has')} no record of the nodes in sync: {names(lacking)}",
+        WITHOUT_RECORDS,
+        tuple(each.node_id for each in lacking),
+        action,
+    )
+
+
+def replicas_out_of_sync(inspection: Inspection) -> Iterator[Finding]:
+    for replica in inspection.snapshot.replicas:
+        if replica.link_state == "up" and replica.view and replica.view.is_in_sync is False:
+            yield Finding(
+                "warning",
+                "not-in-sync",
+                f"{replica.name} is connected to its primary, but not in sync",
+                "It cannot take over. It rejoins once it acknowledges writes within half a second.",
+                (replica.node_id,),
+                "If this lasts, check its disk and network.",
             )
 
 

@@ -20,10 +20,10 @@ def _number(least: int, unit: int = 1) -> Callable[[str], int]:
     return parse
 
 
-def _either(true: str, false: str) -> Callable[[str], bool]:
+def _either(true: str, *false: str) -> Callable[[str], bool]:
     def parse(text: str) -> bool:
-        if text.lower() not in (true, false):
-            raise ValueError(f"{true} or {false}")
+        if text.lower() not in (true, *false):
+            raise ValueError(" or ".join((true, *false)))
         return text.lower() == true
 
     return parse
@@ -39,7 +39,7 @@ _FIELDS: Mapping[str, tuple[str, Callable[[str], int]]] = {
     "cluster-migration-barrier": ("migration_barrier", _number(0)),
     "repl-ping-replica-period": ("repl_ping_period_ms", _number(1, unit=1000)),
     "min-replicas-to-acknowledge": ("must_acknowledge", _number(0)),
-    "min-replicas-policy": ("may_degrade", _either("degrade", "refuse")),
+    "min-replicas-policy": ("may_degrade", _either("degrade", "refuse", "shrink")),
 }
 
 
@@ -71,4 +71,4 @@ def settings_of(config: Mapping[str, str]) -> Settings:
                 fields[field] = parse(config[name])
             except ValueError as error:
                 raise ArgumentError(f"{name} needs {error}, not {config[name]!r}") from None
-    return Settings().replace(**fields)
+    return Settings().replace(**fields, may_shrink=config.get("min-replicas-policy", "").lower() == "shrink")

@@ -67,7 +67,8 @@ def imagine(shape: ClusterShape) -> Inspection:
     if shape.witness:
         zone = WITNESS_ZONE if shape.zones > 1 else ""
         views += (_view(shape.nodes, WITNESS_HOST, zone, shape.nodes, None, (0, primaries)),)
-    if shape.witness or (needs_voters(primaries, shape.nodes) if shape.voters is None else shape.voters):
+    by_default = needs_voters(primaries, shape.nodes, is_durable=shape.durable)
+    if shape.witness or (by_default if shape.voters is None else shape.voters):
         views = _with_voters(views, [view.myself.node_id for view in views[shape.nodes :]])
     return Inspection(ClusterSnapshot(views), {view.myself.node_id: NodeFacts(config) for view in views})
 

@@ -1,0 +1,59 @@
+"""The records of durable shards, as the nodes report them. See gossip/durable/README.md.
+
+Nodes create and maintain records by themselves, provided that voters are named. So ctl only names voters,
+and waits until the records list the replicas.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+from ctl.plan.change import SetVoters
+from ctl.plan.durable import CONFIRMED, POLICY, confirmation, unrecorded_replica
+from ctl.plan.engines import KEEPS_RECORDS, is_since
+from ctl.plan.voters import best_voters, voter_steps
+from ctl.snapshot import ClusterSnapshot, Member, NodeView
+
+
+def support_records(nodes: Iterable[NodeView]) -> bool:
+    return all(node.record_state for node in nodes)
+
+
+def lacking_records(snapshot: ClusterSnapshot) -> list[Member]:
+    """The primaries of the durable shards without a record."""
+    return [each for each in snapshot.slot_owners if each.view and each.view.record_state == "missing"]
+
+
+def awaited_record(snapshot: ClusterSnapshot) -> str | None:
+    """A message about a record that the nodes are about to create or to complete."""
+    is_ready = support_records(snapshot.views) and all(member.healthy for member in snapshot.members)
+    if not (is_ready and snapshot.named_voters):
+        return None
+    for primary in lacking_records(snapshot):
+        if confirmation(primary) == "ok":
+            return f"the shard of {primary.name} has no record yet"
+    return next(filter(None, (unrecorded_replica(snapshot, view) for view in snapshot.views)), None)
+
+
+def after_setting(snapshot: ClusterSnapshot, settings: Mapping[str, str]) -> tuple[SetVoters, ...]:
+    """The step that names voters, if nodes with these directives need them for their records."""
+    is_durable = settings.get(CONFIRMED, "0") != "0" and settings.get(POLICY, "").lower() != "degrade"
+    return _first_voters(snapshot) if is_durable and support_records(snapshot.views) else ()
+
+
+def after_upgrade(
+    snapshot: ClusterSnapshot, upgraded: Iterable[Member], server: str
+) -> tuple[SetVoters, ...]:
+    """The step that names voters, if the last old nodes of a durable cluster change to `server` ("": any)."""
+    old = {each.node_id for each in snapshot.members if not (each.view and each.view.record_state)}
+    if (
+        not old
+        or old - {each.node_id for each in upgraded}
+        or (server and not is_since(server, KEEPS_RECORDS))
+    ):
+        return ()
+    return _first_voters(snapshot) if any(map(confirmation, snapshot.slot_owners)) else ()
+
+
+def _first_voters(snapshot: ClusterSnapshot) -> tuple[SetVoters, ...]:
+    return () if snapshot.voter_set.is_named else voter_steps(snapshot, best_voters(snapshot))
