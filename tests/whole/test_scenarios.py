@@ -71,6 +71,11 @@ SCENARIOS = {
         [Client("registers"), Client("queue", proxy=True, unsharded=True)],
         [[Event("destroy-primary")]],
     ),
+    "plain reads stay linearizable while a shard with a record is cut and killed": Scenario(
+        Setup(shards=1, replicas=2, durable=True, voters=True, workers=3),
+        [Client("registers"), Client("bank", proxy=True)],
+        [[Event("partition", for_s=5, seed=1)], [Event("kill-ahead")], [Event("kill-shard")]],
+    ),
     "restores across planned changes": Scenario(
         Setup(shards=2, tls=True, restricted=True, indexes=2, archive="1d"),
         [Client("mirror", proxy=True), Client("mirror", unsharded=True, seed=1), Client("spread-bank")],

@@ -21,7 +21,9 @@ _BESIDE_DESTRUCTION = (
 )
 """Together with the loss of a node for good, other events could cost a shard's data or the majority."""
 FIRST_SELF_HEALING_SEED = 100
-"""From here on, even seeds have named voters, the autopilot, or both."""
+"""From here on, even seeds have named voters, the autopilot, or both. Half of the others are durable
+with records.
+"""
 
 
 def scenario_of(seed: int, rounds: int = 8) -> Scenario:
@@ -29,6 +31,8 @@ def scenario_of(seed: int, rounds: int = 8) -> Scenario:
     setup = replace(_setup(rng), slow_snapshots=seed % 3 == 1)
     if seed >= FIRST_SELF_HEALING_SEED and seed % 2 == 0:
         setup = _self_healing(rng, setup)
+    elif seed >= FIRST_SELF_HEALING_SEED and seed % 4 == 1:
+        setup = _recorded(rng, setup)
     clients = [_client(rng, name) for name in ("mirror", "registers", *rng.sample(sorted(WORKLOADS), 6))]
     probes = (rng.choice(sorted(PROBES)),)  # one that fails would disturb the next
     scenario = Scenario(setup, clients, [_round(rng, setup) for _ in range(rounds)], probes)
@@ -77,6 +81,12 @@ def _self_healing(rng: Random, setup: Setup) -> Setup:
         witness=voters and (shards == replicas == 1 or rng.random() < 0.3),
         autopilot=not voters or rng.random() < 0.5,
     )
+
+
+def _recorded(rng: Random, setup: Setup) -> Setup:
+    shards, replicas = rng.choice(((1, 2), (1, 2), (1, 3), (2, 1), (2, 2), (3, 1), (3, 2)))
+    copies = rng.choice((1, 2, 2, max(replicas, 2)))
+    return replace(setup, shards=shards, replicas=replicas, durable=True, voters=True, minimum_copies=copies)
 
 
 def _client(rng: Random, workload: str) -> Client:

@@ -6,6 +6,7 @@ import ssl
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from datetime import datetime
+from functools import partial
 from itertools import count
 from pathlib import Path
 from typing import NamedTuple
@@ -66,6 +67,7 @@ class Deployment:
         )
         self.voters: list[Server] = []  # the named ones, when the round began
         self.witnesses: list[Server] = []
+        self._has_records = False
         self.servers: dict[int, Server] = {}
         self.proxy_port = 0
 
@@ -101,7 +103,11 @@ class Deployment:
         if setup.aof or setup.durable:
             config |= {"appendonly": "yes", "appendfsync": setup.aof or "no"}
         if setup.durable:
-            config |= {"min-replicas-to-acknowledge": 1, "min-replicas-acknowledge-timeout": 4000}
+            config |= {
+                "min-replicas-to-acknowledge": max(setup.minimum_copies - 1, 1),
+                "min-replicas-policy": "refuse" if setup.minimum_copies > 1 else "shrink",
+                "min-replicas-acknowledge-timeout": 4000,
+            }
         return config
 
     @contextmanager
@@ -121,6 +127,22 @@ class Deployment:
             self.voters = [each for each in self.servers.values() if each.node_id in info["cluster_voters"]]
             empty = [shard.primary for shard in self.shards() if not shard.slots]
             self.witnesses = [server for server in empty if server in self.voters]
+            self._has_records = self.setup.durable and bool(self.voters)
+            for shard in self.shards() if self._has_records else ():
+                if shard.slots:
+                    wait_until(partial(self._is_recorded, shard.primary), "a durable shard has a record")
+
+    def _is_recorded(self, server: Server) -> bool:
+        return b"cluster_shard_record:active" in self.call(server, "INFO", "cluster")
+
+    @property
+    def has_linearizable_reads(self) -> bool:
+        """Whether a fault in this round is no excuse for a stale or unconfirmed value."""
+        return self._has_records and Effects.DROPS_RECORDS not in self.effects
+
+    @property
+    def may_read_stale(self) -> bool:
+        return Effects.ISOLATES in self.effects and not self.has_linearizable_reads
 
     @property
     def can_fail_over(self) -> bool:

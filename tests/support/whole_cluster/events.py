@@ -98,9 +98,10 @@ class Action:
 
     def add_shard(self) -> None:
         with self._operator.changing:
-            _require(self._operator.added_nodes + 2 <= _ADDED_NODES_MAX)
+            replicas = min(self._deployment.setup.replicas, max(self._deployment.setup.minimum_copies - 1, 1))
+            _require(self._operator.added_nodes + 1 + max(replicas, 1) <= _ADDED_NODES_MAX)
             primary = self._add()
-            if self._deployment.setup.replicas:
+            for _ in range(replicas):
                 self._add("--replica-of", primary.port)
             self._move(self._some_slots(), primary)
 
@@ -345,7 +346,7 @@ EVENTS = {
     "slow-disk": Kind(Action.slow_disk, Effects.FAULT),
     "set-voters": Kind(Action.set_voters, Effects.NONE, 5, suits=_has_voters),
     "unset-and-set-voters": Kind(
-        partial(Action.set_voters, by_way_of_primaries=True), Effects.NONE, 2, suits=_has_voters
+        partial(Action.set_voters, by_way_of_primaries=True), Effects.DROPS_RECORDS, 2, suits=_has_voters
     ),
     "kill-witness": Kind(Action.kill_witness, Effects.FAULT, 3, suits=lambda setup: setup.witness),
     "kill-autopilot": Kind(Action.kill_autopilot, Effects.NONE, 3, suits=_has_autopilot),

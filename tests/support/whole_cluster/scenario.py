@@ -36,6 +36,7 @@ class Setup:
     witness: bool = False  # implies `voters`
     autopilot: bool = False
     slow_snapshots: bool = False  # saves, syncs, reshards and backups stay open while clients write
+    minimum_copies: int = 2  # of a durable write
     archive: str = ""  # `ctl cluster backup --follow` runs, with this value of --every
 
     __repr__ = _as_code

@@ -32,7 +32,7 @@ class Keys(Workload):
             self._write(keys, self.rng.choice((None, b"%d" % self.next_number())))
         else:
             values = self._session.call("MGET", *keys)
-            if not self.expects(Effects.ISOLATES):
+            if not self.deployment.may_read_stale:
                 self._check(dict(zip(keys, values, strict=True)))
 
     def _write(self, keys: list[bytes], value: bytes | None) -> None:

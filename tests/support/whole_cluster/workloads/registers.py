@@ -37,7 +37,8 @@ class Registers(Workload):
 
     def _step(self, session: Session) -> None:
         value = b"%d" % self.next_number()
-        read = "GETEX" if self.expects(Effects.REFUSES) else "GET"  # GET may see what is not yet confirmed
+        may_be_unconfirmed = self.expects(Effects.REFUSES) and not self.deployment.has_linearizable_reads
+        read = "GETEX" if may_be_unconfirmed else "GET"
         kind, name, *arguments = self.rng.choice(
             [(b"counter", "INCR"), (b"list", "RPUSH", value), (b"register", "SET", value, "GET")] * 2
             + [(b"register", "GETDEL"), (b"register", read), (b"register", read)]
