@@ -772,7 +772,7 @@ def load(data: bytes, now_ms: int, rng: Random) -> ClusterState:
     if state.me.is_primary:
         state.given = conf.given - state.me.slots - slots_of(state.importing)
         state.leaving = {members[node]: slots for node, slots in conf.leaving.items()}
-    else:
+    if not state.me.is_primary or conf.shard_records:
         state.whole = conf.whole
     state.taken = {members[node]: slots for node, slots in conf.taken.items()}
     for change in conf.changes:

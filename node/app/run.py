@@ -48,6 +48,7 @@ async def load_data(services: Services) -> None:
             services.cluster.wake
         )  # so that a long load is not taken for a stall
     appends, found = services.config[directives.APPENDONLY], False
+    position = None
     if appends:
         written_s = services.aof.directory.written_s()
         found = await load_aof(services)
@@ -61,6 +62,7 @@ async def load_data(services: Services) -> None:
             services.migrations.old_keys.written_s = loader.created_s()
     if services.cluster is not None:
         _follow_unsharded_setting(services, services.cluster)
+        services.cluster.host.loaded(position)
     if appends:
         services.aof.begin()
     if services.cluster is not None:

@@ -240,6 +240,7 @@ class Services:
             blocking=self.blocking,
             invalidation=self.tracking.invalidation,
             notifications=Notifications(config, self.changes, self.pubsub),
+            guard=self.clients.guard,
         )
         self.long_replies = LongReplies(self.clock, self.clients, self.timers)
         self.key_sizes = KeySizes(self.context)
@@ -416,9 +417,13 @@ class Services:
             scripting=self.scripting,
             replication=self.replication,
             host=host,
+            aof_writer=self.aof.writer,
             rng=rng,
             fatal=self._fail,
         )
+        for database in self.databases:
+            database.on_slots_replaced.append(self.effects.slots_replaced)
+        cluster.on_flushed += [host.forget_position, self.aof.writer.drop_position]
         cluster.on_flushed.append(partial(self.propagation.propagate, 0, [b"FLUSHALL"], TO_FILES))
         cluster.on_flushed.append(self.saving.flushed)
         return cluster

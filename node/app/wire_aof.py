@@ -6,6 +6,7 @@ from node.app.services import Services
 from node.config import table as directives
 from node.observe.info import Fields, If, Of, Provider, Sources
 from node.persistence.aof.errors import AofError
+from node.persistence.aof.positions import ShardPosition
 from node.persistence.aof.replay import Replay, load_directory, load_directory_now
 from node.persistence.aof.service import Aof
 
@@ -32,9 +33,10 @@ def new_replay(services: Services, *, at_once: bool = False) -> Replay:
 async def load_aof(services: Services) -> bool:
     """Loads the data set from the AOF; False if there is no AOF. Raises AofError."""
     cut = services.config[directives.AOF_LOAD_TRUNCATED]
-    found = await load_directory(
-        services.aof.directory, services.loading, new_replay(services), cut_torn_tail=cut
-    )
+    replay = new_replay(services)
+    found = await load_directory(services.aof.directory, services.loading, replay, cut_torn_tail=cut)
+    if services.cluster is not None:
+        services.aof.writer.last_position = ShardPosition.parse(replay.last_position)
     services.replication.choose_expiry()
     if found:
         services.log.notice(f"DB loaded from append only file: {services.loading.elapsed_s:.3f} seconds")

@@ -6,6 +6,7 @@ from libc.stdint cimport int64_t
 from node.base.clock cimport Clock
 from node.base.counters cimport Counters
 from node.client.blocks cimport Block
+from node.client.guard cimport DataAccess, ReplyGuard
 from node.client.held cimport HeldOutput, ReplyBatch
 from node.client.modes cimport Tracked, Transaction
 from node.client.output cimport Output, iovec
@@ -50,6 +51,8 @@ cdef class ClientLoop:
     cdef Queue with_input  # the clients whose streams have events
     cdef Queue deferred  # what the workers have left to the main thread
     cdef ReplyBatch* holding  # of this turn, or NULL
+    cdef ReplyBatch* held_reads  # likewise; a list, with the latest first
+    cdef ReplyGuard guard
     cdef bint is_parked
     cdef readonly int number  # of its thread
 
@@ -94,6 +97,10 @@ cdef class Client:
     cdef public bint readonly, asking, follows_redirects, imports, no_evict, no_touch
     cdef Transaction* transaction  # or NULL
     cdef bint holds_reply  # the reply that ends the block belongs to a write in the durable mode
+    cdef DataAccess blocked_access  # this and the next three: see node.dispatch.holding
+    cdef int blocked_slot
+    cdef int64_t shown_offset
+    cdef int64_t received_ms  # a time after the requests that are being served arrived; 0: not read yet
     cdef Parser parser
     cdef Buffer input
     cdef ClientLoad load
@@ -148,8 +155,10 @@ cdef class Client:
     cdef void schedule(self) noexcept nogil
     cdef void push_bytes(self, const char* data, size_t size) noexcept nogil
     cdef bint admits_reply(self) noexcept nogil
+    cdef bint admits_answer(self, size_t size, bint is_error) noexcept nogil
     cdef void answer(self, const char* reply, size_t size) noexcept nogil
     cdef void hold_write(self, size_t offset, size_t size, bint is_error) noexcept nogil
+    cdef void hold_read(self, size_t offset, size_t size, int64_t shown_offset) noexcept nogil
     cdef void end_transaction(self) noexcept nogil
     cdef void leave_topics(self) noexcept nogil
     cdef void alert_worker(self) noexcept nogil

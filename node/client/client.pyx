@@ -18,8 +18,9 @@ Source: https://redis.io/docs/reference/protocol-spec/, "RESP3 Pushes"; redis.co
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 
 from node.base.parallel cimport Thread, assert_node_locked, is_parallel, this_thread
+from node.client.guard cimport LATEST, NO_ACCESS, READS, WRITES
 from node.client.held cimport backlog_of, drop_held, hold_reply, insert_before_last, new_batch, release_batch
-from node.client.modes cimport Kind, free_transaction, requests_of
+from node.client.modes cimport NO_SLOT, Kind, free_transaction, requests_of
 from node.client.output cimport append_output, count_chunks, move_output
 from node.client.queue cimport enqueue
 from node.client.topics cimport Interest, add_interest
@@ -46,6 +47,9 @@ cdef class ClientLoop:
         close_buffer(&self.deferred.items)
         if self.holding != NULL:
             release_batch(self.holding)
+        while self.held_reads != NULL:
+            batch, self.held_reads = self.held_reads, self.held_reads.next
+            release_batch(batch)
 
     cdef void wake(self) noexcept nogil:
         """Called while `is_parked`, when a client needs a turn."""
@@ -329,19 +333,28 @@ cdef class Client:
             self.reply_mode = ON
         return False
 
+    cdef bint admits_answer(self, size_t size, bint is_error) noexcept nogil:
+        """Like `admits_reply`, for the request that blocked the client. Holds the `size` bytes that follow, if they must wait."""
+        cdef bint is_held = self.holds_reply, is_guarded = self.is_connected and self.main_loop.guard.is_on
+        cdef DataAccess access = self.blocked_access if is_guarded else NO_ACCESS
+        self.holds_reply, self.blocked_access = False, NO_ACCESS
+        if not self.admits_reply():
+            return False
+        if is_held or access == WRITES:
+            self.hold_write(0, size, is_error and not is_guarded)
+        elif access == READS and size:
+            self.hold_read(0, size, LATEST if self.blocked_slot == NO_SLOT else self.main_loop.guard.offset_of(self.blocked_slot))
+        return True
+
     cdef void answer(self, const char* reply, size_t size) noexcept nogil:
         """Queues the reply to the request that blocked the client."""
-        cdef bint is_held = self.holds_reply
-        self.holds_reply = False
-        if self.admits_reply():
-            if is_held:
-                self.hold_write(0, size, reply[0] == c"-")
+        if self.admits_answer(size, size and reply[0] == c"-"):
             self.write(reply, size)
 
     def answer_paced(self, list chunks not None):
         """Like `answer`, with a long reply of which each turn sends only a part."""
         cdef bytes chunk
-        if self.admits_reply():
+        if self.admits_answer(sum(map(len, chunks)), False):
             self.is_paced = True
             for chunk in chunks:
                 self.write(PyBytes_AS_STRING(chunk), PyBytes_GET_SIZE(chunk))
@@ -363,6 +376,19 @@ cdef class Client:
                 self.worker.holding = new_batch()
             if hold_reply(&self.held, self.worker.holding, offset, size, is_error):
                 add_interest(&self.worker.holding.clients, &self.interests, <void*> self)
+
+    cdef void hold_read(self, size_t offset, size_t size, int64_t shown_offset) noexcept nogil:
+        """Like `hold_write`, for a reply that shows the stream's changes up to `shown_offset`."""
+        assert_node_locked()
+        if not self.is_connected:
+            return
+        cdef ReplyBatch* batch = self.worker.held_reads
+        if batch == NULL or batch.offset != shown_offset:
+            batch = new_batch()
+            batch.offset, batch.next = shown_offset, self.worker.held_reads
+            self.worker.held_reads = batch
+        if hold_reply(&self.held, batch, offset, size, False):
+            add_interest(&batch.clients, &self.interests, <void*> self)
 
     # Limits
 

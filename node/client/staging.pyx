@@ -25,7 +25,7 @@ cdef class StagedReply:
 
     def answer(self, Client client not None):
         """Like `Client.answer_paced`."""
-        if not (client.admits_reply() and client.is_connected and self._output.size):
+        if not (client.admits_answer(self._output.size, False) and client.is_connected and self._output.size):
             return
         cdef Output* output = client.open_output()
         if output.last == NULL:

@@ -5,10 +5,12 @@ from node.base.counters cimport Counters
 from node.base.timetable cimport Timetable
 from node.client.blocks cimport Block
 from node.client.client cimport Client
+from node.client.guard cimport ReplyGuard
 
 
 cdef class ClientTable:
     cdef readonly Clock clock
+    cdef readonly ReplyGuard guard
     cdef readonly dict by_id
     cdef readonly Py_ssize_t blocked_count, deadline_count
     cdef readonly Py_ssize_t link_count  # of the clients that have an `origin_id`

@@ -5,12 +5,14 @@ from node.base.counters import Counters
 from node.base.timetable import Timetable
 from node.client.blocks import Block
 from node.client.client import Client
+from node.client.guard import ReplyGuard
 
 INTERNAL_ERROR: bytes
 
 class ClientTable:
     clock: Clock
     link_count: int
+    guard: ReplyGuard
     by_id: dict[int, Client]
     blocked_count: int
     deadline_count: int

@@ -4,6 +4,7 @@
 from cpython.object cimport PyObject
 
 from node.base.parallel cimport add_count, assert_node_locked
+from node.client.guard cimport NO_ACCESS
 from node.registry.command cimport Command
 
 from itertools import count
@@ -20,7 +21,7 @@ cdef class ClientTable:
     def __init__(self, Clock clock not None, Timetable timers not None, Counters stats not None, report):
         """`report` logs and counts an internal error."""
         self.clock, self._timers, self._stats, self._report = clock, timers, stats, report
-        self.by_id, self.on_removed, self.next_ids = {}, [], count(1)
+        self.by_id, self.on_removed, self.next_ids, self.guard = {}, [], count(1), ReplyGuard()
 
     def use_unique_ids(self):
         """Starts the IDs at a random number, so that no other node of a cluster has them, nor a later process. They fit a double."""
@@ -89,10 +90,11 @@ cdef class ClientTable:
 
     def redirect(self, Client client not None, bytes error not None):
         """Ends a wait that cannot go on here. A client of a proxy port repeats its request instead."""
+        client.holds_reply, client.blocked_access = False, NO_ACCESS
         if client.proxy is None or not hasattr(client.blocked, "request"):  # only a wait for keys can be repeated
             self.unblock(client, error)
             return
-        client.postponed, client.holds_reply = client.blocked.request(), False
+        client.postponed = client.blocked.request()
         self.stop_block(client)
         client.proceed()
 

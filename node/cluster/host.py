@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from contextlib import suppress
 from functools import cache
 
+from gossip.records import SavedPosition
 from gossip.settings import StreamState
 from node.base.platform import boot_id
 from node.client.client import Client
@@ -12,10 +14,12 @@ from node.client.transaction import CombinedCommand
 from node.context import NodeContext
 from node.dataset.database import count_in_slots
 from node.persistence.aof.service import Aof
+from node.persistence.snapshot import StreamPosition
 from node.registry.command import Command
 from node.replication.service import Replication
 
 ALWAYS = "always"
+UNKNOWN_HISTORY = -1
 
 
 @cache
@@ -33,7 +37,7 @@ def history_of(replid: bytes) -> int:
 
 
 class DataHost:
-    """Answers the gossip core's questions about the node's data (gossip.settings.Host)."""
+    """Answers the gossip core's questions about the node's data (`Host` and `DurableHost`)."""
 
     def __init__(
         self, context: NodeContext, *, replication: Replication, aof: Aof, may_change: Callable[[], bool]
@@ -44,6 +48,19 @@ class DataHost:
         self._databases = context.databases
         self._replication = replication
         self._aof = aof
+        self._saved: SavedPosition | None = None
+        replication.on_data_replaced.append(self.forget_position)
+
+    def loaded(self, snapshot: StreamPosition | None) -> None:
+        """Notes the position of the files that the node has started from: an AOF's, or else `snapshot`."""
+        if position := self._aof.writer.last_position:
+            self._saved = SavedPosition(position.shard, position.epoch, UNKNOWN_HISTORY, position.offset)
+        elif snapshot is not None:
+            with suppress(ValueError):  # a file of another server may have any id
+                self._saved = SavedPosition("", 0, history_of(snapshot.replid), snapshot.offset)
+
+    def forget_position(self) -> None:
+        self._saved = None
 
     def offset(self) -> int:
         return self._replication.offset()
@@ -58,13 +75,16 @@ class DataHost:
         return self._replication.has_data()
 
     def whole(self) -> str:
-        if not (self._aof.holds_all and self._replication.link_up):
+        if not (self._aof.holds_all and (self._replication.link_up or self._replication.is_primary)):
             return ""
         return ALWAYS if self._aof.syncs_always else run_of_machine()
 
     def is_whole(self, whole: str) -> bool:
         is_kept = whole == ALWAYS or whole == run_of_machine() != ""
-        return is_kept and self._aof.holds_all and self._replication.has_data()
+        has_data = self._replication.has_data() or (
+            self._aof.writer.last_position is not None and self.is_usable()
+        )
+        return is_kept and self._aof.holds_all and has_data
 
     def stream(self) -> StreamState:
         if self._replication.is_stuck:
@@ -84,6 +104,31 @@ class DataHost:
 
     def has_pending_writes(self) -> bool:
         return self._replication.primary.confirmation.is_pending or self._may_change()
+
+    def data_offset(self) -> int:
+        return self._replication.stream.data_offset
+
+    def acknowledged(self) -> Mapping[str, int]:
+        links = self._replication.primary.confirmation.links_by_node()
+        return {node: link.proven_offset for node, link in links.items()}
+
+    def has_held_reads(self) -> bool:
+        """Ours may be the only copy of what they will see, so it is synced first."""
+        aof = self._aof
+        if not self._replication.primary.confirmation.has_held_reads:
+            return False
+        aof.writer.hurry()
+        return not aof.is_on or aof.is_safe(aof.writer.fed)
+
+    def saved_position(self) -> SavedPosition | None:
+        return self._saved
+
+    def is_usable(self) -> bool:
+        replication = self._replication
+        return replication.is_primary or not (replication.is_stuck or replication.follower.gave_up_data)
+
+    def has_slow_disk(self) -> bool:
+        return self._aof.writer.has_slow_disk
 
 
 def count_keys(client: Client, command: Command, keys: list[bytes]) -> int:

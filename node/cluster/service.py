@@ -24,6 +24,7 @@ from gossip import wire
 from gossip.admin import FailoverMode
 from gossip.core import Core
 from gossip.effects import (
+    AdoptMinimum,
     BecomePrimary,
     DeliverNote,
     Effect,
@@ -37,16 +38,17 @@ from gossip.effects import (
     Persist,
     PersistEpochs,
     PersistSlots,
+    RequestAcks,
     ResumeWrites,
     RoutesChanged,
     Send,
     SlotsLost,
+    StartHistory,
 )
 from gossip.errors import ClusterError
 from gossip.health import LATE_MS
 from gossip.member import LinkId
 from gossip.messages import Message, MessageType, NodeFlag, Ping, Publish, type_of
-from gossip.settings import Host
 from gossip.slots import SlotSet
 from gossip.state import Backup, ClusterState
 from node.base.clock import Clock
@@ -54,7 +56,8 @@ from node.base.errors import CommandError
 from node.base.faults import Faults
 from node.base.features import FeatureError
 from node.cluster.bus import Bus
-from node.cluster.host import count_keys, history_of
+from node.cluster.durability import Durability
+from node.cluster.host import DataHost, count_keys, history_of
 from node.cluster.link import BusLink, Traffic
 from node.cluster.nodes_file import NodesFile, NodesFileError
 from node.cluster.publisher import Publisher
@@ -64,6 +67,7 @@ from node.config import table as directives
 from node.context import NodeContext
 from node.dispatch.pubsub import PubSub
 from node.dispatch.watches import Watches
+from node.persistence.aof.writer import AofWriter
 from node.replication.service import Replication
 from node.scripting.service import Scripting
 from node.tls.contexts import Tls
@@ -93,7 +97,8 @@ class Cluster:
         tls: Tls,
         scripting: Scripting,
         replication: Replication,
-        host: Host,
+        host: DataHost,
+        aof_writer: AofWriter,
         rng: Random,
         fatal: Callable[[str], None],
     ) -> None:
@@ -141,7 +146,13 @@ class Cluster:
             context.log.notice(f"Node configuration loaded, I'm {state.me.node_id}")
         self._bus_port = bus_port(context.config)
         run = rng.getrandbits(64) | 1
-        self.core = Core(core_settings(context.config, self._bus_port), state, host, rng, now_ms, run)
+        self.core = Core(core_settings(context.config, self._bus_port), state, host, rng, now_ms, run, host)
+        self.host = host
+        self._durability = Durability(
+            context, core=self.core, replication=replication, file=aof_writer, now_ms=self.now_ms
+        )
+        context.clients.guard.on_lease_wanted = lambda: context.timers.at(0, self._renew_lease)
+        context.config.on_change_of(_OF_FILES, self.carry_out)
         self._file.save(state, fsync=True)
         self._traffic = Traffic(context.loop, pubsub)
         self._publisher = Publisher(self._traffic, context.timers, self._recipients)
@@ -220,6 +231,9 @@ class Cluster:
             self._report_heard()
             self.core.tick(now_ms)
             self.carry_out()
+
+    def _renew_lease(self) -> None:
+        self.order(Core.renew_lease)
 
     def round(self, serve: Callable[[], None]) -> None:
         outer, self._in_round = self._in_round, True
@@ -418,13 +432,18 @@ class Cluster:
             self._arm()
 
     def _drain(self) -> None:
-        while effects := self.core.drain():
+        while effects := self.core.drain() or self._follow_core():
             several = self._turn_is_open and len(effects) > 1
             for effect in _without_stale_pongs(effects) if several else effects:
                 if isinstance(effect, Network):
                     self._network.append(effect)
                 else:
                     self._do(effect)
+
+    def _follow_core(self) -> list[Effect]:
+        """Applies the shard's record, and so CommitRuleChanged; returns the effects that this has caused."""
+        self._durability.follow()
+        return self.core.drain()
 
     def _finish(self) -> None:
         """Writes nodes.conf, and only then uses the network."""
@@ -488,7 +507,15 @@ class Cluster:
             case FollowPrimary(host=host, port=port, data_age_ms=data_age_ms):
                 self._replication.follow(host, port, data_age_ms)
             case BecomePrimary(expects_replicas=expects_replicas):
+                self._replication.primary.keeps_backlog = self.core.record is not None
                 self._replication.promote(expects_replicas=expects_replicas)
+            case StartHistory():
+                self._replication.start_history()
+            case AdoptMinimum(copies=copies):
+                self._durability.adopt_minimum(copies)
+            case RequestAcks():
+                self._replication.primary.replicas.ask()
+                self._replication.primary.flush()
             case SlotsLost(slots=slots):
                 for callback in self.on_slots_lost:
                     callback(slots)
@@ -534,7 +561,7 @@ class Cluster:
     def replace_primary(self) -> None:
         """Forces a failover when our primary has lost data that we have: see replica-refuse-empty-primary."""
         try:
-            self.order(lambda core, now_ms: core.failover(FailoverMode.FORCE, now_ms))
+            self.order(lambda core, now_ms: core.failover(FailoverMode.FORCE, now_ms, may_lose=False))
         except CommandError as refused:
             self._log.warning(f"No failover: {refused.text.decode()}")
 
@@ -595,7 +622,8 @@ class Cluster:
         return view
 
 
-_UNSETTLING = (FollowPrimary, BecomePrimary, SlotsLost, FlushAll)
+_UNSETTLING = (FollowPrimary, BecomePrimary, StartHistory, SlotsLost, FlushAll)
+_OF_FILES = (directives.APPENDONLY, directives.APPENDFSYNC, directives.NO_APPENDFSYNC_ON_REWRITE)
 
 
 def _without_stale_pongs(effects: list[Effect]) -> Iterator[Effect]:

@@ -78,5 +78,6 @@ def core_settings(config: Config, bus_port: int) -> Settings:
         availability_zone=config[directives.AVAILABILITY_ZONE],
         must_acknowledge=config[directives.MIN_REPLICAS_TO_ACKNOWLEDGE],
         may_degrade=config[directives.MIN_REPLICAS_POLICY] == "degrade",
+        may_shrink=config[directives.MIN_REPLICAS_POLICY] == "shrink",
         forget_ttl_ms=config[directives.CLUSTER_BLACKLIST_TTL] * 1000,
     )

@@ -153,12 +153,30 @@ def info_lines(cluster: Cluster) -> list[str]:
     if refused := core.copies.seen(cluster.now_ms()):
         lines.append(f"cluster_refused_copies:{len(refused)}")
     lines.append(f"total_cluster_links_buffer_limit_exceeded:{cluster.bus.limit_exceeded_count}")
-    return lines
+    return lines + [f"{name}:{value}" for name, value in _shard_info(cluster)]
+
+
+def _shard_info(cluster: Cluster) -> Iterator[tuple[str, object]]:
+    """No value may have a colon: see `copies_info`."""
+    core, record = cluster.core, cluster.core.record
+    if record is not None and record.is_active:
+        position = core.data_position()
+        yield "shard_record_epoch", record.epoch
+        yield "shard_record_primary", record.primary
+        yield "shard_in_sync", ",".join(sorted(record.in_sync))
+        yield "shard_min_copies", record.minimum
+        yield "shard_is_in_sync", int(core.is_in_sync)
+        yield "shard_position", f"{position.epoch}/{position.offset}"
+    if wait := core.election_wait:
+        yield "election_wait_code", wait[0]
+        yield "election_wait_reason", wait[1].replace(":", ";")
 
 
 def voters_info(cluster: Cluster) -> Iterator[tuple[str, str]]:
-    """Fields of INFO: the voter set, the one that it is changing to, and the elections that we await."""
+    """Fields of INFO: the shard's record, the voter set, the next one, and the elections that we await."""
     voter_set, next_voters = cluster.core.state.voter_set, cluster.core.next_voters
+    record, absence = cluster.core.record, "missing" if cluster.core.settings.minimum_copies else "off"
+    yield "cluster_shard_record", "active" if record is not None and record.is_active else absence
     yield "cluster_voters_version", str(voter_set.version)
     yield "cluster_voters", format_voters(voter_set.current)
     if next_voters is not None:

@@ -127,7 +127,7 @@ def failover(access: ClusterAccess, log: Log, client: Client, argv: list[bytes])
     if args:
         raise CommandError(SYNTAX)
     try:
-        cluster.order(lambda core, now_ms: core.failover(mode, now_ms))
+        cluster.order(lambda core, now_ms: core.failover(mode, now_ms, may_lose=not client.from_primary))
     except CommandError as refused:
         if not client.from_primary:
             raise

@@ -65,8 +65,8 @@ def setslot(
     if action is SlotAction.IMPORTING:
         access.migrations.check_may_import(slot)
     from_primary = client.from_primary
-    informed = [] if from_primary or client.in_unit else _informed(replication)
-    if informed and replication.primary.offset_held:
+    informed = None if from_primary or client.in_unit else _informed(replication)
+    if informed is not None and replication.primary.offset_held:
         raise CommandError(_FAILING_OVER)
 
     def propagate_to_replicas() -> None:
@@ -77,10 +77,10 @@ def setslot(
 
     def carry_out(core: Core, now_ms: int) -> None:
         concerns_shard = core.set_slot(slot, action, node_id, now_ms, told=from_primary, synced=order.waits)
-        if concerns_shard and informed and not order.waits:
+        if concerns_shard and informed is not None and not order.waits:
             propagate_to_replicas()  # before any consequence, such as this node becoming a replica
 
-    if not (informed and order.waits):
+    if informed is None or not order.waits:
         cluster.order_slot(slot, carry_out)
         return OK
 
@@ -91,7 +91,7 @@ def setslot(
     cluster.order(lambda core, _now_ms: core.check_set_slot(slot, action, node_id))
     propagate_to_replicas()
     then = partial(_answer, clients, client, go_on)
-    forget = replication.when_acknowledged(replication.stream.offset, len(informed), then)
+    forget = replication.when_confirmed(replication.stream.offset, then, count=len(informed))
     return Block(b"wait", order.deadline_ms, lambda: _NO_REPLICAS, forget)
 
 
@@ -123,13 +123,17 @@ def _order(client: Client, argv: list[bytes]) -> _SetSlotRequest:
     return _SetSlotRequest(action, node_id, True, deadline_ms(client, argv[end + 1]))
 
 
-def _informed(replication: Replication) -> list[Replica]:
-    """The replicas that must acknowledge the order; empty if any replica does not support SETSLOT."""
+def _informed(replication: Replication) -> list[Replica] | None:
+    """The replicas that must acknowledge the order; None if it is not propagated.
+
+    With a record, a replica that is not connected now may still be in sync.
+    """
     online = replication.primary.replicas.online()
-    return online if all(replica.knows_setslot for replica in online) else []
+    has_readers = online or replication.primary.confirmation.has_record
+    return online if has_readers and all(replica.knows_setslot for replica in online) else None
 
 
-def _answer(clients: Clients, client: Client, carry_out: Callable[[], None], _count: int) -> None:
+def _answer(clients: Clients, client: Client, carry_out: Callable[[], None]) -> None:
     """Applies the order and replies, once all replicas have acknowledged it."""
     try:
         carry_out()

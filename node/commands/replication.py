@@ -158,9 +158,10 @@ def configure_link(
     for name, value in zip(argv[1::2], argv[2::2], strict=True):
         option = name.lower()
         if option == b"set-cluster-node-id":
-            if value.decode("latin-1") not in access.cluster.core.state.members:
+            members = access.cluster.core.state.members
+            replication.primary.replicas.of(client).node_id = value[:128]  # we may hear of that node soon
+            if value.decode("latin-1") not in members:
                 raise CommandError(b"ERR Unknown node %b" % value[:128])
-            replication.primary.replicas.of(client).node_id = value
         elif option == b"grace-period":
             duration_ms = bounded(value, 0, ANNOUNCED_MS_MAX, b"ERR value is out of range")
             replication.primary.grace.announce(duration_ms)

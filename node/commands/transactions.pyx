@@ -14,6 +14,7 @@ from libc.string cimport memmove, strlen
 from node.base.borrowed cimport list_item, list_len
 from node.base.parallel cimport ensure_node_lock
 from node.client.client cimport ON
+from node.client.guard cimport LATEST
 from node.client.held cimport cancel_replacements
 from node.client.modes cimport Cursor, Transaction, free_transaction, new_transaction, queued_command, queued_count, read_queued
 from node.dispatch.call cimport Call, server_handler
@@ -58,6 +59,8 @@ cdef inline bint _ends_touched(Call call) noexcept nogil:
     if call.client.transaction.ignores_watch:
         return False
     cdef bint is_touched = (<Dispatcher> call.dispatcher).effects.watches.is_touched(call.client)
+    if is_touched or call.client.watched.count:  # the outcome shows whether the keys have changed
+        call.client.shown_offset = LATEST if is_touched else 0
     call.client.unwatch()
     return is_touched
 

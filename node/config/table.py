@@ -678,9 +678,10 @@ MIN_REPLICAS_ACKNOWLEDGE_TIMEOUT = integer(
 )
 MIN_REPLICAS_POLICY = choice(
     "min-replicas-policy",
-    ("refuse", "degrade"),
+    ("refuse", "degrade", "shrink"),
     "refuse",
-    "What happens to writes while too few replicas acknowledge them; degrade answers them anyway.",
+    "What happens to writes while too few replicas acknowledge them: degrade answers them anyway; shrink"
+    " does so once the voters have recorded that those replicas may not take over.",
 )
 PROPAGATION_ERROR_BEHAVIOR = choice(
     "propagation-error-behavior",

@@ -22,10 +22,12 @@ from node.base.borrowed cimport list_item, list_len, raise_pending
 from node.base.parallel cimport add_count, assert_node_locked, ensure_node_lock, is_parallel, worker_count
 from node.base.state cimport DURABLE, IMPORT_MODE
 from node.client.blocks cimport Block
+from node.client.guard cimport ALL_SLOTS, LATEST, NO_OFFSET
 from node.client.modes cimport NO_SLOT, Transaction
 from node.client.queue cimport enqueue, has_items
 from node.dispatch.call cimport NOT_LOCATED, Serve, borrow_command
 from node.dispatch.checks cimport ADMITTED, BLOCKED, REJECTED, RUN_ON_MAIN, TAKEN
+from node.dispatch.holding cimport guard_reply, may_write, note_block, note_refusal, note_shown
 from node.dispatch.lock_set cimport GRANTED, STOPPED, record_queued_slots
 from node.dispatch.observers cimport Observers
 from node.dispatch.worker_eviction cimport WorkerEviction
@@ -34,7 +36,7 @@ from node.engine.core.buffer cimport KEPT_BYTES, append, close
 from node.engine.core.memory cimport resized
 from node.engine.core.numbers cimport parse_integer
 from node.engine.request cimport BULK_FRAME_BYTES
-from node.registry.command cimport BLOCKING, CLIENT, EXEC, MAY_REPLICATE, READONLY, SELECT, WRITE, Command
+from node.registry.command cimport BLOCKING, CLIENT, MAY_REPLICATE, SELECT, WRITE, Command
 from node.resp.request cimport COMPLETE, INCOMPLETE, parse
 from node.workers.exclusion cimport COMMAND, EVICTION
 
@@ -107,6 +109,7 @@ cdef class Dispatcher(CallStack):
         cdef PyObject* call = self.enter(client)
         (<Call> call).source = blob
         (<Call> call).may_share = True
+        client.received_ms = 0
         try:
             return self._serve(<Call> call, data, size)
         finally:
@@ -222,9 +225,9 @@ cdef class Dispatcher(CallStack):
 
     cdef int _process(self, Call call, Client client) except -1 nogil:
         cdef size_t start, end
-        cdef bint asking = client.asking, is_held = False
+        cdef bint asking = client.asking, is_held = False, was_guarded = self.effects.guard.is_on
         cdef int verdict
-        client.now_ms, call.error.size = peek_int64(&self._clock.now_ms), 0
+        client.now_ms, client.shown_offset, call.error.size = peek_int64(&self._clock.now_ms), NO_OFFSET, 0
         if client.intercept is not None and self._intercept(call):
             return 0
         verdict = self._admit(call)
@@ -232,12 +235,17 @@ cdef class Dispatcher(CallStack):
             self._append_pending_pushes(call)  # messages must not follow the reply to an UNSUBSCRIBE
         start, end = call.out_bytes, call.reply_end()
         if verdict == REJECTED:
+            if was_guarded:
+                note_refusal(self.effects.guard, call)
             self._reject(call)
         elif verdict == ADMITTED and client.transaction != NULL and call.command.is_queued:
             self._queue(call)
         elif verdict == ADMITTED:
-            is_held = self.checks.state.flags & DURABLE and _may_write(call)
+            is_held = self.checks.state.flags & DURABLE and may_write(call)
             self.run(call)
+            if self.effects.guard.is_on and not was_guarded and client.shown_offset != NO_OFFSET:  # during a long script
+                self.effects.mark(ALL_SLOTS)
+                client.shown_offset = LATEST
         if call.deferral:
             client.asking = asking
             borrow_command(call, None)
@@ -249,8 +257,11 @@ cdef class Dispatcher(CallStack):
             return 0
         if client.block != NULL and call.out_bytes == start:
             client.holds_reply = is_held
+            note_block(call, verdict == ADMITTED)
         elif not client.admits_reply():
             call.drop_reply(start)
+        elif self.effects.guard.is_on and call.out_bytes > start:
+            guard_reply(self.effects.guard, call, end, is_held, call.out[start] == c"-")
         elif is_held and call.out_bytes > start:
             ensure_node_lock()
             client.hold_write(end, call.reply_end() - end, call.out[start] == c"-")
@@ -409,6 +420,8 @@ cdef class Dispatcher(CallStack):
             self.effects.touch_keys(call)
         if call.change_count or self._has_removals() or self.effects.changes.has_logged():
             self.effects.apply(call, call.client)
+        if self.effects.guard.is_on:
+            note_shown(self.effects.guard, call)
         if call.client.tracked is not None and call.command.reads_keys and call.client.tracked.tracks_reads():
             self.effects.invalidation.remember(call)
         return 0
@@ -567,14 +580,6 @@ cdef bint _process_after_evicting(Dispatcher dispatcher, Call call) except -1 no
         if call.deferral == GRANTED and dispatcher._process(call, call.client) != RUN_ON_MAIN:
             return True
     return False
-
-
-cdef bint _may_write(Call call) noexcept nogil:
-    """Whether the reply to a request may acknowledge a write. A script may write, unless it is run read-only."""
-    cdef const Transaction* transaction = call.client.transaction
-    if transaction != NULL:
-        return call.command.identity == EXEC and (transaction.any_flags & WRITE or transaction.has_script)
-    return call.command.flags & WRITE or (call.command.runs_script and not call.command.flags & READONLY)
 
 
 cdef int _reword_as_execabort(Call call) except -1 with gil:

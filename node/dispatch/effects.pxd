@@ -3,6 +3,7 @@
 from node.base.parallel cimport CACHE_LINE_BYTES
 from node.base.state cimport ServerState
 from node.client.client cimport Client
+from node.client.guard cimport ReplyGuard
 from node.client.queue cimport Queue
 from node.dispatch.blocking cimport Blocking
 from node.dispatch.call cimport Call
@@ -30,10 +31,14 @@ cdef class Effects:
     cdef public object on_failure
     cdef list _seen, _seen_in_slots
     cdef Buffer _fields
+    cdef ReplyGuard guard
+    cdef Buffer _marked  # the slots whose last changes have no offset yet
     cdef Queue ready  # pinned topics of keys whose blocked clients must be tried
     cdef char[CACHE_LINE_BYTES] _apart  # from the next worker's
 
     cdef int apply(self, Call call, Client client) except -1 nogil
+    cdef void mark(self, int slot) noexcept nogil
+    cdef int assign_offsets(self) except -1 nogil
     cdef bint _has_audience(self) noexcept nogil
     cdef int _propagate(self, Call call, Client client, const Buffer* removals) except -1 nogil
     cdef int _propagate_removals(self, const Buffer* removals) except -1 nogil

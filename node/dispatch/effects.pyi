@@ -2,6 +2,7 @@ from collections.abc import Callable
 
 from node.base.state import ServerState
 from node.client.client import Client
+from node.client.guard import ReplyGuard
 from node.dataset.changes import Changes, Watcher
 from node.dataset.database import Database
 from node.dispatch.blocking import Blocking
@@ -26,4 +27,6 @@ class Effects:
         blocking: Blocking,
         invalidation: Invalidation,
         notifications: Notifications,
+        guard: ReplyGuard,
     ) -> None: ...
+    def slots_replaced(self, slots: list[int] | None) -> None: ...

@@ -17,8 +17,10 @@ from cpython.object cimport PyObject
 from libc.stdint cimport uint32_t, uint64_t
 from libc.string cimport strcmp
 
+from node.base.atomics cimport poke_int64
 from node.base.borrowed cimport bytes_data, bytes_len, list_item, list_len, set_len
 from node.base.parallel cimport add_count, ensure_node_lock
+from node.client.guard cimport ALL_SLOTS, LATEST
 from node.client.topics cimport has_topics, may_have_topic
 from node.dispatch.call cimport append_bulk, append_length
 from node.dispatch.propagation cimport TO_ALL
@@ -53,21 +55,23 @@ cdef class Effects:
     def __init__(
         self, list databases not None, Changes changes not None, ServerState state not None, PropagationLog log not None,
         Watches watches not None, Blocking blocking not None, Invalidation invalidation not None, Notifications notifications not None,
+        ReplyGuard guard not None,
     ):
-        self._databases, self.changes, self._state, self.log = databases, changes, state, log
+        self._databases, self.changes, self._state, self.log, self.guard = databases, changes, state, log, guard
         self.watches, self.blocking, self.invalidation, self._notifications = watches, blocking, invalidation, notifications
         self._uses = (<Keyspace> databases[0]).uses
         self.watchers, self.slot_watchers, self.indexers, self._seen, self._seen_in_slots = [], [], [], [], []
 
     def __dealloc__(self):
         close(&self._fields)
+        close(&self._marked)
         close(&self.ready.items)
 
     def for_worker(self):
         """The same, with a log and ready keys of its own."""
         cdef Effects effects = Effects(
             self._databases, self.changes, self._state, self.log.for_worker(), self.watches, self.blocking, self.invalidation,
-            self._notifications,
+            self._notifications, self.guard,
         )
         effects.watchers, effects.slot_watchers, effects.on_failure = self.watchers, self.slot_watchers, self.on_failure
         effects.indexers = self.indexers
@@ -79,6 +83,8 @@ cdef class Effects:
         if client is None or not client.is_loader:
             if list_len(self.log.sinks):
                 self._propagate(call, client, removals)
+            if self.guard.is_on:
+                _mark_changes(self, call, removals)
             if self._has_audience():
                 self._signal_all(call, client, removals)
         if call is not None:
@@ -97,6 +103,31 @@ cdef class Effects:
             or list_len(self.watchers) or list_len(self.slot_watchers) or list_len(self.indexers) or self._uses.counts_only_writes
             or (self._notifications.is_on and self._notifications.channels.has_listeners())
         )
+
+    # The last change of each slot: see node.client.guard
+
+    cdef void mark(self, int slot) noexcept nogil:
+        poke_int64(&self.guard.changed_at[slot], LATEST)
+        if not self._marked.size or (<int*> (self._marked.start + self._marked.size) - 1)[0] != slot:
+            append(&self._marked, &slot, sizeof(int))
+
+    def slots_replaced(self, slots):
+        """Marks slots whose keys came or went at once; None: all."""
+        if self.guard.is_on:
+            for slot in (ALL_SLOTS,) if slots is None else slots:
+                self.mark(slot)
+
+    cdef int assign_offsets(self) except -1 nogil:
+        """Logs the changes of the marked slots, and records their offset. A worker does so before it unlocks them."""
+        cdef size_t at
+        if not self._marked.size or self.log.depth:
+            return 0
+        ensure_node_lock()
+        self.log.drain()
+        for at in range(self._marked.size // sizeof(int)):
+            poke_int64(&self.guard.changed_at[(<int*> self._marked.start)[at]], self.guard.data_offset[0])
+        clear(&self._marked)
+        return 0
 
     # Propagating
 
@@ -307,6 +338,26 @@ cdef class Effects:
             if change.db != call.client.db.index:
                 _touch(call, _entry_of(self._databases, change))
         return 0
+
+
+cdef int _mark_changes(Effects effects, Call call, const Buffer* removals) except -1 nogil:
+    cdef const Removal* removal = <const Removal*> removals.start
+    cdef int number
+    while removals.size and is_removal(removals, removal):
+        if removal.reason != FIELD and removal.reason != MISSED:
+            effects.mark((<Keyspace> list_item(effects._databases, removal.db)).slot_for(name_of(removal), removal.size))
+        removal = next_removal(removal)
+    for number in range(0 if call is None else call.change_count):
+        effects.mark(_slot_of(effects._databases, &call.changes[number]))
+    return _mark_logged(effects) if list_len(effects.changes.log) else 0
+
+
+cdef int _mark_logged(Effects effects) except -1 with gil:
+    """A change without a key, such as that of a function library, concerns all slots."""
+    cdef bytes key
+    for kind, _, key, db in effects.changes.log:
+        effects.mark((<Keyspace> effects._databases[db]).slot_for(key, len(key)) if key and kind != DATABASE else <int> ALL_SLOTS)
+    return 0
 
 
 cdef inline void _touch(Call call, uint64_t* entry) noexcept nogil:

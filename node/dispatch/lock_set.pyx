@@ -197,6 +197,7 @@ cdef class LockSet:
 
     cdef int publish(self) except -1 nogil:
         """Between two requests: counts and logs the worker's changes, before any client can learn of them."""
+        self._effects.assign_offsets()
         publish_key_counts()
         return self._effects.log.drain()
 

@@ -21,7 +21,9 @@ cdef enum:
 
 
 cdef class ReplyHolder:
+    cdef bint feed_ahead(self) except -1 nogil
     cdef int hold(self, ReplyBatch* batch) except -1 nogil
+    cdef int hold_reads(self, ReplyBatch* first) except -1 nogil
 
 
 cdef class Turns(Connections):

@@ -58,7 +58,14 @@ ctypedef int (*OfClient)(Turns loop, Client client) noexcept nogil
 cdef class ReplyHolder:
     """Decides when held replies leave: see `node.client.held`."""
 
+    cdef bint feed_ahead(self) except -1 nogil:
+        """Queues the turn's changes for the replicas, if they may leave before our own file has them."""
+        raise NotImplementedError
+
     cdef int hold(self, ReplyBatch* batch) except -1 nogil:
+        raise NotImplementedError
+
+    cdef int hold_reads(self, ReplyBatch* first) except -1 nogil:
         raise NotImplementedError
 
 
@@ -87,7 +94,7 @@ cdef class Turns(Connections):
             close_alarm(&self._alarm)
 
     def connect_to(self, Dispatcher dispatcher not None):
-        self.dispatcher, self.stats = dispatcher, dispatcher.stats
+        self.dispatcher, self.stats, self.guard = dispatcher, dispatcher.stats, dispatcher.clients.guard
 
     cdef int open_alarm(self) except -1:
         if create_alarm(&self._alarm) or poll_for(self.epoll, EPOLL_CTL_ADD, self._alarm.fd, EPOLLIN):
@@ -214,7 +221,7 @@ cdef class Turns(Connections):
         return (
             self._next_event < self._event_count or has_items(&self.with_pushes) or has_items(&self.resumed)
             or has_items(&self.with_output) or has_items(&self.replicas) or list_len(self.removed) or self._is_alerted
-            or self.holding != NULL or has_items(&self.with_input)
+            or self.holding != NULL or self.held_reads != NULL or has_items(&self.with_input)
         )
 
     cdef int _poll(self, int timeout_ms) except -1 nogil:
@@ -430,22 +437,19 @@ cdef class Turns(Connections):
 
     cdef int _end_turn(self) except -1 nogil:
         cdef Py_ssize_t at
-        cdef ReplyBatch* batch
         cdef bint hooks_due, has_more = True
         assert_node_locked()
         while has_more:
             self.dispatcher.retries.serve_waiters()
             self._serve_resumed()
             self.dispatcher.log.drain()
+            self.dispatcher.effects.assign_offsets()
             hooks_due, self.dispatcher.hooks_due = self.dispatcher.hooks_due, False
             for at in range(list_len(self.workers) + 1):
-                batch, (<Turns> self._loop_at(at)).holding = (<Turns> self._loop_at(at)).holding, NULL
-                if batch != NULL:
-                    self.holder.hold(batch)
-                    self.dispatcher.log.unwritten.is_dirty = True  # the replicas are asked to acknowledge
+                _pass_held(self, <Turns> self._loop_at(at), hooks_due)
             self._is_alerted = False
             self._write_changes(hooks_due)
-            has_more = self._serve_resumed() or self.holding != NULL
+            has_more = self._serve_resumed() or self.holding != NULL or self.held_reads != NULL
         for at in range(list_len(self.workers) + 1):
             while self._flush_next(&(<Turns> self._loop_at(at)).with_output):
                 pass
@@ -509,7 +513,6 @@ cdef class Turns(Connections):
     cdef int _write_changes(self, bint hooks_due) except -1 nogil:
         """Writes the append-only file and the replication stream, and does all else that must precede the replies."""
         cdef Py_ssize_t at = 0
-        cdef void* replica
         cdef Unwritten* unwritten = self.dispatcher.log.unwritten
         if hooks_due or unwritten.is_dirty or unwritten.writing:
             unwritten.is_dirty = False
@@ -521,8 +524,7 @@ cdef class Turns(Connections):
         if hooks_due:
             self._run_hooks()
         self.dispatcher.effects.invalidation.broadcast()
-        while (replica := dequeue(self.all_replicas)) != NULL:
-            self._flush(replica)
+        _flush_replicas(self)
         if self.publisher is not None and (is_parallel or self.publishes_first):  # later, other workers may have unwritten changes
             self.publisher.end_turn()
         return 0
@@ -557,6 +559,30 @@ cdef class Turns(Connections):
         if has_items(&self.with_pushes) and self.is_parked:
             self.wake()
         return 0
+
+
+cdef inline int _pass_held(Turns turns, Turns loop, bint hooks_due) except -1 nogil:
+    """Gives the holder a loop's held replies. Hooks may write nodes.conf, which must precede the stream."""
+    cdef ReplyBatch* writes = loop.holding
+    cdef ReplyBatch* reads = loop.held_reads
+    if writes == NULL and reads == NULL:
+        return 0
+    loop.holding = loop.held_reads = NULL
+    if writes != NULL:
+        if not hooks_due and turns.holder.feed_ahead():
+            _flush_replicas(turns)
+        turns.holder.hold(writes)
+    if reads != NULL:
+        turns.holder.hold_reads(reads)
+    turns.dispatcher.log.unwritten.is_dirty = True  # the replicas are asked to acknowledge
+    return 0
+
+
+cdef inline int _flush_replicas(Turns turns) except -1 nogil:
+    cdef void* replica
+    while (replica := dequeue(turns.all_replicas)) != NULL:
+        turns._flush(replica)
+    return 0
 
 
 cdef int _call_each(list hooks) except -1 with gil:

@@ -52,7 +52,8 @@ class Membership(Protocol):
 class Applier(StreamReader):
     """Applies the stream of one connection. `client` represents the primary among the clients.
 
-    `on_refusal` is called at once when the stream cannot be applied.
+    `on_refusal` is called at once when the stream cannot be applied. With `awaits_files`, it acknowledges the
+    offset -1 until the append-only file has its first base: a restart would bring back the earlier data.
     """
 
     def __init__(
@@ -88,6 +89,7 @@ class Applier(StreamReader):
         self._silent_s = self._offset_before = 0
         self._unsent_ack = b""
         self._awaits_sync = False  # the primary has asked, and not all is on disk yet
+        self.awaits_files = False
 
     async def follow(self, connection: BufferedStream, rest: bytes) -> None:
         """Applies `rest` and all that arrives, until cancelled. Raises LinkError or StreamError."""
@@ -214,7 +216,7 @@ class Applier(StreamReader):
 
     def more_is_synced(self) -> None:
         """Called when more of the append-only file is synced."""
-        if self._awaits_sync:
+        if self._awaits_sync or self.awaits_files:
             self._ack_due.set()
 
     async def _acknowledge_when_due(self) -> None:
@@ -231,9 +233,11 @@ class Applier(StreamReader):
             return False  # a replica with less data may replace the primary
         if self.client.closing or (self._unsent_ack and not self._send()):
             return False
-        if self.is_awaited:  # writes that an fsync has postponed would be left out
+        if self.is_awaited or aof.writer.position_epoch:  # postponed writes would be left out
             aof.writer.write_out()
-        offset, synced_offset = b"%d" % aof.writer.offset_to_acknowledge, aof.synced_offset()
+        self.awaits_files &= aof.is_starting
+        offset = b"%d" % (-1 if self.awaits_files else aof.writer.offset_to_acknowledge)
+        synced_offset = aof.synced_offset()
         if synced_offset is None:
             self._unsent_ack = _ACK % (len(offset), offset)
         else:

@@ -16,6 +16,9 @@ An acknowledgement confirms a write only while this node leads. Once it is a rep
 cluster may have replaced it, all held writes get the error, whatever the policy. So does a write that
 this node could not append to its own append-only file.
 
+In a shard with a record, its `CommitRule` takes the place of the directives. Once the record is active, reads
+may be held too (`node.client.guard`). They get TRYAGAIN where a write would get its error.
+
 docs/durability.md describes the guarantee, and README.md why elections preserve it.
 """
 
@@ -23,12 +26,14 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from gossip.records import CommitRule
 from node.base.state import StateFlag
 from node.config import table as directives
 from node.context import NodeContext
+from node.dispatch.propagation import TurnWriter
 from node.replication.grace import GracePeriod
-from node.replication.replicas import Replicas
-from node.replication.sender import HeldReplies, ReplyQueue
+from node.replication.replicas import Replica, Replicas
+from node.replication.reply_queue import HeldReplies, ReplyQueue
 from node.replication.stream import Stream
 from node.resp.encode import error
 
@@ -37,6 +42,8 @@ LATE_MS = 20
 EXTENSION_MS_MAX = 500
 """The time to read that ACK. On a machine that has just stalled us, a worker may wait long for a core."""
 GRACE_POLL_MS = 100
+REFUSED_READ_MS = 1_000
+UNCERTAIN_READ = error(b"TRYAGAIN The node cannot confirm that its data is current")
 
 
 class WriteConfirmation(ReplyQueue):
@@ -45,21 +52,22 @@ class WriteConfirmation(ReplyQueue):
     `makes_stream` returns whether the node is a primary. `recheck` is called when replicas turn out to be
     behind, and must call `update`. `file` must be set to the `AofWriter`.
 
-    `wanted` replicas must have a write before it is answered, 0 while the mode is off; `required` is the
-    same, or 0 while degraded.
+    `wanted` is 0 while the mode is off. `required` replicas must have a write before it is answered; 0 while
+    degraded. A cluster sets `member_of`, which returns the node id of a link that is our replica's, or "".
     """
 
     def __init__(
         self,
         context: NodeContext,
         *,
+        sender: TurnWriter,
         stream: Stream,
         replicas: Replicas,
         grace: GracePeriod,
         makes_stream: Callable[[], bool],
         recheck: Callable[[], None],
     ) -> None:
-        super().__init__(replicas, stream, context.clock)
+        super().__init__(sender, replicas, stream, context.clock, context.clients.guard)
         self._config = context.config
         self._log = context.log
         self._clock = context.clock
@@ -74,6 +82,11 @@ class WriteConfirmation(ReplyQueue):
         self._not_before_ms = 0
         self._missed_offset = 0  # the last offset that was not acknowledged in time
         self.unconfirmed = 0  # writes whose clients were told that they may be lost
+        self._refused_read_ms = 0
+        self._rule = CommitRule()
+        self.has_record = False
+        self.member_of: Callable[[Replica], str] | None = None
+        stream.on_new_id.append(self._history_changed)
 
     @property
     def refuses(self) -> bool:
@@ -82,7 +95,7 @@ class WriteConfirmation(ReplyQueue):
 
     @property
     def _may_degrade(self) -> bool:
-        return self._config[directives.MIN_REPLICAS_POLICY] == "degrade"
+        return self._config[directives.MIN_REPLICAS_POLICY] == "degrade" and not self.has_record
 
     @property
     def is_pending(self) -> bool:
@@ -90,13 +103,54 @@ class WriteConfirmation(ReplyQueue):
         if self.oldest_ms is not None:
             return True
         # The replies of the current turn are not queued yet.
-        return not self.is_short and self._replicas.count(self._stream.data_offset) < self.required
+        return not (self.is_short or self.is_confirmed(self._stream.data_offset))
 
-    def confirming(self) -> int:
-        """The number of usable replicas: those in sync that have acknowledged the last missed offset."""
-        return sum(r.has_loaded and r.ack_offset >= self._missed_offset for r in self._replicas.online())
+    def is_confirmed(self, offset: int) -> bool:
+        """Whether the stream up to `offset` is as safe as a write must be before its reply."""
+        if not (self.required or self.has_record):
+            return True
+        if self.confirmed_offset < offset:
+            self.file.write_out()
+            self.release_due()
+        return self.confirmed_offset >= offset
 
-    # Replies
+    def confirming(self, offset: int = 0) -> int:
+        """The number of usable replicas: those that count, and have `offset` and the last missed one."""
+        offset = max(offset, self._missed_offset)
+        return sum(link.counts and link.proven_offset >= offset for link in self._replicas.all)
+
+    def links_by_node(self) -> dict[str, Replica]:
+        """Each node's latest link. An earlier one may be of a process that has ended."""
+        return {
+            link.node_id.decode("latin-1"): link
+            for link in self._replicas
+            if link.node_id and not (link.is_observer or link.snapshot_only)
+        }
+
+    # Reads
+
+    @property
+    def has_held_reads(self) -> bool:
+        """Whether a read waits for unconfirmed data, or was refused for it a moment ago."""
+        return self.has_doubtful_reads or self._clock.steady_ms < self._refused_read_ms + REFUSED_READ_MS
+
+    def watch_reads(self) -> None:
+        if self.oldest_read_ms is not None:
+            self.read_timer = self._timers.at(self.oldest_read_ms + self._timeout_ms, self._time_out_reads)
+
+    def _time_out_reads(self) -> None:
+        self.read_timer, now_ms = None, self._clock.steady_ms
+        late = self.take_reads(now_ms - self._timeout_ms)
+        if any(replies.offset > self.guard.visible_offset for replies in late):
+            self._refused_read_ms = now_ms
+        self.refuse_reads(late)
+        self.watch_reads()
+
+    def refuse_reads(self, late: list[HeldReplies]) -> None:
+        for replies in late:
+            replies.fail(UNCERTAIN_READ)
+
+    # Writes
 
     def cannot_confirm(self, replies: HeldReplies) -> None:
         """Releases or rejects the replies of a turn in which the mode was turned off, or this node stopped
@@ -164,6 +218,11 @@ class WriteConfirmation(ReplyQueue):
             b"UNCONFIRMED The write was made, but fewer than %d replicas have acknowledged it. It may be "
             b"lost in a failover." % self._config[directives.MIN_REPLICAS_TO_ACKNOWLEDGE]
         )
+        if self.has_record:
+            refusal = error(
+                b"UNCONFIRMED The write was made, but the shard has not confirmed it. "
+                b"It may be lost in a failover."
+            )
         for replies in late:
             self.unconfirmed += replies.fail(refusal)
 
@@ -171,10 +230,16 @@ class WriteConfirmation(ReplyQueue):
 
     def update(self) -> None:
         """Updates the mode when replicas come, go or acknowledge, the role changes, or after CONFIG SET."""
-        wanted = self.wanted = (
-            self._config[directives.MIN_REPLICAS_TO_ACKNOWLEDGE] if self._makes_stream() else 0
-        )
-        self._server_state.set(StateFlag.DURABLE, wanted > 0)
+        if not self._makes_stream():
+            self._reject_all()
+        rule = self._rule if self._makes_stream() else CommitRule()
+        wanted = self._config[directives.MIN_REPLICAS_TO_ACKNOWLEDGE] if self._makes_stream() else 0
+        if rule.in_sync is not None:
+            wanted = rule.needed
+        self.has_record = rule.in_sync is not None or bool(rule.awaited)
+        self.wanted = max(wanted, int(self.has_record))
+        self._server_state.set(StateFlag.DURABLE, self.wanted > 0)
+        self._apply(rule)
         was_short, self.is_short = self.is_short, wanted > 0 and self.confirming() < wanted
         self.required = 0 if self.is_short and self._may_degrade else wanted
         if self.is_short and self._may_degrade:
@@ -191,9 +256,43 @@ class WriteConfirmation(ReplyQueue):
                 if self.is_short
                 else "Enough replicas acknowledge writes again"
             )
-        if not wanted:
+        if not self.wanted:
             self._let_all_go()
+        self.release_due()
         self.watch_time()
+
+    def set_rule(self, rule: CommitRule) -> None:
+        self._rule = rule
+        self._recheck()
+        if self._replicas.on_ack:
+            self._timers.after(0, self._replicas.notify)
+
+    def _apply(self, rule: CommitRule) -> None:
+        """Tells the links whether they count, and turns the guard on or off."""
+        named = self.links_by_node()
+        counted = [link for link in self._replicas if not (link.is_observer or link.snapshot_only)]
+        if rule.in_sync is not None:
+            counted = [named[node] for node in rule.in_sync & named.keys()]
+        elif self.member_of is not None:
+            counted = list({node: link for link in counted if (node := self.member_of(link))}.values())
+        awaited = [named.get(node) for node in rule.awaited]
+        for link in self._replicas.all:
+            link.counts, link.is_awaited = link in counted, link in awaited
+        self.awaited_count, self.floor_offset = len(awaited), rule.floor_offset
+        if rule.in_sync is None:
+            self.guard.turn_off()
+            for replies in self.take_reads():
+                replies.release()
+        elif not self.guard.is_on:
+            self.guard.turn_on()
+
+    def _history_changed(self) -> None:
+        """Acknowledgements under an earlier replication id prove nothing."""
+        self.forget_offsets()
+        for link in self._replicas.all:
+            link.proven_offset = -1
+        if self.guard.is_on:
+            self.guard.turn_on()
 
     def role_changed(self) -> None:
         """Refuses all held replies: after a role change, no replica will acknowledge them."""
@@ -213,6 +312,8 @@ class WriteConfirmation(ReplyQueue):
         if late := self.take_held():
             # In a timer, since the caller may not end the turn.
             self._timers.at(self._clock.steady_ms, lambda: self._reject(late))
+        if reads := self.take_reads():
+            self._timers.at(self._clock.steady_ms, lambda: self.refuse_reads(reads))
 
     def _let_all_go(self) -> None:
         for replies in self.take_held():

@@ -88,7 +88,7 @@ class Follower:
     `primary` is the address to follow, or None. `on_link` is called when `is_up` changes, and `on_replaced`
     when a snapshot has replaced the data. `on_new_history` is called when the replication id changes, so that
     our own replicas must sync again. `dispatcher` returns the dispatcher, which is created later. The cluster
-    service sets `cluster`.
+    service sets `cluster`, `has_record` while the shard has a record, and `trusts_primary` if that is active.
     """
 
     def __init__(
@@ -115,6 +115,8 @@ class Follower:
     ) -> None:
         self._context = context
         self.cluster: Membership | None = None
+        self.has_record = self.trusts_primary = False
+        self.offered_replid = b""  # by the primary, on the current connection
         self._accesses = accesses
         self._faults = faults
         self._tls = tls
@@ -242,6 +244,7 @@ class Follower:
         pauses = ReconnectBackoff()
         while True:
             await self._released.wait()
+            self._hurry = trio.Event()
             self._connected_at_s = None
             longest_s, is_useless = REFUSED_S, False
             try:
@@ -276,7 +279,6 @@ class Follower:
             when = f" in {pause_s:g} s" if pause_s >= 1 else ""
             again = " for a full sync" if self.stuck else ""
             self._log.notice(f"Reconnecting to MASTER {host}:{port}{when}{again}")
-            self._hurry = trio.Event()
             with trio.move_on_after(pause_s):
                 await self._hurry.wait()
 
@@ -320,6 +322,7 @@ class Follower:
             can_go_on = self._stream.backlog is not None and not self.stuck
             history = self._stream if can_go_on else None
             answer = await self._ask(connection, history, timeout_s)
+            self._check_history(answer)
             rest = b""
             if isinstance(answer, FullResync):
                 rest = await self._load(connection, answer)
@@ -327,6 +330,7 @@ class Follower:
                 self._continue(answer)
             await self._follow_stream(connection, rest)
         finally:
+            self.offered_replid = b""
             await connection.aclose()
 
     async def _ask(
@@ -362,16 +366,18 @@ class Follower:
 
     # Synchronisation
 
-    async def _load(self, connection: BufferedStream, answer: FullResync) -> bytes:
-        """Runs a full sync. Returns the bytes received after the snapshot."""
-        if (
-            self.cluster
-            and self._may_have_lost_data(answer)
-            and not self.cluster.knows_history(answer.replid)
-        ):
+    def _check_history(self, answer: Continue | FullResync) -> None:
+        """Raises HandshakeRefused unless we may take the offered stream."""
+        replid = answer.replid or self._stream.replid
+        is_doubtful = self.has_record or (isinstance(answer, FullResync) and self._may_have_lost_data(answer))
+        if self.cluster and is_doubtful and not self.cluster.knows_history(replid):
             raise HandshakeRefused(
                 "MASTER has a new replication ID, unknown on the cluster bus so far", soon=True
             )
+        self.offered_replid = replid
+
+    async def _load(self, connection: BufferedStream, answer: FullResync) -> bytes:
+        """Runs a full sync. Returns the bytes received after the snapshot."""
         self._set_state(LinkState.SYNC)
         loader = SnapshotLoader(
             self._context,
@@ -423,6 +429,7 @@ class Follower:
             self._data_of == self.primary
             and answer.replid not in (stream.replid, stream.replid2)
             and refuses_data_loss(self._config)
+            and not self.trusts_primary
         )
 
     def held_keys(self) -> int:
@@ -466,6 +473,9 @@ class Follower:
             cluster=self.cluster,
             on_refusal=self._get_stuck,
         )
+        if self.has_record and self._aof.is_starting:
+            applier.awaits_files = True
+            self._aof.rewrite_if_due()
         self.gave_up_data = False
         self._data_of = self.primary
         self._connected_at_s = trio.current_time()
@@ -511,6 +521,7 @@ class Follower:
             self.drop()
         else:
             self._released.set()
+            self.hurry_up()
 
     def drop(self) -> None:
         """Closes the current connection; the follower then reconnects."""

@@ -9,6 +9,9 @@ class Link:
     is_observer: bool
     starts_on_ack: bool
     has_loaded: bool
+    counts: bool
+    is_awaited: bool
+    proven_offset: int
     ack_offset: int
     synced_offset: int
     ack_ms: int

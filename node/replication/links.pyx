@@ -3,6 +3,8 @@
 the bases of the classes in `node.replication.replicas`, which have the rest.
 """
 
+from libc.stdint cimport INT64_MAX
+
 from node.base.borrowed cimport list_item, list_len
 from node.client.blocks cimport Block
 from node.client.topics cimport Interest, Interests, add_interest, drop_interests
@@ -11,7 +13,7 @@ from node.engine.core.numbers cimport write_integer
 
 cdef class Link:
     def __init__(self, Client client not None):
-        self.client, self.synced_offset = client, -1
+        self.client, self.synced_offset, self.proven_offset = client, -1, -1
 
     @property
     def position(self):
@@ -21,6 +23,13 @@ cdef class Link:
 
 cdef inline bint _counts(Link link) noexcept nogil:
     return link.is_online and not link.is_observer
+
+
+cdef Py_ssize_t _count_proven(list links, int64_t offset) noexcept nogil:
+    cdef Py_ssize_t at, found = 0
+    for at in range(list_len(links)):
+        found += (<Link> list_item(links, at)).counts and (<Link> list_item(links, at)).proven_offset >= offset
+    return found
 
 
 cdef class Wait(Block):
@@ -74,15 +83,17 @@ cdef class Links:
         """How many replicas have `offset` on disk."""
         return sum([_counts(<Link> link) and (<Link> link).synced_offset >= offset for link in self.all])
 
-    cdef int64_t acknowledged_by(self, Py_ssize_t count) noexcept nogil:
-        """The highest offset that `count` replicas have acknowledged; -1 if there are fewer."""
-        cdef int64_t offset, highest = -1
+    cdef int64_t confirmed_by(self, Py_ssize_t awaited, Py_ssize_t needed) noexcept nogil:
+        """The commit rule: the highest offset that all `awaited` replicas have, and `needed` of those that count; or -1."""
+        cdef int64_t offset, of_all = INT64_MAX, of_enough = -1 if needed else INT64_MAX
         cdef Py_ssize_t at
         for at in range(list_len(self.all)):
-            offset = (<Link> list_item(self.all, at)).ack_offset
-            if _counts(<Link> list_item(self.all, at)) and offset > highest and self.having(offset) >= count:
-                highest = offset
-        return highest
+            offset = (<Link> list_item(self.all, at)).proven_offset
+            if (<Link> list_item(self.all, at)).is_awaited:
+                awaited, of_all = awaited - 1, min(of_all, offset)
+            if offset > of_enough and _count_proven(self.all, offset) >= needed:
+                of_enough = offset
+        return -1 if awaited else min(of_all, of_enough)
 
     cdef int block(self, ClientTable clients, Client client, int64_t offset, int64_t count, int64_t until_ms) except -1 nogil:
         """Asks the replicas, and blocks the client until they answer; `until_ms` is 0 for no timeout."""

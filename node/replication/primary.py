@@ -84,12 +84,14 @@ class Primary(Sender):
         self.grace = GracePeriod(context, on_change=self.update_state)
         self.confirmation = WriteConfirmation(
             context,
+            sender=self,
             stream=stream,
             replicas=self.replicas,
             grace=self.grace,
             makes_stream=makes_stream,
             recheck=self.update_state,
         )
+        self.keeps_backlog = False  # freeing it would end the history that a record names
         self._selected_db = selected_db
         self._on_backlog = on_backlog
         self._is_importing = is_importing
@@ -172,6 +174,7 @@ class Primary(Sender):
         replica.acknowledges = acknowledges
         self._attach(replica, ReplicaState.WAITING)
         self.open_backlog()
+        self.update_state()
         if replica.wants_keys:
             self.start_waiting()
         else:
@@ -298,8 +301,7 @@ class Primary(Sender):
                 self.spill.start_soon()
             if not self._stream.offset and self._config[directives.CLUSTER_ENABLED]:
                 self._ping(self._clock.steady_ms)
-        for callback in tuple(self.replicas.on_ack):
-            callback()
+        self.replicas.notify()
         self.update_state()
 
     def closed(self, client: Client) -> None:
@@ -373,7 +375,7 @@ class Primary(Sender):
         ttl_s = self._config[directives.REPL_BACKLOG_TTL]
         if self._stream.backlog is None or not ttl_s or len(self.replicas) or not self._makes_stream():
             return
-        if now_ms - self._alone_since_ms > ttl_s * 1000:
+        if now_ms - self._alone_since_ms > ttl_s * 1000 and not self.keeps_backlog:
             self.flush()
             self._stream.close_backlog()
             self._on_backlog()

@@ -168,5 +168,10 @@ class Replicas(Links):
         """Returns the online replicas, except observers."""
         return [r for r in self if r.state is ReplicaState.ONLINE and not r.is_observer]
 
+    def notify(self) -> None:
+        """Calls `on_ack`."""
+        for callback in tuple(self.on_ack):
+            callback()
+
     def waiting(self) -> list[Replica]:
         return [r for r in self if r.state is ReplicaState.WAITING]

@@ -6,29 +6,12 @@ from libc.stdint cimport int64_t, uint64_t
 from node.base.clock cimport Clock
 from node.base.counters cimport Counters
 from node.client.client cimport Client
-from node.client.held cimport ReplyBatch
 from node.client.output cimport Output
 from node.dispatch.dispatcher cimport Dispatcher
 from node.dispatch.propagation cimport TurnWriter
-from node.net.turns cimport ReplyHolder
-from node.persistence.aof.buffer cimport AofBuffer
 from node.replication.links cimport Link, Links
+from node.replication.reply_queue cimport ReplyQueue
 from node.replication.stream cimport Stream
-
-
-cdef class ReplyQueue(ReplyHolder):
-    cdef ReplyBatch* _oldest
-    cdef ReplyBatch* _newest
-    cdef public Py_ssize_t wanted, required
-    cdef public bint leads, is_short
-    cdef public object timer
-    cdef public AofBuffer file
-    cdef Links _links
-    cdef Stream _stream
-    cdef Clock _clock
-
-    cdef ReplyBatch* _take(self) noexcept nogil
-    cdef void acknowledged(self) noexcept nogil
 
 
 cdef class Sender(TurnWriter):

@@ -1,31 +1,12 @@
 from node.base.clock import Clock
 from node.base.counters import Counters
-from node.base.timetable import Timer
 from node.dispatch.propagation import TurnWriter
-from node.net.turns import ReplyHolder
-from node.persistence.aof.buffer import AofBuffer
 from node.replication.confirmation import WriteConfirmation
 from node.replication.links import Link, Links
 from node.replication.replicas import Replicas
 from node.replication.stream import Stream
 
 SPILL_BYTES: int
-
-class HeldReplies:
-    offset: int
-    def release(self) -> None: ...
-    def fail(self, error: bytes) -> int: ...
-
-class ReplyQueue(ReplyHolder):
-    wanted: int
-    required: int
-    leads: bool
-    is_short: bool
-    timer: Timer | None
-    file: AofBuffer
-    oldest_ms: int | None
-    def __init__(self, links: Links, stream: Stream, clock: Clock) -> None: ...
-    def take_held(self, latest_ms: int | None = None) -> list[HeldReplies]: ...
 
 class Sender(TurnWriter):
     replicas: Replicas

@@ -1,7 +1,6 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""What a primary does for its replicas in every turn: it sends the stream, takes their acknowledgements, and
-releases the replies that waited for them. `ReplyQueue` and `Sender` are the bases of classes in Python that have
-the rest.
+"""What a primary does for its replicas in every turn: it sends the stream, and takes their acknowledgements.
+`Sender` is the base of a class in Python that has the rest.
 
 **Replicas share one buffer,** the stream's `unsent`, which begins where the slowest of them is. Each has a cursor in it,
 and its own output holds only what its socket may take next. The rest counts against its output limit as `behind_bytes`.
@@ -16,11 +15,8 @@ from cpython.memoryview cimport PyMemoryView_FromMemory
 from libc.string cimport strlen
 
 from node.base.borrowed cimport list_item, list_len
-from node.client.held cimport release_batch
 from node.client.output cimport Chunk, OutputCursor, copy_output, iovec, move_output, output_as_bytes, prepend_output, view_output
 from node.client.queue cimport enqueue
-from node.client.topics cimport Interest
-from node.engine.core.buffer cimport append
 
 cdef enum:
     OWN_BYTES = 256 << 10  # of a replica's own output, besides what the turn has added
@@ -34,101 +30,6 @@ cpdef enum:
 cdef const char* _GETACK = b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n"
 # Asks replicas to fsync first. redis-server ignores the last argument.
 cdef const char* _GETACK_SYNCED = b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$3\r\nAOF\r\n"
-
-
-cdef class HeldReplies:
-    """The replies to the writes of one turn, for Python code, which must `release` or `fail` them."""
-
-    cdef ReplyBatch* _batch
-    cdef readonly int64_t offset
-
-    def __dealloc__(self):
-        if self._batch != NULL:  # the node is being freed
-            release_batch(self._batch)
-
-    def release(self):
-        """Lets the replies go, each after the output that its client holds before it."""
-        _release(self._batch)
-        self._batch = NULL
-
-    def fail(self, bytes error not None):
-        """Like `release`, with `error` in place of each successful write's reply; returns how many."""
-        cdef int writes = self._batch.writes
-        append(&self._batch.replacement, <char*> error, len(error))
-        self.release()
-        return writes
-
-
-cdef HeldReplies _for_python(ReplyBatch* batch):
-    cdef HeldReplies replies = HeldReplies.__new__(HeldReplies)
-    replies._batch, replies.offset = batch, batch.offset
-    return replies
-
-
-cdef void _release(ReplyBatch* batch) noexcept nogil:
-    cdef const Interest* each = batch.clients.interests.first
-    while each != NULL:
-        (<Client> each.holder).schedule()
-        each = each.next
-    release_batch(batch)
-
-
-cdef class ReplyQueue(ReplyHolder):
-    """Queues the replies that wait for replicas.
-
-    See node.replication.confirmation.WriteConfirmation, which keeps the public attributes up to date.
-    """
-
-    def __init__(self, Links links not None, Stream stream not None, Clock clock not None):
-        self._links, self._stream, self._clock, self.leads = links, stream, clock, True
-
-    def __dealloc__(self):
-        while self._oldest != NULL:
-            release_batch(ReplyQueue._take(self))
-
-    cdef int hold(self, ReplyBatch* batch) except -1 nogil:
-        """Holds the replies of the ending turn, or releases them at once if there is nothing to wait for."""
-        if not (self.wanted and self.leads):
-            with gil:
-                self.cannot_confirm(_for_python(batch))  # we still could when the turn started
-            return 0
-        if not self.file.write_all():  # after a restart without these writes, replicas would drop them too
-            with gil:
-                self.not_written(_for_python(batch), self.file.write_error)
-            return 0
-        batch.offset, batch.since_ms = self._stream.data_offset, self._clock.steady()
-        if not self.required or self._links.acknowledged_by(self.required) >= batch.offset:
-            _release(batch)
-            return 0
-        self._links.wants_ack = True
-        (&self._oldest if self._oldest == NULL else &self._newest.next)[0] = batch
-        self._newest = batch
-        if self.timer is None:
-            with gil:
-                self.watch_time()
-        return 0
-
-    cdef ReplyBatch* _take(self) noexcept nogil:
-        cdef ReplyBatch* batch = self._oldest
-        self._oldest = batch.next
-        return batch
-
-    cdef void acknowledged(self) noexcept nogil:
-        cdef int64_t offset = self._links.acknowledged_by(self.wanted) if self._oldest != NULL and self.wanted else -1
-        while offset >= 0 and self._oldest != NULL and self._oldest.offset <= offset:
-            _release(self._take())
-
-    @property
-    def oldest_ms(self):
-        """Since when the oldest replies are held; None if there are none."""
-        return None if self._oldest == NULL else self._oldest.since_ms
-
-    def take_held(self, latest_ms=None):
-        """Removes the replies that are held since `latest_ms` or longer, or all, and returns them in order."""
-        cdef list taken = []
-        while self._oldest != NULL and (latest_ms is None or self._oldest.since_ms <= latest_ms):
-            taken.append(_for_python(self._take()))
-        return taken
 
 
 cdef void _move_first_chunk(Output* source, Output* target) noexcept nogil:
@@ -307,7 +208,9 @@ cdef class Sender(TurnWriter):
         (<Link> link).synced_offset = max((<Link> link).synced_offset, synced_offset)
         (<Link> link).ack_ms = self._clock.steady()
         self.replicas.ack_count += 1
-        self.confirmation.acknowledged()
+        if (<Link> link).is_online:
+            (<Link> link).proven_offset = max((<Link> link).proven_offset, offset)
+        self.confirmation.advance()
         if self.needs_services(client):
             with gil:
                 dispatcher.call_service(self.heard_from, (<Link> link,))

@@ -133,6 +133,7 @@ class Replication:
         self.follower.failover = self.failover
         self.primary.confirmation.file = aof.writer
         self.on_data_replaced.append(aof.start_anew)
+        stream.on_new_id.append(aof.writer.stop_positions)
         aof.writer.on_synced.append(self.follower.more_is_synced)
         context.loop.writers.append(self.primary)
         context.clients.on_removed.append(self.primary.closed)
@@ -235,7 +236,19 @@ class Replication:
             return
         self.primary.grace.role_changed(expects_replicas=expects_replicas)  # before a shortage is logged
         self.follower.follow(None)
+        self._branch()
+        self._role_changed(expects_replicas=expects_replicas)
+
+    def start_history(self) -> None:
+        """Continues as a primary under a new replication id, after an election."""
+        self._branch()
+        self.primary.confirmation.role_changed()
+        self.primary.update_state()
+
+    def _branch(self) -> None:
         self.primary.flush()
+        if self.primary.keeps_backlog:
+            self.primary.open_backlog()
         self.stream.branch()
         self._log.notice(
             f"Setting secondary replication ID to {self.stream.replid2.decode()}, valid up to offset: "
@@ -243,7 +256,6 @@ class Replication:
         )
         self.primary.drop_replicas()
         self.primary.alone_from_now()
-        self._role_changed(expects_replicas=expects_replicas)
 
     def restart_from(
         self, position: StreamPosition, is_replica: bool, expired: list[tuple[int, bytes]]
@@ -300,19 +312,21 @@ class Replication:
         self.primary.update_state()
         self.choose_expiry()
 
-    def when_acknowledged(
-        self, offset: int, count: int, callback: Callable[[int], None]
+    def when_confirmed(
+        self, offset: int, callback: Callable[[], None], *, count: int = 0
     ) -> Callable[[], None]:
-        """Calls `callback` once, with the number of replicas, when `count` have acknowledged `offset`.
+        """Calls `callback` once, and not at once, when `offset` is confirmed and `count` replicas have it.
 
-        The replicas are asked at once. Returns a function that cancels the wait.
+        The replicas are asked. Returns a function that cancels the wait; a new history cancels it too.
         """
-        replicas = self.primary.replicas
+        replicas, replid = self.primary.replicas, self.stream.replid
 
         def check() -> None:
-            if check in replicas.on_ack and (have := replicas.count(offset)) >= count:
+            if not (self.is_primary and self.stream.replid == replid):
                 cancel()
-                callback(have)
+            elif check in replicas.on_ack and self.is_confirmed(offset, count=count):
+                cancel()
+                callback()
 
         def cancel() -> None:
             if check in replicas.on_ack:
@@ -320,7 +334,11 @@ class Replication:
 
         replicas.on_ack.append(check)
         replicas.ask()
+        self._timers.after(0, check)
         return cancel
+
+    def is_confirmed(self, offset: int, *, count: int = 0) -> bool:
+        return self.primary.replicas.count(offset) >= count and self.primary.confirmation.is_confirmed(offset)
 
     # Requests
 
@@ -390,7 +408,11 @@ class Replication:
         if not all(replica.node_id for replica in replicas):
             self._log.notice("Unable to perform auto failover on shutdown since there are legacy replicas.")
             return
-        caught_up = [replica for replica in replicas if replica.ack_offset >= self.stream.data_offset]
+        caught_up = [
+            replica
+            for replica in replicas
+            if replica.counts and replica.ack_offset >= self.stream.data_offset
+        ]
         if not caught_up:
             self._log.notice("Unable to find a replica to perform the auto failover on shutdown.")
             return

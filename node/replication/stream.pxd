@@ -13,6 +13,7 @@ cdef class Stream(Sink):
     cdef public int64_t data_offset, second_offset
     cdef public bint is_torn, is_for_older, is_produced
     cdef public Backlog backlog
+    cdef readonly list on_new_id
     cdef Output unsent
 
     cdef bint _take_for_older(self, int db, const Spliced* commands) except -1 with gil

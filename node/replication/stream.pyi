@@ -1,3 +1,5 @@
+from collections.abc import Callable
+
 from node.dispatch.propagation import Sink
 from node.replication.backlog import Backlog
 
@@ -14,6 +16,7 @@ class Stream(Sink):
     is_for_older: bool
     is_produced: bool
     backlog: Backlog | None
+    on_new_id: list[Callable[[], None]]
     selected_db: int
     def feed_bare(self, argv: list[bytes]) -> None: ...
     def unsent_bytes(self) -> tuple[int, int]: ...

@@ -45,6 +45,7 @@ cdef class Stream(Sink):
 
     def __init__(self):
         self.replid, self.replid2, self.second_offset = new_replid(), NO_REPLID, -1
+        self.on_new_id = []
 
     def __dealloc__(self):
         move_output(&self.unsent, NULL, self.unsent.size)
@@ -110,21 +111,23 @@ cdef class Stream(Sink):
         self.replid2 = NO_REPLID
         self.second_offset = -1
         self.is_torn = False
+        self._announce_id()
 
     def branch(self):
         """On promotion: starts a new replication history. The old id stays valid up to this offset."""
+        self.data_offset = self.offset
         if self.is_torn:
             self.begin_history()
         else:
             self.rename(new_replid())
         self.select_again()
-        self.data_offset = self.offset
 
     def rename(self, replid):
         """Continues the history under a new id; the old id stays valid up to this offset."""
         self.replid2 = self.replid
         self.second_offset = self.offset + 1
         self.replid = replid
+        self._announce_id()
 
     def adopt(self, replid, offset, backlog_bytes):
         """After a full sync: takes on the primary's history, from `offset` on. No replica may be left."""
@@ -134,6 +137,11 @@ cdef class Stream(Sink):
         self.is_torn = False
         self.offset = self.data_offset = offset
         self.open_backlog(backlog_bytes)
+        self._announce_id()
+
+    def _announce_id(self):
+        for callback in self.on_new_id:
+            callback()
 
     def names(self, replid, offset):
         """Whether `replid` identifies our history up to the byte before `offset`."""

@@ -282,19 +282,27 @@ class MigrationSource:
 
         Otherwise a successor would take its stale keys for the only copy (`ExportedSlots`).
         """
-        if not self._replicas_to_inform():
+        primary, confirmation = self._replication.primary, self._replication.primary.confirmation
+        if not (self._replicas_to_inform() or confirmation.has_record):
             return
-        primary = self._replication.primary
-        await self._wait_for_replicas(primary.confirmation.confirming)
+        await self._wait_for_replicas(lambda: confirmation.confirming() >= self._replicas_to_inform())
         self._on_change()  # a full sync does not include the earlier announcements
         offset = self._replication.offset()
         primary.replicas.ask()
         self._loop.end_turn()  # asks now
-        await self._wait_for_replicas(lambda: primary.replicas.count(offset))
+        await self._wait_for_replicas(lambda: self._are_informed(offset))
 
-    async def _wait_for_replicas(self, count: Callable[[], int]) -> None:
+    def _are_informed(self, offset: int) -> bool:
+        """Without a record, a shard that has too few replicas to write may still give its slots away."""
+        confirmation = self._replication.primary.confirmation
+        if confirmation.has_record:
+            return confirmation.is_confirmed(offset)
+        return confirmation.confirming(offset) >= self._replicas_to_inform()
+
+    async def _wait_for_replicas(self, is_done: Callable[[], bool]) -> None:
         start_s = trio.current_time()
-        while count() < (needed := self._replicas_to_inform()):
+        while not is_done():
+            needed = self._replicas_to_inform()
             alive = sum(not replica.failed for replica in self._cluster.core.state.me.replicas)
             waited_s = trio.current_time() - start_s
             if waited_s > self.catch_up_ms() / 1000 or (alive < needed and waited_s > REPLICA_WAIT_S):
@@ -345,8 +353,7 @@ class MigrationSource:
         replication, confirmation = self._replication, self._replication.primary.confirmation
         leaving = SlotSet.joined([each.job.slots for each in self._exports.values()])
         if confirmation.is_pending and not self._cluster.core.state.me.slots - leaving:
-            offset = replication.stream.data_offset
-            replication.when_acknowledged(offset, confirmation.required, lambda _: grant())
+            replication.when_confirmed(replication.stream.data_offset, grant)
             self._loop.end_turn()
         else:
             grant()

@@ -350,16 +350,15 @@ class MigrationTarget:
         that a write requires. If they are late, the source abandons this pause and tries again.
         """
         replication, offset = self._replication, self._replication.offset()
-        replicas, confirmation = replication.primary.replicas, replication.primary.confirmation
 
-        def when_acknowledged_by(count: int) -> None:
-            if replicas.count(offset) >= count:
+        def when_confirmed(count: int) -> None:
+            if replication.is_confirmed(offset, count=count):
                 then()
             else:
-                replication.when_acknowledged(offset, count, lambda _count: then())
+                replication.when_confirmed(offset, then, count=count)
 
-        self._timers.after(within_ms, lambda: when_acknowledged_by(confirmation.required))
-        when_acknowledged_by(max(sum(each.acknowledges for each in replicas.online()), confirmation.required))
+        self._timers.after(within_ms, lambda: when_confirmed(0))
+        when_confirmed(sum(each.acknowledges for each in replication.primary.replicas.online()))
 
     def clean_up(self, incoming: Import) -> None:
         """Cleans up after a failed import."""

@@ -5,12 +5,14 @@ from libc.stdint cimport int64_t
 from node.base.clock cimport Clock
 from node.client.output cimport Output
 from node.dispatch.propagation cimport Sink
+from node.engine.keyspace.database cimport Policy
 from node.persistence.aof.appender cimport Appender
 
 
 cdef class AofBuffer(Sink):
     cdef Clock _clock
     cdef Sink _stream
+    cdef Policy _policy
     cdef Output _unwritten
     cdef bint _has_news  # something was fed since the last attempt to write
     cdef int64_t _stamped_s
@@ -20,7 +22,13 @@ cdef class AofBuffer(Sink):
     cdef public str write_error, sync_error
     cdef public bint stamps, postpones
     cdef public double sync_due_s  # monotonic time
+    cdef public bytes position_prefix  # unless empty, each write ends with this and the stream's offset
+    cdef readonly int64_t position_offset  # the last of those offsets
+    cdef public bint is_position_due  # even without a change
 
     cdef int _write(self, bint force) except -1 nogil
     cdef int _append(self, size_t* written_bytes) noexcept nogil
     cdef bint write_all(self) except -1 nogil
+
+    cdef inline bint is_behind(self) noexcept nogil:
+        return self.appender is not None and self.written_fed != self.fed

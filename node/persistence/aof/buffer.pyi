@@ -1,4 +1,5 @@
 from node.base.clock import Clock
+from node.dataset.database import Policy
 from node.dispatch.propagation import Sink
 from node.persistence.aof.appender import Appender
 
@@ -13,9 +14,13 @@ class AofBuffer(Sink):
     stamps: bool
     postpones: bool
     sync_due_s: float
+    position_prefix: bytes
+    position_offset: int
+    is_position_due: bool
     buffer_bytes: int
     shared_bytes: int
-    def __init__(self, clock: Clock, stream: Sink) -> None: ...
+    def __init__(self, clock: Clock, stream: Sink, policy: Policy) -> None: ...
+    def annotate(self, line: bytes) -> None: ...
     def flush(self) -> None: ...
     def write(self) -> None: ...
     def write_out(self) -> str: ...

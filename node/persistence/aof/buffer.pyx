@@ -4,7 +4,7 @@
 from libc.stdio cimport snprintf
 from libc.string cimport memset
 
-from node.base.borrowed cimport has_text
+from node.base.borrowed cimport bytes_data, bytes_len, has_text
 from node.base.clock cimport now_ns
 from node.base.parallel cimport Mutex, is_parallel, lock, pthread_mutex_init, resume_node_lock, suspend_node_lock, unlock
 from node.client.output cimport move_output, share_output
@@ -38,8 +38,8 @@ cdef class AofBuffer(Sink):
     date, and has the methods for all that is unusual.
     """
 
-    def __init__(self, Clock clock not None, Sink stream not None):
-        self._clock, self._stream, self.is_file = clock, stream, True
+    def __init__(self, Clock clock not None, Sink stream not None, Policy policy not None):
+        self._clock, self._stream, self._policy, self.is_file, self.position_prefix = clock, stream, policy, True, b""
         self.write_error = self.sync_error = ""
 
     def __dealloc__(self):
@@ -58,6 +58,12 @@ cdef class AofBuffer(Sink):
     cdef void put(self, const char* data, size_t size, Blob* blob) noexcept nogil:
         share_output(&self._unwritten, data, size, blob)
         self.offset += size
+
+    def annotate(self, bytes line not None):
+        """Adds a line that is written and synced like a change."""
+        self.put(line, len(line), NULL)
+        self.fed += 1
+        self._has_news = True
 
     def flush(self):
         """Writes what the end of the turn would."""
@@ -88,6 +94,8 @@ cdef class AofBuffer(Sink):
             with gil:
                 if self.postpone():
                     return 0
+        if bytes_len(self.position_prefix) and (self._has_news or self.is_position_due):
+            _add_position(self)
         self._has_news, fed, offset = False, self.fed, self._stream.offset
         error = self._append(&size)
         self.size_bytes += size
@@ -134,7 +142,7 @@ cdef class AofBuffer(Sink):
         """Whether all that was fed so far is in the file."""
         if is_parallel:
             _wait_for_writer()
-        if self._unwritten.size:
+        if self._unwritten.size or (self.is_position_due and self.appender is not None):
             self._write(True)
         return not self._unwritten.size or not has_text(self.write_error)
 
@@ -155,3 +163,13 @@ cdef class AofBuffer(Sink):
     def shared_bytes(self):
         """The unwritten bytes that are shared rather than copied: see node.engine.core.blob."""
         return self._unwritten.shared_bytes + _appended_shared_bytes
+
+
+cdef void _add_position(AofBuffer buffer) noexcept nogil:
+    """While a replica applies commands, its offset lags behind them. So another position must follow before it acknowledges."""
+    cdef char[32] digits
+    buffer.position_offset = buffer._stream.offset
+    buffer.is_position_due = buffer._policy.from_primary
+    buffer.fed += not buffer._has_news
+    buffer.put(bytes_data(buffer.position_prefix), bytes_len(buffer.position_prefix), NULL)
+    buffer.put(digits, snprintf(digits, 32, b"%lld\r\n", <long long> buffer.position_offset), NULL)

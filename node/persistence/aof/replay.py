@@ -32,13 +32,14 @@ import trio
 from node.client.client import Client
 from node.context import NodeContext
 from node.dispatch.dispatcher import Dispatcher
-from node.formats.aof_scan import AofFormatError, AofScanner, CommandBatch, ends_in_zeros
+from node.formats.aof_scan import Annotation, AofFormatError, AofScanner, CommandBatch, ends_in_zeros
 from node.formats.rdb.errors import RdbError
 from node.formats.rdb.file import is_rdb
 from node.formats.rdb.search_commands import UNSUPPORTED
 from node.observe.access import AccessRecorder
 from node.persistence.aof.directory import AofDirectory
 from node.persistence.aof.errors import AofError
+from node.persistence.aof.positions import TAG
 from node.persistence.aof.runner import AofCommandRunner
 from node.persistence.aof.salvage import commands_behind, copy_tail, tail_name
 from node.persistence.files import keep_aside
@@ -98,6 +99,7 @@ class Replay:
         self._slice_end_s = math.inf if at_once else 0.0
         self._delay = None if at_once else LoadDelay(context.config)
         self._read_bytes = 0
+        self.last_position = b""  # an annotation: see positions.py
 
     async def load(self, paths: Iterable[str], cut_torn_tail: bool) -> None:
         """Loads the files in order, and cuts a torn tail off the last one if allowed. Raises AofError.
@@ -275,6 +277,8 @@ class _FileReading:
                 for item in self._scanner.feed(block):
                     if type(item) is CommandBatch:
                         await self._run(item, self._scanner.multi_at)
+                    elif type(item) is Annotation and item.text.startswith(TAG) and not self._held:
+                        self._replay.last_position = item.text
             except AofFormatError as bad:
                 self._damage = bad
 

@@ -363,10 +363,12 @@ class Aof:
     def start_anew(self) -> None:
         """Starts over with a new base, because the data set was replaced and the files no longer match it."""
         if self.state is AofState.OFF:
+            self.writer.drop_position()
             self.restart_rewrite()
             return
         self._abandon_rewrite()
         self._detach()
+        self.writer.drop_position()  # the old files keep theirs
         self._pass(AofEvent.DATA_REPLACED)
         self.scheduled = True
 

@@ -35,11 +35,15 @@ from node.context import NodeContext
 from node.dispatch.propagation import PropagationLog, Sink
 from node.persistence.aof.appender import Appender
 from node.persistence.aof.buffer import AofBuffer
+from node.persistence.aof.positions import NO_POSITION, ShardPosition
 from node.persistence.snapshot import Snapshots
 
 SYNC_PERIOD_S = 1.0
 POSTPONED_MAX_S = 2.0
 ERROR_LOG_PERIOD_S = 30.0
+SLOW_SYNC_S = 1.0
+SLOW_SYNCS = 2  # in a row, since one may be a hiccup
+SLOW_DISK_KEPT_S = 30.0
 
 
 class AofPosition(NamedTuple):
@@ -67,7 +71,7 @@ class AofWriter(AofBuffer):
         stream: Sink,
         is_replica: Callable[[], bool],
     ) -> None:
-        super().__init__(context.clock, stream)
+        super().__init__(context.clock, stream, context.policy)
         self._config = context.config
         self._log = context.log
         self._server_state = context.server_state
@@ -82,6 +86,9 @@ class AofWriter(AofBuffer):
         self._retired: list[Appender] = []  # to be synced and closed
         self._fsync = "everysec"
         self._is_durable = self._may_postpone = False
+        self.position_epoch = 0  # of the positions that are being written; 0: none are
+        self.last_position: ShardPosition | None = None  # its offset is outdated meanwhile
+        self._slow_syncs = 0
         # fsync in the thread
         self._syncing = False
         self._sync_wanted = trio.Event()
@@ -102,7 +109,7 @@ class AofWriter(AofBuffer):
     def _follow(self) -> None:
         self._fsync = self._config[directives.APPENDFSYNC]
         self.stamps = self._config[directives.AOF_TIMESTAMP_ENABLED]
-        self._is_durable = self._config[directives.MIN_REPLICAS_TO_ACKNOWLEDGE] > 0
+        self._is_durable = self._config[directives.MIN_REPLICAS_TO_ACKNOWLEDGE] > 0 or self.position_epoch > 0
         self._may_postpone = self._fsync == "everysec" and not self._is_durable
         self._schedule()
 
@@ -178,6 +185,41 @@ class AofWriter(AofBuffer):
         """The current disk error, or ""."""
         return self.write_error or self.sync_error
 
+    # Positions: see positions.py
+
+    def start_positions(self, position: ShardPosition) -> None:
+        """Writes the data's position now, and after each further batch of changes."""
+        self.last_position, self.position_epoch, self.position_prefix = (
+            position,
+            position.epoch,
+            position.prefix,
+        )
+        self._follow()
+        self._write_position()
+
+    def stop_positions(self) -> None:
+        if self.position_epoch and self.last_position is not None:
+            position = self.last_position._replace(offset=self.position_offset)
+            self.last_position = None if self.appender is None else position
+            self.position_epoch, self.position_prefix, self.is_position_due = 0, b"", False
+            self._follow()
+
+    def drop_position(self) -> None:
+        """Call before the data is flushed or replaced."""
+        self.stop_positions()
+        if self.last_position is not None and self.appender is not None:
+            self.annotate(NO_POSITION)
+        self.last_position = None
+
+    def _write_position(self) -> None:
+        if self.appender is None or self.last_position is None:
+            return
+        if self.position_epoch:
+            self.is_position_due = True
+        else:
+            self.annotate(self.last_position.line)
+        self.write_out()
+
     # Syncing
 
     def sync_if_due(self) -> None:
@@ -194,6 +236,7 @@ class AofWriter(AofBuffer):
 
     def _sync_now(self) -> None:
         assert self.appender is not None
+        started_s = time.monotonic()
         self._faults.before_sync()
         try:
             for appender in (*self._retired, self.appender):
@@ -204,6 +247,7 @@ class AofWriter(AofBuffer):
                 f"{failed.strerror}. Exiting..."
             )
         self._last_sync_s = time.monotonic()
+        self._slow_syncs = self._slow_syncs + 1 if self._last_sync_s - started_s >= SLOW_SYNC_S else 0
         self._synced_up_to(self._written)
 
     def _sync_soon(self) -> None:
@@ -269,6 +313,12 @@ class AofWriter(AofBuffer):
     # Queries
 
     @property
+    def has_slow_disk(self) -> bool:
+        """Whether the last writes have each waited long for their sync."""
+        is_recent = self._fsync == "always" and time.monotonic() < self._last_sync_s + SLOW_DISK_KEPT_S
+        return is_recent and self._slow_syncs >= SLOW_SYNCS
+
+    @property
     def synced(self) -> AofPosition:
         """The position up to which all changes would survive a power failure."""
         if self._synced.fed == self.fed:
@@ -315,6 +365,7 @@ class AofWriter(AofBuffer):
         if self not in self._propagation.sinks:
             self._propagation.sinks.append(self)
             self._loop.writers.append(self)
+        self._write_position()
 
     def detach(self) -> None:
         """Stops accepting changes and drops the pending ones."""
@@ -334,12 +385,14 @@ class AofWriter(AofBuffer):
             self._retired.append(self.appender)
         self.appender = appender
         self.begin_file()
+        self._write_position()
         self._sync_soon()
 
     def close(self) -> None:
         """Writes, syncs and closes all files."""
         if self.appender is None:
             return
+        self.is_position_due = bool(self.position_epoch) and not self._is_replica()
         self.write_out()
         try:
             _sync_all(self._faults.before_sync, self.appender, self._retired)

@@ -18,6 +18,7 @@ _REDIRECT = re.compile(rb"-(MOVED|ASK) (\d+) (\S*):(\d+)\r\n")
 _NOT_NOW = re.compile(
     rb"-(EXECABORT Transaction discarded because of: )?("
     rb"TRYAGAIN Multiple keys request during rehashing of slot"
+    rb"|TRYAGAIN The node cannot confirm that its data is current"
     rb"|CLUSTERDOWN (Hash slot not served|The cluster is down( and only accepts read commands)?)"
     rb"|LOADING \w+ is loading the dataset in memory"
     rb"|READONLY You can't write against a read only replica\."

@@ -1,0 +1,33 @@
+"""See guard.pyx."""
+
+from libc.stdint cimport int64_t
+
+from node.base.atomics cimport peek_int64
+from node.engine.keyspace.slots cimport SLOTS
+
+cdef extern from "<stdint.h>":
+    const int64_t LATEST "INT64_MAX"  # as an offset: that of the last change, once the log is drained
+
+cdef enum:
+    NO_OFFSET = -1
+    ALL_SLOTS = SLOTS
+
+cdef enum DataAccess:
+    NO_ACCESS
+    READS
+    WRITES
+
+
+cdef class ReplyGuard:
+    cdef readonly bint is_on
+    cdef readonly int64_t visible_offset
+    cdef public int64_t lease_until_ms, renew_from_ms
+    cdef public object on_lease_wanted
+    cdef const int64_t* data_offset  # the stream's
+    cdef int64_t* changed_at  # by slot, and for ALL_SLOTS; NULL until it is first on
+    cdef int64_t _asked_ms
+
+    cdef int64_t use_lease(self) except -1 nogil
+
+    cdef inline int64_t offset_of(self, int slot) noexcept nogil:
+        return max(peek_int64(&self.changed_at[slot]), peek_int64(&self.changed_at[<int> ALL_SLOTS]))

@@ -1,0 +1,59 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""What a reply may show on a primary whose shard has an active record (`gossip.durable`).
+
+A reply leaves at once if the last changes of its slots are within `visible_offset`, and its request arrived before the
+lease ends. Otherwise it is held. `node.dispatch.holding` decides that, and `node.replication.confirmation` releases it.
+
+Times are those of `lease_clock_ms`. Workers read the offsets without a lock; the lease changes only while they are stopped.
+"""
+
+cimport cython
+from libc.stdlib cimport calloc, free
+
+from node.base.atomics cimport poke_int64
+from node.base.clock cimport clock_gettime, timespec
+from node.base.parallel cimport ensure_node_lock
+
+
+cdef extern from "<time.h>":
+    int CLOCK_BOOTTIME
+
+cdef enum:
+    ASK_AGAIN_MS = 20  # one request for a lease covers the replies of a longer time than this
+
+
+cpdef int64_t lease_clock_ms() noexcept nogil:
+    """Reads a clock that counts time in suspend."""
+    cdef timespec now
+    clock_gettime(CLOCK_BOOTTIME, &now)
+    return <int64_t> now.tv_sec * 1000 + now.tv_nsec // 1000000
+
+
+@cython.final
+cdef class ReplyGuard:
+    """Any thread may call `on_lease_wanted`, with the node's lock."""
+
+    def __dealloc__(self):
+        free(self.changed_at)
+
+    def turn_on(self):
+        """Starts over: any slot may have been changed by the stream's last change."""
+        cdef int64_t* offsets = <int64_t*> calloc(ALL_SLOTS + 1, sizeof(int64_t))
+        if offsets == NULL:
+            raise MemoryError
+        free(self.changed_at)
+        offsets[<int> ALL_SLOTS] = self.data_offset[0]
+        self.changed_at, self.visible_offset, self.is_on = offsets, NO_OFFSET, True
+
+    def turn_off(self):
+        self.is_on = False
+
+    cdef int64_t use_lease(self) except -1 nogil:
+        """Returns the time, and asks for a new lease if little of it is left."""
+        cdef int64_t now_ms = lease_clock_ms()
+        if now_ms >= self.renew_from_ms and now_ms >= peek_int64(&self._asked_ms) + ASK_AGAIN_MS:
+            poke_int64(&self._asked_ms, now_ms)
+            ensure_node_lock()
+            with gil:
+                self.on_lease_wanted()
+        return now_ms

@@ -1,0 +1,123 @@
+"""Keeps replication and the append-only file in line with the shard's record (`gossip.durable`)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from gossip.core import Core
+from gossip.durable.lease import RENEW_BEFORE_MS
+from gossip.records import CommitRule
+from node.client.guard import lease_clock_ms
+from node.cluster.host import history_of
+from node.config import table as directives
+from node.context import NodeContext
+from node.persistence.aof.positions import ShardPosition
+from node.persistence.aof.writer import AofWriter
+from node.replication.replicas import Replica
+from node.replication.service import Replication
+
+ROUNDING_MS = 2
+
+
+class Durability:
+    """`now_ms` reads the core's clock."""
+
+    def __init__(
+        self,
+        context: NodeContext,
+        *,
+        core: Core,
+        replication: Replication,
+        file: AofWriter,
+        now_ms: Callable[[], int],
+    ) -> None:
+        self._config = context.config
+        self._log = context.log
+        self._core = core
+        self._replication = replication
+        self._confirmation = replication.primary.confirmation
+        self._file = file
+        self._now_ms = now_ms
+        self._rule = CommitRule()
+        self._followed: object = None
+        self._confirmation.member_of = self._member_of
+
+    def follow(self) -> None:
+        """Call whenever the core may have changed."""
+        core, record = self._core, self._core.record
+        self._save_epoch()
+        if record is not None and core.state.me.is_primary:
+            core.keep_whole()
+        inputs = core.version, record, record and (core.leads, core.may_follow)
+        if inputs != self._followed:
+            self._followed = inputs
+            self._follow_shard()
+        if core.commit_rule is not self._rule:
+            self._apply(core.commit_rule)
+
+    def _save_epoch(self) -> None:
+        record, file = self._core.record, self._file
+        if record is None or record.epoch != file.position_epoch:
+            if record is not None and (position := self._core.position_to_save()):
+                file.start_positions(ShardPosition(position.shard, position.epoch, position.offset))
+            elif record is None or record.history:
+                file.stop_positions()
+
+    def _follow_shard(self) -> None:
+        core, record = self._core, self._core.record
+        primary, follower = self._replication.primary, self._replication.follower
+        primary.keeps_backlog = follower.has_record = record is not None
+        follower.trusts_primary = record is not None and record.is_active
+        self._confirmation.lead(core.leads)
+        follower.hold(held=not core.may_follow)
+        if record is not None:
+            if follower.offered_replid and history_of(follower.offered_replid) != record.history:
+                follower.drop()
+            if not follower.stuck:
+                follower.hurry_up()
+        if self._confirmation.wanted:
+            primary.update_state()
+
+    def _apply(self, rule: CommitRule) -> None:
+        before, self._rule = self._rule, rule
+        guard = self._confirmation.guard
+        guard.lease_until_ms = self._on_lease_clock(rule.lease_until_ms)
+        guard.renew_from_ms = guard.lease_until_ms - RENEW_BEFORE_MS + 2 * ROUNDING_MS
+        if rule._replace(lease_until_ms=before.lease_until_ms) == before:
+            self._confirmation.release_due()
+        else:
+            self._confirmation.set_rule(rule)
+
+    def _on_lease_clock(self, core_ms: int) -> int:
+        """Converts a time, rounding down. It tries again if the process was preempted between the clocks."""
+        while True:
+            before_ms, now_ms = lease_clock_ms(), self._now_ms()
+            if lease_clock_ms() - before_ms < ROUNDING_MS:
+                return before_ms + core_ms - now_ms - ROUNDING_MS
+
+    def _member_of(self, link: Replica) -> str:
+        """The id of our replica at the other end of a link, or "". Redis sends only its address."""
+        node_id, address = link.node_id.decode("latin-1"), link.address.decode("latin-1")
+        for member in self._core.state.me.replicas:
+            has_address = address in (member.ip, member.hostname) and link.port in (
+                member.port,
+                member.port_of(second=True),
+            )
+            if member.node_id == node_id if node_id else has_address:
+                return member.node_id
+        return ""
+
+    def adopt_minimum(self, copies: int) -> None:
+        """Raises our directives to the minimum of the shard that we now lead."""
+        count, policy = max(copies - 1, 1), "refuse" if copies > 1 else "shrink"
+        values = {
+            directives.MIN_REPLICAS_TO_ACKNOWLEDGE.name: str(count),
+            directives.MIN_REPLICAS_POLICY.name: policy,
+        }
+        self._log.warning(
+            "The shard's record needs more copies of a write than this node's configuration. "
+            f"Setting min-replicas-to-acknowledge to {count} and min-replicas-policy to {policy}."
+        )
+        self._config.set_many(
+            [(name.encode(), text.encode()) for name, text in values.items()], is_loading=False
+        )

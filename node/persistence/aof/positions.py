@@ -1,0 +1,39 @@
+"""Positions in the append-only file, by which restarted nodes of a durable shard compare their data.
+
+Each written batch ends with the annotation `#POS:<shard>:<epoch>:<offset>`, which other servers skip. It
+follows the data that it describes, so a file that is cut short never overstates it. A bare `#POS:` voids the
+earlier ones. More data may follow the last position, so no partial resync can start there.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import NamedTuple
+
+TAG = b"POS:"
+NO_POSITION = b"#%b\r\n" % TAG
+SHARD_DIGITS = 8
+
+_position = re.compile(TAG + rb"([0-9a-f]{1,40}):([0-9]{1,19}):([0-9]{1,19})").fullmatch
+
+
+class ShardPosition(NamedTuple):
+    """`shard` is the shard's id, or its start."""
+
+    shard: str
+    epoch: int
+    offset: int
+
+    @classmethod
+    def parse(cls, annotation: bytes) -> ShardPosition | None:
+        found = _position(annotation)
+        return cls(found[1].decode(), int(found[2]), int(found[3])) if found else None
+
+    @property
+    def prefix(self) -> bytes:
+        """The annotation, up to its offset."""
+        return b"#%b%b:%d:" % (TAG, self.shard[:SHARD_DIGITS].encode(), self.epoch)
+
+    @property
+    def line(self) -> bytes:
+        return b"%b%d\r\n" % (self.prefix, self.offset)

@@ -1,0 +1,387 @@
+"""Durable shards with a record, on real processes: faults that must lose no write, and stop none."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, suppress
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pytest
+import redis
+
+from connections import redis_client
+from shoal.testing import Cluster, Error, Node, Server
+from waiting import wait_until
+
+pytestmark = pytest.mark.extended
+
+CONFIG = {
+    "appendonly": "yes",
+    "appendfsync": "always",
+    "min-replicas-to-acknowledge": 1,
+    "cluster-node-timeout": 60_000,
+    "enable-debug-command": "yes",
+}
+"""No stall leads to a failover. A test that needs the node timeout lowers it."""
+FAULT_MS = 600_000
+eventually = partial(wait_until, not_yet=Error)
+
+
+def fields(node: Server, *command: str) -> dict[str, str]:
+    lines = node.call(*command or ("CLUSTER", "INFO")).decode().splitlines()
+    return dict(line.split(":", 1) for line in lines if ":" in line)
+
+
+def cut(node: Server, *peers: Server) -> None:
+    names = [name for peer in peers for name in (peer.node_id, peer.address)]
+    node.call("DEBUG", "FAULT", "CUT-OFF", FAULT_MS, *names)
+
+
+def stop_replicating(replica: Server, *primaries: Server) -> None:
+    replica.call("DEBUG", "FAULT", "CUT-OFF", FAULT_MS, *(each.address for each in primaries))
+
+
+def increment_of(node: Server) -> Path:
+    return max(node.directory.glob("appendonlydir/*.incr.aof"))
+
+
+def wait_in_sync(*nodes: Server) -> None:
+    ids = ",".join(sorted(node.node_id for node in nodes))
+    wanted = {"shard_in_sync": ids, "shard_is_in_sync": "1"}.items()
+    eventually(lambda: all(wanted <= fields(node).items() for node in nodes), "exactly these are in sync")
+
+
+class Shard:
+    """The shard of the tag {k}, and the keys that it has confirmed."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster = cluster
+        self.nodes = (cluster.primary_of("k"), *cluster.replicas_of("k"))
+        self.confirmed: list[str] = []
+
+    def configure(self, name: str, value: str | int) -> None:
+        for node in self.cluster.nodes:
+            node.call("CONFIG", "SET", name, value)
+
+    def write(self, *nodes: Server) -> Server:
+        """Waits until one of these confirms a new key, and has all earlier ones. Returns that node."""
+        key = f"{{k}}{len(self.confirmed)}"
+
+        def attempt() -> Server | None:
+            for node in nodes:
+                with suppress(Error):
+                    node.call("SET", key, 1)
+                    assert node.call("EXISTS", key, *self.confirmed) == len(self.confirmed) + 1
+                    return node
+            return None
+
+        node = wait_until(attempt, "a write is confirmed")
+        self.confirmed.append(key)
+        return node
+
+
+NewShard = Callable[..., Shard]
+
+
+@pytest.fixture
+def new_shard() -> Iterator[NewShard]:
+    with ExitStack() as stack:
+
+        def start(config: dict[str, Any] | None = None, **options: Any) -> Shard:
+            config, options = CONFIG | (config or {}), {"shards": 1, "replicas": 2, "voters": True} | options
+            shard = Shard(stack.enter_context(Cluster(config=config, **options)))
+            if config["min-replicas-to-acknowledge"] and options["voters"]:
+                wait_in_sync(*shard.nodes)
+            shard.write(shard.nodes[0])
+            return shard
+
+        yield start
+
+
+def test_a_shard_writes_through_the_death_of_each_primary(new_shard: NewShard) -> None:
+    shard = new_shard()
+    primary = shard.nodes[0]
+    assert fields(primary, "INFO", "cluster")["cluster_shard_record"] == "active"
+    for _ in range(2):
+        dead, others = primary, set(shard.nodes) - {primary}
+        dead.kill()
+        primary = shard.write(*others)
+        wait_in_sync(*others)
+        dead.restart()
+        wait_in_sync(*shard.nodes)
+    with redis_client(primary) as client:
+        assert client.execute_command("CLUSTER INFO")["shard_record_primary"] == primary.node_id
+
+
+# No confirmed write is lost
+
+
+def test_a_lagging_replica_does_not_succeed_two_dead_primaries(new_shard: NewShard) -> None:
+    shard = new_shard(shards=2)
+    primary, current, lagging = shard.nodes
+    stop_replicating(lagging, primary, current)
+    shard.write(primary)
+    primary.kill()
+    eventually(lambda: fields(lagging)["shard_record_primary"] == current.node_id)
+    current.kill()
+    eventually(lambda: fields(lagging).get("election_wait_code") == "not-in-sync")
+    lagging.call("DEBUG", "FAULT", "HEAL")
+    primary.restart()
+    current.restart()
+    shard.write(*shard.nodes)
+
+
+@pytest.mark.parametrize("voters", [True, False])
+def test_outside_and_forgotten_replicas_confirm_nothing(new_shard: NewShard, voters: bool) -> None:
+    shard = new_shard(voters=voters)
+    primary, *replicas = shard.nodes
+    forgotten = shard.cluster.join(shard.cluster.start_node(), replica_of=primary)
+    primary.call("CLUSTER", "FORGET", forgotten.node_id)
+    if voters:
+        wait_in_sync(*shard.nodes)
+    with Node() as outside:
+        outside.call("REPLICAOF", primary.host, primary.port)
+        eventually(lambda: outside.call("DBSIZE"))
+        for replica in replicas:
+            stop_replicating(replica, primary)
+        with pytest.raises(Error, match=r"NOREPLICAS|UNCONFIRMED"):
+            primary.call("SET", "k", 1)
+
+
+def test_no_replica_leaves_for_an_orphaned_shard(new_shard: NewShard) -> None:
+    shard = new_shard({"cluster-allow-replica-migration": "yes"}, shards=2)
+    primary, *replicas = shard.nodes
+    orphan = next(each for each in shard.cluster.primaries if each is not primary)
+    for node in set(shard.cluster.nodes) - {orphan, *shard.nodes}:
+        node.kill()
+    eventually(lambda: all(each.call("CLUSTER", "NODES").count(b"slave,fail ") == 2 for each in replicas))
+    since_s = int(primary.call("TIME")[0])  # a replica would migrate after five seconds
+    wait_until(lambda: int(shard.write(primary).call("TIME")[0]) > since_s + 6)
+    assert [each.call("ROLE")[2] for each in replicas] == [primary.port] * 2
+
+
+def test_a_higher_minimum_does_not_vouch_for_a_lagging_replica(new_shard: NewShard) -> None:
+    shard = new_shard()
+    primary, current, lagging = shard.nodes
+    stop_replicating(lagging, primary, current)
+    shard.write(primary)
+    shard.configure("min-replicas-to-acknowledge", 2)
+    eventually(lambda: fields(lagging)["shard_min_copies"] == "3")
+    current.kill()
+    primary.kill()
+    lagging.call("DEBUG", "FAULT", "HEAL")
+    current.restart()
+    primary.restart()
+    assert fields(shard.write(*shard.nodes))["shard_min_copies"] == "3"
+
+
+def test_a_promoted_spare_inherits_the_minimum(new_shard: NewShard) -> None:
+    shard = new_shard({"min-replicas-to-acknowledge": 0})
+    shard.configure("min-replicas-to-acknowledge", 1)
+    spare = shard.cluster.join(shard.cluster.start_node(), replica_of=shard.nodes[0])
+    wait_in_sync(spare, *shard.nodes)
+    spare.call("CLUSTER", "FAILOVER")
+    shard.write(spare)
+    assert spare.call("CONFIG", "GET", "min-replicas-to-acknowledge")[1] == b"1"
+    shard.cluster.partition(spare)
+    with pytest.raises(Error, match=r"NOREPLICAS|UNCONFIRMED"):
+        spare.call("SET", "k", 1)
+
+
+def power_cut(shard: Shard) -> None:
+    for node in shard.nodes:
+        node.pause()
+    for node in shard.nodes:
+        node.kill()
+
+
+def test_a_primary_with_a_short_file_is_not_copied(new_shard: NewShard) -> None:
+    shard = new_shard()
+    primary = shard.nodes[0]
+    size = increment_of(primary).stat().st_size
+    shard.write(primary)
+    power_cut(shard)
+    os.truncate(increment_of(primary), size + 5)
+    for node in shard.nodes:
+        node.restart()
+    assert shard.write(*shard.nodes) is not primary
+
+
+# No reply is stale or unconfirmed
+
+
+def test_a_replaced_primary_answers_no_read(new_shard: NewShard) -> None:
+    shard = new_shard()
+    primary, successor, _ = shard.nodes
+    wait_in_sync(*shard.nodes)
+    shard.cluster.partition(primary)
+    successor.call("CLUSTER", "FAILOVER", "FORCE")  # long before the primary would notice
+    shard.write(successor)
+    primary.call("CONFIG", "SET", "min-replicas-acknowledge-timeout", 50)
+    for request in (["GET", shard.confirmed[-1]], ["GETEX", shard.confirmed[-1]], ["DBSIZE"]):
+        with pytest.raises(Error, match=r"TRYAGAIN|NOREPLICAS|UNCONFIRMED"):
+            primary.call(*request)
+    assert primary.call("PING") == b"PONG"
+
+
+def test_an_unconfirmed_lock_is_not_shown_to_its_holder(new_shard: NewShard) -> None:
+    shard = new_shard()
+    primary, *replicas = shard.nodes
+    for replica in replicas:
+        replica.pause()
+    primary.call("CONFIG", "SET", "min-replicas-acknowledge-timeout", 50)
+    with pytest.raises(Error, match="UNCONFIRMED"):
+        primary.call("SET", "lock", "mine", "NX")
+    with pytest.raises(Error, match="TRYAGAIN"):
+        primary.call("GET", "lock")
+
+
+def test_a_lock_that_was_read_below_the_minimum_outlasts_its_primary(new_shard: NewShard) -> None:
+    shard = new_shard(replicas=1, witness=True)
+    primary, replica = shard.nodes
+    replica.pause()
+    primary.call("CONFIG", "SET", "min-replicas-acknowledge-timeout", 50)
+    with pytest.raises(Error, match="UNCONFIRMED"):
+        primary.call("SET", "lock", "mine", "NX")
+    replica.kill()
+    assert eventually(lambda: primary.call("GET", "lock")) == b"mine"
+    primary.kill()
+    replica.restart()
+    eventually(lambda: fields(replica).get("election_wait_code"))
+    primary.restart()
+    assert shard.write(*shard.nodes).call("GET", "lock") == b"mine"
+
+
+def test_workers_and_proxy_ports_show_each_confirmed_write(new_shard: NewShard) -> None:
+    shard = new_shard({"worker-threads": 2, "min-replicas-acknowledge-timeout": 60_000}, proxy=True)
+
+    def count(port: int) -> None:
+        with redis.Redis(port=port, host="127.0.0.1") as client:
+            for _ in range(50):
+                value = client.incr("{k}count")
+                read, size = client.pipeline(transaction=False).get("{k}count").dbsize().execute()
+                assert (int(read) >= value, size) == (True, 2)
+
+    with ThreadPoolExecutor(6) as pool:
+        list(pool.map(count, [shard.nodes[0].port, shard.cluster.proxy_port] * 3))
+    assert shard.nodes[0].call("GET", "{k}count") == b"300"
+
+
+# One failure stops no shard
+
+
+def test_a_primary_dies_while_a_replica_joins(new_shard: NewShard) -> None:
+    shard = new_shard()
+    primary, *replicas = shard.nodes
+    joining = shard.cluster.join(shard.cluster.start_node())
+    stop_replicating(joining, *shard.nodes)
+    joining.call("CLUSTER", "REPLICATE", primary.node_id)
+    eventually(lambda: all(len(each.call("CLUSTER", "REPLICAS", primary.node_id)) == 3 for each in replicas))
+    primary.kill()
+    shard.write(*replicas)
+
+
+def test_the_primary_stays_off_after_a_power_cut(new_shard: NewShard) -> None:
+    shard = new_shard()
+    _, *replicas = shard.nodes
+    wait_until(lambda: all("shoal-whole" in (each.directory / "nodes.conf").read_text() for each in replicas))
+    power_cut(shard)
+    for replica in replicas:
+        replica.restart()
+        replica.call("CONFIG", "SET", "cluster-node-timeout", 1500)
+    shard.write(*replicas)
+
+
+def test_a_zone_is_lost_after_a_failover(new_shard: NewShard) -> None:
+    """The failover puts both primaries into that zone."""
+    shard = new_shard(shards=2, zones=["a", "b", "c"])
+    zones = {node: node.call("CONFIG", "GET", "availability-zone")[1] for node in shard.cluster.nodes}
+    other = next(each for each in shard.cluster.primaries if each not in shard.nodes)
+    successor = next(each for each in shard.nodes if zones[each] == zones[other])
+    eventually(lambda: fields(other).get("shard_in_sync", "").count(",") == 2)
+    successor.call("CLUSTER", "FAILOVER")
+    shard.write(successor)
+    successor.kill()
+    other.kill()
+    shard.write(*set(shard.nodes) - {successor})
+
+
+def test_a_primary_reaches_the_voters_but_no_replica(new_shard: NewShard) -> None:
+    shard = new_shard(shards=2)
+    primary, *replicas = shard.nodes
+    for replica in replicas:
+        cut(replica, primary)
+    shard.configure("cluster-node-timeout", 2000)
+    shard.write(*replicas)
+
+
+def test_with_shrink_a_survivor_writes_alone_and_its_partner_waits(new_shard: NewShard) -> None:
+    shard = new_shard({"min-replicas-policy": "shrink"}, replicas=1, witness=True)
+    outdated, survivor = shard.nodes
+    wait_in_sync(*shard.nodes)
+    outdated.kill()
+    shard.write(survivor)
+    survivor.kill()
+    outdated.restart()
+    eventually(lambda: fields(outdated).get("election_wait_code") == "not-in-sync")
+    survivor.restart()
+    assert shard.write(*shard.nodes) is survivor
+
+
+def test_a_primary_with_a_slow_disk_hands_over(new_shard: NewShard) -> None:
+    shard = new_shard()
+    primary, *replicas = shard.nodes
+    primary.call("DEBUG", "FAULT", "SLOW-SYNC", 1100, FAULT_MS)
+    wait_until(lambda: shard.write(*replicas, primary) is not primary)
+
+
+def test_a_shutdown_hands_over_to_a_replica_in_sync(new_shard: NewShard) -> None:
+    shard = new_shard()
+    primary, *replicas = shard.nodes
+    with suppress(Error):
+        primary.call("SHUTDOWN", "FAILOVER")
+    assert f"Perform auto failover to replica {shard.write(*replicas).node_id}" in primary.log
+
+
+def test_moved_slots_outlast_the_target(new_shard: NewShard) -> None:
+    shard = new_shard(shards=2)
+    source, slot = shard.nodes[0], shard.cluster.slot_of("k")
+    target = next(each for each in shard.cluster.primaries if each is not source)
+    others = set(shard.cluster.nodes) - {target, *shard.nodes}
+    wait_in_sync(target, *others)
+    source.call("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", slot, slot, "NODE", target.node_id)
+    shard.write(target)
+    target.kill()
+    shard.write(*others)
+
+
+# Positions in the files
+
+
+def test_a_position_outlasts_rewrites_but_not_a_reset(new_shard: NewShard) -> None:
+    shard = new_shard()
+    replica = shard.nodes[1]
+    wait_in_sync(*shard.nodes)
+    power_cut(shard)
+    replica.restart()
+    position = fields(replica)["shard_position"]
+    assert position != "0/0"
+    replica.call("BGREWRITEAOF")
+    eventually(lambda: fields(replica, "INFO", "persistence")["aof_rewrite_in_progress"] == "0")
+    replica.restart()
+    assert fields(replica)["shard_position"] == position
+    replica.kill()
+    complete = increment_of(replica).read_bytes()
+    higher = complete.splitlines()[-1] + b"0\r\n"
+    for tail in (b"*1\r\n$5\r\nMULTI\r\n" + higher, higher[:-2]):
+        increment_of(replica).write_bytes(complete + tail)
+        replica.restart()
+        assert fields(replica)["shard_position"] == position
+        replica.kill()
+    replica.restart()
+    replica.call("CLUSTER", "RESET")
+    assert increment_of(replica).read_bytes().rpartition(b"#POS:")[2].startswith(b"\r\n")
