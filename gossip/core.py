@@ -803,8 +803,10 @@ class Core:
         ctx = self._ctx
         if ctx.settings.must_acknowledge:
             ctx.position()  # notes the stream's epoch, in case the link breaks before our next heartbeat
-        if (ctx.me.is_replica or ctx.is_leader) and (whole := ctx.host.whole()) != self.state.whole:
-            self.state.whole = whole
+        if not (ctx.me.is_replica or ctx.is_leader) or (whole := ctx.host.whole()) == self.state.whole:
+            return
+        if self.state.whole or not ctx.is_learner:  # a learner's files may lack what it acknowledged earlier
+            self.state.whole = "" if ctx.is_learner else whole
             ctx.save(fsync=True)
 
     @property
@@ -836,7 +838,7 @@ class Core:
     def may_confirm(self) -> bool:
         """Whether this replica's acknowledgements may count towards confirming writes."""
         if (record := self._ctx.record) is not None and record.is_active:
-            return self._ctx.me.is_replica and self._ctx.host.history() == record.history
+            return self._ctx.me.is_replica and self.position_to_save() is not None
         primary, is_asked = self._ctx.me.primary, self._ctx.settings.must_acknowledge
         if primary is None or primary.failed or awaits_candidate(self._ctx):
             return False

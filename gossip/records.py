@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from functools import lru_cache
 from typing import NamedTuple, Protocol
 
 _ID = "[0-9a-f]{40}"
@@ -76,7 +77,7 @@ class ShardRecord(NamedTuple):
         return (self.shard, self.epoch, self.primary) == (other.shard, other.epoch, other.primary)
 
     def has_same_content(self, other: ShardRecord) -> bool:
-        return self._replace(version=other.version) == other
+        return self.shard == other.shard and self[2:] == other[2:]
 
     def __str__(self) -> str:
         """The form in nodes.conf and on the bus: the fields in their order, then `,node=copy id` for each."""
@@ -86,6 +87,7 @@ class ShardRecord(NamedTuple):
         ) + "".join(f",{node}={copy_id:x}" for node, copy_id in self.copies)
 
     @classmethod
+    @lru_cache(maxsize=256)  # every request for a lease repeats the record
     def parse(cls, text: str) -> ShardRecord:
         """The reverse of `str`. Raises ValueError."""
         found = _record(text)

@@ -9,6 +9,9 @@ When to stand is a matter of availability only. A node stands when the recorded 
 - is lost to this node and to a majority of the voters; or
 - is lost to so many replicas that they can write without it, and it cannot write without them.
 
+A node that relies on others' reports, or wants to retire a reservation, first *closes the stream*: it records
+a new epoch without a leader. Nodes that know this value acknowledge nothing, so their reports are final.
+
 FORCE and TAKEOVER elect a node that is not eligible too. It is then the only one in sync.
 """
 
@@ -62,7 +65,7 @@ class RecordCandidate:
         self._epochs = epochs
         self._roles = roles
         self._on_elected = on_elected
-        self._polled_ms = 0
+        self._polled_ms = self._closed_epoch = 0
         self._proposal: ShardRecord | None = None
         self.reset()
 
@@ -72,9 +75,7 @@ class RecordCandidate:
         self._logged: Hindrance | None = None
         self._vacancy: tuple[int, int] | None = None  # the record's epoch, and since when it lacks a leader
         self._ready_since_ms = 0
-        self._voters: dict[
-            NodeId, tuple[int, bool]
-        ] = {}  # when each answered, and if it has lost the primary
+        self._voters: dict[NodeId, tuple[int, bool]] = {}  # when each answered, and if it lost the primary
 
     def answered(self, voter: Member, reply: RecordMessage) -> None:
         if self._vacancy is not None and reply.number == self._vacancy[0]:
@@ -88,14 +89,14 @@ class RecordCandidate:
             self.reset()
         if is_vacant and self._vacancy is None:
             self._vacancy, self._polled_ms = (record.epoch, ctx.now_ms), 0
-        if not is_vacant and self._shard.is_intact(record) and ctx.host.stream() is StreamState.UP:
-            return
-        if ctx.now_ms >= self._polled_ms + POLL_MS:
+        is_settled = not is_vacant and self._shard.is_intact(record) and ctx.host.stream() is StreamState.UP
+        period_ms = ctx.settings.node_timeout_ms if is_settled else POLL_MS  # nobody repeats a retirement
+        if ctx.now_ms >= self._polled_ms + period_ms:
             self._polled_ms = ctx.now_ms
             self._shard.poll(self._shard.peers())
             if is_vacant:
                 self._shard.ask_voters(RecordStep.INQUIRE, record.epoch, record)
-        ctx.timers.by(TimedTask.RECORD, self._polled_ms + POLL_MS)
+        ctx.timers.by(TimedTask.RECORD, self._polled_ms + period_ms)
         if is_vacant:
             self._stand(record)
 
@@ -123,6 +124,10 @@ class RecordCandidate:
     @property
     def _is_ordered(self) -> bool:
         return self._ctx.manual.may_ask or self._ctx.is_taking_over
+
+    @property
+    def _may_lose(self) -> bool:
+        return self._ctx.is_taking_over or (self._ctx.manual.may_lose and self._ctx.host.has_data())
 
     def _is_vacant(self, record: ShardRecord) -> bool:
         """Whether the shard may need an election. As in Redis, a primary without slots may stay away."""
@@ -158,8 +163,7 @@ class RecordCandidate:
 
     def _hindrance(self, record: ShardRecord) -> Hindrance | None:
         ctx = self._ctx
-        may_lose = ctx.is_taking_over or (ctx.manual.may_lose and ctx.host.has_data())
-        if record.is_active and not may_lose and (lack := self._lacks_data(record)):
+        if record.is_active and not self._may_lose and (lack := self._lacks_data(record)):
             return lack
         if self._is_ordered:
             return None
@@ -200,24 +204,30 @@ class RecordCandidate:
         if not found.has_same_content(judged) or self._vacancy is None or self._hindrance(found):
             ctx.decisions["outdated candidate stopped"] += 1
             return found
-        if not found.is_active:
+        if not (found.is_active or found.history):
             return found.retired()
         ctx.state.current_epoch = max(ctx.state.greatest_epoch(), found.epoch)
         epoch = self._epochs.next_for_election()
+        closed = found._replace(epoch=epoch, history=0, start_offset=0)
+        needs_no_reports = found.primary == me or self._shard.is_intact(found) or self._may_lose
+        if found.history and not (found.is_active and needs_no_reports):
+            ctx.decisions["stream closed first"] += 1
+            self._closed_epoch = epoch
+            return closed
         ctx.log(LogLevel.NOTICE, f"Starting a failover election for epoch {epoch}.")
         others = {} if self._lacks_data(found) else dict(found.copies)
         floor = min(found.floor, self._shard.position())
-        elected = found._replace(epoch=epoch, primary=me, history=0, start_offset=0, floor=floor)
+        elected = closed._replace(primary=me, floor=floor)
         self._proposal = elected.with_copies({**others, me: self._shard.copy_id})
         return self._proposal
 
     def _chosen(self, record: ShardRecord, leases_end_ms: int) -> None:
         ctx, mine = self._ctx, self._ctx.state.my_primary
+        if self._vacancy is not None and record.epoch == self._closed_epoch:
+            self._vacancy = record.epoch, self._vacancy[1]  # the same vacancy goes on
         if self._proposal is None or mine is None:
             return
-        if not (
-            self._host.is_usable() or ctx.is_taking_over or (ctx.manual.may_lose and ctx.host.has_data())
-        ):
+        if not (self._host.is_usable() or self._may_lose):
             return  # a full sync from the old primary has begun meanwhile
         ctx.log(LogLevel.NOTICE, "Failover election won: I'm the new master.")
         if not ctx.epoch_held:

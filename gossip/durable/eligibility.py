@@ -6,9 +6,10 @@ restarted may have lost the end of its files. It must be in sync, and have at le
 - an intact node, or
 - all in-sync nodes, or
 - a node whose files were synced before each acknowledgement. Files can be damaged or old all the same, so
-  this counts only once the others have answered or had a node timeout to do so.
+  this counts only once the others have answered or had a node timeout to do so, and none has more.
 
-Reports that are outdated do no harm: whatever was confirmed since this node started, it has acknowledged.
+The primary may still count an acknowledgement of this node's previous process. So the reports prove something
+only once their senders acknowledge no more (`gossip.durable.candidate`).
 """
 
 from __future__ import annotations
@@ -49,12 +50,12 @@ def hindrance(
         is_empty = mine.position == NO_DATA and any(each.position > NO_DATA for each in statuses.values())
         if is_empty or rank(record, me, statuses):
             return Hindrance.BEHIND
-        has_heard_all = heard.keys() == record.in_sync
+        trusts_files = has_waited and covered.keys() == heard.keys()
         if not covers_all and not any(
-            (node, each.copy_id) in record.copies or (each.has_whole_files and (has_waited or has_heard_all))
+            (node, each.copy_id) in record.copies or (each.has_whole_files and trusts_files)
             for node, each in covered.items()
         ):
-            return Hindrance.BEHIND if has_heard_all else Hindrance.UNPROVEN_FILES
+            return Hindrance.BEHIND if covered != heard else Hindrance.UNPROVEN_FILES
     return None if covers_all or mine.position >= record.floor else Hindrance.BELOW_FLOOR
 
 

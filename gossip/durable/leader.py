@@ -34,17 +34,22 @@ EAGER_MS = 1_000
 """How long the leader looks more often after a change."""
 REJOIN_MS = 1_000
 REJOIN_MS_MAX = 16_000
+UNNAMED_COPY = 2
+"""The copy id of a replica that keeps no records. Drawn ids are odd, so it never counts as intact."""
 
 
 @dataclass(slots=True)
 class _Progress:
     """One replica. It has owed an acknowledgement of `owed_offset` for `owed_ms`, not counting our stalls.
 
+    For `silent_ms` it has had no link, or has owed something without moving on from `acknowledged`.
     `join` is its copy id and the offset that it must reach, from when we start to wait for that copy.
     """
 
     owed_offset: int
     owed_ms: int = 0
+    acknowledged: int = -1
+    silent_ms: int = 0
     keeps_up: bool = False
     join: tuple[int, int] | None = None
     dropped_ms: int = 0
@@ -75,8 +80,9 @@ class Leader:
         self._replicas: dict[NodeId, _Progress] = {}
         self._linked: Mapping[NodeId, int] = {}
         self._proposed: frozenset[NodeId] = frozenset()
+        self._is_retiring = False  # final, because a voter that has accepted it may vote by Redis's rule
         self._looked_ms = self._changed_ms = self._due_ms = ctx.now_ms
-        self._connected_ms = 0  # when enough replicas last had a link; 0: never
+        self._was_connected = False  # whether enough replicas have ever had a link
 
     def awaited(self, record: ShardRecord) -> frozenset[NodeId]:
         """The replicas that must acknowledge every write."""
@@ -105,7 +111,12 @@ class Leader:
         nodes = sorted({each.node_id for each in peers} | (record.in_sync - {ctx.me.node_id}))
         self._replicas = {node: self._replicas.get(node) or _Progress(offset) for node in nodes}
         for node, progress in self._replicas.items():
-            if node in ctx.state.members and self._linked.get(node, -1) >= progress.owed_offset:
+            before, progress.acknowledged = progress.acknowledged, self._linked.get(node, -1)
+            is_silent = (
+                node not in self._linked or 0 <= before == progress.acknowledged < progress.owed_offset
+            )
+            progress.silent_ms = progress.silent_ms + passed_ms if is_silent else 0
+            if node in ctx.state.members and progress.acknowledged >= progress.owed_offset:
                 progress.keeps_up = progress.owed_ms < LATE_MS
                 progress.owed_offset, progress.owed_ms = offset, 0
             elif record.history:
@@ -131,8 +142,7 @@ class Leader:
         return (node, report.status.copy_id) in record.copies or not self._replicas[node].join
 
     def _consider_joining(self, record: ShardRecord, node: NodeId, progress: _Progress) -> None:
-        now_ms, report = self._ctx.now_ms, self._shard.reports.get(node)
-        copy_id = report.status.copy_id if report else 0
+        now_ms, copy_id = self._ctx.now_ms, self._copy_id(node)
         if not (copy_id and progress.keeps_up) or (node, copy_id) in record.copies:
             progress.join = None
         elif progress.join is None or progress.join[0] != copy_id:
@@ -140,9 +150,18 @@ class Leader:
             if is_needed or now_ms >= progress.dropped_ms + progress.rejoin_pause_ms:
                 progress.join, self._changed_ms = (copy_id, self._host.data_offset()), now_ms
 
+    def _copy_id(self, node: NodeId) -> int:
+        member, report = self._ctx.state.members.get(node), self._shard.reports.get(node)
+        if member is not None and member.keeps_records is False:
+            return UNNAMED_COPY
+        return report.status.copy_id if report else 0
+
     def _has_joined(self, record: ShardRecord, node: NodeId, join: tuple[int, int]) -> bool:
-        status = self._shard.reports[node].status
-        return status.copy_id == join[0] and status.position >= DataPosition(record.epoch, join[1])
+        """The acknowledgement shows that its files have the data, and the report that this copy has it."""
+        copy_id, offset = join
+        if self._copy_id(node) != copy_id or self._linked.get(node, -1) < offset:
+            return False
+        return copy_id == UNNAMED_COPY or self._shard.reports[node].status.position >= (record.epoch, offset)
 
     def _is_sound(self, node: NodeId) -> bool:
         """Whether writes should go on waiting for this node."""
@@ -152,22 +171,25 @@ class Leader:
         is_down = member.unreachable or member.link is None or not member.link.is_open
         return progress.owed_ms < LATE_MS and (node in self._linked or not is_down)
 
-    def _unlinked(self) -> int:
-        """How many live nodes of the shard have no replication link to us."""
-        return sum(not each.failed and each.node_id not in self._linked for each in self._shard.peers())
+    def _count_silent(self, for_ms: int) -> int:
+        """How many live nodes of the shard seem not to get our stream. A cut link may look open for long."""
+        silent = {node for node, each in self._replicas.items() if each.silent_ms >= for_ms}
+        return sum(not each.failed and each.node_id in silent for each in self._shard.peers())
 
     def _why_yield(self, record: ShardRecord) -> str:
         """Why another node would serve the shard better; "" if none would."""
         ctx = self._ctx
-        if sum(node in self._linked for node in self._replicas) + 1 >= record.minimum:
-            self._connected_ms = ctx.now_ms
+        self._was_connected |= sum(node in self._linked for node in self._replicas) + 1 >= record.minimum
         if not record.is_active:
             return ""
         if self._health.down is DownReason.MINORITY:
             return "this node cannot reach a majority of the voters"
-        is_cut_off = 0 < self._connected_ms < ctx.now_ms - ctx.settings.node_timeout_ms
-        if is_cut_off and self._unlinked() >= record.minimum:
-            return "they cannot connect to this node"
+        patience_ms = max(
+            ctx.settings.node_timeout_ms - LATE_MS, LATE_MS
+        )  # a successor needs that to drop us
+        responsive = sum(each.silent_ms < patience_ms for each in self._replicas.values())
+        if self._was_connected and responsive + 1 < record.minimum <= self._count_silent(patience_ms):
+            return "this node's stream does not reach them"
         keeping_up = sum(each.keeps_up for each in self._replicas.values())
         return (
             "this node's disk is slow" if keeping_up >= record.minimum and self._host.has_slow_disk() else ""
@@ -178,7 +200,7 @@ class Leader:
     def _wanted(self, record: ShardRecord) -> ShardRecord:
         ctx = self._ctx
         minimum, have_leases_ended = ctx.settings.minimum_copies, ctx.now_ms > self._leases_end_ms
-        if not minimum:
+        if not minimum or self._is_retiring:
             return record.retired()
         wanted = record._replace(history=ctx.host.history(), minimum=minimum)
         if not record.history:
@@ -190,20 +212,31 @@ class Leader:
         if not record.is_active and len(copies) <= ctx.settings.must_acknowledge:
             return wanted
         sound = {node: copy_id for node, copy_id in copies.items() if self._is_sound(node)}
+        if have_leases_ended and self._must_retire(record):
+            return record.retired()
         if not have_leases_ended and record.is_active:
             ctx.decisions["earlier lease awaited"] += sound != copies
         elif len(sound) >= minimum:
             copies = sound
         # A floor would keep the replicas from taking over, which they may if they can write without us.
-        elif self._host.has_held_reads() and self._unlinked() < minimum:
+        elif self._host.has_held_reads() and self._count_silent(1) < minimum:
             wanted = wanted._replace(floor=DataPosition(record.epoch, self._host.data_offset()))
         return wanted.with_copies(copies)
+
+    def _must_retire(self, record: ShardRecord) -> bool:
+        """Whether a live node keeps no records, and Redis's elections would find the copies they expect."""
+        ctx = self._ctx
+        current = sum(each.keeps_up for node, each in self._replicas.items() if node in record.in_sync)
+        return current >= ctx.settings.must_acknowledge and any(
+            each.keeps_records is False and not each.unreachable for each in ctx.state.members.values()
+        )
 
     def _change(self, led: ShardRecord, found: ShardRecord) -> ShardRecord:
         if not (self._ctx.is_leader and found.has_same_leader(led)) or found.is_retired:
             self._ctx.decisions["replaced primary stopped"] += 1
             return found
         wanted = self._wanted(found)
+        self._is_retiring = wanted.is_retired
         self._proposed |= wanted.in_sync
         for node in (found.in_sync - wanted.in_sync) & self._replicas.keys():
             self._delay_rejoin(node)

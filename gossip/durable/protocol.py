@@ -140,6 +140,8 @@ class DurableProtocol:
         ctx, shard = self._ctx, self.shard
         if shard.shard_id != ctx.me.shard_id:
             shard.enter()
+            ctx.state.whole = ""
+            ctx.save(fsync=True)
             self._proposer.cancel()
             self.candidate.reset()
             ctx.recheck_wanted = ctx.routes_changed = True
