@@ -80,6 +80,7 @@ from gossip.state import Backup, ClusterState
 from gossip.succession import Succession
 from gossip.voter_change import VoterChange
 from gossip.voter_sync import VoterSync
+from gossip.winner_position import check_caught_up
 
 ALIVE_FRACTION = 3
 REST_FRACTION = 20
@@ -263,7 +264,7 @@ class Core:
             TimedTask.MANUAL_FAILOVER: self._manual.proceed,
             TimedTask.REPLICA_MIGRATION: self._migration.check,
             TimedTask.DISPUTE: self._copies.proceed,
-            TimedTask.RECORD: lambda: None,  # its work follows every input
+            TimedTask.RECORD: self._only_wake,
         }
         self._frame = _Input(ctx, self._apply_consequences)
         self._start()
@@ -346,6 +347,9 @@ class Core:
             self._confirmation.ask()
         if self._ctx.me.is_replica and not self._enrolment.done:
             self._enrolment.begin()
+
+    def _only_wake(self) -> None:
+        """For a part whose work follows every input."""
 
     def _recheck(self) -> None:
         self._ctx.recheck_wanted = True
@@ -803,6 +807,7 @@ class Core:
         ctx = self._ctx
         if ctx.settings.must_acknowledge:
             ctx.position()  # notes the stream's epoch, in case the link breaks before our next heartbeat
+            check_caught_up(ctx)
         if not (ctx.me.is_replica or ctx.is_leader) or (whole := ctx.host.whole()) == self.state.whole:
             return
         if self.state.whole or not ctx.is_learner:  # a learner's files may lack what it acknowledged earlier

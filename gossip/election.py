@@ -90,7 +90,6 @@ from gossip.messages import (
     Header,
     MessageFlag,
     NodeId,
-    Position,
     RecordMessage,
     RecordStep,
 )
@@ -98,6 +97,7 @@ from gossip.presence import LivenessCheck
 from gossip.records import ShardRecord
 from gossip.sender import Sender, open_links
 from gossip.settings import StreamState
+from gossip.winner_position import check_caught_up, is_behind_winner
 
 RANK_DELAY_MS = 500
 SHARD_DELAY_MS = 100
@@ -297,7 +297,6 @@ class Candidate:
         self._attempt: ElectionAttempt | None = None
         self._last_request = (0, "")  # the latest election: its epoch, and the id of the primary to replace
         self._last_request_ms = 0
-        self._sibling_positions: dict[Member, Position] = {}  # as of their last requests for votes
         self._logged_reason = ""
         self._logged_ms = 0
 
@@ -325,13 +324,7 @@ class Candidate:
         """Another replica asks for votes. If it uses our epoch, at most one of us can win: plan a retry."""
         if rival.primary is not None:
             self._note_request(header.current_epoch, rival.primary)
-        siblings = self._ctx.state.siblings()
-        if (
-            header.history
-            and rival in siblings
-            and 0 < self._ctx.settings.confirming_replicas <= len(siblings)
-        ):
-            self._sibling_positions[rival] = rival.position
+        rival.last_request = header.current_epoch, rival.position
         if self._attempt is not None and self._attempt.epoch == header.current_epoch:
             self._collided(self._attempt)
 
@@ -367,8 +360,7 @@ class Candidate:
         ctx = self._ctx
         primary = ctx.me.primary
         manual = ctx.manual.may_ask
-        if primary in self._sibling_positions and ctx.host.stream() is StreamState.UP:
-            self._sibling_positions.clear()
+        check_caught_up(ctx)
         if primary is None or not primary.slots or not self._called_for(primary, manual=manual):
             if self._attempt is not None:
                 self.reset()
@@ -419,18 +411,10 @@ class Candidate:
             return False
         if not (wanted := ctx.settings.confirming_replicas):
             return self._data_is_fresh(manual=False)
-        if self._is_behind_winner():
+        if is_behind_winner(ctx):
             return False
         has_data = ctx.host.data_age_ms(ctx.now_ms) is not None or self._has_all_confirmed()
         return has_data and sum(map(self._cannot_vouch, ctx.state.siblings())) < wanted
-
-    def _is_behind_winner(self) -> bool:
-        """Whether our primary was elected with data that we still lack; it may have confirmed that alone."""
-        ctx = self._ctx
-        needed = ctx.me.primary and self._sibling_positions.get(ctx.me.primary)
-        if not (needed and ctx.settings.confirming_replicas):
-            return False
-        return ctx.host.stream() is StreamState.AWAITED and not ctx.position().covers(needed)
 
     def _cannot_vouch(self, sibling: Member) -> bool:
         """Whether it has failed, has replaced its data with that of our primary's new process, or keeps data
@@ -450,7 +434,7 @@ class Candidate:
             return (
                 "This replica could not apply some writes. CLUSTER FAILOVER FORCE promotes it without them."
             )
-        if not manual and self._is_behind_winner():
+        if not manual and is_behind_winner(self._ctx):
             return "The master was elected with writes that this replica has not received."
         if not self._data_is_fresh(manual=manual):
             return (

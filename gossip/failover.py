@@ -38,6 +38,7 @@ from gossip.member import Link, Member, lineage_from
 from gossip.messages import Header, ManualFailoverStart, MessageFlag
 from gossip.sender import Sender
 from gossip.settings import StreamState
+from gossip.winner_position import note_winner
 
 PAUSE_TIMEOUTS = 2
 PING_PERIOD_MS = 100
@@ -63,6 +64,7 @@ class RoleChanges:
         """
         ctx = self._ctx
         ctx.position()
+        note_winner(ctx, primary)
         ctx.is_taking_over = False
         self._data_ms = self._data_time_ms() if ctx.me.shard_id == primary.shard_id else None
         # If the new primary is a former sibling, the open slots propagated within the shard still hold.
@@ -124,7 +126,7 @@ class RoleChanges:
         """Become a primary, with the slots we have (none)."""
         ctx = self._ctx
         ctx.state.make_primary(ctx.me)
-        ctx.candidacy, ctx.state.candidates = 0, frozenset()
+        ctx.candidacy, ctx.state.candidates, ctx.state.winner_position = 0, frozenset(), None
         ctx.me.lineage = lineage_from(ctx.run + ctx.now_ms)
         self._followed = None
         ctx.local.append(BecomePrimary(expects_replicas))

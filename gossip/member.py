@@ -142,6 +142,7 @@ class Member:
     keeps_records: bool | None = None  # whether it supports `gossip.durable`; None until it has spoken
     voters_tag: int = 0  # the stage of the voter set in its last header
     heartbeat_tag: int = 0  # and in its last heartbeat
+    last_request: tuple[int, Position] = (0, NOWHERE)  # for votes: its epoch, and the position then
 
     @property
     def unreachable(self) -> bool:

@@ -19,6 +19,7 @@ the time that an archive of changes reaches, in milliseconds: `shoal-archived 17
 `shoal-unsharded yes` says that the node's data was written with `cluster-unsharded-databases`.
 `shoal-candidates <id>,…` and `shoal-open-votes <id>:<epoch>,…` list the elections whose results the node
 awaits (`gossip.candidacy`).
+`shoal-winner <history>:<offset>` is what a replica has yet to reach (`gossip.winner_position`).
 
 A cluster that has ever named voters has one more line, with the set (`gossip.voters`) and, if there are any,
 the promise and the proposal of `gossip.voter_change` and the replicas of `gossip.voter_sync`:
@@ -63,7 +64,7 @@ from urllib.parse import quote, unquote
 
 from gossip.errors import NodesConfError
 from gossip.member import Member
-from gossip.messages import NodeFlag, NodeId
+from gossip.messages import NodeFlag, NodeId, Position
 from gossip.node_lines import parse_slots, split_line
 from gossip.records import Register, ShardRecord
 from gossip.slots import SLOT_COUNT, SlotSet
@@ -92,6 +93,7 @@ _GIVEN = "shoal-given"
 _WHOLE = "shoal-whole"
 _CANDIDATES = "shoal-candidates"
 _OPEN_VOTES = "shoal-open-votes"
+_WINNER = "shoal-winner"
 _LEAVING = "shoal-leaving"
 _TAKEN = "shoal-taken"
 _BACKUP = "shoal-backup"
@@ -106,7 +108,18 @@ _RECORD = "vars shoal-record "
 _REGISTER = "vars shoal-register "
 _SLOT = "shoal-slot"
 _ADDED = f"vars {_SLOT} "
-_OWN_VARS = (_GIVEN, _LEAVING, _TAKEN, _WHOLE, _CANDIDATES, _OPEN_VOTES, _BACKUP, _ARCHIVED, _UNSHARDED)
+_OWN_VARS = (
+    _GIVEN,
+    _LEAVING,
+    _TAKEN,
+    _WHOLE,
+    _CANDIDATES,
+    _OPEN_VOTES,
+    _WINNER,
+    _BACKUP,
+    _ARCHIVED,
+    _UNSHARDED,
+)
 _EPOCHS = {"currentepoch": "currentEpoch", "lastvoteepoch": "lastVoteEpoch"}
 
 T = TypeVar("T")
@@ -185,6 +198,7 @@ class NodesConf:
     archived_until_ms: int = 0
     shard_records: tuple[ShardRecord, ...] = ()
     registers: tuple[Register, ...] = ()
+    winner_position: Position | None = None
 
     @property
     def myself(self) -> NodeRecord:
@@ -225,6 +239,8 @@ def _file(lines: list[str], conf: NodesConf) -> bytes:
         variables += f" {_CANDIDATES} {','.join(sorted(conf.candidates))}"
     if conf.open_votes:
         variables += f" {_OPEN_VOTES} " + ",".join(f"{node}:{epoch}" for node, epoch in conf.open_votes)
+    if conf.winner_position:
+        variables += f" {_WINNER} {conf.winner_position.history}:{conf.winner_position.offset}"
     if conf.last_backup:
         variables += f" {_BACKUP} {conf.last_backup.at_s}:{conf.last_backup.max_age_s}"
     if conf.archived_until_ms:
@@ -330,6 +346,7 @@ def parse(data: bytes) -> NodesConf:
     candidates: list[NodeId] = []
     open_votes: list[tuple[NodeId, int]] = []
     last_backup: Backup | None = None
+    winner_position: Position | None = None
     archived_until_ms = 0
     has_unsharded = False
     records: dict[int, NodeRecord] = {}
@@ -355,6 +372,7 @@ def parse(data: bytes) -> NodesConf:
             whole = variables.pop(_WHOLE, "")
             candidates += [_parse_id(number, n) for n in variables.pop(_CANDIDATES, "").split(",") if n]
             open_votes += _parse_votes(number, variables.pop(_OPEN_VOTES, ""))
+            winner_position = _parse_position(number, variables.pop(_WINNER, ""))
             last_backup = _parse_backup(number, variables.pop(_BACKUP, ""))
             archived_until_ms = _parse_number(number, "archive time", variables.pop(_ARCHIVED, "0"))
             has_unsharded = variables.pop(_UNSHARDED, "") == "yes"
@@ -380,6 +398,7 @@ def parse(data: bytes) -> NodesConf:
         whole=whole,
         candidates=frozenset(candidates),
         open_votes=tuple(open_votes),
+        winner_position=winner_position,
         last_backup=last_backup,
         archived_until_ms=archived_until_ms,
         changes=tuple(changes),
@@ -508,6 +527,13 @@ def _parse_vars(number: int, line: str, known: tuple[str, ...]) -> dict[str, str
 def _parse_votes(number: int, text: str) -> list[tuple[NodeId, int]]:
     pairs = [each.partition(":") for each in text.split(",") if each]
     return [(_parse_id(number, node), _parse_number(number, "vote epoch", epoch)) for node, _, epoch in pairs]
+
+
+def _parse_position(number: int, text: str) -> Position | None:
+    if not text:
+        return None
+    history, _, offset = text.partition(":")
+    return Position(0, _parse_number(number, "history", history), _parse_number(number, "offset", offset))
 
 
 def _parse_backup(number: int, text: str) -> Backup | None:
@@ -661,6 +687,7 @@ def dump(state: ClusterState) -> bytes:
         whole=state.whole,
         candidates=state.candidates,
         open_votes=tuple(state.open_votes.items()),
+        winner_position=state.winner_position,
         last_backup=state.last_backup,
         archived_until_ms=state.archived_until_ms,
         has_unsharded=state.has_unsharded,
@@ -785,6 +812,7 @@ def load(data: bytes, now_ms: int, rng: Random) -> ClusterState:
     state.promised, state.accepted = conf.promised, conf.accepted
     state.candidates = conf.candidates.intersection(members)
     state.open_votes = {node: epoch for node, epoch in conf.open_votes if node in members}
+    state.winner_position = conf.winner_position
     state.enrolled = frozenset(each for each in conf.enrolled if each[0] in members)
     state.last_vote_epoch = conf.last_vote_epoch
     state.current_epoch = conf.current_epoch

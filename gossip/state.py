@@ -26,7 +26,7 @@ from random import Random
 from typing import NamedTuple
 
 from gossip.member import NO_SLOTS, Member, same_shard
-from gossip.messages import NodeId
+from gossip.messages import NodeId, Position
 from gossip.records import Register, ShardRecord
 from gossip.slots import SLOT_COUNT, SlotSet
 from gossip.voters import NEVER_NAMED, PRIMARIES, Proposal, VoterSet
@@ -81,6 +81,7 @@ class ClusterState:
         self.accepted: Proposal | None = None
         self.candidates: frozenset[NodeId] = frozenset()  # that rely on us: `gossip.candidacy`
         self.open_votes: dict[NodeId, int] = {}  # epochs by candidate, likewise
+        self.winner_position: Position | None = None  # that we have yet to reach
         self.enrolled: frozenset[tuple[NodeId, NodeId]] = frozenset()  # replica, primary: `gossip.voter_sync`
         self.records: dict[str, ShardRecord] = {}  # the latest chosen one of each shard that we have been in
         self.registers: dict[str, Register] = {}  # by shard: what we keep as a voter
