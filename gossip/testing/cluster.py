@@ -59,6 +59,7 @@ from gossip.messages import (
     NodeId,
     Ping,
 )
+from gossip.records import DurableHost
 from gossip.settings import Settings
 from gossip.slots import SLOT_COUNT, SlotSet
 from gossip.state import ClusterState, random_node_id
@@ -149,11 +150,7 @@ class Life:
         self._inbox: deque[Callable[[], None]] = deque()
         self._ends: dict[int, End] = {}
         self._armed_ms: int | None = None
-        self.host = SimHost(
-            cluster.agenda, self.replication_source, cluster.new_history,
-            node.past_on_disk.copy(), node.offset_on_disk,
-        )  # fmt: skip
-        self.host.keys = node.keys_on_disk
+        self.host: SimHost = self._load_data()
         self._followed: Address | None = None
         self._fed_by: Life | None = None
         if node.disk.written is None:
@@ -163,10 +160,22 @@ class Life:
             state = nodes_conf.load(node.disk.written, self.now_ms, node.rng)
         if state.me.is_primary:
             self.host.lead()
-        self.core = Core(node.settings, state, self.host, node.rng, self.now_ms, cluster.new_run())
+        run = cluster.new_run()
+        self.core = Core(node.settings, state, self.host, node.rng, self.now_ms, run, self._durable_host())
         self.host.count_replicas = self._replicas_in_step
         if self.host.keys:
             self.core.adopt_keys(SlotSet(self.host.keys), self.now_ms)
+
+    def _load_data(self) -> SimHost:
+        cluster, node = self.cluster, self.node
+        return SimHost(
+            cluster.agenda, self.replication_source, cluster.new_history,
+            node.past_on_disk.copy(), node.offset_on_disk, keys=node.keys_on_disk,
+        )  # fmt: skip
+
+    def _durable_host(self) -> DurableHost | None:
+        """Records need the detailed replication of `gossip.testing.durable`."""
+        return None
 
     @property
     def now_ms(self) -> int:
@@ -471,11 +480,14 @@ class Cluster:
         assert node.life is None, f"node {number} runs already"
         self.catch_up()
         self.note(f"{number} starts")
-        life = node.life = Life(self, node)
+        life = node.life = self._new_life(node)
         if not node.is_copy:
             self._numbers[life.core.state.me.node_id] = number
         self.network.listen(node.bus_address, life)
         life.carry_out()
+
+    def _new_life(self, node: SimNode) -> Life:
+        return Life(self, node)
 
     def crash(self, number: int) -> None:
         self._end(number, "crashes")

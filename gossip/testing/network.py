@@ -7,6 +7,7 @@ lets through:
     loss       a lost segment is resent later, which also delays all segments after it
     reset      a connection breaks and both ends learn of it
     partition  segments wait until the network heals, connection attempts too (SYN is repeated)
+    cut        the same between two machines, on one port or all; or a firewall that answers with resets
     crash      the kernel of a killed process closes its connections, and refuses new ones
     power off  the machine is silent; a connection it had is reset by the first segment after it is back
 
@@ -70,6 +71,7 @@ class End:
     phase: Phase = Phase.CONNECTING
     arrives_ms: int = 0
     stalled: list[Callable[[], None]] = field(default_factory=list)
+    port: int = 0  # that the connection was made to
 
 
 @dataclass(slots=True)
@@ -90,6 +92,7 @@ class Network:
         self._rng = rng
         self._groups = [0] * machine_count
         self._mute: set[tuple[int, int]] = set()
+        self._cuts: dict[tuple[int, int, int], bool] = {}  # by two machines and a port: whether it rejects
         self._powered = [True] * machine_count
         self._listeners: dict[Address, Process] = {}
         self._machines: dict[Address, int] = {}
@@ -117,9 +120,16 @@ class Network:
         """Drop what a machine sends to these receivers; it still hears them."""
         self._mute = {(sender, receiver) for receiver in receivers}
 
+    def cut(self, one: int, other: int, port: int, *, rejects: bool = False) -> None:
+        """Block the connections between two machines that are made to this port."""
+        self._cuts[one, other, port] = self._cuts[other, one, port] = rejects
+        for end in self._ends[one] if rejects else ():
+            if end.peer is not None and (end.peer.process.machine, end.port) == (other, port):
+                self._reset(end)
+
     def heal(self) -> None:
-        """Remove all partitions and one-way losses."""
-        self._mute = set()
+        """Remove all partitions, cuts and one-way losses."""
+        self._mute, self._cuts = set(), {}
         self.partition([])
 
     def _release(self) -> None:
@@ -171,7 +181,7 @@ class Network:
 
     def connect(self, process: Process, link: int, address: Address) -> End:
         """Start to connect; the process is notified of the result."""
-        end = End(process, link=link)
+        end = End(process, link=link, port=address[1])
         self._ends[process.machine][end] = None
         self._agenda.after(self._delay_ms(), partial(self._syn, end, address, 1))
         return end
@@ -197,7 +207,8 @@ class Network:
             return
         machine = self._machines.get(address)
         lost = self.weather.loss and self._rng.random() < self.weather.loss
-        if machine is None or lost or not self.connected(end.process.machine, machine):
+        rejects = None if machine is None else self._cuts.get((end.process.machine, machine, end.port))
+        if machine is None or lost or rejects is False or not self.connected(end.process.machine, machine):
             if attempt == SYN_TRIES:
                 self._fail(end, refused=False)
             else:
@@ -205,10 +216,10 @@ class Network:
                 self._agenda.after(wait_ms, partial(self._syn, end, address, attempt + 1))
             return
         listener = self._listeners.get(address)
-        if listener is None:
+        if listener is None or rejects:
             self._agenda.after(self._delay_ms(), partial(self._fail, end, refused=True))
             return
-        peer = End(listener, peer=end, phase=Phase.OPEN)
+        peer = End(listener, peer=end, phase=Phase.OPEN, port=end.port)
         self._ends[listener.machine][peer] = None
         end.peer = peer
         peer_ip = self._ips[end.process.machine]
@@ -280,7 +291,11 @@ class Network:
 
     def _arrive_or_stall(self, sender: End, receiver: End, action: Callable[[], None]) -> None:
         one, other = sender.process.machine, receiver.process.machine
-        if self.reachable(one, other) and not receiver.stalled:
+        if (
+            self.reachable(one, other)
+            and not receiver.stalled
+            and (one, other, sender.port) not in self._cuts
+        ):
             action()
         elif self._powered[one] and self._powered[other] and receiver.phase is not Phase.CLOSED:
             receiver.stalled.append(partial(self._arrive_or_stall, sender, receiver, action))

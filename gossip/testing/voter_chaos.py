@@ -42,7 +42,7 @@ class Mode(Enum):
     FENCED = "fenced"  # no write is confirmed, but after one clean partition only one primary may serve
 
 
-def play(seed: int) -> CheckedCluster:
+def play(seed: int, kind: type[CheckedCluster] = CheckedCluster) -> CheckedCluster:
     """Change the voters several times under faults, and check that the cluster recovers.
 
     Raises InvariantError. Any exception carries the seed and the end of the trace as notes.
@@ -52,7 +52,7 @@ def play(seed: int) -> CheckedCluster:
     shards, replicas, witnesses = SHAPES[seed % len(SHAPES)]
     wanted = int(mode not in (Mode.ORDINARY, Mode.FENCED))
     settings = Settings(node_timeout_ms=NODE_TIMEOUT_MS, must_acknowledge=wanted)
-    cluster = CheckedCluster(seed, shards * (1 + replicas) + witnesses, settings, CLOCK_SPREAD_MS)
+    cluster = kind(seed, shards * (1 + replicas) + witnesses, settings, CLOCK_SPREAD_MS)
     try:
         chaos = VoterChaos(cluster, rng, mode, shards)
         cluster.form(replicas, witnesses=witnesses, voters=chaos.some_voters())

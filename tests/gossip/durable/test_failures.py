@@ -1,0 +1,327 @@
+"""Sequences of faults in a durable shard. The simulator's ledger checks every reply throughout.
+
+Node 1 starts as the primary. Its replicas follow, and then the nodes without data.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import pytest
+
+from gossip.admin import FailoverMode
+from gossip.core import Core
+from gossip.settings import Settings
+from gossip.testing.checkers import InvariantError
+from gossip.testing.cluster import PORT
+from gossip.testing.durable.cluster import SLOTS, DurableCluster
+from gossip.testing.durable.handover import Handover
+
+TIMEOUT_MS = 1_000
+LONG_MS = 3_000
+
+
+def formed(
+    replicas: int = 2,
+    witnesses: int = 0,
+    voters: tuple[int, ...] = (1, 2, 3),
+    *,
+    shards: int = 1,
+    records: bool = True,
+    may_shrink: bool = False,
+) -> DurableCluster:
+    settings = Settings(node_timeout_ms=TIMEOUT_MS, must_acknowledge=1, may_shrink=may_shrink)
+    cluster = DurableCluster(1, shards * (1 + replicas) + witnesses, settings)
+    for machine in cluster.machines:
+        machine.keeps_records = records
+    cluster.form(replicas, witnesses=witnesses, voters=voters)
+    cluster.recover()
+    return cluster
+
+
+def in_sync(cluster: DurableCluster) -> set[int]:
+    return {int(cluster.number_of(node)) for node in cluster.core(cluster.owner()).record.in_sync}
+
+
+def fall_behind(cluster: DurableCluster, number: int) -> None:
+    cluster.machine(number).lag_ms = LONG_MS
+    assert cluster.writes_within(1_000)
+    cluster.advance(200)
+
+
+def test_a_shard_writes_through_the_death_of_each_node() -> None:
+    cluster = formed()
+    for number in (3, 1, 2):
+        assert in_sync(cluster) == {1, 2, 3}
+        cluster.crash(number)
+        assert cluster.writes_within(1_000)
+        assert in_sync(cluster) == {1, 2, 3} - {number}
+        cluster.recover()
+
+
+# losses
+
+
+def forgotten_replica_returns(*, records: bool) -> None:
+    cluster = formed(2, 2, (2, 4, 5), records=records)
+    cluster.crash(3)
+    cluster.forget(3)
+    cluster.start(3)
+    assert cluster.advance_until(lambda: cluster.lives[3].host.is_linked, LONG_MS)
+    cluster.partition([[1, 3]])
+    assert cluster.advance_until(lambda: cluster.owner() == 2, LONG_MS)
+    cluster.heal()
+    assert cluster.writes_within(LONG_MS)
+    cluster.advance(1_000)
+
+
+def current_replica_leaves(*, records: bool) -> None:
+    cluster = formed(records=records)
+    fall_behind(cluster, 3)
+    assert cluster.order(2, "leave", Core.replicate_no_one)
+    cluster.advance(600)
+    cluster.crash(1)
+    cluster.advance(1_000)
+    cluster.recover()
+
+
+def minimum_rises_while_a_replica_lags(*, records: bool) -> None:
+    cluster = formed(2, 2, (3, 4, 5), records=records)
+    fall_behind(cluster, 3)
+    cluster.configure([1, 2, 3], must_acknowledge=2)
+    cluster.crash(1)
+    cluster.crash(2)
+    cluster.advance(1_000)
+    cluster.recover()
+
+
+def spare_without_the_directive_is_cut_off(*, records: bool) -> None:
+    cluster = formed(1, 1, records=records)
+    cluster.configure([3], must_acknowledge=0)
+    assert cluster.replicate(3, 1)
+    assert cluster.try_failover(3)
+    assert cluster.advance_until(lambda: cluster.owner() == 3, LONG_MS)
+    cluster.recover()
+    cluster.partition([[3]])
+    cluster.advance(LONG_MS)
+    cluster.recover()
+
+
+def primary_restarts_with_a_short_aof(*, records: bool) -> None:
+    cluster = formed(records=records)
+    cluster.advance(1_000)
+    for number in (1, 2, 3):
+        cluster.crash(number)
+    cluster.truncate(1)
+    cluster.recover()
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(
+    "scenario",
+    [
+        forgotten_replica_returns,
+        current_replica_leaves,
+        minimum_rises_while_a_replica_lags,
+        spare_without_the_directive_is_cut_off,
+        primary_restarts_with_a_short_aof,
+    ],
+)
+def test_only_a_record_prevents_the_loss(scenario: Callable[..., None]) -> None:
+    scenario(records=True)
+    with pytest.raises(InvariantError, match=r"without \d+ confirmed writes"):
+        scenario(records=False)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("records", [True, False])
+def test_a_lagging_replica_does_not_follow_two_dead_primaries(records: bool, restarts: bool) -> None:
+    cluster = formed(2, 2, (3, 4, 5), records=records)
+    fall_behind(cluster, 3)
+    cluster.crash(1)
+    assert cluster.advance_until(lambda: cluster.owner() == 2, 1_000)
+    cluster.advance(200)
+    cluster.crash(2)
+    if restarts:
+        cluster.crash(3)
+        cluster.start(3)
+    assert not cluster.advance_until(lambda: cluster.owner() == 3, 2 * TIMEOUT_MS)
+    cluster.recover()
+
+
+@pytest.mark.extended
+def test_a_primary_behind_a_rejecting_firewall_answers_no_stale_read() -> None:
+    cluster = formed()
+    cluster.client_pause_ms = 10
+    cluster[1].settings = cluster.core(1).settings = cluster[1].settings.replace(refusals_are_evidence=False)
+    cluster.advance(300)
+    cluster.cut(1, [2, 3], rejects=True)
+    assert cluster.writes_within(700)
+    assert cluster.core(1).leads, "it does not know yet that it was replaced"
+    cluster.advance(300)
+    assert cluster.decisions()["earlier lease awaited"]
+
+
+@pytest.mark.extended
+def test_a_short_aof_does_not_win_against_a_replica_that_may_not_stand() -> None:
+    cluster = formed(1, 1)
+    cluster.configure([2], replica_no_failover=True)
+    cluster.advance(1_000)
+    cluster.crash(1)
+    cluster.truncate(1)
+    cluster.start(1)
+    assert not cluster.writes_within(LONG_MS)
+    assert cluster.core(1).election_wait[0] == "behind"
+    cluster.configure([2], replica_no_failover=False)
+    cluster.recover()
+
+
+@pytest.mark.extended
+def test_a_replica_that_lost_unsynced_bytes_does_not_vouch_for_itself() -> None:
+    cluster = formed(1, 1)
+    machine = cluster.machine(2)
+    machine.syncs_always, machine.resumes_stream = False, True
+    cluster.advance(1_500)
+    cluster.power_off(2)
+    machine.lag_ms = LONG_MS
+    cluster.start(2)
+    assert cluster.advance_until(lambda: cluster.lives[2].host.is_linked, 1_000)
+    cluster.crash(1)
+    cluster.advance(2 * TIMEOUT_MS)
+    assert cluster.core(2).election_wait[0] == "unproven-files"
+    cluster.recover()
+
+
+@pytest.mark.extended
+def test_a_replaced_primary_gains_nothing_by_a_greater_config_epoch() -> None:
+    cluster = formed()
+    cluster.partition([[1]])
+    assert cluster.order(1, "renew its claim", Core.keep_slots)
+    cluster.advance(TIMEOUT_MS + 1_000)
+    assert max(cluster.ledger.written_ms.values()) > cluster.agenda.now_ms - 500
+    cluster.recover()
+    assert cluster.owner() != 1
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("mode", [FailoverMode.FORCE, FailoverMode.TAKEOVER])
+def test_only_an_operator_elects_an_outdated_replica(mode: FailoverMode) -> None:
+    cluster = formed(1, 1, may_shrink=True)
+    fall_behind(cluster, 2)
+    cluster.crash(1)
+    assert not cluster.writes_within(1_500)
+    assert cluster.core(2).election_wait[0] == "not-in-sync"
+    assert cluster.try_failover(2, mode)
+    with pytest.raises(InvariantError, match=r"2 .* without \d+ confirmed writes"):
+        cluster.advance(1_000)
+
+
+# stops
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(("replicas", "may_shrink"), [(2, False), (1, True)])
+def test_writes_resume_if_the_primary_dies_during_a_join(replicas: int, may_shrink: bool) -> None:
+    cluster = formed(replicas, 1, may_shrink=may_shrink)
+    cluster.machine(replicas + 2).full_sync_ms = LONG_MS
+    assert cluster.replicate(replicas + 2, 1)
+    cluster.advance(300)
+    cluster.crash(1)
+    assert cluster.writes_within(1_000)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("victim", [1, 2, 3])
+def test_writes_resume_if_a_node_dies_during_a_reshard(victim: int) -> None:
+    cluster = formed(shards=2)
+    Handover(cluster, SLOTS[0], 1, 2, lambda: None)
+    cluster.advance(7)
+    cluster.crash(victim)
+    assert cluster.writes_within(1_000)
+    cluster.recover()
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("absent", [1, 2])
+def test_writes_resume_if_one_machine_stays_off_after_a_power_cut(absent: int) -> None:
+    cluster = formed()
+    for number in (1, 2, 3):
+        cluster.power_off(number)
+    for number in {1, 2, 3} - {absent}:
+        cluster.start(number)
+    assert cluster.writes_within(2 * TIMEOUT_MS + 1_000)
+
+
+@pytest.mark.extended
+def test_writes_resume_if_a_zone_is_lost_after_an_earlier_failover() -> None:
+    cluster = formed(shards=2, voters=(1, 3, 5))
+    cluster.crash(1)
+    assert cluster.writes_within(1_000)
+    cluster.recover()
+    cluster.partition([[cluster.owner(), 2]])
+    assert cluster.writes_within(TIMEOUT_MS + 1_000)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("only_streams", [False, True])
+def test_writes_resume_if_the_primary_reaches_the_voters_but_no_replica(only_streams: bool) -> None:
+    cluster = formed(2, 2, (1, 4, 5))
+    cluster.cut(1, [2, 3], *[(PORT,)] * only_streams)
+    assert cluster.writes_within(TIMEOUT_MS + 1_000)
+
+
+@pytest.mark.extended
+def test_a_primary_with_synced_files_restarts_without_its_partner() -> None:
+    cluster = formed(1, 1, may_shrink=True)
+    cluster.power_off(1)
+    cluster.power_off(2)
+    cluster.start(1)
+    assert cluster.writes_within(2 * TIMEOUT_MS + 1_000)
+
+
+FAULTS: dict[str, tuple[Callable[[DurableCluster, int], None], int]] = {
+    "killed": (DurableCluster.crash, 1_000),
+    "hangs": (DurableCluster.pause, TIMEOUT_MS + 1_000),
+    "isolated": (lambda cluster, number: cluster.partition([[number]]), TIMEOUT_MS + 1_000),
+    "link": (lambda cluster, number: cluster.cut(number, [number % 3 + 1]), TIMEOUT_MS + 1_000),
+}
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("fault", FAULTS)
+@pytest.mark.parametrize("number", [1, 2])
+@pytest.mark.parametrize("copies", [3, 2])
+def test_one_fault_stops_writes_only_briefly(copies: int, number: int, fault: str) -> None:
+    cluster = formed(copies - 1, 3 - copies, may_shrink=copies == 2)
+    inject, within_ms = FAULTS[fault]
+    inject(cluster, number)
+    end_ms = cluster.agenda.now_ms + TIMEOUT_MS + 1_000
+    assert cluster.writes_within(within_ms)
+    while cluster.agenda.now_ms < end_ms:
+        assert cluster.writes_within(300)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("copies", [3, 2])
+def test_a_primary_with_a_slow_disk_hands_over(copies: int) -> None:
+    cluster = formed(copies - 1, 3 - copies, may_shrink=copies == 2)
+    cluster.machine(1).fsync_ms = 2_500
+    assert cluster.writes_within(2_000)
+    assert cluster.owner() != 1
+
+
+# other releases
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("replicas", [1, 2])
+def test_records_follow_a_rolling_upgrade_and_its_rollback(replicas: int) -> None:
+    cluster = formed(replicas, 2 - replicas, records=False)
+    for is_new in (True, False):
+        for number in (2, 3, 1):
+            cluster.crash(number)
+            cluster.advance(300)
+            cluster.machine(number).keeps_records = is_new
+            cluster.recover()
+            assert any(core.record for core in cluster.cores()) == (is_new and number == 1)
