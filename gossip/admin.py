@@ -12,16 +12,16 @@ from collections.abc import Iterable
 
 from gossip.admin_options import FailoverMode as FailoverMode
 from gossip.admin_options import SlotAction as SlotAction
+from gossip.bus.handshake import Handshake
+from gossip.bus.sender import Sender
 from gossip.context import Context, TimedTask
 from gossip.effects import FlushAll, LogLevel, OldKeysFound
-from gossip.election import Candidate
-from gossip.epochs import Epochs
+from gossip.elections.election import Candidate
+from gossip.elections.failover import ManualFailover, RoleChanges
 from gossip.errors import ClusterError
-from gossip.failover import ManualFailover, RoleChanges
-from gossip.handshake import Handshake
 from gossip.member import Member
 from gossip.messages import NodeId
-from gossip.sender import Sender
+from gossip.ownership.epochs import Epochs
 from gossip.slots import SlotSet
 from gossip.state import random_node_id
 from gossip.voters import NEVER_NAMED

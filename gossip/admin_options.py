@@ -15,7 +15,7 @@ class SlotAction(Enum):
 
 
 class FailoverMode(Enum):
-    """The variants of CLUSTER FAILOVER; see `gossip.failover`."""
+    """The variants of CLUSTER FAILOVER; see `gossip.elections.failover`."""
 
     NORMAL = "NORMAL"
     FORCE = "FORCE"

@@ -19,7 +19,7 @@ from enum import Enum
 from itertools import chain
 from random import Random
 
-from gossip.completeness import OwnPosition
+from gossip.bus.pacing import BusPacer
 from gossip.effects import (
     Effect,
     Local,
@@ -33,11 +33,11 @@ from gossip.effects import (
 )
 from gossip.member import Link, LinkId, Member, same_shard
 from gossip.messages import MessageType, NodeId, Ping, Position
-from gossip.pacing import BusPacer
 from gossip.records import ShardRecord
 from gossip.settings import Host, Settings
 from gossip.state import ClusterState
 from gossip.timers import DeadlineHeap
+from gossip.unrecorded.completeness import OwnPosition
 
 SMALL_MEMBERS_MAX = 30
 SAVE_MS_PER_MEMBER = 20
@@ -72,7 +72,7 @@ class TimedTask(Enum):
 
 @dataclass(slots=True)
 class ManualFailoverState:
-    """A manual failover in progress; see `gossip.failover`.
+    """A manual failover in progress; see `gossip.elections.failover`.
 
     On the primary, `paused` and `replica` are set while it pauses writes. On the replica, `primary_offset` is
     the offset to catch up with, once known; `asked_ms` is when it last sent MFSTART; and `may_ask` lets it
@@ -104,7 +104,7 @@ class Context:
     ok: bool = False
     served_ms: int = 0  # when we were last a primary in state ok; 0: never. While ok, read it as now.
     manual: ManualFailoverState = field(default_factory=ManualFailoverState)
-    candidacy: int = 0  # the flags of `gossip.candidacy` in our headers
+    candidacy: int = 0  # the flags of `gossip.unrecorded.candidacy` in our headers
     timers: DeadlineHeap[Member | TimedTask] = field(default_factory=DeadlineHeap)
     pace: BusPacer = field(default_factory=BusPacer)
     links: dict[LinkId, Link] = field(default_factory=dict)
@@ -114,7 +114,7 @@ class Context:
     local: list[Local] = field(default_factory=list)
     network: list[Network] = field(default_factory=list)
     greetings: dict[tuple[MessageType, int], Ping] = field(default_factory=dict)  # see `Sender.greet`
-    gathers_until_ms: int = 0  # see `gossip.introductions`
+    gathers_until_ms: int = 0  # see `gossip.bus.introductions`
     routes_changed: bool = False
     save_wanted: bool = False
     fsync_wanted: bool = False

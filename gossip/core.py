@@ -17,11 +17,7 @@ input (but see `has_local_effects`), and carry out its local effects without wai
 PauseWrites must apply before any client command runs, because the core has already read the matching offset.
 A Persist finishes before the next effect starts. After any wait, call `woke_up` before serving clients.
 
-The parts are modules that each open with their theory: heartbeats, detector and presence (liveness),
-handshake and introductions (membership and addresses), copies (duplicate ids), reception and gossip_section
-(incoming messages), outgoing (outgoing messages), claims (slot ownership), epochs, election, failover,
-replica_migration, succession (a primary that comes back as another process), confirmation, data_loss and
-health (whether we may serve), voter_sync and voter_change (named voters), admin (commands).
+The parts are modules that each open with their theory; gossip/README.md lists them.
 They share a `Context` and do not know the core.
 
 Source: the Redis cluster specification.
@@ -34,27 +30,26 @@ from collections.abc import Callable, Iterable, Sequence
 from random import Random
 
 from gossip.admin import Admin, FailoverMode, SlotAction
-from gossip.candidacy import awaits_candidate
-from gossip.claims import SlotClaims
-from gossip.confirmation import RejoinConfirmation
+from gossip.bus.detector import FailureDetector
+from gossip.bus.gossip_section import GossipSection
+from gossip.bus.handshake import Handshake
+from gossip.bus.heartbeats import PERIOD_MS, Heartbeats
+from gossip.bus.introductions import Introductions
+from gossip.bus.links import BusLinks
+from gossip.bus.reception import Receiver
+from gossip.bus.sender import Sender
 from gossip.context import Context, TimedTask
-from gossip.data_loss import DataLoss
-from gossip.detector import FailureDetector
-from gossip.duplicate_ids import DuplicateIds
 from gossip.durable.protocol import DurableProtocol
 from gossip.effects import Effect, LogLevel
-from gossip.election import Candidate, Voter
-from gossip.enrolment import Enrolment
-from gossip.epochs import Epochs
-from gossip.failover import ManualFailover, RoleChanges
-from gossip.gossip_section import GossipSection
-from gossip.handover import QuorumQuery, SlotHandover
-from gossip.handshake import Handshake
+from gossip.elections.election import Candidate, Voter
+from gossip.elections.failover import ManualFailover, RoleChanges
+from gossip.elections.presence import LivenessCheck
+from gossip.elections.replica_migration import ReplicaMigration
+from gossip.elections.succession import Succession
+from gossip.fencing.confirmation import RejoinConfirmation
+from gossip.fencing.data_loss import DataLoss
+from gossip.fencing.duplicate_ids import DuplicateIds
 from gossip.health import DownReason, Health
-from gossip.heartbeats import PERIOD_MS, Heartbeats
-from gossip.introductions import Introductions
-from gossip.links import BusLinks
-from gossip.lost_claims import LostClaims
 from gossip.member import Link, LinkId, Member, lineage_from
 from gossip.messages import (
     NOTES,
@@ -68,19 +63,20 @@ from gossip.messages import (
     Publish,
 )
 from gossip.nodes_conf import record_of
-from gossip.presence import LivenessCheck
-from gossip.reception import Receiver
+from gossip.ownership.claims import SlotClaims
+from gossip.ownership.epochs import Epochs
+from gossip.ownership.handover import QuorumQuery, SlotHandover
+from gossip.ownership.lost_claims import LostClaims
+from gossip.ownership.split_shard import SplitShard
 from gossip.records import CommitRule, DataPosition, DurableHost, SavedPosition, ShardRecord
-from gossip.replica_migration import ReplicaMigration
-from gossip.sender import Sender
 from gossip.settings import Host, Settings
 from gossip.slots import SlotSet
-from gossip.split_shard import SplitShard
 from gossip.state import Backup, ClusterState
-from gossip.succession import Succession
-from gossip.voter_change import VoterChange
-from gossip.voter_sync import VoterSync
-from gossip.winner_position import check_caught_up
+from gossip.unrecorded.candidacy import awaits_candidate
+from gossip.unrecorded.enrolment import Enrolment
+from gossip.unrecorded.winner_position import check_caught_up
+from gossip.voting.voter_change import VoterChange
+from gossip.voting.voter_sync import VoterSync
 
 ALIVE_FRACTION = 3
 REST_FRACTION = 20
@@ -377,7 +373,7 @@ class Core:
         return next_ms
 
     def rest_ms(self) -> int:
-        """How long the adapter may leave its links unread, to save CPU (`gossip.pacing`)."""
+        """How long the adapter may leave its links unread, to save CPU (`gossip.bus.pacing`)."""
         ctx, count = self._ctx, len(self.state.members)
         if not ctx.is_large or ctx.is_gathering:
             return 0
@@ -400,7 +396,7 @@ class Core:
         """Whether this process did not run for longer than the node timeout; if so, drain before serving.
 
         Cheap enough for every turn of an event loop. It keeps a primary that was stopped from acknowledging
-        the requests waiting in its sockets (`gossip.confirmation`).
+        the requests waiting in its sockets (`gossip.fencing.confirmation`).
         """
         if now_ms - self._ctx.now_ms <= self._ctx.settings.node_timeout_ms:
             self._ctx.now_ms = max(now_ms, self._ctx.now_ms)
@@ -603,7 +599,7 @@ class Core:
 
     def ask_majority(self, on_settled: Callable[[], None], now_ms: int) -> QuorumQuery:
         """Calls `on_settled` once a majority of voters has seen our claims and answered, which may never
-        happen (`gossip.handover`). The callback must not issue commands to the core.
+        happen (`gossip.ownership.handover`). The callback must not issue commands to the core.
         """
         with self._input(now_ms):
             return self._handover.ask(on_settled)

@@ -1,8 +1,8 @@
 """Whether this node may serve: the cluster's state as CLUSTER INFO and redirects show it.
 
 The state is down, and clients are refused, when (in order of precedence):
-- another node has our id (`gossip.duplicate_ids`);
-- this node came back from a pause or a restart, and a majority has not confirmed it (`gossip.confirmation`);
+- another node has our id (`gossip.fencing.duplicate_ids`);
+- this node was paused or restarted, and a majority has not confirmed it (`gossip.fencing.confirmation`);
 - this node is a primary, but not the one that its shard's record names (`gossip.durable`);
 - slots are not covered, or their owner has failed, and full coverage is required;
 - most of the voters (`gossip.voters`) cannot be reached: we may be the ones cut off, and the majority may
@@ -16,17 +16,18 @@ primary and its successor would both accept writes (as in Redis). Silence is cou
 partition at the latest, and the other side cannot suspect us until a timeout after that. So a primary that
 is cut off has stopped before its successor is elected. The writes it acknowledged until then are still lost,
 as replication is asynchronous. Only a voter's own messages end its silence, not gossip about it, so we ping
-the silent in good time (`gossip.heartbeats`).
+the silent in good time (`gossip.bus.heartbeats`).
 
 The time left until then is the primary's *lease*, whether it votes or not. When the voters change, it keeps
-that lease, and so serves on while it pings the new ones. `gossip.voter_change` waits for that.
+that lease, and so serves on while it pings the new ones. `gossip.voting.voter_change` waits for that.
 
 A primary waits before it reports ok again. After being in a minority it waits for the node timeout, clamped
 to 0.5 to 5 s, so that it can learn whether it was replaced. It skips that wait if it had been in the minority
 since it started, because a majority has then just confirmed it. A primary restarted with slots waits
-WRITABLE_DELAY_MS, and for replicas that may have more data (`gossip.succession`, `gossip.data_loss`). A node
-that never owned slots has nothing to be wrong about and does not wait, so a new cluster is up as soon as it
-is complete. A promoted replica does not wait either, since a majority has just elected it.
+WRITABLE_DELAY_MS, and for replicas that may have more data (`gossip.elections.succession`,
+`gossip.fencing.data_loss`). A node that never owned slots has nothing to be wrong about and does not wait, so
+a new cluster is up as soon as it is complete. A promoted replica does not wait either, since a majority has
+just elected it.
 
 Source: `cluster-require-full-coverage`; the Redis cluster specification, "Availability".
 """
@@ -36,16 +37,16 @@ from __future__ import annotations
 from enum import Enum
 from operator import attrgetter
 
-from gossip.confirmation import RejoinConfirmation
+from gossip.bus.heartbeats import PERIOD_MS, Heartbeats
 from gossip.context import Context, TimedTask
-from gossip.data_loss import DataLoss
-from gossip.duplicate_ids import DuplicateIds
 from gossip.effects import LogLevel
-from gossip.heartbeats import PERIOD_MS, Heartbeats
+from gossip.elections.succession import Succession
+from gossip.fencing.confirmation import RejoinConfirmation
+from gossip.fencing.data_loss import DataLoss
+from gossip.fencing.duplicate_ids import DuplicateIds
 from gossip.member import Member
 from gossip.messages import NodeId
 from gossip.slots import SlotSet
-from gossip.succession import Succession
 
 ALL_SLOTS = SlotSet.all()
 WRITABLE_DELAY_MS = 2_000

@@ -103,9 +103,9 @@ class Member:
     own_flags: int = 0  # the flags in its last header; 0: no header on this link yet
     said: Extensions | None = None  # from its last heartbeat that had extensions
     says_ok: bool = False  # the cluster state that it reports
-    unproven: bool = False  # this and the next are as in its last header: `gossip.succession`
+    unproven: bool = False  # this and the next are as in its last header: `gossip.elections.succession`
     doubts: bool = False
-    lineage: int | None = None  # see `gossip.failover`; None unless its last header was a primary's
+    lineage: int | None = None  # see `gossip.elections.failover`; None unless its last header was a primary's
     secret: str = field(default="", repr=False)  # Redis nodes authenticate to each other with it
     alone: bool = False  # it reports that it cannot reach a majority
 
@@ -156,7 +156,7 @@ class Member:
 
     @property
     def contests(self) -> bool:
-        """Whether this node doubts its primary, and has had its answer (`gossip.succession`)."""
+        """Whether this node doubts its primary, and has had its answer (`gossip.elections.succession`)."""
         return self.doubts and self.primary is not None and self.primary.run is not None
 
     @property

@@ -68,13 +68,15 @@ class MessageFlag:
     EXT_DATA = 4  # extensions follow the gossip section
     KEEPS_RECORDS = 16  # Shoal's: the sender supports `gossip.durable`
     OPEN_VOTE = 32  # Shoal's: this PONG does not count towards the receiver's enrolment
-    STANDING = 64  # Shoal's: the sender may be elected, and will report the result (`gossip.candidacy`)
+    STANDING = (
+        64  # Shoal's: the sender may be elected, and will report the result (`gossip.unrecorded.candidacy`)
+    )
     TAKING_OVER = 128  # Shoal's: the sender may be elected on its primary's pause
 
 
 class Position(NamedTuple):
     """How far a node's data goes: `offset` within the replication history with id `history` (0: none), which
-    started with the election in `epoch` (0: unknown). See `gossip.completeness`.
+    started with the election in `epoch` (0: unknown). See `gossip.unrecorded.completeness`.
     """
 
     epoch: int = 0
@@ -95,9 +97,9 @@ class Header(NamedTuple):
     is the sender's cluster_state. `slots` and `config_epoch` are those of the sender's shard (a replica
     repeats its primary's). Where writes are confirmed, `history` and `history_epoch` give the sender's
     `Position`, and `replicas` counts its primary's replicas, the sender included. `run` identifies the
-    sender's process (0: not sent), see `gossip.duplicate_ids`. For `unproven` and `doubts`, see
-    `gossip.succession`; for `lineage` (0: not sent), `gossip.failover`. `voters_tag` is `VoterSet.tag`, or 0
-    from a server that does not support named voters.
+    sender's process (0: not sent), see `gossip.fencing.duplicate_ids`. For `unproven` and `doubts`, see
+    `gossip.elections.succession`; for `lineage` (0: not sent), `gossip.elections.failover`. `voters_tag` is
+    `VoterSet.tag`, or 0 from a server that does not support named voters.
     """
 
     sender: NodeId
@@ -250,7 +252,7 @@ class Module(NamedTuple):
 
 
 class VoterStep(IntEnum):
-    """STATE only reports the sender's voter set. The others are the requests of `gossip.voter_change`."""
+    """STATE only reports the sender's voter set. The others belong to `gossip.voting.voter_change`."""
 
     STATE = 0
     PREPARE = 1

@@ -14,7 +14,7 @@ class Settings:
     Fields are named after the directives `cluster-*`, `repl-ping-replica-period` and `port`. An `announce_*`
     of 0 or "" means: announce the real value, and let peers use the address they see. Three fields
     have no directive in Redis: how long a forgotten node is kept out, and whether and how soon refused
-    connections make a node suspect (`gossip.detector`).
+    connections make a node suspect (`gossip.bus.detector`).
 
     A node may have two client ports, one of them for TLS. `port` is the one that nodes announce first, and
     `plain_port` the second (0: none). `tls_first` says which is which, and must be the same on all nodes.

@@ -77,12 +77,14 @@ class ClusterState:
         self._voter_set = NEVER_NAMED
         self.voters_tag = NEVER_NAMED.tag
         self.has_named_voters = False
-        self.promised = 0  # this ballot and the proposal are our part in `gossip.voter_change`
+        self.promised = 0  # this ballot and the proposal are our part in `gossip.voting.voter_change`
         self.accepted: Proposal | None = None
-        self.candidates: frozenset[NodeId] = frozenset()  # that rely on us: `gossip.candidacy`
+        self.candidates: frozenset[NodeId] = frozenset()  # that rely on us: `gossip.unrecorded.candidacy`
         self.open_votes: dict[NodeId, int] = {}  # epochs by candidate, likewise
         self.winner_position: Position | None = None  # that we have yet to reach
-        self.enrolled: frozenset[tuple[NodeId, NodeId]] = frozenset()  # replica, primary: `gossip.voter_sync`
+        self.enrolled: frozenset[tuple[NodeId, NodeId]] = (
+            frozenset()
+        )  # replica, primary: `gossip.voting.voter_sync`
         self.records: dict[str, ShardRecord] = {}  # the latest chosen one of each shard that we have been in
         self.registers: dict[str, Register] = {}  # by shard: what we keep as a voter
         self.forgotten: dict[NodeId, int] = {}

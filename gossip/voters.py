@@ -2,7 +2,7 @@
 
 Under Redis's rule the primaries with slots vote, so one or two shards cannot fail over. A cluster may name
 its voters instead: primaries, replicas, or *witnesses*, which are primaries without slots. Failovers do not
-change a named set. Only `gossip.voter_change` does, in these *stages*:
+change a named set. Only `gossip.voting.voter_change` does, in these *stages*:
 
     version 4: a b c  ──▶  version 4, joint: a b c and a b d  ──▶  version 5: a b d
 
@@ -57,7 +57,7 @@ class VoterSet(NamedTuple):
 
     @property
     def needs_view(self) -> bool:
-        """Whether the primaries vote again after named voters did: see `gossip.voter_sync`."""
+        """Whether the primaries vote again after named voters did: see `gossip.voting.voter_sync`."""
         return bool(self.version and not self.current)
 
     def follows(self, other: VoterSet) -> bool:

@@ -20,17 +20,17 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
+from gossip.bus.sender import Sender
 from gossip.context import Context, TimedTask
 from gossip.durable.eligibility import Hindrance, hindrance, rank
 from gossip.durable.proposer import Proposer
 from gossip.durable.shard import OwnShard
 from gossip.effects import AdoptMinimum, LogLevel, StartHistory
-from gossip.epochs import Epochs
-from gossip.failover import RoleChanges
+from gossip.elections.failover import RoleChanges
 from gossip.member import Member, lineage_from
 from gossip.messages import NodeId, NodeStatus, RecordMessage, RecordStep
+from gossip.ownership.epochs import Epochs
 from gossip.records import DurableHost, ShardRecord
-from gossip.sender import Sender
 from gossip.settings import StreamState
 
 PING_AFTER_MS = 300

@@ -10,13 +10,13 @@ reads. Leases are not saved. After a start or a change of the voters, every shar
 
 from __future__ import annotations
 
+from gossip.bus.sender import Sender, gossip_entries
 from gossip.context import Context
-from gossip.election import Voter
+from gossip.elections.election import Voter
+from gossip.elections.presence import LivenessCheck
 from gossip.member import Member, same_shard
 from gossip.messages import Header, MemberView, RecordMessage, RecordStep
-from gossip.presence import LivenessCheck
 from gossip.records import Register, ShardRecord
-from gossip.sender import Sender, gossip_entries
 
 LEASE_MS = 300
 

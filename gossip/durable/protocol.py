@@ -5,10 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
-from gossip.candidacy import awaits_candidate
-from gossip.claims import SlotClaims
+from gossip.bus.sender import Sender
 from gossip.context import Context, TimedTask
-from gossip.duplicate_ids import DuplicateIds
 from gossip.durable.candidate import RecordCandidate
 from gossip.durable.keeper import RecordKeeper
 from gossip.durable.leader import LOOK_MS, Leader
@@ -16,15 +14,17 @@ from gossip.durable.lease import Lease
 from gossip.durable.proposer import Proposer
 from gossip.durable.shard import OwnShard
 from gossip.effects import CommitRuleChanged
-from gossip.election import Voter
-from gossip.epochs import Epochs
-from gossip.failover import RoleChanges
+from gossip.elections.election import Voter
+from gossip.elections.failover import RoleChanges
+from gossip.elections.presence import LivenessCheck
+from gossip.fencing.duplicate_ids import DuplicateIds
 from gossip.health import Health
 from gossip.member import Link, Member
 from gossip.messages import RecordMessage, RecordStep
-from gossip.presence import LivenessCheck
+from gossip.ownership.claims import SlotClaims
+from gossip.ownership.epochs import Epochs
 from gossip.records import CommitRule, DurableHost, ShardRecord
-from gossip.sender import Sender
+from gossip.unrecorded.candidacy import awaits_candidate
 
 _WITHOUT_RECORD = CommitRule()
 _NEVER = CommitRule(in_sync=frozenset(), needed=1)

@@ -11,13 +11,13 @@ from collections import deque
 from collections.abc import Container, Iterable
 from typing import NamedTuple
 
+from gossip.bus.sender import Sender, open_links
 from gossip.context import Context
 from gossip.effects import LogLevel
+from gossip.elections.presence import LivenessCheck
 from gossip.member import Link, Member
 from gossip.messages import NodeId, NodeStatus, RecordMessage, RecordStep
-from gossip.presence import LivenessCheck
 from gossip.records import NO_DATA, DataPosition, DurableHost, ShardRecord
-from gossip.sender import Sender, open_links
 
 FRESH_MS_MIN = 1_000
 

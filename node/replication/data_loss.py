@@ -13,8 +13,8 @@ the result of a full sync before it replaces its own data. It keeps its own data
 The replica then keeps serving its data, logs the fact, and retries periodically. In a cluster it stands for
 election, as with CLUSTER FAILOVER FORCE; the primary becomes its replica and gets the data back. The primary
 does not serve until that has happened, or its replicas have shown that they have no more data than it has
-(`gossip.data_loss`). The directive replica-refuse-empty-primary controls this: yes, no, or auto, which means
-yes in a cluster.
+(`gossip.fencing.data_loss`). The directive replica-refuse-empty-primary controls this: yes, no, or auto,
+which means yes in a cluster.
 """
 
 from __future__ import annotations

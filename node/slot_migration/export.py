@@ -33,7 +33,7 @@ reads wait too. The possible outcomes:
   get this far.
 - We die. Our replicas have all the data. If the target took the slots, the voters know its higher claim and
   our replica learns it; if not, the import fails when the link breaks. After a restart we learn of the claim
-  before we serve (`gossip.confirmation`).
+  before we serve (`gossip.fencing.confirmation`).
 
 A Valkey target has no probes, rounds or DECLINED, and its grant does not expire. Changes count as applied
 once they are sent. The pause starts when at most slot-migration-max-failover-repl-bytes are unsent. It cannot

@@ -1,8 +1,9 @@
 """Lets a promoted replica delete the keys of slots that its primary had exported.
 
 A source deletes those keys incrementally, and may fail before its replicas have all the deletions. A replica
-cannot tell such leftovers from keys that a claim has stranded, which may be the only copy (`gossip.claims`).
-So the primary announces the slots that it is exporting or still deleting, in its replication stream:
+cannot tell such leftovers from keys that a claim has stranded, which may be the only copy
+(`gossip.ownership.claims`). So the primary announces the slots that it is exporting or still deleting, in its
+replication stream:
 
     CLUSTER SYNCSLOTS LEAVING [<first> <last> …]
 

@@ -13,8 +13,8 @@ hand-over. The grant is valid for a short time after our request. Then, in one t
 replicas, the core takes the slots (nodes.conf is synced, all nodes are notified), and the keys become
 visible. The slots are served only once a majority of voters knows of the claim, so a target alone behind a
 partition acknowledges no write that would later be lost. While this node has granted slots of its own and
-does not know the outcome yet, it uses no grant but asks for another pause (`gossip.handover` says why). So it
-does during a manual failover: its successor would not get the slots, and the shard would split.
+does not know the outcome yet, it uses no grant but asks for another pause (`gossip.ownership.handover` says
+why). So it does during a manual failover: its successor would not get the slots, and the shard would split.
 
 An import that takes the node above maxmemory fails, whatever the eviction policy: evicted keys would be lost
 for nothing if the import failed later.

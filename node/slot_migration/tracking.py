@@ -192,7 +192,8 @@ class ImportTracker:
         """Resolves open imports after a restart. Their keys can be deleted, unless the process died while
         taking over the slots. In that case other nodes may know of the claim, and the source has deleted its
         keys. Yet our AOF lacks the claim, and so does nodes.conf if the disk lost its last version. So the
-        keys stay until all primaries have answered, and told us what we claimed (`gossip.lost_claims`).
+        keys stay until all primaries have answered, and told us what we claimed
+        (`gossip.ownership.lost_claims`).
         """
         state = self._cluster.core.state
         if not state.me.is_primary:

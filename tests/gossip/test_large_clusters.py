@@ -9,13 +9,14 @@ from functools import cache
 
 import pytest
 
-from gossip import context, links, nodes_conf
+from gossip import context, nodes_conf
 from gossip.admin import FailoverMode
+from gossip.bus import links
+from gossip.bus.sender import SHARD_FIRST_MS
 from gossip.core import Core
 from gossip.effects import Effect, OpenLink, Persist
-from gossip.election import SPARE_MS, SPARE_VOTERS
+from gossip.elections.election import SPARE_MS, SPARE_VOTERS
 from gossip.messages import MessageType
-from gossip.sender import SHARD_FIRST_MS
 from gossip.settings import Settings
 from gossip.testing.chaos import play
 from gossip.testing.checkers import unsettled

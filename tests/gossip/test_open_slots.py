@@ -1,5 +1,5 @@
 """A failover on one side of a slot that is half moved: what the successor knows, and what the other side
-makes of it. Valkey 8's rules; `gossip.claims`, `gossip.admin`.
+makes of it. Valkey 8's rules; `gossip.ownership.claims`, `gossip.admin`.
 """
 
 from __future__ import annotations

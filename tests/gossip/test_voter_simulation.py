@@ -17,8 +17,8 @@ from gossip.testing.checkers import InvariantError
 from gossip.testing.confirmations import confirming
 from gossip.testing.voter_chaos import Mode, play
 from gossip.testing.voter_checkers import CheckedCluster
-from gossip.voter_change import VoterChange
-from gossip.voter_sync import VoterSync
+from gossip.voting.voter_change import VoterChange
+from gossip.voting.voter_sync import VoterSync
 from seeded import slow_after
 
 TIMEOUT_MS = 1_000

@@ -1,4 +1,4 @@
-/* A model of one change of the voter set (gossip/voter_change.py). test_voters_model.py runs SPIN on it.
+/* A model of one change of the voter set (gossip/voting/voter_change.py). test_voters_model.py runs SPIN on it.
 
    The voters {0,1,2} are to become A = {1,2,3} or B = {0,2,3}. Any two of these sets have majorities that
    share no node. Coordinators, candidates and primaries are kept apart from the voters: a node with two roles
@@ -175,7 +175,7 @@ active proctype coordinator() {
   od
 }
 
-#ifdef ENROLMENT /* --- a node has a majority confirm a fact (gossip/enrolment.py, handover.py) ------------ */
+#ifdef ENROLMENT /* --- a node has a majority confirm a fact (gossip/unrecorded/enrolment.py, handover.py) ------------ */
 
 inline tell(n, is_heard) {
   informed = informed | only(n);
@@ -205,7 +205,7 @@ active proctype newcomer() {
   od
 }
 
-#else /* --- candidates (gossip/election.py) --------------------------------------------------------------- */
+#else /* --- candidates (gossip/elections/election.py) --------------------------------------------------------------- */
 
 #ifdef NO_STAGE_IN_VOTES
 #define is_same_stage(n) true

@@ -31,7 +31,7 @@ from ctl.simulate.plan.report import (
 )
 from ctl.simulate.plan.scenario import Scenario
 from ctl.text import count
-from gossip import replica_migration
+from gossip.elections import replica_migration
 from node.base.free_memory import free_bytes
 
 PAIR_BYTES = 3_000

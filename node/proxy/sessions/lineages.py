@@ -1,7 +1,8 @@
 """Finds out when slots may have lost writes, so that WAIT does not confirm them.
 
-A primary's *lineage* (`gossip.failover`) lasts for as long as its shard has certainly kept every write. So a
-slot may have lost writes when its lineage changes, unless it has moved from a healthy shard to another.
+A primary's *lineage* (`gossip.elections.failover`) lasts for as long as its shard has certainly kept every
+write. So a slot may have lost writes when its lineage changes, unless it has moved from a healthy shard to
+another.
 """
 
 from __future__ import annotations

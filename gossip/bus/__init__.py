@@ -1,0 +1,1 @@
+"""Links, membership, heartbeats and failure detection."""

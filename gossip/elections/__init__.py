@@ -1,0 +1,1 @@
+"""Redis's elections, and the changes of a node's role."""

@@ -1,0 +1,1 @@
+"""Reasons for a node not to serve, which `gossip.health` combines."""

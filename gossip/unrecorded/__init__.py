@@ -1,0 +1,1 @@
+"""Confirmed writes in shards without a record: during upgrades, in mixed clusters, without named voters."""

@@ -1,0 +1,1 @@
+"""How the named voters spread and change."""

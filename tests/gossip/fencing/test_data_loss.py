@@ -1,0 +1,100 @@
+"""A primary that was restarted without its data waits for its replicas: `gossip.fencing.data_loss`."""
+
+from __future__ import annotations
+
+from gossip.admin import FailoverMode
+from gossip.health import DownReason
+from gossip.messages import Fail
+from gossip.testing.instant import SETTINGS, InstantCluster, Resident
+
+
+def come_back_empty(cluster: InstantCluster, node: Resident) -> Resident:
+    again = cluster.restart(node)
+    again.core.lost_data(cluster.now_ms)
+    cluster.carry_out(again)
+    return again
+
+
+def until_it_waits(cluster: InstantCluster, node: Resident) -> None:
+    """It would serve now, if there were no replicas to ask."""
+    assert 1_990 <= cluster.until(lambda: node.core.down is DownReason.EMPTY, 6_000) <= 2_010
+    assert node.logged("This master was restarted without its data")
+
+
+def test_an_emptied_primary_does_not_serve_before_its_replica_answers(cluster: InstantCluster) -> None:
+    a, *_ = cluster.cluster(3, replicas=1)
+    again = come_back_empty(cluster, a)
+    until_it_waits(cluster, again)
+    cluster.run(2_900)
+    assert (again.core.ok, again.core.down) == (False, DownReason.EMPTY)
+    again.host.in_step = 1
+    assert cluster.until(lambda: again.core.ok, 1_000) <= 110
+    assert again.logged("No replica has more data than this master")
+
+
+def test_every_replica_has_to_answer(cluster: InstantCluster) -> None:
+    """One may have had nothing, and the other all."""
+    a, *_ = cluster.cluster(3, replicas=2)
+    again = come_back_empty(cluster, a)
+    until_it_waits(cluster, again)
+    again.host.in_step = 1
+    cluster.run(1_000)
+    assert again.core.down is DownReason.EMPTY
+    again.host.in_step = 2
+    cluster.until(lambda: again.core.ok, 1_000)
+
+
+def test_a_replica_that_takes_over_ends_the_wait(cluster: InstantCluster) -> None:
+    a, _b, _c, replica, *_ = cluster.cluster(3, replicas=1)
+    again = come_back_empty(cluster, a)
+    until_it_waits(cluster, again)
+    cluster.order(replica, replica.core.failover, FailoverMode.FORCE)
+    cluster.until(lambda: again.me.is_replica, 1_000)
+    cluster.run(100)
+    assert again.core.down is DownReason.NOT
+    assert replica.me.is_primary
+    assert replica.core.ok
+
+
+def test_the_wait_is_bounded(cluster: InstantCluster) -> None:
+    """Five seconds, or two node timeouts if these are longer."""
+    for node_timeout_ms, limit_ms in ((1_000, 5_000), (4_000, 8_000)):
+        here = InstantCluster()
+        a, *_ = here.cluster(3, replicas=1, settings=SETTINGS.replace(node_timeout_ms=node_timeout_ms))
+        again = come_back_empty(here, a)
+        until_it_waits(here, again)
+        assert limit_ms - 20 <= here.until(lambda again=again: again.core.ok, limit_ms * 2) <= limit_ms + 20
+        assert again.logged("No replica has taken over or asked to sync")
+
+
+def test_nobody_waits_for_a_replica_that_has_failed(cluster: InstantCluster) -> None:
+    a, b, _c, replica, *_ = cluster.cluster(3, replicas=1)
+    again = come_back_empty(cluster, a)
+    until_it_waits(cluster, again)
+    cluster.kill(replica)
+    cluster.say(b, again, Fail(b.header(), replica.id))
+    assert again.core.ok
+
+
+def test_without_replicas_there_is_nobody_to_ask(cluster: InstantCluster) -> None:
+    a, *_ = cluster.cluster(3)
+    again = come_back_empty(cluster, a)
+    assert 1_990 <= cluster.until(lambda: again.core.ok, 6_000) <= 2_010
+
+
+def test_a_primary_restarted_with_its_data_does_not_wait(cluster: InstantCluster) -> None:
+    a, *_ = cluster.cluster(3, replicas=1)
+    again = cluster.restart(a)
+    assert 1_990 <= cluster.until(lambda: again.core.ok, 6_000) <= 2_010
+
+
+def test_it_is_asked_for_once(cluster: InstantCluster) -> None:
+    """Served once, it serves: what its replicas do later says nothing about its own data."""
+    a, *_ = cluster.cluster(3, replicas=1)
+    again = come_back_empty(cluster, a)
+    until_it_waits(cluster, again)
+    again.host.in_step = 1
+    cluster.until(lambda: again.core.ok, 1_000)
+    again.host.in_step = 0
+    cluster.run(1_000)
+    assert again.core.ok
