@@ -1,0 +1,113 @@
+"""Verifies this folder's models with SPIN. A case is a model's name and its switches."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from spin import violation
+
+pytestmark = pytest.mark.extended
+
+
+def check(case: str, directory: Path) -> str:
+    model, *switches = case.split()
+    return violation(Path(__file__).with_name(f"{model}.pml"), directory, *switches)
+
+
+def slow(*cases: str) -> list[object]:
+    return [pytest.param(case, marks=pytest.mark.slow) for case in cases]
+
+
+@pytest.mark.parametrize(
+    "case",
+    [
+        "register SEQUENCE",
+        "register CHANGE",
+        "data MEMBERS",
+        "data RESTARTS",
+        "data REJOIN",
+        "data FLOOR",
+        "lease",
+        *slow("reservation", "data POSITIONS", "data STREAMS"),
+    ],
+)
+def test_the_invariant_holds(tmp_path: Path, case: str) -> None:
+    assert not check(case, tmp_path)
+
+
+@pytest.mark.parametrize(
+    "case",
+    [
+        "register CHANGE NO_CARRIED_VALUE",
+        "data RESTARTS NO_CLOSING",
+        "lease NO_WAIT_TO_SHRINK",
+        *slow(
+            # invariant 1
+            "register SEQUENCE NO_PROMISE",
+            "register SEQUENCE NO_SAVE",
+            "register CHANGE NO_CARRIED_PROMISE",
+            "register CHANGE NO_STAGE_IN_ANSWERS",
+            # invariant 2
+            "data MEMBERS NO_WAIT_FOR_ALL",
+            "data MEMBERS NO_WAIT_FOR_PROPOSAL",
+            "data MEMBERS NO_WAIT_FOR_LEARNER",
+            "data MEMBERS NO_CATCH_UP",
+            "data MEMBERS NO_LEADER_CHECK",
+            "data REJOIN NO_ACKNOWLEDGED_JOIN",
+            # invariant 3
+            "data MEMBERS NO_STREAM_CHECK",
+            "data STREAMS NO_NEW_STREAM",
+            # invariant 4
+            "data MEMBERS NO_MEMBERSHIP",
+            "data REJOIN NO_NEW_COPY_ID",
+            "data REJOIN NO_PROOF",
+            "data REJOIN NO_BEST_FILES",
+            "data REJOIN NO_INTACT_BEFORE_WHOLE",
+            "data POSITIONS NO_EPOCH_BEFORE_ACK",
+            # invariant 5
+            "data FLOOR NO_HELD_READS",
+            "data FLOOR NO_FLOOR",
+            # invariant 6
+            "lease NO_LEASE",
+            "lease NO_REFUSED_LEASE",
+            "lease NO_TIME_OF_REQUEST",
+            "lease NO_LEASE_AFTER_START",
+            "lease NO_LEASE_AFTER_CHANGE",
+            "lease NO_KEPT_MEMBERS",
+            "lease NO_WAIT_FOR_FLOOR",
+            # invariant 7
+            "reservation NO_RESERVATION",
+            "reservation NO_WAIT_FOR_VOTE",
+            "reservation NO_CLAIM_CHECK",
+            "reservation NO_REFUSED_VOTE",
+            "reservation NO_CLOSING",
+            # assumptions
+            "data REJOIN NO_KEPT_FILES",
+            "data FLOOR NO_KEPT_FLOOR",
+            "lease NO_RUNNING_CLOCK",
+        ),
+    ],
+)
+def test_the_invariant_fails_without_a_rule(tmp_path: Path, case: str) -> None:
+    assert check(case, tmp_path)
+
+
+@pytest.mark.parametrize("case", slow("register CHANGE", "reservation", "data RESTARTS", "lease"))
+def test_the_model_makes_progress(tmp_path: Path, case: str) -> None:
+    assert check(f"{case} FINISHES", tmp_path)
+
+
+@pytest.mark.parametrize(
+    "rules",
+    slow(
+        "",
+        "RECORDED_GRANT CONFIRMED_REFUSAL",
+        "RECORDED_GRANT CONFIRMED_FINISH",
+        "CONFIRMED_REFUSAL CONFIRMED_FINISH",
+    ),
+)
+def test_an_election_during_a_handover_can_leave_two_owners(tmp_path: Path, rules: str) -> None:
+    """A known fault of the protocol, which no two of the model's three rules repair."""
+    assert "target_served" in check(f"handover BOTH_SERVE {rules}", tmp_path)
