@@ -190,7 +190,7 @@ class NodeView:
     @property
     def data_position(self) -> tuple[int, int] | None:
         """The epoch and offset of its data, which hold across restarts; None without a record."""
-        epoch, _, offset = self.cluster_info.get("shard_position", "").partition(":")
+        epoch, _, offset = self.cluster_info.get("shard_position", "").partition("/")
         return (int(epoch), int(offset)) if offset else None
 
     @property

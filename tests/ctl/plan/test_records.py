@@ -74,7 +74,7 @@ def test_a_joining_node_gets_the_durable_directives_and_keeps_stricter_ones():
 
 
 def test_force_picks_the_most_data_and_says_what_may_be_lost(clusters):
-    snapshot = shard(clusters, None, (False, "4:9000"), (False, "5:20"))
+    snapshot = shard(clusters, None, (False, "4/9000"), (False, "5/20"))
     assert plan_failover(snapshot, "7000", "force").replica.name == "10.0.0.1:7002"
     assert possible_loss(snapshot, snapshot.member(clusters.node_id("q"))) == (
         "It may lack confirmed writes, which are then lost for good. 10.0.0.1:7002 has more data."
@@ -82,12 +82,12 @@ def test_force_picks_the_most_data_and_says_what_may_be_lost(clusters):
 
 
 def test_force_keeps_a_restarted_primary_that_has_the_most_data(clusters):
-    snapshot = shard(clusters, (False, "5:30"), None, (False, "5:20"))
+    snapshot = shard(clusters, (False, "5/30"), None, (False, "5/20"))
     assert plan_failover(snapshot, "7000", "force").replica.name == "10.0.0.1:7000"
 
 
 def test_explain_repeats_why_a_replica_waits(clusters):
-    snapshot = shard(clusters, None, (False, "5:10"), (False, "5:20"))
+    snapshot = shard(clusters, None, (False, "5/10"), (False, "5/20"))
     primary = snapshot.member(clusters.node_id("p"))
     statements = explain_node(Inspection(snapshot), primary, {}).statements
     text = "\n".join(line for each in statements for line in (each.text, *each.evidence))
