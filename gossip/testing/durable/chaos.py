@@ -110,8 +110,16 @@ class DurableChaos(Chaos):
     def _disturb(self, *work: Callable[[], object], repair: Callable[[], None] = lambda: None) -> None:
         cluster, rng = self._cluster, self._rng
         steps = [*work, *rng.choices(self._faults, k=rng.randint(2, 4))]
-        rng.shuffle(steps)
-        for step in [self._lag] * rng.randint(0, 1) + steps:
+        if rng.random() < 0.5:
+            rng.shuffle(steps)
+        else:  # the most dangerous order
+            steps = [
+                self._leave_behind,
+                *work,
+                self._fail_primary,
+                rng.choice((steps[-1], self._fail_primary)),
+            ]
+        for step in steps:
             step()
             cluster.advance(rng.randint(1, rng.choice((30, 400, 400, 2 * NODE_TIMEOUT_MS))))
         cluster.advance(rng.randint(1, 2 * NODE_TIMEOUT_MS))
@@ -131,6 +139,13 @@ class DurableChaos(Chaos):
         machine = self._cluster.machine(number)
         machine.lag_ms, machine.full_sync_ms = self._rng.choice((50, 300, 3_000)), self._some_time_ms()
         self._cluster.note(f"{number} lags by {machine.lag_ms} ms, and syncs in {machine.full_sync_ms}")
+
+    def _leave_behind(self) -> None:
+        cluster = self._cluster
+        number = self._rng.choice([at for at, life in cluster.lives.items() if life.core.state.me.is_replica])
+        cluster.note(f"{number} falls behind")
+        cluster.machine(number).lag_ms = 3 * NODE_TIMEOUT_MS
+        cluster.advance(cluster.client_pause_ms)
 
     def _slow_disk(self) -> None:
         number, fsync_ms = self._rng.choice(self._numbers), self._rng.choice((30, 300, 2_500))

@@ -217,6 +217,22 @@ def test_only_an_operator_elects_an_outdated_replica(mode: FailoverMode) -> None
         cluster.advance(1_000)
 
 
+@pytest.mark.extended
+@pytest.mark.xfail(raises=InvariantError, strict=True, reason="a successor does not inherit an open grant")
+def test_a_late_claim_of_a_migration_loses_no_write_of_the_sources_successor() -> None:
+    cluster = formed(shards=2, voters=(3, 5, 6))
+
+    def after_grant() -> None:
+        cluster.crash(1)
+        cluster.partition([[2]])
+        cluster.order(2, "take a greater epoch", Core.keep_slots)
+
+    cluster.client_pause_ms = 30
+    Handover(cluster, SLOTS[0], 1, 2, after_grant)
+    cluster.advance(800)
+    cluster.recover()
+
+
 # stops
 
 
