@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
+from functools import partial
 
 from gossip.core import Core
 from gossip.effects import Send
@@ -120,13 +121,16 @@ class DurableCluster(CheckedCluster):
 
     def configure(self, numbers: Iterable[int], **changes: int | bool) -> None:
         """CONFIG SET and CONFIG REWRITE."""
+        for number in numbers:
+            self[number].settings = self[number].settings.replace(**changes)
+            if life := self.lives.get(number):  # a paused process reads the command later
+                life.deliver(partial(self._configure, number, changes))
 
+    def _configure(self, number: int, changes: dict[str, int | bool]) -> None:
         def apply(core: Core, _now_ms: int) -> None:
             core.settings = core.settings.replace(**changes)
 
-        for number in numbers:
-            self[number].settings = self[number].settings.replace(**changes)
-            self.order(number, f"set {changes}", apply)
+        self.order(number, f"set {changes}", apply)
 
     def replicate(self, number: int, primary: int) -> bool:
         name = self.name_of(primary)

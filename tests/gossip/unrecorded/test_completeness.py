@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from gossip.elections import election
 from gossip.member import Member
 from gossip.messages import Position
 from gossip.settings import StreamState
 from gossip.testing.chaos import play
 from gossip.testing.checkers import InvariantError
 from gossip.testing.instant import FakeHost
+from gossip.unrecorded import fitness
 from gossip.unrecorded.completeness import OwnPosition, is_complete
 
 MINE = Position(epoch=5, history=77, offset=100)
@@ -66,7 +66,7 @@ def test_random_faults_lose_no_confirmed_write(node_count: int, replicas: int, s
 
 
 def test_without_the_completeness_rule_confirmed_writes_are_lost(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(election, "is_complete", lambda *_: True)
+    monkeypatch.setattr(fitness, "is_complete", lambda *_: True)
     with pytest.raises(InvariantError, match="was confirmed"):
         play(0, 9, 2, chaos_ms=20_000, confirmed_by=1)
 
