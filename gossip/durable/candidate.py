@@ -191,7 +191,7 @@ class RecordCandidate:
         self._ready_since_ms = due_ms = self._ready_since_ms or ctx.now_ms
         if not self._is_ordered:
             statuses = self._statuses(record)
-            due_ms += rank(record, ctx.me.node_id, statuses) * RANK_DELAY_MS
+            due_ms += rank(record, ctx.me.node_id, statuses) * max(RANK_DELAY_MS, self._proposer.patience_ms)
             due_ms += HESITATION_MS * any(each.is_yielding for each in statuses.values())
         if ctx.now_ms < due_ms:
             ctx.timers.by(TimedTask.RECORD, due_ms)

@@ -27,6 +27,9 @@ EXPIRY_MS_MIN = 5_000
 DOUBT_MS = 300
 """A voter's later value is usually a change in progress, whose proposer will tell us the result."""
 BALLOT_RANDOM_BITS = 32
+PATIENCE_ROUND_TRIPS = 4
+PATIENCE_MS_MAX = 3_000
+PATIENCE_KEPT_MS = 10_000
 
 Change = Callable[[ShardRecord], ShardRecord]
 """Derives the new value from the present one."""
@@ -56,6 +59,14 @@ class Proposer:
         self._failures = 0
         self._not_before_ms = 0
         self._doubt: tuple[int, int] | None = None  # the version that ends it, and when to read the record
+        self._started_ms = self._round_trip_ms = 0
+
+    @property
+    def patience_ms(self) -> int:
+        """How long a rival's round may take, judged by our last. Slow nodes would interrupt each other."""
+        if self._ctx.now_ms > self._started_ms + PATIENCE_KEPT_MS:
+            return 0
+        return min(PATIENCE_ROUND_TRIPS * self._round_trip_ms, PATIENCE_MS_MAX)
 
     @property
     def is_busy(self) -> bool:
@@ -70,6 +81,7 @@ class Proposer:
         self._highest_ballot = count << BALLOT_RANDOM_BITS | ctx.rng.getrandbits(BALLOT_RANDOM_BITS)
         expires_ms = ctx.now_ms + max(ctx.settings.node_timeout_ms, EXPIRY_MS_MIN)
         self._round = _Round(change, on_chosen, self._highest_ballot, expires_ms)
+        self._started_ms = ctx.now_ms
         self._send(self._round)
 
     def cancel(self) -> None:
@@ -78,7 +90,7 @@ class Proposer:
     def doubt(self, version: int) -> None:
         """Read the record soon, unless we learn of this version or a later one."""
         if self._doubt is None and version > self._shard.version:
-            self._doubt = version, self._ctx.now_ms + DOUBT_MS
+            self._doubt = version, self._ctx.now_ms + DOUBT_MS + self.patience_ms
 
     def proceed(self) -> None:
         ctx = self._ctx
@@ -108,6 +120,8 @@ class Proposer:
         self._highest_ballot = max(self._highest_ballot, reply.promised)
         if round_ is None or (reply.step, reply.number) != (round_.step, round_.ballot):
             return
+        if round_.step is RecordStep.PREPARE and not voter.myself:
+            self._round_trip_ms = ctx.now_ms - self._started_ms
         if reply.promised > round_.ballot:
             self._back_off()
         elif reply.agrees:
@@ -121,7 +135,7 @@ class Proposer:
     def _back_off(self) -> None:
         ctx = self._ctx
         ctx.decisions["lower ballot refused"] += 1
-        pause_ms = BACK_OFF_MS << min(self._failures, BACK_OFF_DOUBLINGS_MAX)
+        pause_ms = max(BACK_OFF_MS << min(self._failures, BACK_OFF_DOUBLINGS_MAX), self.patience_ms)
         self._round, self._failures = None, self._failures + 1
         self._not_before_ms = ctx.now_ms + ctx.rng.randint(pause_ms // 2, pause_ms)
         ctx.timers.by(TimedTask.RECORD, self._not_before_ms)

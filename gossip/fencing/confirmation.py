@@ -13,6 +13,7 @@ answered. The rules for an answer:
 - Its gossip does not flag us as failing. (Shoal nodes report this to a failed receiver, redis-server to a
   suspected one.) A peer that flags us is asked again after ASK_AGAIN_MS, or later if many do. It clears the
   flag when it hears from us, or when nobody has replaced us within twice the node timeout.
+  The leader of a shard with a record ignores the flag: its lease shows that it has not been replaced.
 - If its current epoch is greater than ours was before the gap, an election has taken place somewhere and we
   may not have the result yet. We then also wait for the rejoin delay.
 
@@ -86,7 +87,8 @@ class RejoinConfirmation:
         if stale:
             self._stale_pongs[link.id] = stale - 1
             return
-        if any(entry.node == ctx.me.node_id and entry.flags & UNREACHABLE for entry in pong.gossip):
+        is_flagged = any(entry.node == ctx.me.node_id and entry.flags & UNREACHABLE for entry in pong.gossip)
+        if is_flagged and not (ctx.is_recorded and ctx.is_leader):
             self._doubted[member.node_id] = member
             ctx.timers.by(TimedTask.CONFIRM, ctx.now_ms + ASK_AGAIN_MS)
             return
