@@ -39,6 +39,7 @@ class Durability:
         self._file = file
         self._now_ms = now_ms
         self._rule = CommitRule()
+        self._history: int | None = None
         self._followed: object = None
         self._confirmation.member_of = self._member_of
 
@@ -70,10 +71,11 @@ class Durability:
         follower.trusts_primary = record is not None and record.is_active
         self._confirmation.lead(core.leads)
         follower.hold(held=not core.may_follow)
+        before, self._history = self._history, record and record.history
         if record is not None:
             if follower.offered_replid and history_of(follower.offered_replid) != record.history:
                 follower.drop()
-            if not follower.stuck:
+            if record.history != before:
                 follower.hurry_up()
         if self._confirmation.wanted:
             primary.update_state()

@@ -84,6 +84,23 @@ class Shard:
         return node
 
 
+def print_logs(nodes: tuple[Server, ...]) -> None:
+    """pytest shows them after a failure."""
+    for node in nodes:
+        lines = [line for line in node.log.splitlines() if "MASTER" not in line and "SYNC" not in line]
+        print(node.address, node.node_id, *lines[-20:], sep="\n")
+        with suppress(Error):
+            print(node.call("CLUSTER", "NODES").decode(), fields(node).get("election_wait_code"))
+        print(
+            *(
+                line
+                for line in (node.directory / "nodes.conf").read_text().splitlines()
+                if line.startswith("vars")
+            ),
+            sep="\n",
+        )
+
+
 NewShard = Callable[..., Shard]
 
 
@@ -94,6 +111,7 @@ def new_shard() -> Iterator[NewShard]:
         def start(config: dict[str, Any] | None = None, **options: Any) -> Shard:
             config, options = CONFIG | (config or {}), {"shards": 1, "replicas": 2, "voters": True} | options
             shard = Shard(stack.enter_context(Cluster(config=config, **options)))
+            stack.callback(print_logs, shard.nodes)
             if config["min-replicas-to-acknowledge"] and options["voters"]:
                 wait_in_sync(*shard.nodes)
             shard.write(shard.nodes[0])
@@ -251,6 +269,7 @@ def test_a_lock_that_was_read_below_the_minimum_outlasts_its_primary(new_shard: 
     assert eventually(lambda: primary.call("GET", "lock")) == b"mine"
     primary.kill()
     replica.restart()
+    replica.call("CONFIG", "SET", "cluster-node-timeout", 1500)
     eventually(lambda: fields(replica).get("election_wait_code"))
     primary.restart()
     assert shard.write(*shard.nodes).call("GET", "lock") == b"mine"
@@ -327,6 +346,7 @@ def test_with_shrink_a_survivor_writes_alone_and_its_partner_waits(new_shard: Ne
     shard.write(survivor)
     survivor.kill()
     outdated.restart()
+    outdated.call("CONFIG", "SET", "cluster-node-timeout", 1500)
     eventually(lambda: fields(outdated).get("election_wait_code") == "not-in-sync")
     survivor.restart()
     assert shard.write(*shard.nodes) is survivor
@@ -364,8 +384,9 @@ def test_moved_slots_outlast_the_target(new_shard: NewShard) -> None:
 
 def test_a_position_outlasts_rewrites_but_not_a_reset(new_shard: NewShard) -> None:
     shard = new_shard()
-    replica = shard.nodes[1]
-    wait_in_sync(*shard.nodes)
+    replica = shard.cluster.join(shard.cluster.start_node(), replica_of=shard.nodes[0])
+    wait_in_sync(replica, *shard.nodes)
+    replica.kill()
     power_cut(shard)
     replica.restart()
     position = fields(replica)["shard_position"]
