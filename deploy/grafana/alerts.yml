@@ -8,7 +8,8 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.instance }} does not answer", runbook: "docs/runbook.md#shoalnodedown"}
       - alert: ShoalClusterDown
-        expr: redis_cluster_state == 0
+        # A spare knows of no slots. If no node does, ShoalSlotsUnavailable fires.
+        expr: redis_cluster_state == 0 unless redis_cluster_slots_assigned == 0
         for: 30s
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.instance }} refuses commands: the cluster is down", runbook: "docs/runbook.md#shoalclusterdown"}
@@ -38,8 +39,8 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "a replica of {{ $labels.instance }} is {{ $value }} s behind", runbook: "docs/runbook.md#shoalreplicabehind"}
       - alert: ShoalNoReplica
-        # A link with port 0 belongs to ctl's archiver, which cannot take over.
-        expr: redis_connected_slaves and on (instance) redis_instance_info{role="master"} unless on (instance) redis_connected_slave_offset_bytes{slave_port!="0"}
+        # A link with port 0 belongs to ctl's archiver, which cannot take over. A spare needs no replica.
+        expr: redis_connected_slaves and on (instance) redis_instance_info{role="master"} unless on (instance) redis_connected_slave_offset_bytes{slave_port!="0"} unless on (instance) redis_cluster_slots_assigned == 0
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} has no replica", runbook: "docs/runbook.md#shoalnoreplica"}

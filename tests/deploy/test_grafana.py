@@ -117,6 +117,29 @@ tests:
           - exp_labels: {{severity: warning, instance: a}}
             exp_annotations: {{summary: a has no replica, runbook: "docs/runbook.md#shoalnoreplica"}}
 """
+A_SPARE = """
+rule_files: [{rules}]
+evaluation_interval: 1m
+tests:
+  - interval: 1m
+    input_series:
+      - {{series: 'redis_cluster_state{{instance="spare"}}', values: 0x20}}
+      - {{series: 'redis_cluster_slots_assigned{{instance="spare"}}', values: 0x20}}
+      - {{series: 'redis_instance_info{{instance="spare",role="master"}}', values: 1x20}}
+      - {{series: 'redis_connected_slaves{{instance="spare"}}', values: 0x20}}
+      - {{series: 'redis_cluster_state{{instance="a"}}', values: 1x15 0x4}}
+      - {{series: 'redis_cluster_slots_assigned{{instance="a"}}', values: 16384x20}}
+    alert_rule_test:
+      - {{eval_time: 15m, alertname: ShoalNoReplica}}
+      - {{eval_time: 15m, alertname: ShoalClusterDown}}
+      - eval_time: 18m
+        alertname: ShoalClusterDown
+        exp_alerts:
+          - exp_labels: {{severity: critical, instance: a}}
+            exp_annotations:
+              summary: "a refuses commands: the cluster is down"
+              runbook: docs/runbook.md#shoalclusterdown
+"""
 
 
 def run_rule_tests(tests: str, root: Path, tmp_path: Path) -> None:
@@ -135,3 +158,7 @@ def test_an_old_backup_and_a_lagging_archive_are_reported(root: Path, tmp_path: 
 
 def test_an_archiver_does_not_count_as_a_replica(root: Path, tmp_path: Path) -> None:
     run_rule_tests(ONLY_AN_ARCHIVER, root, tmp_path)
+
+
+def test_a_spare_fires_no_alert_but_a_member_does(root: Path, tmp_path: Path) -> None:
+    run_rule_tests(A_SPARE, root, tmp_path)
