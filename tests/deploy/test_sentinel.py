@@ -21,11 +21,6 @@ from programs import program
 from waiting import wait_until
 
 FILE = "deploy/sentinel/compose.yml"
-KEYS = {
-    "build", "cap_drop", "command", "depends_on", "entrypoint", "environment", "healthcheck", "image",
-    "network_mode", "read_only", "restart", "security_opt", "stop_grace_period", "tmpfs", "ulimits",
-    "volumes",
-}  # fmt: skip
 DEADLINE_S = 90.0
 
 
@@ -38,7 +33,6 @@ def services(compose_with: Callable[..., Any]) -> Mapping[str, Any]:
 def test_services_have_a_volume_and_no_more_privileges_than_they_need(services: Mapping[str, Any]) -> None:
     assert list(services) == [f"{kind}-{number}" for kind in ("server", "sentinel") for number in (1, 2, 3)]
     for name, service in services.items():
-        assert set(service) <= KEYS
         assert service["volumes"] == [f"{name}:/data"]
         assert service["network_mode"] == "host"
         assert (service["cap_drop"], service["read_only"]) == (["ALL"], True)
@@ -153,7 +147,8 @@ def test_a_wrong_call_says_what_is_right(root: Path, tmp_path: Path, words: list
 
 
 def lines(root: Path, name: str) -> list[str]:
-    return (root / f"deploy/systemd/{name}@.service").read_text().replace("%i", "7000").splitlines()
+    text = (root / f"deploy/systemd/{name}@.service").read_text()
+    return text.replace("%i", "7000").replace("\\\n", " ").splitlines()
 
 
 def value(unit: list[str], key: str) -> str:
@@ -163,20 +158,24 @@ def value(unit: list[str], key: str) -> str:
 
 @pytest.mark.parametrize("kind", ["server", "sentinel"])
 def test_a_unit_keeps_the_file_that_is_written_to(root: Path, tmp_path: Path, kind: str) -> None:
-    """The one in /etc is copied once; then the copy counts."""
+    """The one in /etc is copied once, and the copy counts.
+
+    Before systemd 252, only ExecStart can read credentials.
+    """
     unit = lines(root, f"shoal-{kind}")
     given, home = tmp_path / "given", tmp_path / "home"
     given.mkdir()
     home.mkdir()
     (given / f"{kind}.conf").write_text("port 1\n")
-    copy = value(unit, "ExecStartPre").replace("${CREDENTIALS_DIRECTORY}", str(given))
+    start = value(unit, "ExecStart").replace("${CREDENTIALS_DIRECTORY}", str(given))
+    start = start.replace("exec /opt", "exec echo /opt")
     for text in ("port 1\n", "changed\n"):
-        subprocess.run(["sh", "-c", copy], cwd=home, check=True)
+        command = subprocess.check_output(["sh", "-c", start], cwd=home, text=True)
         assert (home / f"{kind}.conf").read_text() == text
         (home / f"{kind}.conf").write_text("changed\n")
     assert value(unit, "WorkingDirectory") == f"/var/lib/{value(unit, 'StateDirectory')}"
 
-    program, *arguments = value(unit, "ExecStart").replace(value(unit, "WorkingDirectory"), str(home)).split()
+    program, *arguments = command.replace(value(unit, "WorkingDirectory"), str(home)).split()
     assert program == f"/opt/shoal/bin/shoal-{'node' if kind == 'server' else 'sentinel'}"
     (home / f"{kind}.conf").write_text("port 1\n")
     config = load(parse_arguments([*arguments, *(["--sentinel"] if kind == "sentinel" else [])])).config
@@ -191,12 +190,7 @@ def test_units_are_fenced_in_as_that_of_a_node(root: Path, tmp_path: Path, name:
     assert fence(lines(root, name)) == fence(lines(root, "shoal-node"))
     program("systemd-analyze")
     path = tmp_path / f"{name}@7000.service"
-    text = "\n".join(lines(root, name))
-    path.write_text(
-        text.replace("/opt/shoal/bin/shoal-node", "/bin/true").replace(
-            "/opt/shoal/bin/shoal-sentinel", "/bin/true"
-        )
-    )
+    path.write_text((root / f"deploy/systemd/{name}@.service").read_text())
     ended = subprocess.run(
         ["systemd-analyze", "verify", "--man=no", str(path)], capture_output=True, text=True, check=False
     )

@@ -52,6 +52,14 @@ def test_state_survives_and_the_configuration_is_private(unit: str) -> None:
     assert values(unit, "DynamicUser") == ["yes"]
 
 
+@pytest.mark.parametrize("kind", ["node", "server", "sentinel"])
+def test_the_manuals_logfile_is_in_a_writable_directory(root: Path, kind: str) -> None:
+    [directory] = re.findall(r"`logfile /var/log/(\S+)/\S+`", (root / "docs/operations.md").read_text())
+    assert values((root / f"deploy/systemd/shoal-{kind}@.service").read_text(), "LogsDirectory") == [
+        directory
+    ]
+
+
 def test_ctl_accepts_the_autopilots_arguments(root: Path, tmp_path: Path) -> None:
     unit = (root / "deploy/systemd/shoal-autopilot.service").read_text()
     [line], [state] = values(unit, "ExecStart"), values(unit, "StateDirectory")
