@@ -5,8 +5,9 @@ ARG PYTHON=3.11-slim-bookworm
 
 FROM python:${PYTHON} AS builder
 # A compiler for the extension modules. Without it the build would download one, which is slower.
+# rclone is for the final stage, where it uploads backups.
 RUN apt-get update \
- && apt-get install -y --no-install-recommends gcc libc6-dev \
+ && apt-get install -y --no-install-recommends gcc libc6-dev rclone \
  && rm -rf /var/lib/apt/lists/*
 ENV PIP_NO_CACHE_DIR=1 PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_ROOT_USER_ACTION=ignore
 WORKDIR /src
@@ -30,6 +31,11 @@ FROM python:${PYTHON}
 RUN groupadd --system --gid 999 shoal \
  && useradd --system --uid 999 --gid shoal --home-dir /data --shell /usr/sbin/nologin shoal \
  && install --directory --owner shoal --group shoal --mode 0750 /data
+# The base image has no bytecode, and its user cannot write any: every health check would compile what it imports.
+RUN python -m compileall -q -x '/(site-packages|tests?|idlelib|lib2to3|tkinter|turtledemo)/' \
+      "$(python -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')"
+COPY --from=builder /usr/bin/rclone /usr/bin/
+COPY --from=builder /usr/share/doc/rclone/copyright /usr/share/doc/rclone/
 COPY --from=builder /opt/shoal /opt/shoal
 COPY --chmod=0755 deploy/bin/ /usr/local/bin/
 ENV PATH=/opt/shoal/bin:$PATH \
@@ -42,5 +48,3 @@ STOPSIGNAL SIGTERM
 HEALTHCHECK --interval=5s --timeout=3s --start-period=600s --retries=3 CMD ["node-health"]
 # start-node execs the node, which handles signals itself as process 1.
 ENTRYPOINT ["start-node"]
-# Protected mode is of no use in a container: the published ports decide who can reach the node.
-CMD ["--protected-mode", "no"]

@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 import re
 import shlex
+import subprocess
+import sys
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -78,7 +80,7 @@ def test_the_node_runs_without_privileges_and_is_process_1(
     )
     last = {instruction.name: instruction for instruction in final}
     assert last["ENTRYPOINT"].json == ["start-node"]
-    assert last["CMD"].json == ["--protected-mode", "no"]
+    assert "CMD" not in last, "any argument of the user's would replace it"
     assert last["STOPSIGNAL"].text == "SIGTERM"
     assert last["WORKDIR"].text == last["VOLUME"].text == "/data"
     health = last["HEALTHCHECK"].text.rpartition("CMD ")[2]
@@ -101,3 +103,22 @@ def test_every_package_of_the_project_is_copied(root: Path) -> None:
     packages = {path.parent.name for path in root.glob("*/__init__.py")}
     kept = (root / ".dockerignore").read_text().splitlines()
     assert packages <= {line[1:] for line in kept if line.startswith("!")}
+
+
+def test_the_standard_library_is_compiled(stages: list[list[Instruction]], tmp_path: Path) -> None:
+    """Runs the instruction with a Python that reports a library of three files."""
+    [command] = (text for text in texts(stages[1], "RUN") if "compileall" in text)
+    for name in ("socket.py", "json/decoder.py", "test/badsyntax.py"):
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_text("(" if "bad" in name else "")
+    python = 'python() { if [ "$1" = -c ]; then pwd; else "$0" -I "$@"; fi; }'
+    subprocess.run(["sh", "-c", f"{python}; {command}", sys.executable], cwd=tmp_path, check=True)
+    assert {path.name.partition(".")[0] for path in tmp_path.rglob("*.pyc")} == {"socket", "decoder"}
+
+
+def test_the_image_has_the_program_of_the_manuals_uploads(
+    stages: list[list[Instruction]], root: Path
+) -> None:
+    [name] = set(re.findall(r"SHOAL_\w+_WITH='(\S+)", (root / "docs/backups.md").read_text()))
+    assert name in texts(stages[0], "RUN")[0].split()
+    assert f"--from=builder /usr/bin/{name} /usr/bin/" in texts(stages[1], "COPY")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 import signal
 import socket
 import subprocess
@@ -15,6 +16,8 @@ from typing import Any
 import pytest
 
 from internal_errors import reporting
+from node.config.file import load, parse_arguments
+from node.config.table import PROTECTED_MODE
 from waiting import TIMEOUT_S, wait_until
 
 BIN = Path(__file__).parents[2] / "deploy" / "bin"
@@ -63,14 +66,42 @@ class TestStartNode:
     def test_becomes_the_node_with_its_arguments(self, tmp_path: Path) -> None:
         """The same process, so that signals reach it."""
         process = start(tmp_path, "start-node", "--port", "7000", SHOAL_RESTART_DELAY="10")
-        assert finished(process) == (0, f"node {process.pid} --port 7000\n", "")
+        assert finished(process) == (0, f"node {process.pid} --protected-mode no --port 7000\n", "")
+
+    @pytest.mark.parametrize(
+        ("arguments", "text", "is_protected"),
+        [
+            ("", "", False),
+            ("--appendonly yes", "", False),
+            ("--protected-mode yes", "", True),
+            ("node.conf", "# protected-mode yes", False),
+            ("node.conf --protected-mode yes", "", True),
+            ("node.conf", " Protected-Mode yes", True),
+            ("node.conf", "include on.conf", True),
+            ("--port 7000 -", "", True),
+            ("-", "", True),
+        ],
+    )
+    def test_protected_mode_is_off_unless_it_is_configured(
+        self, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, arguments: str, text: str, is_protected: bool
+    ) -> None:
+        monkeypatch.chdir(tmp_path)
+        Path("node.conf").write_text(text)
+        Path("on.conf").write_text("protected-mode yes")
+        given = finished(start(tmp_path, "start-node", *arguments.split()))[1].split()[2:]
+        assert load(parse_arguments(given), Path("on.conf").read_bytes).config[PROTECTED_MODE] is is_protected
+
+    @pytest.mark.parametrize("arguments", ["--version", "-v", "--help", "check-rdb dump.rdb"])
+    def test_tools_get_only_their_arguments(self, tmp_path: Path, arguments: str) -> None:
+        process = start(tmp_path, "start-node", *arguments.split())
+        assert finished(process) == (0, f"node {process.pid} {arguments}\n", "")
 
     @pytest.mark.parametrize("line", [PRIMARY, PLAIN_PRIMARY])
     def test_a_primary_that_comes_back_waits(self, tmp_path: Path, line: str) -> None:
         (tmp_path / "nodes.conf").write_text(OTHER + line + VARS)
         process = start(tmp_path, "start-node", SHOAL_RESTART_DELAY="10")
         status, output, errors = finished(process)
-        assert (status, output) == (0, f"sleep 10\nnode {process.pid} \n")
+        assert (status, output) == (0, f"sleep 10\nnode {process.pid} --protected-mode no\n")
         assert "it starts in 10 s" in errors
 
     @pytest.mark.parametrize("line", [REPLICA, NEW])
@@ -227,6 +258,39 @@ class TestNodeHealth:
             status, _, errors = finished(process)
         assert status == bool(reason), errors
         assert reason in errors
+
+    @pytest.mark.parametrize(
+        "arguments",
+        [
+            "--port {port} --requirepass 'two words'",
+            "node.conf",
+            "node.conf '--bind 127.0.0.2' --requirepass ''",
+            "--port 0 --tls-port {port} {tls}",
+        ],
+    )
+    def test_finds_the_node_by_the_arguments_of_process_1(
+        self,
+        tmp_path: Path,
+        free_port: Callable[[], int],
+        fork_node: Callable[..., Any],
+        tls_arguments: list[str],
+        request: pytest.FixtureRequest,
+        arguments: str,
+    ) -> None:
+        port = free_port()
+        (tmp_path / "node.conf").write_text(f"port 1\n  PORT {port}\n# port 2\ninclude secret*.conf\n")
+        (tmp_path / "secret.conf").write_text(r'requirepass "a \"b\" \xc3\xa4"')
+        words = shlex.split(arguments.format(port=port, tls=shlex.join(tls_arguments)))
+        words += [] if "--bind" in arguments else ["--bind", "127.0.0.1"]
+        with (tmp_path / "log").open("wb") as log:
+            node = fork_node(words, output=log.fileno(), directory=tmp_path)
+        request.addfinalizer(node.wait)
+        request.addfinalizer(node.kill)
+        (tmp_path / "cmdline").write_text("\0".join(["python", "/opt/shoal/bin/shoal-node", *words, ""]))
+        script = (BIN / "node-health").read_text().replace("/proc/1/", "")
+        wait_until(
+            lambda: finished(start(tmp_path, sys.executable, "-ISc", script)) == (0, "", ""), "healthy"
+        )
 
     def test_nobody_there(self, tmp_path: Path, free_port: Callable[[], int]) -> None:
         port = free_port()

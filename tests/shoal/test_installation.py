@@ -102,6 +102,20 @@ def copy_compiled(sources: Iterable[Path], directory: Path) -> None:
         shutil.copy(ROOT / source.with_suffix(SO), directory / source.parent)
 
 
+def assert_serves(packages: Path, directory: Path) -> None:
+    scenarios = shutil.copy(WHEEL_SCENARIOS, directory)
+    command = (sys.executable, "-m", "pytest", f"{scenarios}::test_lua_over_tls")
+    assert "1 passed" in run(*command, cwd=directory, PYTHONPATH=str(packages))
+
+
+def precompile(project: Path, inputs: dict[Path, set[Path]]) -> Path:
+    """Leaves to a build only the shortest module that includes one of our headers. Returns its folder."""
+    *_, shortest = (source for source, files in inputs.items() if any(file.suffix == ".h" for file in files))
+    built = project / f"build/lib.{sysconfig.get_platform()}-{sys.implementation.cache_tag}"
+    copy_compiled(inputs.keys() - {shortest}, built)
+    return built
+
+
 @pytest.fixture(scope="module")
 def scratch(tmp_path_factory: pytest.TempPathFactory, wheel: Path) -> Path:
     """The commands of an environment that got the wheel with no compiler, and nothing from pip's cache."""
@@ -135,19 +149,49 @@ def test_the_wheel_has_the_compiled_modules_and_is_for_manylinux(wheel: Path) ->
 def test_pip_builds_the_same_files_from_the_sdist(
     unpacked: Path, wheel: Path, inputs: dict[Path, set[Path]], tmp_path: Path
 ) -> None:
-    """The sdist has every source. Only the shortest module that includes one of our headers is compiled."""
+    """The sdist has every source."""
     sources = [
         file.relative_to(ROOT) for end in ("pyx", "pxd", "h") for file in ROOT.glob(f"node/**/*.{end}")
     ]
     assert [file for file in sources if not (unpacked / file).exists()] == []
-    *_, shortest = (source for source, files in inputs.items() if any(file.suffix == ".h" for file in files))
-    built = unpacked / f"build/lib.{sysconfig.get_platform()}-{sys.implementation.cache_tag}"
-    copy_compiled(inputs.keys() - {shortest}, built)
+    built = precompile(unpacked, inputs)
     for orphan in (f"node/moved{SO}", "node/moved.py"):
         (built / orphan).touch()
     run(sys.executable, "-m", "pip", "wheel", "--quiet", "--no-deps", unpacked, cwd=tmp_path)
     [from_sdist] = tmp_path.glob("*.whl")
     assert files_of(from_sdist) == files_of(wheel)
+
+
+@pytest.mark.slow
+def test_the_files_that_the_dockerfile_copies_build_a_node_that_serves(
+    inputs: dict[Path, set[Path]], tmp_path: Path
+) -> None:
+    project, installed = tmp_path / "src", tmp_path / "installed"
+    ignored = re.findall(r"^\*\*/(.*)", (ROOT / ".dockerignore").read_text(), re.M)
+    builder = (ROOT / "deploy/Dockerfile").read_text().split("\nFROM ")[1]
+    for *patterns, target in map(str.split, re.findall(r"^COPY (.*)", builder, re.M)):
+        (project / target).mkdir(parents=True, exist_ok=True)
+        for source in (path for pattern in patterns for path in ROOT.glob(pattern)):
+            if source.is_dir():
+                shutil.copytree(
+                    source, project / target, ignore=shutil.ignore_patterns(*ignored), dirs_exist_ok=True
+                )
+            else:
+                shutil.copy(source, project / target)
+    assert [file for files in inputs.values() for file in files if not (project / file).exists()] == []
+    precompile(project, inputs)
+    run(
+        sys.executable,
+        *INSTALL,
+        "--no-deps",
+        "--no-build-isolation",
+        "--target",
+        installed,
+        project,
+        cwd=tmp_path,
+    )
+    assert (installed / "ctl/dashboard/page/index.html").is_file()
+    assert_serves(installed, tmp_path)
 
 
 @pytest.mark.slow
@@ -170,9 +214,7 @@ def test_modules_of_the_plain_build_serve(
     names = ",".join(".".join(source.with_suffix("").parts) for source in mutual)
     build = ("setup.py", "--quiet", "build_ext", "--inplace", "--only", names)
     run(sys.executable, *build, cwd=unpacked, SHOAL_PLAIN_BUILD="yes", CFLAGS="-O0 -g0 -fwrapv")
-    scenarios = shutil.copy(WHEEL_SCENARIOS, tmp_path)
-    command = (sys.executable, "-m", "pytest", f"{scenarios}::test_lua_over_tls")
-    assert "1 passed" in run(*command, cwd=tmp_path, PYTHONPATH=str(unpacked))
+    assert_serves(unpacked, tmp_path)
 
 
 @pytest.mark.slow
