@@ -12,9 +12,7 @@ name: shoal
 
 x-shoal: &shoal
   image: shoal:${SHOAL_TAG:-latest}
-  build:
-    context: .
-    dockerfile: deploy/Dockerfile
+  pull_policy: never
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   read_only: true
@@ -67,9 +65,9 @@ x-node: &node
     nofile: 16384
   healthcheck:
     test: [CMD, node-health]
-    interval: 2s
+    interval: 5s
     timeout: 3s
-    retries: 5
+    retries: 3
     start_period: 600s
 
 x-environment: &environment
@@ -83,6 +81,8 @@ x-joined: &joined
 services:
   node-1:
     <<: *node
+    # For all services. Several builds of one tag would collide.
+    build: {context: ., dockerfile: deploy/Dockerfile}
     command: [--port, "7000"]
     environment: {<<: *environment, SHOAL_PORT: "7000"}
     # A host port leads to one container. Inside the network, the name `cluster` leads to all of them.
@@ -158,6 +158,14 @@ services:
       node-4: *joined
       node-5: *joined
       node-6: *joined
+
+  # Has no container. `up --wait` takes the exit of `create` for a failure, unless a service depends on it.
+  ready:
+    <<: *shoal
+    deploy: {replicas: 0}
+    networks: [shoal]
+    depends_on:
+      create: {condition: service_completed_successfully}
 
 networks:
   shoal:

@@ -5,11 +5,14 @@
 services:
   backup:
     image: shoal:${SHOAL_TAG:-latest}
+    pull_policy: never
     entrypoint: [ctl, cluster, backup]
     command: [/data/backups, --every, 1d, --keep-last, "3", --keep-daily, "7", --keep-weekly, "4", --test-restore]
     environment:
       SHOAL_ADDR: node-1:7000,node-2:7001,node-3:7002
       SHOAL_PASSWORD: ${SHOAL_PASSWORD:-}
+    # The object store's commands and credentials. The path is relative to docker-compose.yml.
+    env_file: [{path: "${SHOAL_BACKUP_ENV:-backup.env}", required: false}]
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
     read_only: true
@@ -17,7 +20,8 @@ services:
     volumes: ["backups:/data"]
     networks: [shoal]
     restart: unless-stopped
-    healthcheck: {disable: true}
+    # The image's check is for a node, and `up --wait` of Compose 2 fails on a disabled one.
+    healthcheck: {test: [CMD, "true"]}
     depends_on:
       create: {condition: service_completed_successfully}
 

@@ -10,9 +10,7 @@ name: shoal-sentinel
 
 x-shoal: &shoal
   image: shoal:${SHOAL_TAG:-latest}
-  build:
-    context: ../..
-    dockerfile: deploy/Dockerfile
+  pull_policy: never
   entrypoint: [start-watched]
   network_mode: host
   cap_drop: [ALL]
@@ -26,9 +24,9 @@ x-shoal: &shoal
     nofile: 16384
   healthcheck:
     test: [CMD, node-health]
-    interval: 2s
+    interval: 5s
     timeout: 3s
-    retries: 5
+    retries: 3
     start_period: 600s
 
 x-environment: &environment
@@ -42,6 +40,8 @@ x-environment: &environment
 services:
   server-1:
     <<: *shoal
+    # For all services. Several builds of one tag would collide.
+    build: {context: ../.., dockerfile: deploy/Dockerfile}
     command: [server, "6379"]
     environment: {<<: *environment, SHOAL_PORT: "6379"}
     volumes: ["server-1:/data"]
