@@ -39,6 +39,8 @@ help:
 	@echo "                  then clusters of up to 250 real and 1,000 simulated nodes"
 	@echo "make package      test the sdist and the plain build; install the wheel elsewhere and use it, also with Celery, RQ,"
 	@echo "                  BullMQ (npm), Django, RedisVL, LangGraph, LangChain, LlamaIndex and Redis OM"
+	@echo "make deploy-test  run the image and the Compose files on the local Docker engine; without one, or with ENGINE=guest,"
+	@echo "                  in an emulated guest, which also runs the systemd units; ONLY=WORD: tests with that in their name"
 	@echo "make wheel        build a manylinux wheel into dist/, which installs without a compiler"
 	@echo "make newest       run the tests with the newest versions that pyproject.toml allows"
 	@echo "make lowest       run the tests with the lowest versions that pyproject.toml allows"
@@ -159,11 +161,13 @@ macos: $(VENV)/installed-for-tests
 
 # Tests beside these servers are skipped where they are not installed. Versions: those that were tried.
 PEERS := build/peers
-peers: $(PEERS)/redis-8 $(PEERS)/valkey-9
+peers: $(PEERS)/redis-8 $(PEERS)/valkey-9 $(PEERS)/compose
 
 $(PEERS)/redis-8: PACKAGE = redis-server=8.8
 $(PEERS)/valkey-9: PACKAGE = valkey-server=9.1
-$(PEERS)/redis-8 $(PEERS)/valkey-9:
+$(PEERS)/compose: PACKAGE = docker-compose=5.5
+$(PEERS)/buildx: PACKAGE = docker-buildx=0.34
+$(PEERS)/redis-8 $(PEERS)/valkey-9 $(PEERS)/compose $(PEERS)/buildx:
 	@command -v micromamba > /dev/null || { echo "micromamba is not installed (https://mamba.readthedocs.io)"; exit 1; }
 	@echo "Fetching $(PACKAGE) ..."
 	@micromamba create --yes --quiet --prefix $@ --channel conda-forge $(PACKAGE)
@@ -227,6 +231,10 @@ bench: $(VENV)/installed-for-tests
 
 package: $(VENV)/installed-for-tests
 	@$(BIN)/python -m pytest tests/shoal/test_installation.py
+
+.PHONY: deploy-test
+deploy-test: $(VENV)/installed-for-tests
+	@tests/deploy/real/run $(BIN)/python $(if $(ONLY),-k '$(ONLY)')
 
 wheel: $(VENV)/installed
 	@tools/build/wheel $(BIN)/python dist
