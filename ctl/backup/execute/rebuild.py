@@ -21,9 +21,9 @@ import trio
 from ctl.backup.execute.archive.history import flushes
 from ctl.backup.execute.archive.reader import Archive
 from ctl.backup.execute.restore.changes import ChangeFile
+from ctl.backup.execute.restore.memory import loaded_bytes
 from ctl.backup.execute.restore.replay import ReplayNode, replay_node
 from ctl.backup.execute.restore.run import keys_in
-from ctl.backup.execute.restore.trial import KEY_BYTES
 from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.archive.flushes import Flush
 from ctl.backup.plan.archive.index import StartingPoint
@@ -137,6 +137,7 @@ class Rebuilder:
         for number, path in enumerate(paths):
             TransferMeter(self.on_progress, f"checking snapshot {number + 1} of {len(paths)}").add(0)
             base = await self.archive.base_file(self.point, path.base)
+            _require_memory(loaded_bytes(base, path.base.keys, path.base.server))
             file = ChangeFile(self.scratch / f"{number}.aof", base, path, self.options.original_names)
             await trio.to_thread.run_sync(file.begin)
             files.append(file)
@@ -207,14 +208,16 @@ def _changes_bytes(path: ReplayPath) -> int:
     return sum(extent.end - extent.start for extent in path.extents)
 
 
-def _require_room(paths: Sequence[ReplayPath], scratch: Path) -> None:
-    """Raises CtlError unless the largest shard fits into memory, and all files into TMPDIR."""
-    needed = max((path.base.size_bytes + KEY_BYTES * path.base.keys for path in paths), default=0)
+def _require_memory(needed: int) -> None:
     if (free := free_bytes()) is not None and needed > free:
         raise CtlError(
             f"the replay needs about {needed >> 20:,} MB of memory, and {free >> 20:,} MB are free",
             "Nothing was written. Run ctl on a machine that can hold the largest shard.",
         )
+
+
+def _require_room(paths: Sequence[ReplayPath], scratch: Path) -> None:
+    """Raises CtlError unless all files fit into TMPDIR."""
     needed = sum(path.base.size_bytes + _changes_bytes(path) for path in paths)
     if needed > (free := shutil.disk_usage(scratch).free):
         raise CtlError(

@@ -9,8 +9,8 @@ import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
+from ctl.backup.execute.restore.memory import KEY_BYTES
 from ctl.backup.execute.restore.run import RestoreTarget
-from ctl.backup.execute.restore.trial import KEY_BYTES
 from ctl.execute.rdb import Entry
 from ctl.plan.capacity import Capacity, limited_nodes
 from ctl.snapshot import Address, ClusterSnapshot

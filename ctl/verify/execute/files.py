@@ -14,7 +14,8 @@ from pathlib import Path
 from trio.lowlevel import checkpoint
 
 from ctl.backup.execute import files as backup
-from ctl.backup.execute.restore.trial import KEY_BYTES, start_temporary_node, temporary_home
+from ctl.backup.execute.restore.memory import KEY_BYTES, loaded_bytes
+from ctl.backup.execute.restore.trial import start_temporary_node, temporary_home
 from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.backup import MANIFEST, OwnedKeyFilter, TransferProgress
 from ctl.backup.plan.selection import EVERYTHING
@@ -67,7 +68,7 @@ async def _verify_backup(
         if not shard.has_unsharded and not cluster.snapshot.unsharded:
             cluster.slots = shard.slot_set  # keys have the same slots on both sides
         TransferMeter(on_progress, f"loading {title}").add(0)
-        async with _loaded(job, file, file, shard.keys, map(int, shard.databases)) as source:
+        async with _loaded(job, file, file, shard.keys, map(int, shard.databases), shard.server) as source:
             comparison = job.comparison(source, cluster, checkpoint)
             comparison.ignores, comparison.report = partial(_is_elsewhere, shard.ownership), report
             await comparison.run(on_progress, f"verifying {title}")
@@ -86,9 +87,9 @@ def _is_elsewhere(owned: OwnedKeyFilter, db: int, key: bytes) -> bool:
 
 @asynccontextmanager
 async def _loaded(
-    job: VerifyOptions, name: Path, rdb: Path | None, keys: int, databases: Iterable[int]
+    job: VerifyOptions, name: Path, rdb: Path | None, keys: int, databases: Iterable[int], server: str = ""
 ) -> AsyncIterator[ServerReader]:
-    needed, free = KEY_BYTES * keys + (rdb.stat().st_size if rdb else 0), free_bytes()
+    needed, free = loaded_bytes(rdb, keys, server) if rdb else KEY_BYTES * keys, free_bytes()
     if free is not None and needed > free:
         raise CtlError(
             f"loading {name} takes about {needed >> 20:,} MB of memory, and {free >> 20:,} MB are free",

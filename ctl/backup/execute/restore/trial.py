@@ -25,6 +25,7 @@ from pathlib import Path
 
 import trio
 
+from ctl.backup.execute.restore.memory import loaded_bytes
 from ctl.backup.execute.restore.run import RestoreTarget, pieces_of, restore
 from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.backup import BackupError, Manifest, ShardFile, TransferProgress
@@ -54,8 +55,6 @@ EXPIRY_GRACE_S = 5.0
 """Hash fields may expire on one node a moment earlier than on the other."""
 BATCH_KEYS = 500
 STRING_BYTES = 1 << 14
-KEY_BYTES = 60
-"""A rough guess of the memory that a key takes beyond its size in the file."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +78,7 @@ async def try_restore(
     """Returns the number of keys compared. Raises BackupError if the backup is at fault, or another CtlError
     if the test cannot run here.
     """
-    _require_memory(manifest)
+    _require_memory(directory, manifest)
     compared = 0
     for number, shard in enumerate(manifest.shards, 1):
         shard_of = f"shard {number} of {len(manifest.shards)}"
@@ -122,9 +121,10 @@ def _titled(
     return lambda transfer: on_progress(replace(transfer, title=title))
 
 
-def _require_memory(manifest: Manifest) -> None:
+def _require_memory(directory: Path, manifest: Manifest) -> None:
     """Raises CtlError if memory is short: running out could kill a node that others depend on."""
-    needed = 2 * max((each.size_bytes + KEY_BYTES * each.keys for each in manifest.shards), default=0)
+    sizes = (loaded_bytes(directory / each.file, each.keys, each.server) for each in manifest.shards)
+    needed = 2 * max(sizes, default=0)
     free = free_bytes()
     if free is not None and needed > free:
         raise CtlError(
