@@ -1,18 +1,18 @@
-# Archives every change of the cluster of shoal.yaml, and takes a backup each day (docs/point-in-time.md).
-# It replaces the CronJob of backup.yaml, and continues its series on the same volume:
-#   kubectl delete cronjob shoal-backup --ignore-not-found
-#   kubectl apply -f deploy/kubernetes/archive.yaml
-
+# kubectl apply -f deploy/kubernetes/archive.yaml; see docs/kubernetes.md.
+# Rendered from deploy/chart by tools/manifests.
+---
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
   name: shoal-backups
+  annotations: {helm.sh/resource-policy: keep}
 spec:
   accessModes: [ReadWriteOnce]
   resources:
-    # Room for all retained backups and changes; with an object store, for two backups.
-    requests: {storage: 20Gi}
+    # Room for all retained backups of full nodes. With an object store, room for two is enough.
+    requests: {storage: 60Gi}
 ---
+# Archives every change, and takes a backup each day (docs/point-in-time.md). It replaces the CronJob.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -28,6 +28,8 @@ spec:
     metadata:
       labels: {app: shoal-archive}
     spec:
+      automountServiceAccountToken: false
+      # A Service named "shoal" would otherwise set SHOAL_PORT and other variables with that prefix.
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
@@ -37,33 +39,27 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: archive
-          image: shoal:latest
+          image: "shoal:latest"
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
           command: [ctl, cluster, backup]
-          args:
-            - /backups/shoal
-            - --follow
-            - --keep-changes
-            - 2d
-            - --keep-last
-            - "3"
-            - --keep-daily
-            - "7"
-            - --keep-weekly
-            - "4"
-            - --test-restore
+          args: [
+            /backups/shoal, --follow, --keep-changes, 2d,
+            --keep-last, "3", --keep-daily, "7", --keep-weekly, "4", --test-restore]
           env:
             - name: SHOAL_ADDR
               value: shoal-0.shoal-nodes:6379,shoal-1.shoal-nodes:6379,shoal-2.shoal-nodes:6379
             - name: SHOAL_PASSWORD
               valueFrom: {secretKeyRef: {name: shoal, key: password}}
+          envFrom:
+            # The commands and credentials for an object store.
+            - secretRef: {name: shoal-upload, optional: true}
           resources:
-            # The test takes twice the memory of the largest shard.
-            requests: {cpu: 250m, memory: 256Mi}
-            limits: {memory: 1536Mi}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
+            # The restore test runs two full nodes beside ctl.
+            requests: {cpu: 250m, memory: 2304Mi}
+            limits: {memory: 2304Mi}
           volumeMounts:
             - {name: backups, mountPath: /backups}
             - {name: tmp, mountPath: /tmp}

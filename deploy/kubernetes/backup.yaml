@@ -1,16 +1,18 @@
-# A backup of the cluster of shoal.yaml every night, tested by a restore:  kubectl apply -f deploy/kubernetes/backup.yaml
-# docs/backups.md explains which backups are kept, and how to copy them to an object store.
-
+# kubectl apply -f deploy/kubernetes/backup.yaml; see docs/kubernetes.md.
+# Rendered from deploy/chart by tools/manifests.
+---
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
   name: shoal-backups
+  annotations: {helm.sh/resource-policy: keep}
 spec:
   accessModes: [ReadWriteOnce]
   resources:
-    # Room for all retained backups; with an object store, room for two.
-    requests: {storage: 20Gi}
+    # Room for all retained backups of full nodes. With an object store, room for two is enough.
+    requests: {storage: 60Gi}
 ---
+# Takes backups, and tests each by a restore (docs/backups.md).
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -25,6 +27,8 @@ spec:
       template:
         spec:
           restartPolicy: Never
+          automountServiceAccountToken: false
+          # A Service named "shoal" would otherwise set SHOAL_PORT and other variables with that prefix.
           enableServiceLinks: false
           securityContext:
             runAsNonRoot: true
@@ -34,30 +38,27 @@ spec:
             seccompProfile: {type: RuntimeDefault}
           containers:
             - name: backup
-              image: shoal:latest
+              image: "shoal:latest"
+              securityContext:
+                allowPrivilegeEscalation: false
+                readOnlyRootFilesystem: true
+                capabilities: {drop: [ALL]}
               command: [ctl, cluster, backup]
-              args:
-                - /backups/shoal
-                - --keep-last
-                - "3"
-                - --keep-daily
-                - "7"
-                - --keep-weekly
-                - "4"
-                - --test-restore
+              args: [
+                /backups/shoal,
+                --keep-last, "3", --keep-daily, "7", --keep-weekly, "4", --test-restore]
               env:
                 - name: SHOAL_ADDR
                   value: shoal-0.shoal-nodes:6379,shoal-1.shoal-nodes:6379,shoal-2.shoal-nodes:6379
                 - name: SHOAL_PASSWORD
                   valueFrom: {secretKeyRef: {name: shoal, key: password}}
+              envFrom:
+                # The commands and credentials for an object store.
+                - secretRef: {name: shoal-upload, optional: true}
               resources:
-                # The test takes twice the memory of the largest shard.
-                requests: {cpu: 250m, memory: 256Mi}
-                limits: {memory: 1536Mi}
-              securityContext:
-                allowPrivilegeEscalation: false
-                readOnlyRootFilesystem: true
-                capabilities: {drop: [ALL]}
+                # The restore test runs two full nodes beside ctl.
+                requests: {cpu: 250m, memory: 2304Mi}
+                limits: {memory: 2304Mi}
               volumeMounts:
                 - {name: backups, mountPath: /backups}
                 - {name: tmp, mountPath: /tmp}

@@ -1,12 +1,21 @@
-# Six nodes, and the autopilot that forms and repairs their cluster:  kubectl apply -f deploy/kubernetes/shoal.yaml
-# docs/kubernetes.md says how to use, grow and upgrade it. Everything is in one namespace, the current one.
-
+# kubectl apply -f deploy/kubernetes/shoal.yaml; see docs/kubernetes.md.
+# Rendered from deploy/chart by tools/manifests.
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: shoal
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app: shoal}
+---
 apiVersion: v1
 kind: Secret
 metadata:
   name: shoal
 stringData:
-  password: change-me
+  password: "change-me"
 ---
 # The cluster's shape. The autopilot follows changes, and also reshapes an existing cluster to match.
 apiVersion: v1
@@ -46,14 +55,58 @@ spec:
     # By name, so that during an upgrade it leaves out pods that do not have this port yet.
     - {name: proxy, port: 7379, targetPort: proxy}
 ---
-apiVersion: policy/v1
-kind: PodDisruptionBudget
+# Forms the cluster and keeps it in shape. Failovers do not depend on it, and it needs no access to Kubernetes.
+apiVersion: apps/v1
+kind: Deployment
 metadata:
-  name: shoal
+  name: shoal-autopilot
+  labels: {app: shoal-autopilot}
 spec:
-  maxUnavailable: 1
+  replicas: 1
+  # An old and a new pod could otherwise work towards different shapes.
+  strategy: {type: Recreate}
   selector:
-    matchLabels: {app: shoal}
+    matchLabels: {app: shoal-autopilot}
+  template:
+    metadata:
+      labels: {app: shoal-autopilot}
+    spec:
+      automountServiceAccountToken: false
+      # A Service named "shoal" would otherwise set SHOAL_PORT and other variables with that prefix.
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 999
+        runAsGroup: 999
+        fsGroup: 999
+        seccompProfile: {type: RuntimeDefault}
+      containers:
+        - name: autopilot
+          image: "shoal:latest"
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          command: [ctl, cluster, autopilot]
+          args: [/etc/shoal/autopilot.toml, --yes]
+          env:
+            - name: SHOAL_PASSWORD
+              valueFrom: {secretKeyRef: {name: shoal, key: password}}
+            # For the journal. A new pod does without it.
+            - name: XDG_STATE_HOME
+              value: /tmp
+          resources:
+            requests: {cpu: 50m, memory: 128Mi}
+            limits: {memory: 512Mi}
+          volumeMounts:
+            # The whole directory: a subPath mount is never updated.
+            - {name: config, mountPath: /etc/shoal, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
+      volumes:
+        - name: config
+          configMap: {name: shoal-autopilot}
+        - name: tmp
+          emptyDir: {}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -73,9 +126,10 @@ spec:
     metadata:
       labels: {app: shoal}
     spec:
-      # preStop hands the slots over, then the node saves. A large data set takes minutes.
-      terminationGracePeriodSeconds: 600
-      # The Service "shoal" would otherwise set SHOAL_PORT and other variables with that prefix.
+      # preStop may wait an hour for other pods. Then the node has ten minutes to save.
+      terminationGracePeriodSeconds: 4200
+      automountServiceAccountToken: false
+      # A Service named "shoal" would otherwise set SHOAL_PORT and other variables with that prefix.
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
@@ -100,7 +154,12 @@ spec:
                   matchLabels: {app: shoal}
       containers:
         - name: node
-          image: shoal:latest
+          image: "shoal:latest"
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          command: [start-pod]
           args:
             - --cluster-enabled
             - "yes"
@@ -156,7 +215,8 @@ spec:
             - {name: bus, containerPort: 16379}
           lifecycle:
             preStop:
-              exec: {command: [node-hook, hand-over]}
+              # A kubelet discards a hook's output, so it goes to the node's log.
+              exec: {command: [sh, -c, node-hook hand-over 3600 2>&1 | tee -a /proc/1/fd/1]}
           # `meet` is not a postStart hook, because a pod's address may reach DNS only after that hook has ended.
           startupProbe:
             exec: {command: [sh, -c, node-hook meet shoal-nodes && node-health]}
@@ -165,6 +225,7 @@ spec:
             timeoutSeconds: 90
             # Ten minutes for a large data set to load.
             failureThreshold: 300
+            terminationGracePeriodSeconds: 600
           # Clients, upgrades and drains wait until the node is a member that serves, and has its primary's data.
           readinessProbe:
             exec: {command: [node-health, --ready]}
@@ -175,13 +236,10 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+            terminationGracePeriodSeconds: 600
           resources:
-            requests: {cpu: 250m, memory: 512Mi}
+            requests: {cpu: 250m, memory: 1Gi}
             limits: {memory: 1Gi}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: tmp, mountPath: /tmp}
@@ -194,56 +252,6 @@ spec:
       spec:
         accessModes: [ReadWriteOnce]
         resources:
-          requests: {storage: 2Gi}
----
-# Forms the cluster and keeps it in shape. Failovers do not depend on it, and it needs no access to Kubernetes.
-apiVersion: apps/v1
-kind: Deployment
-metadata:
-  name: shoal-autopilot
-  labels: {app: shoal-autopilot}
-spec:
-  replicas: 1
-  # An old and a new pod could otherwise work towards different shapes.
-  strategy: {type: Recreate}
-  selector:
-    matchLabels: {app: shoal-autopilot}
-  template:
-    metadata:
-      labels: {app: shoal-autopilot}
-    spec:
-      automountServiceAccountToken: false
-      enableServiceLinks: false
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 999
-        runAsGroup: 999
-        fsGroup: 999
-        seccompProfile: {type: RuntimeDefault}
-      containers:
-        - name: autopilot
-          image: shoal:latest
-          command: [ctl, cluster, autopilot]
-          args: [/etc/shoal/autopilot.toml, --yes]
-          env:
-            - name: SHOAL_PASSWORD
-              valueFrom: {secretKeyRef: {name: shoal, key: password}}
-            # For the journal. A new pod does without it.
-            - name: XDG_STATE_HOME
-              value: /tmp
-          resources:
-            requests: {cpu: 50m, memory: 128Mi}
-            limits: {memory: 512Mi}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
-          volumeMounts:
-            # The whole directory: a subPath mount is never updated.
-            - {name: config, mountPath: /etc/shoal, readOnly: true}
-            - {name: tmp, mountPath: /tmp}
-      volumes:
-        - name: config
-          configMap: {name: shoal-autopilot}
-        - name: tmp
-          emptyDir: {}
+          # A rewrite keeps four copies of the data, each of which can exceed its size in memory.
+          # If Kubernetes refuses to change this, see "Enlarging the volumes" in docs/kubernetes.md.
+          requests: {storage: 8Gi}

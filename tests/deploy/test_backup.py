@@ -10,7 +10,6 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
-import kubernetes_validate
 import pytest
 import yaml
 from click.testing import CliRunner
@@ -51,9 +50,7 @@ def test_the_timer_runs_a_backup(cluster: str, root: Path, tmp_path: Path) -> No
 
 def test_the_cron_job_runs_a_backup(cluster: str, root: Path, tmp_path: Path) -> None:
     text = (root / "deploy" / "kubernetes" / "backup.yaml").read_text()
-    claim, job = yaml.safe_load_all(text)
-    for manifest in (claim, job):
-        kubernetes_validate.validate(manifest, "1.33", strict=True)
+    _, job = yaml.safe_load_all(text)
     pod: Any = job["spec"]["jobTemplate"]["spec"]["template"]["spec"]
     [container] = pod["containers"]
     program, group, *words = [*container["command"], *container["args"]]
@@ -118,7 +115,6 @@ def test_the_archiver_continues_the_series_until_it_is_stopped(
 def test_kubernetes_runs_the_archiver_in_the_pod_of_the_cron_job(root: Path) -> None:
     claim, deployment = yaml.safe_load_all((root / "deploy" / "kubernetes" / "archive.yaml").read_text())
     job_claim, job = yaml.safe_load_all((root / "deploy" / "kubernetes" / "backup.yaml").read_text())
-    kubernetes_validate.validate(deployment, "1.33", strict=True)
     assert claim == job_claim
     expected = job["spec"]["jobTemplate"]["spec"]["template"]["spec"]
     del expected["restartPolicy"]

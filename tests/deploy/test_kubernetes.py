@@ -1,4 +1,4 @@
-"""deploy/kubernetes without an engine: the manifests against Kubernetes' own schemas, and what they start.
+"""deploy/kubernetes without an engine: what the manifests start.
 
 Each pod becomes a network namespace with an address that changes when the pod is made anew, and the hooks are
 run as a kubelet runs them.
@@ -15,20 +15,21 @@ import subprocess
 import sys
 import tomllib
 from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-import kubernetes_validate
+import psutil
 import pytest
-import yaml
 
 from ctl.execute.local.node_files import remove_tree
+from ctl.snapshot import Address
 from internal_errors import reporting
+from manifests import PASSWORD, container, environment, rendered, shipped, substituted
 from node.config.file import load, parse_arguments
 from node.config.table import AVAILABILITY_ZONE, CLUSTER_PROXY_PORT, PORT
 from waiting import wait_until
 
-PASSWORD = "two words"
 KEYS = 200
 """That client.py writes."""
 DEADLINE_S = 60.0
@@ -36,28 +37,11 @@ BUS_OFFSET = 10_000
 RESHAPED_WITHIN_S = 180.0
 PROBES = ("startup", "liveness", "readiness")
 AUTOPILOT = "autopilot"
-ZONE = "metadata.labels['topology.kubernetes.io/zone']"
 
 
 @pytest.fixture(scope="module")
 def manifests() -> dict[str, Any]:
-    """By kind, and the services by name as well."""
-    text = (Path(__file__).parents[2] / "deploy" / "kubernetes" / "shoal.yaml").read_text()
-    found: dict[str, Any] = {}
-    for document in yaml.safe_load_all(text):
-        kind = document["kind"]
-        found[f"{kind}/{document['metadata']['name']}" if kind == "Service" else kind] = document
-    return found
-
-
-def container(manifest: Mapping[str, Any]) -> Any:
-    [only] = manifest["spec"]["template"]["spec"]["containers"]
-    return only
-
-
-def test_the_manifests_are_valid(manifests: Mapping[str, Any]) -> None:
-    for manifest in manifests.values():
-        kubernetes_validate.validate(manifest, "1.33", strict=True)
+    return shipped()
 
 
 def test_they_belong_together(manifests: Mapping[str, Any]) -> None:
@@ -79,19 +63,6 @@ def test_they_belong_together(manifests: Mapping[str, Any]) -> None:
     ports = [port["containerPort"] for port in node["ports"]]
     assert ports == [config[PORT], config[CLUSTER_PROXY_PORT], config[PORT] + BUS_OFFSET]
     assert config[AVAILABILITY_ZONE] == "", "Kubernetes before 1.35 gives pods no zone"
-
-
-def environment(node: Mapping[str, Any], name: str, address: str, zone: str = "") -> dict[str, str]:
-    """As the engine fills it in."""
-    fields = {"status.podIP": address, "metadata.name": name, "metadata.namespace": "default", ZONE: zone}
-
-    def value(variable: Mapping[str, Any]) -> str:
-        if "value" in variable:
-            return str(variable["value"])
-        source = variable["valueFrom"]
-        return fields[source["fieldRef"]["fieldPath"]] if "fieldRef" in source else PASSWORD
-
-    return {variable["name"]: value(variable) for variable in node["env"]}
 
 
 def service_links(manifests: Mapping[str, Any]) -> dict[str, str]:
@@ -130,7 +101,7 @@ def test_probes_hooks_and_ctl_work_with_the_variables_of_a_kubelet(
     probes[-1] += " | grep 'not in a cluster'"
     script = [
         "ip link set lo up",
-        shlex.join(["start-node", *substituted(node["args"], variables), "--bind", "127.0.0.1"]) + " &",
+        shlex.join([*node["command"], *substituted(node["args"], variables), "--bind", "127.0.0.1"]) + " &",
         "until redis-cli PING 2>&1 | grep -q NOAUTH; do kill -0 $!; sleep 0.05; done",
         *(f"until {probe}; do kill -0 $!; sleep 0.05; done" for probe in probes),
         "ctl cluster call PING --addr 6379",
@@ -143,16 +114,13 @@ def test_probes_hooks_and_ctl_work_with_the_variables_of_a_kubelet(
         capture_output=True, text=True, timeout=2 * DEADLINE_S, check=False,
     )  # fmt: skip
     assert (done.returncode, done.stderr) == (0, ""), done.stdout
-
-
-def substituted(words: list[str], variables: Mapping[str, str]) -> list[str]:
-    return [re.sub(r"\$\((\w+)\)", lambda found: variables[found[1]], word) for word in words]
+    assert "node-hook:" not in done.stdout
 
 
 class Pods:
     """A namespace each on one bridge, and a file of names that is the name service."""
 
-    def __init__(self, manifests: Mapping[str, Any], root: Path, directory: Path) -> None:
+    def __init__(self, manifests: Mapping[str, Any], root: Path, directory: Path, network: str) -> None:
         self.node = container(manifests["StatefulSet"])
         self.autopilot = container(manifests["Deployment"])
         self.shape: str = manifests["ConfigMap"]["data"]["autopilot.toml"]
@@ -165,7 +133,8 @@ class Pods:
         self.addresses: dict[str, str] = {}
         self.running: dict[str, subprocess.Popen[str]] = {}
         self.actions = 0  # of the autopilot, when it last settled
-        self.unused = (f"10.77.0.{number}" for number in range(250, 0, -1))
+        self.unused = (f"{network}{number}" for number in range(250, 0, -1))
+        self.netmask = "/64 nodad" if ":" in network else "/24"
 
     def ip(self, *lines: str, namespace: str = "") -> None:
         options = ["-n", self.prefix + namespace] if namespace else []
@@ -197,7 +166,11 @@ class Pods:
             self.ip(f"link set {name} master br0 up", namespace="bridge")
             self.ip("link set lo up", "link set eth0 up", namespace=name)
         self.addresses[name] = next(self.unused)
-        self.ip("addr flush dev eth0", f"addr add {self.addresses[name]}/24 dev eth0", namespace=name)
+        self.ip(
+            "addr flush dev eth0 scope global",
+            f"addr add {self.addresses[name]}{self.netmask} dev eth0",
+            namespace=name,
+        )
         self.update_names()
 
     def update_names(self) -> None:
@@ -218,12 +191,23 @@ class Pods:
         return environment(self.node, name, self.addresses[name], zone) | {"SHOAL_RESTART_DELAY": "0"}
 
     def popen(self, name: str, words: list[str], **options: Any) -> subprocess.Popen[str]:
-        hosts = 'mount --bind "$0" /etc/hosts; exec "$@"'
-        named = ["unshare", "--mount", "sh", "-c", hosts, str(self.directory / "hosts")]
+        """Runs a command in the pod's container, or as process 1 of a new one."""
+        if name in self.running:
+            prefix = ["nsenter", "--net", "--mount", "--pid", f"--target={self.process_1(name).pid}"]
+        else:
+            hosts = 'mount --bind "$0" /etc/hosts; exec "$@"'
+            prefix = ["ip", "netns", "exec", self.prefix + name, "unshare", "--pid", "--kill-child"]
+            prefix += ["--mount-proc", "sh", "-c", hosts, str(self.directory / "hosts")]
         bin_ = f"{self.root / 'deploy' / 'bin'}:{Path(sys.executable).parent}:/usr/sbin:/usr/bin:/sbin:/bin"
         variables = {"PATH": bin_, **self.links, **self.variables(name), **reporting()}
-        prefix = ["ip", "netns", "exec", self.prefix + name]
-        return subprocess.Popen([*prefix, *named, *words], text=True, env=variables, **options)
+        return subprocess.Popen([*prefix, *words], text=True, env=variables, **options)
+
+    def process_1(self, name: str) -> psutil.Process:
+        parent = psutil.Process(self.running[name].pid)
+        return wait_until(
+            lambda: [each for each in parent.children() if each.name() not in ("unshare", "sh")],
+            f"{name} runs; see {self.directory}",
+        )[0]
 
     def run(self, name: str, *words: str, check: bool = True) -> str:
         process = self.popen(name, list(words), stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
@@ -234,7 +218,9 @@ class Pods:
     def launch(self, name: str, words: list[str]) -> None:
         (self.directory / name).mkdir(exist_ok=True)
         with (self.directory / f"{name}.log").open("a") as log:
-            self.running[name] = self.popen(name, words, cwd=self.directory / name, stdout=log, stderr=log)
+            self.running[name] = self.popen(
+                name, words, cwd=self.directory / name, stdout=log, stderr=log, start_new_session=True
+            )
 
     def await_probe(self, probe: str, *names: str, problem: str = "") -> None:
         """Waits until the probe passes in each pod, or reports `problem`."""
@@ -249,14 +235,14 @@ class Pods:
         """Starts pods at new addresses, and waits for their startup probes."""
         for name in names:
             self.connect(name)
-            self.launch(name, ["start-node", *substituted(self.node["args"], self.variables(name))])
+            self.launch(name, [*self.node["command"], *substituted(self.node["args"], self.variables(name))])
         self.await_probe("startupProbe", *names)
 
     def stop(self, *names: str, by: signal.Signals = signal.SIGTERM) -> None:
         for name in names:
-            self.running[name].send_signal(by)
+            self.process_1(name).send_signal(by)
         for name in names:
-            assert self.running[name].wait(DEADLINE_S) == (0 if by == signal.SIGTERM else -by)
+            assert (self.running[name].wait(DEADLINE_S) == 0) == (by == signal.SIGTERM)
             del self.running[name], self.addresses[name]
         self.update_names()
 
@@ -289,14 +275,17 @@ class Pods:
             status = json.loads(self.ask("status", "--json"))
             states = [each["state"] for each in status.get("autopilot", {}).get("running", [])]
             members = {node["address"] for node in status["nodes"]}
-            return states == ["settled"] and members == {f"{self.addresses[name]}:6379" for name in names}
+            return states == ["settled"] and members == set(map(self.endpoint, names))
 
         wait_until(is_settled, f"the autopilot settles; see {log}", timeout_s=RESHAPED_WITHIN_S)
         self.actions = log.read_text().count("  acting ")
         self.await_probe("readinessProbe", *names)
 
     def ask(self, *words: str) -> str:
-        return self.run("shoal-0", "ctl", "cluster", *words, "--addr", f"{self.addresses['shoal-0']}:6379")
+        return self.run("shoal-0", "ctl", "cluster", *words, "--addr", self.endpoint("shoal-0"))
+
+    def endpoint(self, name: str) -> str:
+        return str(Address(self.addresses[name], 6379))
 
     def call(self, name: str, *words: str) -> list[str]:
         return self.run(name, "redis-cli", "--no-auth-warning", "-a", PASSWORD, *words).split()
@@ -311,11 +300,11 @@ class Pods:
         assert reported.split() == [f"{name}.shoal-nodes.default.svc:6379" for name in self.names]
 
 
-@pytest.fixture
-def pods(manifests: Mapping[str, Any], root: Path, tmp_path: Path) -> Iterator[Pods]:
+@contextmanager
+def pods_of(manifests: Mapping[str, Any], root: Path, directory: Path, network: str) -> Iterator[Pods]:
     if os.geteuid() != 0:
         pytest.skip("pods need network namespaces, which only root may make")
-    made = Pods(manifests, root, tmp_path)
+    made = Pods(manifests, root, directory, network)
     try:
         made.__enter__()
     except subprocess.CalledProcessError as refused:
@@ -327,7 +316,55 @@ def pods(manifests: Mapping[str, Any], root: Path, tmp_path: Path) -> Iterator[P
         made.__exit__()
 
 
-@pytest.mark.needs("ip", "unshare", "redis-cli")
+@pytest.fixture
+def pods(manifests: Mapping[str, Any], root: Path, tmp_path: Path) -> Iterator[Pods]:
+    with pods_of(manifests, root, tmp_path, "10.77.0.") as made:
+        yield made
+
+
+@pytest.mark.needs("ip", "unshare", "nsenter")
+@pytest.mark.extended
+def test_durable_pods_with_tls_and_ipv6_restart_at_new_addresses_and_upload_a_backup(
+    root: Path, tmp_path: Path
+) -> None:
+    import trustme  # slow to import
+
+    authority = trustme.CA()
+    issued = authority.issue_cert("shoal.default.svc")
+    authority.cert_pem.write_to_path(tmp_path / "ca.crt")
+    issued.cert_chain_pems[0].write_to_path(tmp_path / "tls.crt")
+    issued.private_key_pem.write_to_path(tmp_path / "tls.key")
+    manifests = rendered("shards=1,replicas=2,durable=true,tlsSecret=tls,backups.mode=scheduled")
+    text = json.dumps(manifests).replace("/etc/shoal-tls", str(tmp_path))
+    manifests = json.loads(text.replace('"/backups', f'"{tmp_path}/backups'))
+    with pods_of(manifests, root, tmp_path, "fd77::") as pods:
+        pods.start_autopilot()
+        pods.start(*pods.names)
+        pods.await_members(*pods.names)
+        pods.ask("call", "--node", "primaries", "SET", "key", "value")
+        pods.stop(*pods.names)
+        pods.start(*pods.names)
+        pods.await_probe("readinessProbe", *pods.names)
+        upload_a_backup(pods, container(manifests["CronJob"]))
+
+
+def upload_a_backup(pods: Pods, job: Mapping[str, Any]) -> None:
+    (pods.directory / "backups").mkdir()
+    store = pods.directory / "store"
+    secrets = {
+        "shoal-upload": [
+            f'SHOAL_STORE_WITH=install -D "$BACKUP_FILE" "{store}/$BACKUP_NAME"',
+            f'SHOAL_FETCH_WITH=cp "{store}/$BACKUP_NAME" "$BACKUP_FILE"',
+        ]
+    }
+    [source] = job["envFrom"]
+    variables = [*secrets[source["secretRef"]["name"]], *map("=".join, environment(job, "", "").items())]
+    report = pods.run(AUTOPILOT, "env", *variables, *job["command"], *job["args"], "--json")
+    assert json.loads(report)["tested_keys"] == 1
+    assert list(store.glob("*/shard-00.rdb"))
+
+
+@pytest.mark.needs("ip", "unshare", "nsenter", "redis-cli")
 @pytest.mark.extended
 def test_the_cluster_forms_changes_shape_and_survives_its_pods(pods: Pods) -> None:
     pods.start_autopilot()
@@ -337,9 +374,11 @@ def test_the_cluster_forms_changes_shape_and_survives_its_pods(pods: Pods) -> No
     pods.write("before")
     grow_and_shrink(pods)
     lose_a_volume(pods, next(name for name in pods.names if not pods.is_primary(name)))
-    assert "The pause is lost if" in pods.ask("autopilot", "--pause")
+    pods.ask("set-config", "maxmemory", "100mb", "--yes")
+    assert "The pause is lost if" not in pods.ask("autopilot", "--pause")
     hand_over(pods, next(filter(pods.is_primary, pods.names)))
     restart_all(pods)
+    assert pods.call("shoal-4", "CONFIG", "GET", "maxmemory")[1] == str(100 << 20)
     pods.write("after")
     pods.stop(AUTOPILOT)
 

@@ -35,7 +35,8 @@ def test_the_image_is_not_unhealthy_while_it_loads(root: Path) -> None:
 def test_kubernetes_waits_for_loading_and_saving(root: Path) -> None:
     documents = yaml.safe_load_all((root / "deploy/kubernetes/shoal.yaml").read_text())
     [pod] = (each["spec"]["template"]["spec"] for each in documents if each["kind"] == "StatefulSet")
-    assert pod["terminationGracePeriodSeconds"] >= LARGE_DATA_SET_S
+    [wait_s] = re.findall(r"hand-over (\d+)", str(pod["containers"][0]["lifecycle"]))
+    assert pod["terminationGracePeriodSeconds"] - int(wait_s) >= LARGE_DATA_SET_S
     probe = pod["containers"][0]["startupProbe"]
     assert probe["periodSeconds"] * probe["failureThreshold"] >= LARGE_DATA_SET_S
     assert probe["timeoutSeconds"] > 2, "node-health itself waits that long"

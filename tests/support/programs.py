@@ -27,6 +27,7 @@ _PACKAGES = {
     "chromedriver": "chromium-driver",
     "ip": "iproute2",
     "node": "nodejs",
+    "nsenter": "util-linux",
     "promtool": "prometheus",
     "redis-benchmark": "redis-tools",
     "redis-check-rdb": "redis-tools",

@@ -1,0 +1,61 @@
+{{/* A quantity as a number of Mi; 0 unless its unit is Mi, Gi or Ti. */}}
+{{- define "shoal.mi" -}}
+{{ mul (regexFind "^[0-9]+" .) (get (dict "Mi" 1 "Gi" 1024 "Ti" 1048576) (trimAll "0123456789" .)) }}
+{{- end }}
+
+{{- define "shoal.members" -}}
+{{ mul .Values.shards (add1 .Values.replicas) }}
+{{- end }}
+
+{{- define "shoal.storage" -}}
+{{ .Values.storage | default (printf "%dGi" (div (add 1023 (mul 8 (include "shoal.mi" .Values.memory))) 1024)) }}
+{{- end }}
+
+{{- define "shoal.pod" -}}
+automountServiceAccountToken: false
+# A Service named "shoal" would otherwise set SHOAL_PORT and other variables with that prefix.
+enableServiceLinks: false
+securityContext:
+  runAsNonRoot: true
+  runAsUser: 999
+  runAsGroup: 999
+  fsGroup: 999
+  seccompProfile: {type: RuntimeDefault}
+{{- end }}
+
+{{- define "shoal.container" -}}
+image: {{ quote .Values.image }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+{{- end }}
+
+{{/* How ctl and the hooks log in. They connect to addresses, so they check the certificate by a name. */}}
+{{- define "shoal.env" -}}
+- name: SHOAL_PASSWORD
+  valueFrom: {secretKeyRef: {name: {{ .Values.passwordSecret | default .Release.Name }}, key: password}}
+{{- if .Values.tlsSecret }}
+- {name: SHOAL_TLS, value: "1"}
+- {name: SHOAL_CACERT, value: /etc/shoal-tls/ca.crt}
+- {name: SHOAL_CERT, value: /etc/shoal-tls/tls.crt}
+- {name: SHOAL_KEY, value: /etc/shoal-tls/tls.key}
+- {name: SHOAL_SNI, value: {{ .Release.Name }}.{{ .Release.Namespace }}.svc}
+{{- end }}
+{{- end }}
+
+{{- define "shoal.mounts" -}}
+- {name: tmp, mountPath: /tmp}
+{{- if .Values.tlsSecret }}
+- {name: tls, mountPath: /etc/shoal-tls, readOnly: true}
+{{- end }}
+{{- end }}
+
+{{- define "shoal.volumes" -}}
+- name: tmp
+  emptyDir: {}
+{{- with .Values.tlsSecret }}
+- name: tls
+  secret: {secretName: {{ . }}}
+{{- end }}
+{{- end }}

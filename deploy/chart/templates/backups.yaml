@@ -1,0 +1,94 @@
+{{- define "shoal.backupPod" -}}
+{{- $name := .Release.Name }}
+{{- $isArchive := eq .Values.backups.mode "archive" }}
+{{- $memory := add 256 (mul 2 (include "shoal.mi" .Values.memory)) }}
+{{- $seeds := list }}
+{{- range until (int (min 3 (include "shoal.members" .))) }}
+  {{- $seeds = append $seeds (printf "%s-%d.%s-nodes:6379" $name . $name) }}
+{{- end }}
+{{- include "shoal.pod" . }}
+containers:
+  - name: {{ ternary "archive" "backup" $isArchive }}
+    {{- include "shoal.container" . | nindent 4 }}
+    command: [ctl, cluster, backup]
+    args: [
+      /backups/shoal,{{ if $isArchive }} --follow, --keep-changes, 2d,{{ end }}
+      --keep-last, "3", --keep-daily, "7", --keep-weekly, "4", --test-restore]
+    env:
+      - name: SHOAL_ADDR
+        value: {{ join "," $seeds }}
+      {{- include "shoal.env" . | nindent 6 }}
+    envFrom:
+      # The commands and credentials for an object store.
+      - secretRef: {name: {{ $name }}-upload, optional: true}
+    resources:
+      # The restore test runs two full nodes beside ctl.
+      requests: {cpu: 250m, memory: {{ $memory }}Mi}
+      limits: {memory: {{ $memory }}Mi}
+    volumeMounts:
+      - {name: backups, mountPath: /backups}
+      {{- include "shoal.mounts" . | nindent 6 }}
+volumes:
+  - name: backups
+    persistentVolumeClaim: {claimName: {{ $name }}-backups}
+  {{- include "shoal.volumes" . | nindent 2 }}
+{{- end }}
+
+{{- if ne .Values.backups.mode "none" }}
+{{- $name := .Release.Name }}
+{{- $mi := mul 20 .Values.shards (include "shoal.mi" .Values.memory) }}
+{{- with lookup "v1" "PersistentVolumeClaim" .Release.Namespace (print $name "-backups") }}
+  {{- /* A claim cannot shrink. */}}
+  {{- $mi = max $mi (include "shoal.mi" .spec.resources.requests.storage) }}
+{{- end }}
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: {{ $name }}-backups
+  annotations: {helm.sh/resource-policy: keep}
+spec:
+  accessModes: [ReadWriteOnce]
+  {{- with .Values.storageClass }}
+  storageClassName: {{ . }}
+  {{- end }}
+  resources:
+    # Room for all retained backups of full nodes. With an object store, room for two is enough.
+    requests: {storage: {{ .Values.backups.storage | default (printf "%dGi" (div (add 1023 $mi) 1024)) }}}
+---
+{{- if eq .Values.backups.mode "scheduled" }}
+# Takes backups, and tests each by a restore (docs/backups.md).
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: {{ $name }}-backup
+spec:
+  schedule: {{ quote .Values.backups.schedule }}
+  concurrencyPolicy: Forbid
+  startingDeadlineSeconds: 3600
+  jobTemplate:
+    spec:
+      backoffLimit: 3
+      template:
+        spec:
+          restartPolicy: Never
+          {{- include "shoal.backupPod" . | nindent 10 }}
+{{- else }}
+# Archives every change, and takes a backup each day (docs/point-in-time.md). It replaces the CronJob.
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: {{ $name }}-archive
+  labels: {app: {{ $name }}-archive}
+spec:
+  # Only one archiver can write to a folder.
+  replicas: 1
+  strategy: {type: Recreate}
+  selector:
+    matchLabels: {app: {{ $name }}-archive}
+  template:
+    metadata:
+      labels: {app: {{ $name }}-archive}
+    spec:
+      {{- include "shoal.backupPod" . | nindent 6 }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,36 @@
+# docs/kubernetes.md explains these values.
+
+image: shoal:latest
+
+shards: 3
+# Of each shard.
+replicas: 1
+# Only while shrinking: the number of pods to keep. 0 means shards * (1 + replicas).
+pods: 0
+
+# Of each node, in Mi or Gi. All other sizes follow from it.
+memory: 1Gi
+# Overrides the size of each node's volume.
+storage: ""
+storageClass: ""
+
+# A replica confirms each write before the reply.
+durable: false
+
+# Set one: the password, or the name of a Secret with the key `password`.
+password: ""
+passwordSecret: ""
+
+# The name of a Secret with tls.crt, tls.key and ca.crt. All ports then accept only TLS.
+tlsSecret: ""
+
+backups:
+  # none, scheduled, or archive: a daily backup, and every change since.
+  mode: none
+  # For the mode `scheduled`.
+  schedule: 0 3 * * *
+  # Overrides the size of the backups' volume.
+  storage: ""
+
+# More directives for the nodes, such as `maxmemory-policy: allkeys-lru`.
+config: {}

@@ -1,0 +1,72 @@
+"""`node-hook hand-over`: a pod that is told to stop waits until the cluster can do without it."""
+
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+import pytest
+
+from manifests import ROOT, container, shipped
+from shoal.testing import Cluster, Node
+from waiting import TIMEOUT_S, wait_until
+
+pytestmark = pytest.mark.extended
+
+
+@contextmanager
+def stopping(node: Node, *seconds: str) -> Iterator[subprocess.Popen[str]]:
+    """Starts the hook, by default with the manifest's time limit."""
+    limit = seconds or re.findall(r"hand-over (\d+)", str(container(shipped()["StatefulSet"])["lifecycle"]))
+    path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
+    with subprocess.Popen(
+        [ROOT / "deploy" / "bin" / "node-hook", "hand-over", *limit],
+        env=os.environ | {"PATH": path, "SHOAL_PORT": str(node.port)}, stdout=subprocess.PIPE, text=True,
+    ) as hook:  # fmt: skip
+        try:
+            yield hook
+        finally:
+            hook.kill()
+
+
+def test_the_last_node_of_a_shard_waits_for_the_other_and_hands_over() -> None:
+    with Cluster() as cluster:
+        lost, [last] = cluster.primary_of("key"), cluster.replicas_of("key")
+        lost.kill()
+        with stopping(last) as hook:
+            assert "is down" in hook.stdout.readline()
+            cluster.settle()
+            last.call("SET", "key", "written meanwhile")
+            with stopping(last, "1") as impatient:
+                assert impatient.wait(TIMEOUT_S) == 0
+            assert hook.poll() is None
+            lost.restart()
+            assert hook.wait(TIMEOUT_S) == 0
+        last.kill()
+        assert lost.call("GET", "key") == b"written meanwhile"
+
+
+def test_nodes_stop_in_turn_unless_all_of_them_stop() -> None:
+    with Cluster(shards=1, replicas=2, voters=True) as cluster, ExitStack() as stack:
+        primary, [first, second] = cluster.primary_of("key"), cluster.replicas_of("key")
+        assert stack.enter_context(stopping(first)).wait(TIMEOUT_S) == 0
+        waiting = stack.enter_context(stopping(second))
+        assert "stops first" in waiting.stdout.readline()
+        first.kill()
+        assert "is down" in waiting.stdout.readline()
+        assert stack.enter_context(stopping(primary)).wait(TIMEOUT_S) == 0
+        assert waiting.wait(TIMEOUT_S) == 0
+
+
+def test_a_durable_shard_delays_writes_while_its_replica_restarts() -> None:
+    with Cluster(shards=1, replicas=1, config={"min-replicas-to-acknowledge": 1}) as cluster:
+        primary, [replica] = cluster.primary_of("key"), cluster.replicas_of("key")
+        with stopping(replica) as hook:
+            assert hook.wait(TIMEOUT_S) == 0
+        replica.kill()
+        wait_until(lambda: b"waiting_for_replicas" in primary.call("INFO"), "writes are paused")

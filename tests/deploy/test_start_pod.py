@@ -1,0 +1,53 @@
+"""deploy/bin/start-pod: of a manifest's directive and a saved one, the later change wins."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+import redis
+
+from manifests import ROOT
+from waiting import wait_until
+
+pytestmark = pytest.mark.extended
+
+
+@contextmanager
+def pod(volume: Path, port: int, password: str, options: str = "") -> Iterator[redis.Redis]:
+    """Saves its configuration at the end, as set-config does."""
+    command = ["start-pod", "--bind", "127.0.0.1", "--port", str(port), *options.split()]
+    command += ["--requirepass", password, "--masterauth", password]
+    path = f"{ROOT / 'deploy' / 'bin'}:{Path(sys.executable).parent}:{os.environ['PATH']}"
+    client = redis.Redis("127.0.0.1", port, password=password)
+    with subprocess.Popen(command, cwd=volume, env=os.environ | {"PATH": path}) as node, client:
+        try:
+            wait_until(client.ping, not_yet=redis.ConnectionError)
+            yield client
+            client.config_rewrite()
+        finally:
+            node.kill()
+
+
+def test_the_later_change_wins(tmp_path: Path, free_port: Callable[[], int]) -> None:
+    with pod(tmp_path, free_port(), "p", "--hz 20 --maxclients 100 --slave-priority 7") as client:
+        client.config_set("hz", 10, "maxclients", 200, "timeout", 90)
+    with pod(tmp_path, free_port(), "p", "--hz 20 --maxclients 300") as client:
+        expected = {"hz": "10", "maxclients": "300", "timeout": "90", "replica-priority": "100"}
+        assert client.config_get(*expected) == expected
+
+
+def test_the_password_of_the_manifest_always_works(tmp_path: Path, free_port: Callable[[], int]) -> None:
+    with pod(tmp_path, free_port(), "old") as client:
+        client.execute_command("ACL SETUSER default >new")
+        client.execute_command("ACL SETUSER app on >its-own")
+    with pod(tmp_path, free_port(), "new") as client:
+        assert client.auth("old"), "a rotation is in progress"
+    with pod(tmp_path, free_port(), 'a "third" #one\n') as client:
+        assert len(client.acl_getuser("default")["passwords"]) == 1
+        assert client.acl_users() == ["app", "default"]
