@@ -112,6 +112,9 @@ _MODULES = {
     "shell": "ctl.shell.commands.shell",
     "simulate": "ctl.simulate.commands",
 }
+_LONG_RUNNING = ("autopilot", "backup", "dashboard", "import", "watch")
+_IMPORTED_LATE = ("ctl.execute.change", "ctl.plan.change_file", "ctl.render.terminal")
+"""Short verbs may do without these. The others import them at once: an upgrade may replace the files."""
 OTHER_NAMES = {
     # names in redis-cli --cluster
     "del-node": "remove-node",
@@ -222,6 +225,8 @@ def _print_usage_error(error: click.UsageError, *, as_json: bool) -> None:
 def _load(path: str) -> click.Command:
     """Imports a verb, such as `cluster add-node`, and returns the `command` of its module."""
     group, _, verb = path.partition(" ")
+    for module in _IMPORTED_LATE if verb in _LONG_RUNNING else ():
+        import_module(module)
     command = import_module(_MODULES.get(path) or _PREFIXES[group] + verb.replace("-", "_")).command
     assert isinstance(command, click.Command)
     return command

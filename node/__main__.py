@@ -6,7 +6,7 @@ import sys
 from typing import NoReturn
 
 from node.base.garbage_collection import undisturbed
-from node.base.installation import explain, pin_modules
+from node.base.installation import explain
 from node.base.process_exit import run_to_the_end
 
 
@@ -21,7 +21,6 @@ def start(argv: list[str]) -> int:
     """Runs a node, or one of the tools beside it; returns the exit status."""
     try:
         with undisturbed():
-            pin_modules()
             from node.app import start as started
         return started.start(argv)
     except ImportError as failed:  # may also come from a type's commands, which are loaded last

@@ -22,6 +22,7 @@ import sys
 from collections.abc import Callable, Sequence
 from importlib import import_module
 
+from node.app.services import CLUSTER_PACKAGES
 from node.base.installation import load_packages
 from node.base.platform import show_command
 from node.commands import load_all, load_for_sentinels
@@ -59,7 +60,7 @@ def run_forkserver(args: Sequence[str], start: Callable[[list[str]], int]) -> in
 def preload() -> None:
     """Imports and computes once what each node would otherwise do itself."""
     load_all()
-    load_packages("node.cluster", "node.slot_migration")
+    load_packages(*CLUSTER_PACKAGES)
     build_id()
     for spec in DECLARED:
         _ = spec.derived

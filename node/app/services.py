@@ -21,7 +21,7 @@ from node.app.containment import Containment
 from node.app.process import CannotStartError
 from node.base.clock import Clock
 from node.base.faults import Faults
-from node.base.features import PROXY_STATE, SEARCH
+from node.base.installation import load_packages
 from node.base.parallel import runs_in_parallel
 from node.base.state import StateFlag
 from node.client.client import Client
@@ -88,6 +88,8 @@ from node.replication.service import Replication
 from node.replication.stream import Stream
 from node.scripting.child import ChildProcesses
 from node.scripting.service import Scripting
+from node.search.catalog.exchange import CatalogExchange
+from node.search.catalog.feed import CatalogFeed
 from node.search.service import Search
 from node.tls.contexts import Tls
 
@@ -99,9 +101,10 @@ if TYPE_CHECKING:
     from node.proxy.service import Proxy
     from node.proxy.sessions.base import ServerDeps
     from node.proxy.shared_state import SharedState
-    from node.search.catalog.exchange import CatalogExchange
     from node.sentinel.service import SentinelService
     from node.slot_migration.service import Migrations
+
+CLUSTER_PACKAGES = ("node.cluster", "node.slot_migration", "node.fanout", "node.proxy")
 
 
 class Services:
@@ -378,6 +381,7 @@ class Services:
 
     def _make_cluster_services(self) -> None:
         """Creates the services of cluster mode; other nodes do not import them. Raises CannotStartError."""
+        load_packages(*CLUSTER_PACKAGES)
         from gossip.messages import NOTES, PROXY_NOTES
         from node.cluster.host import DataHost
         from node.cluster.nodes_file import NodesFileError
@@ -466,10 +470,6 @@ class Services:
         self.cron.every_second.append(counts.every_second)
 
     def _make_exchange(self, cluster: Cluster) -> CatalogExchange:
-        SEARCH.load()
-        from node.search.catalog.exchange import CatalogExchange
-        from node.search.catalog.feed import CatalogFeed
-
         feed = CatalogFeed(self.context, self.search, self.replication)
         return CatalogExchange(
             self.context, search=self.search, cluster=cluster, propagation=self.propagation, feed=feed
@@ -526,6 +526,7 @@ class Services:
             cluster=self.cluster,
             as_sentinel=self.as_sentinel,
         )
+        load_packages("node.modules.api")  # for a later MODULE LOAD
         self.modules = Modules(self.context, acl=self.acl, units=lambda: self.dispatcher)
         self.sentinels = self._make_sentinels(lines.get("sentinel", ())) if self.as_sentinel else None
         services = self._for_handlers()
@@ -548,7 +549,7 @@ class Services:
             self.lifecycle.proxy = self.proxy
 
     def _make_proxy(self, cluster: Cluster) -> Proxy:
-        from node.proxy.service import Proxy  # only a node that needs links loads it
+        from node.proxy.service import Proxy
 
         return Proxy(
             self.context,
@@ -560,7 +561,6 @@ class Services:
         )
 
     def _make_shared_state(self, cluster: Cluster) -> SharedState:
-        PROXY_STATE.load()
         from node.proxy.shared_state import SharedState
 
         shared = SharedState(self.context, cluster=cluster)

@@ -52,7 +52,6 @@ from gossip.state import Backup, ClusterState
 from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.base.faults import Faults
-from node.base.features import FeatureError
 from node.cluster.bus import Bus
 from node.cluster.host import count_keys, history_of
 from node.cluster.link import BusLink, Traffic
@@ -112,7 +111,6 @@ class Cluster:
         self.on_old_keys: list[Callable[[SlotSet], None]] = []
         self.on_flushed: list[Callable[[], None]] = []  # a replica has left its shard and dropped the data
         self.on_note: dict[int, Callable[[str, bytes], None]] = {}  # by topic
-        self._note_errors: set[bytes] = set()  # each is logged once
         self._loop = context.loop
         self._due_ms = 0  # when the loop calls `due`; 0: not set
         self._bus_due_ms = 0  # when the bus must be served without input; 0: never
@@ -460,21 +458,13 @@ class Cluster:
             for effect in effects:
                 self._do(effect)
 
-    def _deliver_note(self, topic: int, sender: str, payload: bytes) -> None:
-        try:
-            self.on_note[topic](sender, payload)
-        except FeatureError as failed:  # the sender copes as with any lost message
-            if failed.text not in self._note_errors:
-                self._note_errors.add(failed.text)
-                self._log.warning(f"Ignoring messages from other nodes. {str(failed).removeprefix('ERR ')}")
-
     def _do(self, effect: Effect) -> None:
         if isinstance(effect, _UNSETTLING) and self._runs.running is not None:
             self._put_off.append(effect)
             return
         match effect:
             case DeliverNote(sender=sender, payload=payload, topic=topic):
-                self._deliver_note(topic, sender, payload)
+                self.on_note[topic](sender, payload)
             case Persist(fsync=fsync):
                 self._save = effect if fsync else self._save or effect
             case PersistSlots(slots=slots):

@@ -1,16 +1,17 @@
-"""FT.SEARCH. `node.search` does the work, and is imported with the first request."""
+"""FT.SEARCH. `node.search` does the work."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from functools import cache, partial
 
-from node.base.features import SEARCH
 from node.client.blocks import Block
 from node.client.client import Client
 from node.fanout.query import Query
 from node.fanout.service import FanoutQueries
 from node.registry.spec import READONLY, Flag, HandlerT, Route, command
+from node.search.query.searching import SearchQuery
+from node.search.query.sharded import ShardedSearchQuery
 from node.search.service import Search
 
 
@@ -32,8 +33,4 @@ def ft_search(queries: FanoutQueries, search: Search, client: Client, argv: list
 
 @cache  # an import statement in the command took 3 % of a small query's time
 def _search_query(is_in_cluster: bool) -> Callable[[Search, Client, list[bytes]], Query]:
-    SEARCH.load()
-    from node.search.query.searching import SearchQuery
-    from node.search.query.sharded import ShardedSearchQuery
-
     return ShardedSearchQuery if is_in_cluster else SearchQuery

@@ -5,7 +5,6 @@ from __future__ import annotations
 from functools import partial
 
 from node.base.errors import CommandError
-from node.base.features import SEARCH
 from node.base.integers import parse_integer
 from node.client.blocks import Block
 from node.client.client import Client
@@ -13,24 +12,22 @@ from node.commands.search import query_command
 from node.fanout.service import FanoutQueries
 from node.registry.spec import READONLY, Flag, Route, command
 from node.resp.encode import OK
+from node.search.aggregation.aggregating import AggregateQuery
+from node.search.aggregation.hybrid import HybridQuery
+from node.search.arguments import Arguments
+from node.search.profiling import ProfileQuery
 from node.search.service import Search
 
 
 @query_command(b"FT.AGGREGATE", arity=-3, since="1.1.0", complexity="O(N log N), N: documents that match")
 def ft_aggregate(queries: FanoutQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
     """Groups, sorts and transforms the documents that match a query."""
-    SEARCH.load()
-    from node.search.aggregation.aggregating import AggregateQuery
-
     return queries.answer(client, argv, partial(AggregateQuery, search, client))
 
 
 @query_command(b"FT.HYBRID", arity=-7, since="8.4.4", complexity="O(N), N: documents that match a clause")
 def ft_hybrid(queries: FanoutQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
     """Combines the results of a text query and a vector query into one ranking."""
-    SEARCH.load()
-    from node.search.aggregation.hybrid import HybridQuery
-
     return queries.answer(client, argv, partial(HybridQuery, search, client))
 
 
@@ -41,10 +38,6 @@ def ft_hybrid(queries: FanoutQueries, search: Search, client: Client, argv: list
 )  # fmt: skip
 def ft_cursor(queries: FanoutQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
     """Reads the next rows of an aggregation, or discards them."""
-    SEARCH.load()
-    from node.search.aggregation.aggregating import AggregateQuery
-    from node.search.arguments import Arguments
-
     action, cursor_id = argv[1].upper(), parse_integer(argv[3])
     if action != b"READ" and (action != b"DEL" or len(argv) > 4):
         raise CommandError(b"Unknown subcommand or wrong number of arguments for FT.CURSOR")
@@ -61,7 +54,4 @@ def ft_cursor(queries: FanoutQueries, search: Search, client: Client, argv: list
 @query_command(b"FT.PROFILE", arity=-5, since="2.2.0", complexity="That of the query")
 def ft_profile(queries: FanoutQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
     """Runs a search or an aggregation, and reports its times and iterators."""
-    SEARCH.load()
-    from node.search.profiling import ProfileQuery
-
     return queries.answer(client, argv, partial(ProfileQuery, search, client))

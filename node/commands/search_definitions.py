@@ -7,7 +7,6 @@ from functools import partial
 
 from node.acl.service import Acl
 from node.base.errors import CommandError
-from node.base.features import SEARCH
 from node.client.blocks import Block
 from node.client.client import Client
 from node.client.registry import Clients
@@ -18,6 +17,9 @@ from node.config.table import FT_CONFIG_NAMES
 from node.fanout.service import FanoutQueries
 from node.registry.spec import ADMIN, DENYOOM, READONLY, WRITE, Flag, HandlerT, Route, command
 from node.resp.encode import OK, array, bulk, bulks, simple, status
+from node.search.catalog.changing import DefinitionChange
+from node.search.glide import encoder_for
+from node.search.query.info import InfoQuery
 from node.search.service import Search
 
 
@@ -32,9 +34,6 @@ def _declare_change(
         client: Client,
         argv: list[bytes],
     ) -> bytes | Block:
-        SEARCH.load()
-        from node.search.catalog.changing import DefinitionChange
-
         return DefinitionChange(
             name, queries=queries, search=search, acl=acl, clients=clients, client=client, argv=argv
         ).run()
@@ -76,9 +75,6 @@ def _listing(name: bytes, arity: int, since: str, *categories: str) -> Callable[
 @_listing(b"FT._LIST", 1, "2.0.0", "admin")
 def ft_list(queries: FanoutQueries, search: Search, client: Client, _argv: list[bytes]) -> bytes | Block:
     """Returns the names of all indexes."""
-    SEARCH.load()
-    from node.search.glide import encoder_for
-
     return queries.when_current(
         client, lambda: encoder_for(client).set([*map(status, sorted(search.indexes))])
     )
@@ -117,9 +113,6 @@ def ft_dictdump(queries: FanoutQueries, search: Search, client: Client, argv: li
 @query_command(b"FT.INFO", arity=-2, since="1.0.0", complexity="O(N), N: fields")
 def ft_info(queries: FanoutQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
     """Returns the definition of an index, and its statistics."""
-    SEARCH.load()
-    from node.search.query.info import InfoQuery
-
     return queries.answer(client, argv, partial(InfoQuery, search, client))
 
 

@@ -23,7 +23,6 @@ from typing import TYPE_CHECKING, Any
 import trio
 
 from node.base.errors import CommandError
-from node.base.features import CLUSTER_QUERIES
 from node.base.steps import DeadlineError, Steps, at_once, until
 from node.client.blocks import Block
 from node.client.client import Client
@@ -89,7 +88,6 @@ class FanoutQueries:
 
     @cached_property
     def _shard(self) -> LocalShard:
-        CLUSTER_QUERIES.load()
         from node.fanout.parts import LocalShard
 
         assert self._core is not None
@@ -178,7 +176,6 @@ class FanoutQueries:
 
     async def delete(self, client: Client, keys: Sequence[bytes]) -> None:
         """Deletes keys of the whole cluster in the client's name. Raises CommandError."""
-        CLUSTER_QUERIES.load()
         from node.fanout.parts import delete_keys
 
         assert self._scheduler.nursery is not None

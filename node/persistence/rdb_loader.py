@@ -14,7 +14,6 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
-from node.base.features import FeatureError
 from node.base.plurals import plural
 from node.dataset.database import Database
 from node.formats.rdb.errors import RdbError
@@ -171,10 +170,7 @@ class RdbLoader:
     def _keep(self, record: Aux | ModuleAux) -> None:
         if isinstance(record, ModuleAux) and record.is_empty:
             return
-        try:
-            losses = self._losses(record) if isinstance(record, ModuleAux) or record.name == CATALOG else ()
-        except FeatureError as failed:
-            raise RdbError(self._reader.offset, f"unusable record ({failed})") from None
+        losses = self._losses(record) if isinstance(record, ModuleAux) or record.name == CATALOG else ()
         for loss in losses:
             if not self._skip_modules:
                 raise RdbError(

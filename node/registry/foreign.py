@@ -7,7 +7,6 @@ node has fewer databases. Or the data here differs from the data that it first r
 
 from __future__ import annotations
 
-from node.base.features import NOT_LOADED
 from node.registry.command import Command
 
 _BEGINNINGS = (
@@ -19,7 +18,6 @@ _BEGINNINGS = (
     b"err db index is out of range",
     b"err bad data format",  # RESTORE of an unknown type or encoding
     b"err dump payload version",
-    NOT_LOADED.lower(),
 )
 _END = b"is not allowed in cluster mode"  # any database but the first
 

@@ -33,7 +33,7 @@ _CAPACITY_BYTES = (
     MEMORY_LIMIT_BYTES - 1024 * 1024
 )  # the limit for values passed in; the rest is for Lua itself
 _NO_LIBRARY = -1
-_LUA = Path(__file__).with_name("lua")
+_LUA_SOURCES = {path.stem: path.read_bytes() for path in Path(__file__).with_name("lua").glob("*.lua")}
 _ALLOWED = {False: 0, True: 1, None: 2}  # the result of `may_call`, as sandbox.lua expects it
 
 if _missing := api.find(os.fsencode(lua51.__file__)):
@@ -236,7 +236,7 @@ def _compiled_parts() -> dict[str, bytes]:
     compile_ = lua51.LuaRuntime(encoding=None, register_eval=False, register_builtins=False).execute(
         b"return function(text) return string.dump(assert(loadstring(text, '@shoal'))) end"
     )
-    return {path.stem: compile_(path.read_bytes()) for path in _LUA.glob("*.lua")}
+    return {name: compile_(text) for name, text in _LUA_SOURCES.items()}
 
 
 def _no_attributes(_object: object, _name: object, _is_setting: bool) -> object:

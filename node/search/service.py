@@ -1,15 +1,13 @@
-"""The indexes of a node, and their upkeep. A node without indexes imports only this and `budget.pyx`."""
+"""The indexes of a node, and their upkeep."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from functools import cached_property
-from typing import TYPE_CHECKING
 
 from node.acl.service import Acl
 from node.acl.uses import Access
 from node.base.errors import CommandError
-from node.base.features import SEARCH
 from node.base.state import StateFlag
 from node.base.steps import Steps
 from node.base.timers import Timer
@@ -25,15 +23,20 @@ from node.formats.rdb.foreign import BEFORE_KEYS, ModuleAux
 from node.formats.rdb.primitives import RdbDialect
 from node.observe.info import Fields
 from node.observe.log import Log
+from node.search.aggregation.cursors import Cursors
 from node.search.budget import QueryMemory
-
-if TYPE_CHECKING:
-    from node.search.aggregation.cursors import Cursors
-    from node.search.catalog.catalog import Catalog
-    from node.search.catalog.deleting import Deletions
-    from node.search.catalog.exchange import CatalogExchange
-    from node.search.index.index import Index
-    from node.search.index.schema import Schema
+from node.search.catalog.catalog import Catalog
+from node.search.catalog.deleting import Deletions
+from node.search.catalog.exchange import CatalogExchange
+from node.search.catalog.files import (
+    losses_of,
+    records_after_keys,
+    records_before_keys,
+    saved_command,
+    take_records,
+)
+from node.search.index.index import Index
+from node.search.index.schema import Schema
 
 _SCANS_MAX = 2  # in the background; each holds a batch of key names, which counts towards maxmemory
 _POLLED = 16  # indexes in one tick
@@ -80,9 +83,6 @@ class Search:
 
     def open_catalog(self) -> Catalog:
         if self.catalog is None:
-            SEARCH.load()
-            from node.search.catalog.catalog import Catalog
-
             self.catalog = Catalog(self, remembers_removals=self.exchange is not None)
         return self.catalog
 
@@ -115,8 +115,6 @@ class Search:
         """Returns the RDB records of the definitions or the vector graphs as of this call."""
         if self.catalog is None:
             return iter(())
-        from node.search.catalog.files import records_after_keys, records_before_keys
-
         # A member of a cluster may lack Redis's search module, and would not be sent later changes.
         is_for_redis = dialect is RdbDialect.REDIS and not (is_sync and self.exchange is not None)
         if when == BEFORE_KEYS:
@@ -126,23 +124,15 @@ class Search:
     def saved_commands(self) -> Iterator[bytes]:
         if not self.catalog:
             return iter(())
-        from node.search.catalog.files import saved_command
-
         return saved_command(self.catalog)
 
     def losses_of(self, record: Aux | ModuleAux) -> Iterator[str]:
-        """Describes what cannot be loaded from a module's record. Raises FeatureError."""
-        SEARCH.load()
-        from node.search.catalog.files import losses_of
-
+        """Describes what cannot be loaded from a module's record."""
         return losses_of(record)
 
     def take_records(self, records: Sequence[Aux | ModuleAux], log: Log) -> None:
         """Replaces all definitions with those of a file."""
         if records or self.catalog is not None:
-            SEARCH.load()
-            from node.search.catalog.files import take_records
-
             take_records(self, records, log)
 
     def flushed(self, client: Client) -> None:
@@ -161,14 +151,10 @@ class Search:
 
     @cached_property
     def cursors(self) -> Cursors:
-        from node.search.aggregation.cursors import Cursors
-
         return Cursors(self._context)
 
     @cached_property
     def deletions(self) -> Deletions:
-        from node.search.catalog.deleting import Deletions
-
         return Deletions(self._timers)
 
     def named(self, name: bytes) -> Index | None:
@@ -199,8 +185,6 @@ class Search:
 
         Without `scans`, a new index ignores the keys that exist.
         """
-        from node.search.index.index import Index
-
         index = self.indexes.get(schema.name)
         if index is None or not index.extend(schema):
             new = Index(schema, self._database, self._clock)

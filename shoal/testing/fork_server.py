@@ -62,15 +62,11 @@ def main(name: str) -> NoReturn:
 
 
 def _load_node() -> Program:
-    from node.base.installation import pin_modules
-
-    pin_modules()
     import trio
 
     from node.app.forkserver import preload
     from node.app.node import Node
     from node.app.start import start
-    from node.base.features import CLUSTER_QUERIES
     from node.base.platform import show_command
     from node.commands import load_for_sentinels
     from node.config.config import Config
@@ -80,7 +76,6 @@ def _load_node() -> Program:
         return start(arguments)
 
     preload()
-    CLUSTER_QUERIES.load()
     load_for_sentinels()
     for module in ("node.app.run_sentinel", "node.sentinel.service"):
         import_module(module)

@@ -4,8 +4,7 @@
 
 Everything is CPU time, which a busy machine changes less than the time that passes: of one node until its
 port accepts a connection; of `ctl cluster create`, and of its nodes until all is well; of each node of a
-cluster that nobody uses, with a node timeout of 3 s. It also reports the memory of an empty node, and the
-pauses in which it imports features.
+cluster that nobody uses, with a node timeout of 3 s. It also reports the memory of an empty node.
 """
 
 from __future__ import annotations
@@ -25,7 +24,6 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 CTL = str(Path(sys.executable).with_name("ctl"))
 REST_S = 20
-FIRST_USES = (b"TS.MGET FILTER a=b", b"FT._LIST")
 
 
 def cpu_s(pid: int) -> float:
@@ -42,7 +40,7 @@ def resident_mb(pid: int) -> tuple[float, float]:
 
 
 def one_node(port: int, in_cluster: str) -> list[float]:
-    """CPU until the port accepts; `resident_mb` of the empty node; CPU of each of `FIRST_USES`."""
+    """CPU until the port accepts; `resident_mb` of the empty node."""
     with tempfile.TemporaryDirectory() as directory:
         options = ("--port", str(port), "--bind", "127.0.0.1", "--dir", directory)
         command = [sys.executable, "-m", "node", *options, "--cluster-enabled", in_cluster]
@@ -52,21 +50,14 @@ def one_node(port: int, in_cluster: str) -> list[float]:
                 with socket.socket() as client:
                     if client.connect_ex(("127.0.0.1", port)) == 0:
                         start_s = cpu_s(node.pid)
-                        request_s(node.pid, client, b"CLUSTER ADDSLOTSRANGE 0 16383")
-                        empty = resident_mb(node.pid)
-                        return [start_s, *empty, *(request_s(node.pid, client, use) for use in FIRST_USES)]
+                        client.sendall(b"PING\r\n")
+                        client.recv(64)
+                        return [start_s, *resident_mb(node.pid)]
                 time.sleep(0.001)
             raise SystemExit(f"bench: no node could start on port {port}")
         finally:
             node.terminate()
             node.wait()
-
-
-def request_s(pid: int, client: socket.socket, request: bytes) -> float:
-    before_s = cpu_s(pid)
-    client.sendall(request + b"\r\n")
-    client.recv(4096)
-    return cpu_s(pid) - before_s
 
 
 def ctl(directory: str, *args: str) -> float:
@@ -106,11 +97,10 @@ def main() -> None:
     asked = parser.parse_args()
     for mode, in_cluster in (("standalone", "no"), ("in cluster mode", "yes")):
         tries = [one_node(asked.port, in_cluster) for _ in range(asked.tries)]
-        start_s, all_mb, private_mb, query_s, search_s = map(statistics.median, zip(*tries, strict=True))
+        start_s, all_mb, private_mb = map(statistics.median, zip(*tries, strict=True))
         print(
             f"a node {mode}: {start_s:.2f} s until its port accepts; {all_mb:.0f} MB resident, "
-            f"{private_mb:.0f} MB private; first TS.MGET {query_s * 1000:.0f} ms, "
-            f"first use of search {search_s * 1000:.0f} ms"
+            f"{private_mb:.0f} MB private"
         )
     if not asked.nodes:
         return

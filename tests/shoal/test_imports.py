@@ -1,9 +1,14 @@
-"""What a start costs, without using a clock: the modules that a plain node, and ctl's verbs, do without."""
+"""The modules that a plain node and ctl's verbs do without, and those that they must import at once.
+
+An installation may replace the files of a running process, so it cannot import ours later.
+"""
 
 from __future__ import annotations
 
+import re
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -18,15 +23,31 @@ sys.exit(start({!r}))
 CTL = "from ctl.cli import cli; cli({!r}, standalone_mode=False)"
 
 NODE_WITHOUT = """
-    asyncio click ctl difflib email h11 http json msgpack multiprocessing prometheus_client psutil rich
+    asyncio click ctl difflib email h11 http multiprocessing prometheus_client psutil rich
     unittest gossip.sentinel gossip.testing node.persistence.aof.check node.persistence.check_rdb
-    node.sentinel Stemmer decimal metaphone node.fanout.parts node.net.worker_loops node.proxy.forwarding
-    node.proxy.shared_state node.search.catalog node.search.index node.search.query
+    node.sentinel node.net.worker_loops
 """
-CLUSTER_ONLY = "gossip.core gossip.member gossip.messages node.cluster.service node.slot_migration.target"
+CLUSTER_ONLY = """
+    gossip.core gossip.member gossip.messages node.cluster.service node.slot_migration.target
+    node.fanout.parts node.proxy.forwarding node.proxy.shared_state
+"""
 HELP_WITHOUT = "asyncio crcmod gossip hiredis node prompt_toolkit rich trio"
 STATUS_WITHOUT = "asyncio msgpack node.app node.dispatch node.net node.formats"
 TESTING_WITHOUT = "asyncio click ctl gossip node pytest trio shoal.testing.supervisor"
+# The arguments or the configuration decide on these during the start.
+ONLY_AT_START = """
+    node.app.forkserver node.app.run_sentinel node.base.processors node.net.worker_loops node.sentinel.service
+    node.observe.metrics_http node.persistence.check_rdb
+"""
+OF_CLUSTERS = ("gossip.", "node.cluster.", "node.fanout.", "node.proxy.", "node.slot_migration.")
+
+
+def not_yet_imported(found: set[str]) -> set[str]:
+    """Our modules that are not among those `found`, although a function of one of them imports them."""
+    files = [Path(__file__).parents[2] / f"{name.replace('.', '/')}.py" for name in found]
+    text = "".join(file.read_text() for file in files if file.exists())
+    text = re.sub(r"\nif TYPE_CHECKING:(\n+ .*)+", "", text)
+    return set(re.findall(r"\n +(?:from|import) ((?:node|gossip|ctl)\.[\w.]+)", text)) - found
 
 
 def imported(code: str) -> set[str]:
@@ -62,3 +83,13 @@ def test_an_empty_node_imports_only_what_it_uses(in_cluster: str, free_port, tmp
     assert "node.engine.strings.commands" in found
     assert not set(NODE_WITHOUT.split()) & found
     assert {name in found for name in CLUSTER_ONLY.split()} == {in_cluster == "yes"}
+    late = not_yet_imported(found) - set(ONLY_AT_START.split())
+    assert not {name for name in late if in_cluster == "yes" or not name.startswith(OF_CLUSTERS)}
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(
+    "verb", ["autopilot", "backup", "dashboard", "import", "reshard", "upgrade", "watch"]
+)
+def test_a_verb_that_runs_for_long_imports_nothing_later(verb: str) -> None:
+    assert not not_yet_imported(imported(CTL.format(["cluster", verb, "--help"])))
