@@ -8,12 +8,12 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 
 import trio
 
-from ctl.backup.execute.archive.backup_process import add_backup_in_child
+from ctl.backup.execute.archive.backup_process import BackupLauncher
 from ctl.backup.execute.archive.follower import PrimaryFollower
 from ctl.backup.execute.archive.lag import report_lag_forever
 from ctl.backup.execute.archive.recorder import Recorder
@@ -109,13 +109,13 @@ class Archiver:
 
     async def run(self, stop: trio.Event) -> None:
         """Returns after `stop` is set."""
-        with as_ctl_errors():
+        with as_ctl_errors(), closing(BackupLauncher()) as launcher:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._recorder.flush_forever)
                 nursery.start_soon(self._writer.upload_forever)
                 nursery.start_soon(self._stay_logged_in)
                 nursery.start_soon(self._topology.refresh_forever)
-                nursery.start_soon(self._back_up_forever)
+                nursery.start_soon(self._back_up_forever, launcher)
                 while not stop.is_set():
                     self._update_followers(nursery)
                     await self._propose_checkpoint()
@@ -193,14 +193,14 @@ class Archiver:
 
     # Backups
 
-    async def _back_up_forever(self) -> None:
+    async def _back_up_forever(self, launcher: BackupLauncher) -> None:
         failures = 0
         while True:
             points = self._writer.index.starting_points[-1:]
             try:
                 if not failures:
                     await self._wait_until_due()
-                await self._back_up()
+                await self._back_up(launcher)
                 failures = 0
             except CtlError as error:
                 was_taken = self._writer.index.starting_points[-1:] != points
@@ -235,13 +235,13 @@ class Archiver:
         self._settings = {pair for each in found.values() for pair in each.items()}
         return not self._settings <= known
 
-    async def _back_up(self) -> None:
+    async def _back_up(self, launcher: BackupLauncher) -> None:
         await self._wait_for_sources()
         await self._recorder.begin_backup()
         if self._ask.from_replicas:
             await self._wait_for_sources()
         ask = replace(self._ask, seeds=self._topology.addresses())
-        added = await add_backup_in_child(ask, self._job.schedule, self._recorder.accept_backup)
+        added = await launcher.add_backup(ask, self._job.schedule, self._recorder.accept_backup)
         self._on_event(added)
         await self._writer.prune()
 

@@ -212,6 +212,18 @@ def test_backups_come_from_replicas_and_are_tested_and_removed(follow: Follow) -
     it.expect(2, it.archiver.index().periods[-1].last_ms)
 
 
+def test_backups_go_on_after_an_installation_has_replaced_ctl(
+    follow: Follow, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (installed := tmp_path / "installed").mkdir()
+    monkeypatch.setenv("PYTHONPATH", str(installed))
+    followed = follow("--every", "1s")
+    (installed / "ctl.py").write_text("raise SystemExit('another version')")
+    before = len(followed.events("backup"))
+    wait_until(lambda: len(followed.events("backup")) > before + 1 or "failed" in followed.archiver.output)
+    assert "failed" not in followed.archiver.output
+
+
 def test_a_setting_that_a_replay_depends_on_causes_a_backup(follow: Follow) -> None:
     it = follow()
     it.archiver.stop()
