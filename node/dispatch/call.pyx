@@ -22,7 +22,7 @@ from node.engine.core.spliced cimport Splice, add_splice, append_run, run_among,
 from node.engine.core.table cimport hash_of
 from node.engine.keyspace.database cimport Keyspace
 from node.engine.request cimport BULK_FRAME_BYTES, borrow_db, borrow_permissions, prefetch_records
-from node.registry.command cimport BLOCKING, find_key_range
+from node.registry.command cimport ANYWHERE, BLOCKING, find_key_range
 from node.resp.request cimport COMPLETE, Parser, parse
 
 from node.base.parallel import with_node_lock
@@ -115,7 +115,7 @@ cdef class Call(Request):
         if self.key_count != NOT_LOCATED:
             return 0
         self.key_count, self._keys.size, self.is_cross_slot = 0, 0, False
-        self.slot = self.db.only_slot if self.command.uses_database else NO_SLOT
+        self.slot = self.db.only_slot if self.command.uses_database and _follows_database(self) else NO_SLOT
         if self.command.range_count < 0:
             return self._ask_for_keys()
         for number in range(self.command.range_count):
@@ -275,3 +275,8 @@ cdef void append_bulk(Buffer* into, const char* data, size_t size) noexcept nogi
     memcpy(out, data, size)
     out[size], out[size + 1] = c"\r", c"\n"
     into.size += size + 2
+
+
+cdef inline bint _follows_database(Call call) noexcept nogil:
+    """A module's command without keys goes to an unsharded database's owner only from a proxy port."""
+    return call.command.route != ANYWHERE or call.client.proxy is not None or call.client.origin_id

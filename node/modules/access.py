@@ -9,8 +9,9 @@ from __future__ import annotations
 import sys
 from collections.abc import Iterable, Sequence
 from functools import cached_property
-from typing import Any
+from typing import Any, cast
 
+from node.base.errors import CommandError
 from node.base.integers import INT64_MAX, INT64_MIN
 from node.client.client import Client
 from node.dataset.database import Database, Value
@@ -234,6 +235,39 @@ class ModuleCall:
     def remove(self, key: bytes) -> Value | None:
         """Removes any key of the request and returns its value."""
         return self.db.remove(key, self.db.key_slot(key))
+
+
+class ConfinedCall(ModuleCall):
+    """For a command without keys or a route, from a proxy port. It may use only an unsharded database that
+    the client has selected, since the node has just a part of the others.
+    """
+
+    def __init__(self, call: Client, name: bytes) -> None:
+        super().__init__(call)
+        self._whole = call.db if call.db.is_unsharded else None
+        self.refusal = (
+            b"ERR '%b' has no keys, so on a proxy port it would see only one shard. Declare its keys or its "
+            b"route in the module, or use an unsharded database (SELECT 1)." % name.lower()
+        )
+
+    @property
+    def has_whole_database(self) -> bool:
+        return self.client.db is self._whole
+
+    def _database(self, db: Database) -> ModuleDatabase:
+        if db is self._whole:
+            return super()._database(db)
+        return ModuleDatabase(cast(Database, _RefusedDatabase(db, self.refusal)))
+
+
+class _RefusedDatabase:
+    """Stands in for a database whose data a command may not use."""
+
+    def __init__(self, db: Database, refusal: bytes) -> None:
+        self.index, self.key_slot, self._refusal = db.index, db.key_slot, refusal
+
+    def __getattr__(self, name: str) -> Any:
+        raise CommandError(self._refusal)
 
 
 class Session:

@@ -16,12 +16,13 @@ from node.base.errors import CommandError
 from node.client.client import Client
 from node.dispatch.checks import SlotMark
 from node.dispatch.dispatcher import Dispatcher
-from node.modules.access import ModuleCall
+from node.modules.access import ConfinedCall, ModuleCall
 from node.modules.writes import WRITES, MisuseError
 from node.registry.command import Command
 from node.registry.registry import CommandTable
 from node.registry.spec import CommandSpec, Flag
 from node.resp.encode import RESP2, error
+from node.scripting.confinement import needs_other_nodes, whole_info
 
 
 class Commands:
@@ -47,7 +48,14 @@ class Commands:
 
     def reply(self, call: ModuleCall, *args: bytes) -> bytes:
         """Like `call`, but returns the raw RESP2 reply, even an error. Raises MisuseError."""
-        return self._run(call.client, list(args))
+        argv = list(args)
+        if not isinstance(call, ConfinedCall):
+            return self._run(call.client, argv)
+        command, is_whole = self._found(argv), call.has_whole_database
+        if (command.has_keys and not is_whole) or needs_other_nodes(command, is_whole):
+            return error(call.refusal)
+        reply = self._run(call.client, argv)
+        return whole_info(reply, b"") if command.name == b"INFO" else reply
 
     def _run(self, call: Client, argv: list[bytes]) -> bytes:
         WRITES.record(call.changes)

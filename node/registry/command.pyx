@@ -44,8 +44,11 @@ cdef class Command:
         self.is_queued, self.serves_subscribers = not traits & Trait.NOT_QUEUED, traits & Trait.FOR_SUBSCRIBERS
         self.is_quiet, self.always_touches = traits & Trait.QUIET, traits & Trait.ALWAYS_TOUCHES
         self.names_keys = spec.names_keys
-        self.route = ONE_NODE if spec.lacks_route else spec.route or HERE  # modules need not declare one
+        self.route = spec.route or HERE
         self.uses_database = self.runs_script or traits & Trait.WHOLE_DATABASE
+        if spec.lacks_route:  # a module's command, which `node.modules.access` keeps from seeing only one shard
+            self.route = ONE_NODE if spec.flags & Flag.ADMIN else ANYWHERE
+            self.uses_database = self.route == ANYWHERE
         self.identity = _IDENTITIES.get(self.name.partition(b"|")[0], SCRIPTING if spec.group == "scripting" else OTHER)
         self.subcommands = {} if spec.handler is None else None
         self.counts, self.waits_for = CallCounts(), spec.takes

@@ -84,8 +84,8 @@ cdef class Evaluation:
         cdef int arg
         cdef bint is_done
         run.caller, run.slot = call, call.locate(3).slot if key_count else call.db.only_slot
-        if (call.client.proxy is not None or call.client.origin_id) and source.may_use_count is not False:
-            run.source, run.scripting = source, self
+        if call.client.proxy is not None or call.client.origin_id:
+            run.source, run.scripting = source, None if source.may_use_count is False else self
         runs.check(run, read_only)
         job.name, job.name_bytes, job.library, job.key_count = name, len(name), library, key_count
         job.count, job.argv, job.sizes, job.args_bytes = call.argc - 3, &call.argv[3], &call.sizes[3], 0

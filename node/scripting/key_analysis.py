@@ -11,6 +11,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from functools import lru_cache
+from itertools import pairwise
 
 from node.registry.command import Command
 from node.registry.spec import Flag, Trait
@@ -50,6 +52,15 @@ def may_use_result(text: bytes, command: bytes) -> bool:
     case.
     """
     return _Tokens(text).may_use_result(command)
+
+
+@lru_cache(16)
+def strings_and_fields(text: bytes) -> tuple[bytes, ...]:
+    """A script's string literals without their escapes, and the names that follow a dot. It has compiled."""
+    pairs = pairwise(_Tokens(text).tokens)
+    return tuple(
+        re.sub(rb"\\.", b" ", token) for before, token in pairs if before == b"." or _is_string(token)
+    )
 
 
 def _is_name(token: bytes) -> bool:

@@ -29,7 +29,8 @@ cdef class Run:
     cdef public int64_t next_poll_ns, next_peers_ns
     cdef list _argv
     cdef Call caller  # whose request it is, while `_argv` is None
-    cdef object source, scripting  # None unless it may need the whole cluster's count for a PUBLISH
+    cdef object source  # None unless its client came by a proxy port
+    cdef object scripting  # None unless it may need the whole cluster's count for a PUBLISH
     cdef int flags
     cdef int slot  # of its keys, or NO_SLOT
     cdef bint is_alone  # it began beside other workers, and has stopped them

@@ -32,6 +32,7 @@ from node.scripting.lua.replies cimport argument_at
 from node.workers.exclusion cimport SCRIPT, begin_exclusive, end_exclusive
 
 from node.base.errors import CommandError
+from node.scripting.confinement import needs_other_nodes, whole_info
 
 ENDED = b"ERR The script was stopped because the server is shutting down"
 """The `end` of a run whose writes must not be propagated."""
@@ -177,7 +178,7 @@ cdef class ScriptCalls(Commands):
         else:
             call.prepare(<Command> command)
             self._check_call(run, call)
-            if run.source is not None and _is_publish(call) and not call.error.size:
+            if run.scripting is not None and _is_publish(call) and not call.error.size:
                 remote_count = _count_remote_subscribers(run, call)
         if call.error.size:
             self._dispatcher.write_error(call)
@@ -186,6 +187,8 @@ cdef class ScriptCalls(Commands):
         self._dispatcher.run(call)
         if remote_count:
             _add_to_reply(call, remote_count)
+        elif run.source is not None and call.command.route == SESSION:
+            _confine_info(run, call)
         borrow_command(call, None)
         self._dispatcher.observers.end_run(call)  # Lua's time is not the next command's
         return 0
@@ -276,13 +279,13 @@ cdef void _add_to_reply(Call call, int64_t more) noexcept nogil:
 cdef int _confine(Run run, Call call) except -1 nogil:
     """Keeps the script of a proxy port's client to its own slot, so that its result never depends on where the others are."""
     cdef int route = call.command.route
-    cdef bint has_slot = call.command.names_keys or (call.command.uses_database and call.db.only_slot >= 0)
-    if (route == FANOUT or route >= SESSION) and not has_slot:
+    if route == FANOUT or route >= SESSION:
         with gil:
-            return call.fail(
-                b"ERR A script runs on one shard, so it cannot call '%b' on a proxy port. %b"
-                % (call.command.title, _remedy(call.command))
-            )
+            if needs_other_nodes(call.command, call.db.only_slot >= 0):
+                return call.fail(
+                    b"ERR A script runs on one shard, so it cannot call '%b' on a proxy port. %b"
+                    % (call.command.title, _remedy(call.command))
+                )
     if not call.command.has_keys:
         return 0
     call.locate_keys()
@@ -293,6 +296,12 @@ cdef int _confine(Run run, Call call) except -1 nogil:
                 b"the same hash tag, as in {user1}:name and {user1}:mail, or use an unsharded database (SELECT 1)."
                 % call.command.title
             )
+    return 0
+
+
+cdef int _confine_info(Run run, Call call) except -1 with gil:
+    if call.command.name == b"INFO":
+        call.reply_bytes(whole_info(call.take_reply(), run.source.text))
     return 0
 
 

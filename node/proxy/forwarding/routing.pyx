@@ -396,8 +396,10 @@ cdef inline int _slot_of(Call call) noexcept nogil:
 
     Scripts without keys all run at one primary, as a single server has one cache of scripts.
 
-    So does a write that is too malformed to have keys, which a replica would answer with READONLY.
+    So does a write that is too malformed to have keys, or a module's that has none: a replica would answer READONLY.
     """
-    if call.slot == NO_SLOT and (call.command.runs_script or (call.command.has_keys and call.command.flags & WRITE)):
+    if call.slot != NO_SLOT:
+        return call.slot
+    if call.command.flags & WRITE and (call.command.has_keys or (call.command.uses_database and call.command.route == ANYWHERE)):
         return 0
-    return call.slot
+    return 0 if call.command.runs_script else NO_SLOT

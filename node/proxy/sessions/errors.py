@@ -15,11 +15,6 @@ def refused(command: Command) -> CommandError:
 
     Clients that probe for a cluster get the answer of a single server.
     """
-    if command.spec.lacks_route:
-        return CommandError(
-            b"ERR '%b' has no keys, so a proxy port cannot tell where to run it. "
-            b"Declare its route in the module, or use a node's own port." % command.title
-        )
     if command.route == Route.CLUSTER_ONLY:
         return CommandError(b"ERR This instance has cluster support disabled")
     return CommandError(

@@ -147,6 +147,30 @@ def test_a_script_keeps_to_its_slot(cluster, at, run):
     assert cluster.admins[1].ask(*run, 0, "GET", "g") is None, "the ordinary port is as in Redis"
 
 
+def test_a_script_reads_what_one_node_knows_in_full(cluster, at):
+    for client in (cluster.connect(at), cluster.connect(at, ("SELECT", 1))):
+        version = client.info("server")["redis_version"].encode()
+        for text in (
+            "return redis.call('INFO', 'server'):match('redis_version:(%S+)')",
+            "local loading = redis.call('info') return loading:match('redis_version:(%S+)') -- used_memory",
+            "redis.setresp(3) return redis.call('INFO').verbatim_string.string:match('redis_version:(%S+)')",
+        ):
+            assert client.ask("EVAL", text, 0) == client.ask("EVAL", text, 1, "c") == version, text
+        assert (
+            client.ask("EVAL", "return redis.call('INFO', 'replication'):match('role:(%a+)')", 0) == b"master"
+        )
+        assert client.ask("EVAL", CALL, 0, "CLUSTER", "KEYSLOT", "c") == 7365
+    assert cluster.connect(at).ask("EVAL", CALL, 0, "FT._LIST") == []
+
+
+def test_a_script_gets_no_figures_of_one_shard_from_info(cluster, at):
+    client = cluster.connect(at)
+    both = "local info = redis.call('INFO') return {info:match('redis_version:(%%S+)'), info:match('%s')}"
+    for text in (both % r"\nused_memory:(%d+)", both % "keys=(%d+)", "return redis.call('INFO')"):
+        assert "figures of one shard" in client.ask("EVAL", text, 0), text
+    assert "figures of one shard" in client.ask("EVAL", CALL, 0, "INFO", "keyspace")
+
+
 @pytest.fixture
 def impatient(cluster):
     for admin in cluster.admins:

@@ -121,17 +121,3 @@ def test_every_command_is_whole_or_refused(cluster, start_single, node, protocol
         if not is_right:
             wrong[name] = reply
     assert not wrong
-
-
-def test_a_module_must_declare_the_route_of_a_command_without_keys(start_cluster, tmp_path):
-    (tmp_path / "routed.py").write_text(
-        "from node.modules.api import OK, Route, command\n"
-        "command(b'OLD', arity=1, group='module', since='1')(lambda call, argv: OK)\n"
-        "command(b'NEW', arity=1, group='module', since='1', route=Route.ANYWHERE)(lambda call, argv: OK)\n"
-    )
-    cluster = start_cluster("--loadmodule", str(tmp_path / "routed.py"))
-    client = cluster.connect(0)
-    assert cluster.admins[0].ask("OLD") == client.ask("NEW") == b"OK"
-    assert "Declare its route" in client.ask("OLD")
-    assert "cannot call 'old'" in client.ask("EVAL", "return redis.call('OLD')", 1, "a")
-    assert client.pipeline(("MULTI",), ("INCR", "a"), ("NEW",), ("EXEC",))[-1] == [1, b"OK"]
