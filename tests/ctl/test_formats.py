@@ -11,8 +11,10 @@ from typing import Any
 import pytest
 from redis import Redis
 
+from ctl.autopilot.plan.spec_file import parse_spec
 from ctl.backup.execute.files import read_manifest, verify
 from ctl.commands.apply import read_plan
+from ctl.drill.execute.history_file import read_history
 from ctl.execute import journal
 from ctl.execute.local import cluster as local
 from ctl.execute.rdb import Cutter, Entry, Item, Library
@@ -75,12 +77,34 @@ def test_a_backup_is_intact(folder: Path) -> None:
 
 
 @pytest.mark.extended
-def test_an_archive_can_be_restored(ctl: Any, free_run: Callable[[int], int], tmp_path: Path) -> None:
-    archive, port = str(shutil.copytree(FORMATS / "71b9b744/archive", tmp_path / "archive")), free_run(1)
+@pytest.mark.parametrize(("commit", "values"), [("71b9b744", [b"012", b"0123"]), ("e2f0ad68", [b"012"])])
+def test_an_archive_can_be_restored(
+    ctl: Any, free_run: Callable[[int], int], tmp_path: Path, commit: str, values: list[bytes]
+) -> None:
+    archive, port = str(shutil.copytree(FORMATS / commit / "archive", tmp_path / "archive")), free_run(1)
     changes = ctl.json("backup", "--verify", archive)["changes"]
     assert changes["verified"]
     ctl("create", "--nodes", "1", "--replicas", "0", "--base-port", str(port))
-    for period, value in zip(changes["periods"], (b"012", b"0123"), strict=True):
+    for period, value in zip(changes["periods"], values, strict=True):
         ctl("restore", archive, "--at", period["to"], "--replace", "--yes")
         with Redis(port=port) as client:
             assert (client.dbsize(), client.get("a"), client.get("b")) == (2, value, value)
+            assert client.execute_command("FT._LIST") == ([b"books"] if commit == "e2f0ad68" else [])
+
+
+def test_the_autopilots_file_declares_the_same_shape() -> None:
+    spec = parse_spec((FORMATS / "e2f0ad68/autopilot.toml").read_bytes(), "autopilot.toml")
+    assert (spec.shards, spec.replicas, spec.grace_period_s, spec.rebalance) == (1, 1, 90, "memory")
+    assert [[each.port for each in some] for some in (spec.nodes, spec.witnesses)] == [
+        [11300, 11301],
+        [11302],
+    ]
+
+
+def test_a_plan_keeps_its_voters() -> None:
+    change = read_plan(FORMATS / "e2f0ad68/voters-plan.json")
+    assert (change.verb, len(change.steps), len(change.roster.voters)) == ("voters", 1, 3)
+
+
+def test_the_history_of_a_drill_is_read() -> None:
+    assert read_history(FORMATS / "e2f0ad68/drill.history").setup.servers == ("shoal 0.10.0",)

@@ -75,6 +75,8 @@ def test_nodes_know_their_cluster(folder: Path) -> None:
     file = NodesFile(str(path), before_sync=lambda: None)
     state = file.load(0, Random(1))
     assert state is not None
+    if state.me.is_primary:  # only a replica loads this variable
+        before = [line.replace(" shoal-whole always", "") for line in before]
     file.save(state, fsync=False)
     file.close(state)
     after = path.read_text().splitlines()

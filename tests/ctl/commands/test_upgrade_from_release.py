@@ -1,0 +1,125 @@
+"""A real cluster of the last release is upgraded under load, as docs/operations.md says."""
+
+from __future__ import annotations
+
+import itertools
+import json
+import os
+import shutil
+import subprocess
+import sysconfig
+import threading
+import venv
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Any
+
+import pytest
+from redis import Redis, RedisCluster
+from redis.exceptions import RedisClusterException, RedisError
+
+from node.base.version import SHOAL_VERSION
+from release_builds import BUILDS, ROOT, built_release
+from shoal.commands import PACKAGES
+from waiting import PACE_S, wait_until
+
+pytestmark = pytest.mark.slow
+
+# An older one takes minutes to build, so it is tested only where it has been built.
+COMMITS = ["e2f0ad68", *(["868e9538"] if (BUILDS / "868e9538").exists() else [])]
+
+
+class Installation:
+    """A Python environment with a release in it, and the dependencies of this one."""
+
+    def __init__(self, folder: Path, tree: Path) -> None:
+        venv.create(folder, symlinks=True)
+        self._python = folder / "bin/python"
+        [self._packages] = folder.glob("lib/*/site-packages")
+        (self._packages / "dependencies.pth").write_text(sysconfig.get_path("purelib"))
+        self.install(tree)
+
+    def install(self, tree: Path) -> None:
+        """Replaces the files, as pip or a pull does."""
+        for package in (*PACKAGES, "shoal"):
+            shutil.rmtree(self._packages / package, ignore_errors=True)
+            shutil.copytree(tree / package, self._packages / package, copy_function=os.symlink)
+
+    def ctl(self, directory: Path, *args: str) -> Any:
+        command = [self._python, "-P", "-m", "ctl.cli", "cluster", *args, "--dir", directory, "--json"]
+        done = subprocess.run(command, env=os.environ | {"PYTHONPATH": ""}, capture_output=True, check=False)
+        assert done.returncode == 0, (done.stdout + done.stderr).decode()
+        return json.loads(done.stdout)
+
+
+@contextmanager
+def writing(clients: dict[str, Any]) -> Iterator[dict[str, list[int]]]:
+    """Each client writes the hashes NAME:0, NAME:1 and so on. Gives the numbers that were acknowledged."""
+    acknowledged: dict[str, list[int]] = {name: [] for name in clients}
+    stopped = threading.Event()
+
+    def write(name: str) -> None:
+        with clients[name] as client:
+            for number in itertools.takewhile(lambda _: not stopped.wait(PACE_S), itertools.count()):
+                with suppress(RedisError, RedisClusterException):  # its connection ends with its node
+                    client.hset(f"{name}:{number}", "n", number)
+                    acknowledged[name].append(number)
+
+    def wait_for_more() -> None:
+        before = {name: len(numbers) for name, numbers in acknowledged.items()}
+        wait_until(lambda: all(len(acknowledged[name]) > before[name] + 20 for name in before), "all write")
+
+    with ThreadPoolExecutor(len(clients)) as pool:
+        writers = pool.map(write, clients)
+        try:
+            wait_for_more()
+            yield acknowledged
+            wait_for_more()
+        finally:
+            stopped.set()
+            list(writers)
+
+
+def assert_kept(proxy_port: int, acknowledged: dict[str, list[int]]) -> None:
+    for name, numbers in acknowledged.items():
+        with Redis(port=proxy_port, db=int(name == "unsharded")) as client:
+            reads = client.pipeline(transaction=False)
+            for number in numbers:
+                reads.hget(f"{name}:{number}", "n")
+            assert reads.execute() == [b"%d" % number for number in numbers], name
+    with Redis(port=proxy_port, protocol=2) as client:
+        assert client.ft("numbers").search("*").total == client.dbsize()
+
+
+@pytest.mark.parametrize("commit", COMMITS)
+@pytest.mark.parametrize("mode", ["ordinary", "durable"])
+def test_every_acknowledged_write_is_kept(
+    ctl: Any, free_run: Callable[[int], int], tmp_path: Path, commit: str, mode: str
+) -> None:
+    """The ordinary cluster's files are replaced while it runs; the durable one gets a second environment."""
+    installation, home = Installation(tmp_path / "old", built_release(commit)), ctl.directory
+    proxy_port = free_run(8)
+    options = f"--yes --base-port {proxy_port + 1} --proxy-port {proxy_port} --timeout 120".split()
+    installation.ctl(home, "create", *options, *(["--durable"] if mode == "durable" else []))
+    clients = {
+        "direct": RedisCluster("127.0.0.1", proxy_port + 1),
+        "proxied": Redis(port=proxy_port),
+        "unsharded": Redis(port=proxy_port, db=1),
+    }
+    clients["proxied"].execute_command("FT.CREATE", "numbers", "SCHEMA", "n", "NUMERIC")
+    with writing(clients) as acknowledged:
+        if mode == "durable":
+            installation = Installation(tmp_path / "new", ROOT)
+        else:
+            installation.install(ROOT)
+        assert "6 nodes run another version" in " ".join(ctl("start").split()), "as in make up"
+        assert f"Changelog {SHOAL_VERSION}: " in ctl("upgrade", "--dry-run")
+        upgraded = installation.ctl(home, "upgrade", "--yes")["upgraded"]
+    assert [node["after"] for node in upgraded] == [f"shoal {SHOAL_VERSION}"] * 6
+    assert_kept(proxy_port, acknowledged)
+    ctl("verify")
+    ctl("stop")
+    ctl("start")
+    assert_kept(proxy_port, acknowledged)
