@@ -20,6 +20,7 @@ COPY README.md LICENSE setup.py ./
 COPY tools/build/*.py tools/build/
 COPY node node
 COPY gossip gossip
+COPY CHANGELOG.md ./
 COPY ctl ctl
 COPY shoal shoal
 RUN pip wheel --wheel-dir /wheels --no-deps . \

@@ -10,6 +10,7 @@ from ctl.commands.addresses import node_name
 from ctl.commands.change import ChangeOptions, build, change_options, make_change
 from ctl.commands.common import ClusterTarget, Verb
 from ctl.errors import UsageError
+from ctl.execute.changelog import changelog_notices
 from ctl.execute.fleet import Fleet
 from ctl.execute.local.versions import version_of
 from ctl.execute.settings import current_settings
@@ -25,6 +26,7 @@ from ctl.plan.rolling import (
 )
 from ctl.render.formatting import plural
 from ctl.snapshot import ClusterSnapshot
+from node.base.version import SHOAL_VERSION
 
 FORGOTTEN = (
     "Settings made with CONFIG SET are lost unless they are in the nodes' files. "
@@ -77,6 +79,7 @@ def command(
         title = f"upgrade {plural(count, 'node')} to {to}" + (", one after the other" if count > 1 else "")
         risks = (*upgrade.risks, *already_running(upgrade, program), *([] if chosen else [FORGOTTEN]))
         risks += (UNKNOWN_SUPPORT,) if snapshot.named_voters and not chosen else ()
+        risks += await changelog_notices(fleet, snapshot, program.name or f"shoal {SHOAL_VERSION}")
         steps = upgrade_steps(upgrade, program, before_upgrade(snapshot, program))
         return await build(fleet, snapshot, "upgrade", title, steps, *risks)
 

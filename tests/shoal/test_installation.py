@@ -224,10 +224,9 @@ def test_an_installed_shoal_serves_a_cluster(
     for foreign in ("node", "gossip", "ctl"):  # modules of the user's own, in the folder where they work
         (tmp_path / f"{foreign}.py").write_text("raise SystemExit('the wrong module')\n")
     run(scratch / "shoal-node", "--version", cwd=tmp_path)
-    page = (
-        "from importlib.resources import files; print((files('ctl.dashboard') / 'page/index.html').is_file())"
-    )
-    assert run(scratch / "python", "-P", "-c", page, cwd=tmp_path).strip() == "True"
+    for name in ("dashboard/page/index.html", "CHANGELOG.md"):
+        exists = f"from importlib.resources import files; print((files('ctl') / '{name}').is_file())"
+        assert run(scratch / "python", "-P", "-c", exists, cwd=tmp_path).strip() == "True"
     scenarios = shutil.copy(WHEEL_SCENARIOS, tmp_path)
     assert "3 passed" in run(scratch / "pytest", scenarios, cwd=tmp_path, PYTHONPATH=str(tmp_path))
     shape = ("--nodes", "3", "--replicas", "0", "--base-port", str(free_port()), "--yes")

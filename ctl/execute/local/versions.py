@@ -17,6 +17,7 @@ from ctl.execute.local.cluster import LocalCluster
 from ctl.plan.findings.finding import count
 from ctl.plan.steps import Note, OnEvent
 from ctl.snapshot import Address, ClusterSnapshot
+from node.base.version import SHOAL_VERSION
 
 ANSWER_TIMEOUT_S = 20.0
 _VERSION = re.compile(rb"(\w+)(?: server v|/Redis server .* shoal_version)=(\S+)")
@@ -57,4 +58,13 @@ def record_versions(cluster: LocalCluster, snapshot: ClusterSnapshot, on_event: 
         on_event(Note(f"{count(number, 'node')} now {verb} {after} instead of {before}."))
     if len(set(now.values())) > 1 and changed:
         on_event(Note("Other nodes run a different version: `ctl cluster upgrade` restarts them one by one."))
+    elif outdated := _outdated(cluster, now):
+        text = f"Shoal {SHOAL_VERSION} is installed, but {count(outdated, 'node', 'runs')} another version"
+        on_event(Note(f"{text}: `ctl cluster upgrade` restarts the nodes one by one."))
     return cluster if cluster.seen(now) == cluster else local.update(cluster, lambda record: record.seen(now))
+
+
+def _outdated(cluster: LocalCluster, running: dict[Address, str]) -> int:
+    """How many of Shoal's own nodes would run another version after a restart."""
+    own = [cluster.address(node) for node in cluster.servers if local.is_own(cluster.server_of(node))]
+    return sum(running[address] != f"shoal {SHOAL_VERSION}" for address in own if address in running)

@@ -314,3 +314,25 @@ def test_a_program_that_is_slow_to_print_its_version_is_not_missing(
     mode.write_text(f"exec tail -n 0 -f {mode}")
     monkeypatch.setattr(versions, "ANSWER_TIMEOUT_S", 0.01)
     assert f"127.0.0.1:{port + 1}  shoal" in ctl("resume")
+
+
+def test_the_plan_names_the_changelog_entries_that_apply(
+    ctl: Any, free_run: Callable[[int], int], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    port = free_run(2)
+    ctl("create", "--nodes", "2", "--base-port", str(port))
+
+    def risks() -> str:
+        return " ".join(ctl.json("upgrade", "--restart-command", "true", "--dry-run")["risks"])
+
+    assert "changelog" not in risks().lower()
+    monkeypatch.setattr("ctl.snapshot.Member.server", "shoal 0.7.1")
+    before = risks()
+    assert "Changelog 0.8.0: " in before
+    assert "Changelog 0.7.1: " not in before
+    ctl("call", "--node", str(port), "FT.CREATE", "docs", "ON", "JSON", "SCHEMA", "$.t", "TEXT")
+    ctl("set-config", "appendonly", "yes", "--yes")
+    after = risks()
+    for text in ("sorts on JSON text get an error", "Run BGREWRITEAOF before the upgrade"):
+        assert (text in before, text in after) == (False, True)
+    assert "Private Python modules" not in after
