@@ -23,9 +23,11 @@ from redis.exceptions import RedisClusterException, RedisError
 from node.base.version import SHOAL_VERSION
 from release_builds import BUILDS, ROOT, built_release
 from shoal.commands import PACKAGES
-from waiting import PACE_S, wait_until
+from waiting import TIMEOUT_S, wait_until
 
 pytestmark = pytest.mark.slow
+
+PACE_S = 0.02  # between the writes of one client
 
 # An older one takes minutes to build, so it is tested only where it has been built.
 COMMITS = ["e2f0ad68", *(["868e9538"] if (BUILDS / "868e9538").exists() else [])]
@@ -84,12 +86,12 @@ def writing(clients: dict[str, Any]) -> Iterator[dict[str, list[int]]]:
 
 def assert_kept(proxy_port: int, acknowledged: dict[str, list[int]]) -> None:
     for name, numbers in acknowledged.items():
-        with Redis(port=proxy_port, db=int(name == "unsharded")) as client:
+        with Redis(port=proxy_port, socket_timeout=TIMEOUT_S, db=int(name == "unsharded")) as client:
             reads = client.pipeline(transaction=False)
             for number in numbers:
                 reads.hget(f"{name}:{number}", "n")
             assert reads.execute() == [b"%d" % number for number in numbers], name
-    with Redis(port=proxy_port, protocol=2) as client:
+    with Redis(port=proxy_port, socket_timeout=TIMEOUT_S, protocol=2) as client:
         assert client.ft("numbers").search("*").total == client.dbsize()
 
 
@@ -104,9 +106,9 @@ def test_every_acknowledged_write_is_kept(
     options = f"--yes --base-port {proxy_port + 1} --proxy-port {proxy_port} --timeout 120".split()
     installation.ctl(home, "create", *options, *(["--durable"] if mode == "durable" else []))
     clients = {
-        "direct": RedisCluster("127.0.0.1", proxy_port + 1),
-        "proxied": Redis(port=proxy_port),
-        "unsharded": Redis(port=proxy_port, db=1),
+        "direct": RedisCluster("127.0.0.1", proxy_port + 1, socket_timeout=TIMEOUT_S),
+        "proxied": Redis(port=proxy_port, socket_timeout=TIMEOUT_S),
+        "unsharded": Redis(port=proxy_port, socket_timeout=TIMEOUT_S, db=1),
     }
     clients["proxied"].execute_command("FT.CREATE", "numbers", "SCHEMA", "n", "NUMERIC")
     with writing(clients) as acknowledged:
