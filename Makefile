@@ -166,9 +166,9 @@ peers: $(PEERS)/redis-8 $(PEERS)/valkey-9 $(PEERS)/compose $(PEERS)/kubernetes
 $(PEERS)/redis-8: PACKAGE = redis-server=8.8
 $(PEERS)/valkey-9: PACKAGE = valkey-server=9.1
 $(PEERS)/compose: PACKAGE = docker-compose=5.5
-$(PEERS)/buildx: PACKAGE = docker-buildx=0.34
+$(PEERS)/compose-2: PACKAGE = docker-compose=2.40.1
 $(PEERS)/kubernetes: PACKAGE = kubernetes-server=1.34 kubernetes-client=1.34 kubernetes-helm=4.2 etcd=3.4
-$(PEERS)/redis-8 $(PEERS)/valkey-9 $(PEERS)/compose $(PEERS)/buildx $(PEERS)/kubernetes:
+$(PEERS)/redis-8 $(PEERS)/valkey-9 $(PEERS)/compose $(PEERS)/compose-2 $(PEERS)/kubernetes:
 	@command -v micromamba > /dev/null || { echo "micromamba is not installed (https://mamba.readthedocs.io)"; exit 1; }
 	@echo "Fetching $(PACKAGE) ..."
 	@micromamba create --yes --quiet --prefix $@ --channel conda-forge $(PACKAGE)

@@ -16,9 +16,7 @@ DEADLINE_S = 3600  # a build compiles all of Shoal
 
 def run(command: str, *arguments: str, **variables: str) -> str:
     """Returns the output of a command, which must succeed. It gets none of the user's settings for Shoal."""
-    inherited = {
-        key: value for key, value in os.environ.items() if not key.startswith(("SHOAL_", "COMPOSE_"))
-    }
+    inherited = {key: value for key, value in os.environ.items() if not key.startswith("SHOAL_")}
     ended = subprocess.run(
         [*shlex.split(command), *arguments], cwd=ROOT, env=inherited | variables, stdin=subprocess.DEVNULL,
         capture_output=True, text=True, timeout=DEADLINE_S, check=False,
