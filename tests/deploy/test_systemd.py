@@ -95,3 +95,9 @@ def test_systemd_calls_it_well_protected(installed: Path) -> None:
         check=False,
     )
     assert result.returncode == 0, result.stdout
+
+
+@pytest.mark.parametrize("kind", ["node", "server", "sentinel"])
+def test_the_umask_hides_files_but_lets_directories_be_entered(root: Path, kind: str) -> None:
+    """systemd 247 applies it to the state directory's parent, which belongs to root."""
+    assert values((root / f"deploy/systemd/shoal-{kind}@.service").read_text(), "UMask") == ["0066"]
