@@ -96,13 +96,11 @@ $(VENV)/installed: pyproject.toml constraints.txt $(COMPILED) | $(VENV)/bin/pyth
 	$(call INSTALL)
 	@touch $@
 
-# pytest compiles tests when it collects them. Else each of its processes would do so at the same time.
-COLLECT = $(BIN)/python -m pytest --collect-only -qq
-
+# Collecting a few tests compiles pytest and the fixtures. Else each of its processes would do so at the same time.
 $(VENV)/installed-for-tests: pyproject.toml constraints.txt $(COMPILED) | $(VENV)/bin/python
 	$(call INSTALL,[test])
-	@echo "Compiling the tests ..."
-	@{ $(COLLECT) tests/node & $(COLLECT) --ignore tests/node; wait; } > /dev/null
+	@echo "Compiling the test tools ..."
+	@$(BIN)/python -m pytest --collect-only -qq tests/support tests/node/resp > /dev/null || true
 	@touch $(VENV)/installed $@
 
 # A cluster that is there already is started again, with what it holds.
@@ -122,7 +120,7 @@ test extended threaded slow: export PYTHONDONTWRITEBYTECODE =
 
 test: $(VENV)/installed-for-tests
 	@$(BYTECODE)
-	@$(PYTEST_PARALLEL) -m "not slow and not extended" $(TESTS)
+	@$(PYTEST_PARALLEL) -m "not slow and not extended" $(or $(TESTS),--fixed-shares)
 
 quick: test  # scripts may know it by this name
 

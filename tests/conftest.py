@@ -28,6 +28,8 @@ from programs import lacked, program, skipped_for
 from shoal.testing.forks import HASH_SEEDS, Fork, node_servers
 from waiting import TIMEOUT_S, wait_until
 
+pytest_plugins = ["scheduling"]
+
 # --- a share of the slow tests ---
 
 
@@ -102,22 +104,6 @@ def pytest_xdist_setupnodes(specs: Sequence[Any]) -> None:
         os.environ["PYTHONHASHSEED"] = os.environ.get("SHOAL_SEED", "1")
         for spec in specs:
             spec.env["PYTHONHASHSEED"] = "random"  # set once the worker runs
-
-
-@pytest.hookimpl(optionalhook=True)
-def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> Any:
-    """Tests of one file share what they have started; those of tests/compat count what they compare, and
-    those of the dashboard's page share a browser.
-    """
-    from xdist.scheduler import LoadScopeScheduling
-
-    together = ("tests/compat/", "tests/ctl/dashboard/page/")
-
-    class ByFile(LoadScopeScheduling):
-        def _split_scope(self, nodeid: str) -> str:
-            return next(filter(nodeid.startswith, together), nodeid.partition("::")[0])
-
-    return ByFile(config, log)
 
 
 @pytest.hookimpl(wrapper=True)
