@@ -10,6 +10,7 @@ setup.py builds the instrumented modules into build/sanitized, and rebuilds only
 As a script, this is `make sanitize`: it instruments all modules and runs `RUNS`, `NODE_RUN` and
 `THREAD_RUN`.
 Arguments are for pytest, and replace the tests of each run. SANITIZERS=thread (or address) selects the runs.
+With `--build-only` it runs no tests.
 """
 
 from __future__ import annotations
@@ -198,6 +199,10 @@ def main(arguments: list[str]) -> int:
     """Fails if a test fails, or if a sanitizer reports anything, even in a process that no test misses."""
     runs = {"address": _address_runs, "thread": _thread_runs}
     names = os.environ.get("SANITIZERS", "").split() or runs
+    if arguments == ["--build-only"]:
+        for name in names:
+            _build(name, ())
+        return 0
     with tempfile.TemporaryDirectory() as directory:
         passed = [each for name in names for each in runs[name](Path(directory), arguments)]
     return 0 if all(passed) else 1
