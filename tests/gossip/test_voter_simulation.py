@@ -59,6 +59,7 @@ def failover_ms(shards: int, replicas: int, voters: list[int], witnesses: int, w
 
 
 @pytest.mark.parametrize(("replicas", "witnesses", "wanted"), [(1, 1, 0), (2, 0, 0), (2, 0, 1)])
+@pytest.mark.extended
 def test_one_and_two_shards_fail_over_as_fast_as_three(replicas: int, witnesses: int, wanted: int) -> None:
     three_ms = failover_ms(3, replicas, [], 0, wanted)
     assert failover_ms(1, replicas, [1, 2, 3], witnesses, wanted) <= 1.1 * three_ms
@@ -87,6 +88,7 @@ LAYOUTS = {  # shards, replicas, witnesses, voters, and the nodes of each zone
     ],
 )
 @pytest.mark.parametrize("layout", LAYOUTS)
+@pytest.mark.extended
 def test_any_one_zone_may_be_lost(layout: str, fault: str, wanted: int) -> None:
     """A durable shard that is left without a replica serves only reads."""
     shards, replicas, witnesses, voters, zones = LAYOUTS[layout]
@@ -108,6 +110,7 @@ def test_any_one_zone_may_be_lost(layout: str, fault: str, wanted: int) -> None:
 
 @pytest.mark.parametrize("is_behind", [False, True])
 @pytest.mark.parametrize("voters", [[], [1, 2, 3]], ids=["primaries", "named"])
+@pytest.mark.extended
 def test_a_replica_succeeds_a_short_lived_winner_only_with_its_data(
     voters: list[int], is_behind: bool
 ) -> None:
@@ -143,6 +146,7 @@ def test_a_rebooted_primary_that_was_accepted_is_no_copy_after_a_partition() -> 
 
 
 @pytest.mark.parametrize("seed", slow_after(7, range(140)), ids="seed-{}".format)
+@pytest.mark.extended
 def test_random_faults_while_the_voters_change(seed: int) -> None:
     play(seed)
 

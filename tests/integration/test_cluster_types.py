@@ -12,6 +12,8 @@ from redis.cluster import RedisCluster
 from connections import cluster_client
 from shoal.testing import Cluster
 
+pytestmark = pytest.mark.extended
+
 
 @pytest.fixture(scope="module")
 def client() -> Iterator[RedisCluster]:

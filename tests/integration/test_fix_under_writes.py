@@ -11,6 +11,8 @@ import redis
 from ctl.execute.repairs import Repairer
 from shoal.testing import Cluster
 
+pytestmark = pytest.mark.extended
+
 KEY, OTHER = "{b}1", "{b}2"
 
 

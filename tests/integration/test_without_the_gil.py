@@ -11,6 +11,8 @@ import pytest
 from preloaded import preloaded
 from waiting import wait_until
 
+pytestmark = pytest.mark.extended
+
 COUNTING = """
 #include <dlfcn.h>
 #include <fcntl.h>

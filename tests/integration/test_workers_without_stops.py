@@ -13,6 +13,8 @@ import pytest
 
 from waiting import wait_until
 
+pytestmark = pytest.mark.extended
+
 MB = 1 << 20
 DEBUG = ("--enable-debug-command", "local", "--save", "")
 
@@ -169,7 +171,6 @@ def test_a_worker_scans_as_the_main_thread_does(node, options):
     assert str(client.call("SCAN", 0, "COUNT", 0)) == "ERR syntax error"
 
 
-@pytest.mark.extended
 def test_a_replica_and_a_subscriber_get_every_eviction(node, ready_node):
     """The writers use the same keys, so a removal that is logged out of order would leave a difference."""
     client, subscriber = node.connect(), node.connect()

@@ -11,6 +11,8 @@ import redis
 from shoal.testing import Cluster, Node
 from waiting import wait_until
 
+pytestmark = pytest.mark.extended
+
 LENGTH = 5000
 KEYS = [f"list:{number}" for number in range(12)]
 
@@ -85,7 +87,6 @@ def test_info_names_the_snapshot_as_the_reason_why_waiting_writes_stop_the_worke
         wait_until(has_a_worker_passed_on_a_write)
 
 
-@pytest.mark.extended
 def test_no_waiting_write_is_acknowledged_after_the_final_save():
     with Node() as node, socket.create_connection(("127.0.0.1", node.port), 60) as writer:
         size = node.call("SETRANGE", "large", 50_000_000, "x")
@@ -100,7 +101,6 @@ def test_no_waiting_write_is_acknowledged_after_the_final_save():
         assert node.call("STRLEN", "large") == size + is_acknowledged
 
 
-@pytest.mark.extended
 def test_through_a_proxy_port_while_primaries_and_replicas_save():
     config = {"cluster-node-timeout": 60_000, "cluster-proxy-timeout": 120_000}
     with (

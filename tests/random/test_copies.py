@@ -17,6 +17,8 @@ from random_commands.seeds import seeds
 from random_commands.table import FAMILIES
 from shoal.testing.options import Config
 
+pytestmark = pytest.mark.extended
+
 COMMANDS_PER_SEED = 4000
 WORKERS = {"worker-threads": 3}
 MAX = 2**63 - 1

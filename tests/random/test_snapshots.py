@@ -40,6 +40,8 @@ from random_commands.valkey import steps_for, without_redis_fields
 from shoal import testing
 from shoal.testing.options import Config
 
+pytestmark = pytest.mark.extended
+
 WORKERS = {"worker-threads": 3}
 LONG_ROUNDS = (1000, 100, 300, 3000, 600) * 3
 Count = Callable[[int], None]

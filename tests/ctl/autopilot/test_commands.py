@@ -59,6 +59,7 @@ def test_mistakes_change_nothing(ctl: Any, tmp_path: Path) -> None:
     assert not ctl.directory.exists()
 
 
+@pytest.mark.extended
 def test_an_interrupted_creation_is_finished(ctl: Any, tmp_path: Path) -> None:
     with Cluster(shards=3, replicas=0, joined=False, config=PATIENT) as cluster:
         file = declare(tmp_path, shards=3, replicas=0, nodes=[node.address for node in cluster.nodes])

@@ -147,6 +147,7 @@ def test_usage_errors_are_reported_before_any_change(made: Any) -> None:
     assert "nothing is unfinished" in made("resume")
 
 
+@pytest.mark.extended
 def test_a_plan_is_written_and_applied_once(made: Any, tmp_path: Path) -> None:
     first, second, *_ = ports(made)
     plan = tmp_path / "plan.json"
@@ -165,6 +166,7 @@ def test_a_plan_is_written_and_applied_once(made: Any, tmp_path: Path) -> None:
     made("rebalance", "--yes", "--threshold", "0")
 
 
+@pytest.mark.extended
 def test_slots_are_evened_out_by_keys(made: Any) -> None:
     """Four hundred keys in three slots of one node: one of them goes to each of the others."""
     first, *_ = ports(made)
@@ -184,6 +186,7 @@ def test_slots_are_evened_out_by_keys(made: Any) -> None:
     made("rebalance", "--yes", "--threshold", "0")
 
 
+@pytest.mark.extended
 def test_a_setting_is_set_on_all_nodes_or_on_none(made: Any) -> None:
     made("set-config", "--yes", "hash-max-listpack-entries", "77")
     replies = made.json("call", "CONFIG", "GET", "hash-max-listpack-entries")
@@ -206,6 +209,7 @@ def test_a_setting_is_set_on_all_nodes_or_on_none(made: Any) -> None:
     assert {reply[1] for reply in replies.values()} == {"79"}
 
 
+@pytest.mark.extended
 def test_a_node_joins_a_cluster_that_was_named_by_a_host_name(made: Any, start_redis: Any) -> None:
     """Nodes take no names in CLUSTER MEET."""
     new = start_redis("--cluster-enabled", "yes").port
@@ -220,6 +224,7 @@ def test_a_node_joins_a_cluster_that_was_named_by_a_host_name(made: Any, start_r
     assert "2 primaries will be left" in made("remove-node", str(ports(made)[0]), "--dry-run")
 
 
+@pytest.mark.extended
 def test_a_local_node_redirects_its_clients_until_it_is_removed(made: Any) -> None:
     made("add-node", "--yes")
     new = ports(made)[-1]

@@ -20,6 +20,8 @@ from ctl.execute.local.start import start_nodes
 from ctl.plan.proxy import proxy_directives
 from waiting import TIMEOUT_S
 
+pytestmark = pytest.mark.extended
+
 Verb = Callable[[], Awaitable[object]]
 
 

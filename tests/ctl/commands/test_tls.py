@@ -23,6 +23,7 @@ def files(certificates: Path) -> Callable[[str, str], tuple[str, ...]]:
     return options
 
 
+@pytest.mark.extended
 def test_a_tls_only_cluster(ctl: Any, files: Any, free_run: Callable[[int], int], certificates: Path) -> None:
     """It is made, grown and changed over TLS; the local record knows how, and others must say it."""
     base = free_run(3)

@@ -42,6 +42,7 @@ def codes(ctl: Any) -> set[str]:
     return {each["code"] for each in ctl.json("check", status=None)["findings"]}
 
 
+@pytest.mark.extended
 def test_one_shard_fails_over_by_itself(ctl: Any, free_run: Callable[[int], int]) -> None:
     port = free_run(3)
     assert "3 voters" in ctl("create", "--nodes", "3", "--replicas", "2", "--base-port", str(port))

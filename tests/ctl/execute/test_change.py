@@ -208,6 +208,7 @@ async def test_a_resume_that_is_killed_too_is_resumed(three: Any, fuse: Fuse) ->
     await scene.verify(scene.a)
 
 
+@pytest.mark.extended
 async def test_open_slots_suffice_to_resume_without_a_journal(three: Any, fuse: Fuse) -> None:
     """Two slots are open, one with its keys on both sides of the move."""
     for go_on in (resume, rollback):

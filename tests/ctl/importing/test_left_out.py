@@ -33,6 +33,7 @@ def code_in(target: Any) -> list[list[Any]]:
 
 
 @pytest.mark.parametrize("way", [[], ["--scan"]])
+@pytest.mark.extended
 def test_existing_functions_do_not_count_as_keys(way: list[str], start: Any, target: Any) -> None:
     source = start("valkey-9/valkey-server")
     source.function_load(CODE)

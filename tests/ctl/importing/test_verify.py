@@ -23,6 +23,8 @@ from every_type import FAR_MS, fill
 from rdb_files import alternating_databases
 from shoal.testing import Cluster, Node, Server
 
+pytestmark = pytest.mark.extended
+
 STREAM = "XADD @ 1-1 f v; XADD @ 2-1 f v; XGROUP CREATE @ g 0; XCLAIM @ g c 0 1-1 TIME 5 RETRYCOUNT 1 FORCE"
 PLANTED = {  # key: the commands on both sides, those in the cluster alone, and the kind of difference
     "missing": ("SET @ a", "DEL @", "missing"),
@@ -134,7 +136,6 @@ def test_a_difference_in_each_type_is_found(
     assert found(verify, name) == {key: row[2] for key, row in PLANTED.items()} | others
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("peer", ["redis-server", "redis-8/redis-server", "valkey-9/valkey-server"])
 def test_the_same_commands_give_equal_data_on_other_servers(
     verify: Verify, start: Any, cluster: Cluster, peer: str
@@ -295,7 +296,6 @@ async def test_a_key_that_keeps_changing_is_decided_once_writes_stop(
         assert (len(report.differences), report.undecided) == (surplus, [])
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("change", ["reshard", "failover"])
 async def test_no_key_escapes_while_a_source_cluster_changes(cluster: Cluster, change: str) -> None:
     with Cluster(shards=2, config={"cluster-node-timeout": 15_000}) as source:
@@ -321,7 +321,6 @@ async def test_no_key_escapes_while_a_source_cluster_changes(cluster: Cluster, c
     assert sorted(each.name.decode() for each in report.differences) == sorted(keys)
 
 
-@pytest.mark.extended
 def test_databases_may_alternate_in_a_file(
     ctl: Any, verify: Verify, cluster: Cluster, tmp_path: Path
 ) -> None:

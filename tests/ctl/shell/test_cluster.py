@@ -106,6 +106,7 @@ def test_a_slot_that_moves_key_by_key(shell, cluster):
             node.call("CLUSTER", "SETSLOT", slot, "STABLE")
 
 
+@pytest.mark.extended
 def test_keys_are_counted_once_while_their_slot_moves(piped, cluster):
     session, owner = piped(cluster.url, "--timeout", "600"), cluster.primary_of("a")
     owner.call("EVAL", "for i=1,5000 do redis.call('SET', '{a}'..i, string.rep('x', 2000)) end", 1, "a")
@@ -131,6 +132,7 @@ def test_one_nodes_answer_does_not_pass_for_the_clusters(shell, cluster):
         assert (result.stdout, result.stderr.count(" only ")) == ("0\n0\n", 1)
 
 
+@pytest.mark.extended
 def test_a_pattern_gets_every_event_and_message_once(shell, piped, cluster):
     assert piped(cluster.url, "PSUBSCRIBE", "news*").read()[0] == "psubscribe"
     assert shell.replies(cluster.url, "PUBSUB NUMPAT") == [1]
@@ -173,6 +175,7 @@ def test_help(shell, cluster):
         assert text in printed
 
 
+@pytest.mark.extended
 def test_streams_cover_all_shards(piped, cluster):
     events = piped(cluster.url, "SUBSCRIBE", "__keyevent@0__:set")
     shards = piped(cluster.url, "--resp3", "SSUBSCRIBE", "a", "b", "c")

@@ -6,6 +6,8 @@ from node.base.quoting import quote
 from shoal.testing import Cluster
 from waiting import TIMEOUT_S, wait_until
 
+pytestmark = pytest.mark.extended
+
 
 def test_a_session_survives_a_failover(piped, shoal_cluster):
     url, primary = shoal_cluster.url, shoal_cluster.primary_of("1")  # it has database 1
@@ -117,7 +119,6 @@ def test_no_shard_is_flushed_while_one_is_down(shell, shoal_cluster):
     assert survivor.call("DBSIZE") == 1
 
 
-@pytest.mark.extended
 def test_a_read_leaves_a_hanging_primary(piped, shoal_cluster):
     session, counting = piped(shoal_cluster.url), piped(shoal_cluster.url)
     assert counting("DBSIZE") == [0]

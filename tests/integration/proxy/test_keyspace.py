@@ -42,6 +42,7 @@ def move_atomically(cluster, source, target):
 
 
 @pytest.mark.parametrize("move", [move_atomically, move_by_key])
+@pytest.mark.extended
 def test_each_key_counts_once_while_its_slot_moves(cluster, move):
     client = filled(cluster, 0)
     with ThreadPoolExecutor() as pool:
@@ -75,6 +76,7 @@ def test_a_user_needs_only_the_command_itself(cluster):
     assert "is internal" in cluster.admins[0].ask("_COVERAGE", "DIGESTS", SLOT)
 
 
+@pytest.mark.extended
 def test_no_shard_is_left_out(start_cluster):
     cluster = start_cluster(
         "--cluster-proxy-timeout",

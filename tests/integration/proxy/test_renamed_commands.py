@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import pytest
+
 from gossip.slots import key_slot
 from waiting import wait_until
+
+pytestmark = pytest.mark.extended
 
 RENAMED = (
     *("ASKING", "CLUSTERSCAN", "DBSIZE", "DEL", "EXEC", "FT.SEARCH", "HELLO", "MULTI", "PSUBSCRIBE"),

@@ -11,6 +11,8 @@ import redis
 from shoal import testing
 from waiting import wait_until
 
+pytestmark = pytest.mark.extended
+
 NUMBERS = count()
 CALL = "return redis.call(unpack(ARGV))"
 LIBRARY = """#!lua name=lib

@@ -11,6 +11,8 @@ from waiting import wait_until
 
 from .conftest import PATIENCE, running
 
+pytestmark = pytest.mark.extended
+
 EVENTS = "notify-keyspace-events"
 
 

@@ -67,6 +67,7 @@ def test_the_default_pipeline_of_redis_py_works(cluster, at):
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
+@pytest.mark.extended
 def test_the_replies_are_those_of_one_server(cluster, start_single, at, protocol):
     requests = transaction(
         "PING", "MSET a 1 b 2 c 3 d 4 a 5", "INCR c", "LPOP a", "MGET d none c b a", "MSET a 1 b", "ECHO x",

@@ -10,6 +10,8 @@ from typing import Any
 
 import pytest
 
+pytestmark = pytest.mark.extended
+
 WAITING = "Waiting for replicas before shutting down."
 
 

@@ -17,6 +17,8 @@ from programs import server_program
 from shoal.testing import Cluster
 from waiting import wait_until
 
+pytestmark = pytest.mark.extended
+
 DATABASES = {"cluster-databases": 4}
 
 
@@ -140,7 +142,6 @@ def test_a_history_spans_backups(ctl, cluster, tmp_path, monkeypatch):
     assert trio.run(latest_flush).after_ms <= written_ms
 
 
-@pytest.mark.extended
 def test_a_renamed_flush_is_found_in_a_store_and_undone(ctl, tmp_path):
     stored = f'{tmp_path}/store/"$BACKUP_NAME"'
     with Cluster(shards=1, replicas=0, config={"rename-command": "FLUSHALL WIPE"}) as cluster:
@@ -181,7 +182,6 @@ def test_damage_is_an_error_and_not_a_shorter_list(ctl, archiver):
     assert segment.name in str(ctl.json("history", str(archiver.folder), "--flushes", status=1)["error"])
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("server", ["shoal", "redis-8/redis-server", "valkey-9/valkey-server"])
 def test_slot_migrations_are_not_changes(ctl, tmp_path, server):
     with Cluster(shards=3, replicas=0, server=server_program(server)) as cluster:

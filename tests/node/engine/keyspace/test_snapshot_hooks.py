@@ -107,6 +107,7 @@ def background_work(rng: random.Random, node: Node, client: Any) -> None:
 
 
 @pytest.mark.parametrize("seed", seeds(5 * STEPS_PER_SEED, STEPS_PER_SEED, share=0.1))
+@pytest.mark.extended
 def test_random_commands(node: Node, client: Any, new_client: Callable[[], Any], seed: int) -> None:
     rng, mixture = random.Random(seed), Mixture(seed)
     for setting in directives(seed):

@@ -155,6 +155,7 @@ def test_random_histories(client: Any, node: Node, seed: int, depth: int) -> Non
     model.check()
 
 
+@pytest.mark.extended
 def test_a_queue_of_many(client: Any, node: Node) -> None:
     """What comes at one end and goes at the other, in both directions."""
     for push, pop in ((b"RPUSH", b"LPOP"), (b"LPUSH", b"RPOP")):
@@ -184,6 +185,7 @@ def _pushed(items: list[bytes], limits: Limits) -> List:
 
 @pytest.mark.parametrize("item", [b"element", b"%d" % 2**40, b"7", b"", b"x" * 200, b"x" * 300, b"\xff" * 9])
 @pytest.mark.parametrize("size", [-1, -2, -3])
+@pytest.mark.extended
 def test_a_list_grows_into_a_quicklist_where_redis_has_it_so(item: bytes, size: int) -> None:
     """A listpack takes an element when its bytes and those of the element together are within the limit."""
     limits = Limits(list_max_listpack_size=size)
@@ -255,6 +257,7 @@ def test_lists_are_compact() -> None:
     assert List.from_items([b"element:%d" % number for number in range(10)], DEFAULT).memory_bytes() == 0
 
 
+@pytest.mark.extended
 def test_a_list_is_compact_again_that_was_thinned_out_or_had_long_elements(client: Any) -> None:
     client.call(b"RPUSH", b"thinned", *[b"%d" % (number % 10) for number in range(20_000)])
     for digit in range(1, 10):

@@ -143,6 +143,7 @@ def test_a_copy_is_a_set_of_its_own(client: Any, node: Node) -> None:
 
 @pytest.mark.parametrize("count", [1, 4, 700])
 @pytest.mark.parametrize("changed", ["v", "w"])
+@pytest.mark.extended
 def test_a_change_to_a_set_or_its_copy_leaves_the_other_alone(
     client: Any, node: Node, count: int, changed: str
 ) -> None:

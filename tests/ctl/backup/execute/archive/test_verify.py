@@ -66,6 +66,7 @@ DAMAGE: dict[str, Callable[[Path], object]] = {
 
 @pytest.mark.parametrize("file", ["*2.log", "resync-*"])
 @pytest.mark.parametrize("how", DAMAGE)
+@pytest.mark.extended
 def test_damage_costs_only_the_time_until_the_next_backup(
     ctl: Any, folder: Path, file: str, how: str
 ) -> None:
@@ -79,6 +80,7 @@ def test_damage_costs_only_the_time_until_the_next_backup(
 
 @pytest.mark.parametrize("file", ["index.json", "000000000005.log"])
 @pytest.mark.parametrize("how", DAMAGE)
+@pytest.mark.extended
 def test_damage_to_the_index_or_open_segment_is_listed(ctl: Any, folder: Path, file: str, how: str) -> None:
     DAMAGE[how](folder / "changes" / file)
     for option in ("--list", "--verify"):

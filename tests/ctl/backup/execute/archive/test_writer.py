@@ -191,6 +191,7 @@ async def test_files_are_private(tmp_path: Path) -> None:
     assert {each.stat().st_mode & 0o077 for each in [folder, *folder.rglob("*")]} == {0}
 
 
+@pytest.mark.extended
 async def test_writing_sealing_uploading_and_reading_can_overlap(tmp_path: Path) -> None:
     folder, store = tmp_path / "folder", DirectoryStore(root=tmp_path / "store")
     settings = ArchiveSettings(store_every_s=0.001, segment_bytes=200)
