@@ -157,11 +157,11 @@ def test_a_function_is_optimised_according_to_who_calls_it(build: Build, tmp_pat
 
     for name in (r"__pyx_f_\w+rest", "__Pyx_mod_long", r"__pyx_pf_\w+often", "__Pyx_div_long"):
         assert level(name) == "full", name
-    for name in (r"__pyx_pf_\w+once", "__Pyx_ParseKeywords"):
+    for name in (r"__pyx_pf_\w+once", r"__pyx_pw_\w+once"):
         assert level(name) == "O1", name
-    for name in ("__Pyx_check_binary_version", "__Pyx_AddTraceback"):
+    for name in ("__Pyx_InitConstants", "__Pyx_InitGlobals"):
         assert level(name) == "O0", name
-    for name in ("__pyx_bisect_code_objects", "__Pyx_ParseKeywordsTuple", "__Pyx_PyLong_As_int"):
+    for name in ("__Pyx_AddTraceback", "__pyx_pymod_create", "__Pyx_ParseKeywords", "__Pyx_PyLong_As_int"):
         assert level(name) == "declared", name
 
 
@@ -220,6 +220,23 @@ def test_a_module_gets_only_the_inline_functions_that_it_calls(build: Build, tmp
     assert take_compiled(tmp_path) == {"base", "user"}
     assert build({"base.pxd": changed}).returncode == 0
     assert take_compiled(tmp_path) == {"base"}
+
+
+@pytest.mark.extended
+def test_a_module_built_from_other_declarations_is_not_imported(build: Build, tmp_path: Path) -> None:
+    user = "from node.sample.base cimport twice\n\ntwice(1)\n"
+    sources = {"base.pxd": INLINE, "base": IMPLEMENTED}
+    assert build({**sources, "user": user, "__init__.py": "", "../__init__.py": ""}).returncode == 0
+    assert "__Pyx_ImportTable(rows)" in (tmp_path / "build/cython/node/sample/user.c").read_text()
+    for old, new, message in (
+        ("twice(int n)", "twice(long n)", "twice has wrong signature"),
+        ("cdef int value", "cdef int value, second, third", "Number size changed"),
+    ):
+        changed = {name: text.replace(old, new) for name, text in sources.items()}
+        assert build(changed, "--inplace", "--only", "node.sample.base").returncode == 0
+        command = [sys.executable, "-W", "error", "-c", "import node.sample.user"]
+        ended = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+        assert (ended.returncode, message in ended.stderr) == (1, True), ended.stderr
 
 
 @pytest.mark.extended

@@ -31,6 +31,8 @@ from translate import HELPERS, Translator, is_of_another_cython, is_translated
 # What a debugger wants to know takes a quarter of the time and most of the space; nobody reads generated C.
 # One level for all modules: gcc takes that of the precompiled header. effort.py lowers it by function.
 FLAGS = ["-O3", "-g0", *([] if IS_FOR_MACOS else ["-fno-plt"])]
+# Positions inside of macros only add notes to messages, and take a twentieth of the time. clang lacks this.
+GCC_SHORTCUTS = ["-ftrack-macro-expansion=0"]
 WARNINGS = [
     "-Wall",
     "-Wextra",
@@ -99,6 +101,8 @@ class FastBuild(BaseBuild):
         if not stale:
             return
         with Progress(len(stale), sys.stdout) as progress:
+            if not (self.sanitize or self.unoptimised) and self._accepts(GCC_SHORTCUTS):
+                self.flags += GCC_SHORTCUTS
             self._precompile_header()
             translator = Translator(
                 source for source in map(_source, stale) if not is_translated(source, _c_file(source))
@@ -133,6 +137,10 @@ class FastBuild(BaseBuild):
                 process.terminate()
                 process.join()
                 output.close()
+
+    def _accepts(self, flags: list[str]) -> bool:
+        command = [*self.compiler.compiler_so, *flags, "-Werror", "-E", "-x", "c", os.devnull]
+        return subprocess.run(command, capture_output=True, check=False).returncode == 0
 
     def _precompile_header(self) -> None:
         """Python.h is most of what gcc reads for a module, and gcc takes Python.h.gch for it where that fits.

@@ -12,7 +12,7 @@ import json
 import sys
 from collections.abc import Iterable
 from contextlib import redirect_stderr
-from functools import partial
+from functools import partial, partialmethod
 from io import StringIO
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -20,10 +20,13 @@ from typing import Any
 
 from Cython.Compiler import Code, Main, Pipeline
 from Cython.Compiler.Main import CompilationOptions, Context, default_options
+from Cython.Compiler.ModuleNode import ModuleNode
+from Cython.Compiler.StringEncoding import EncodedString
 from Cython.Compiler.Symtab import Scope
 from Cython.Compiler.Visitor import TreeVisitor
 from Cython.Utils import file_generated_by_this_cython
 from effort import Translation, library, marked
+from import_tables import ImportTables
 from sources import DIRECTIVES, module_name, used_by
 
 # The C of Cython's helpers, which modules share. It is translated from a sample that needs the common ones.
@@ -40,11 +43,16 @@ cdef class Base:
 from declared cimport Base, function, variable
 from os import sep
 
+sep(sep | sep, first=sep, **sep)
+
 cdef class Sample(Base):
     cdef public long total
 
     def __init__(self, Base base, int first=0, **more):
         self.total = base.method() + function() + variable + first
+
+    def convert(self, bytes text, long number, bint flag):
+        return text
 
     def each(self, size_t count):
         yield from range(count)
@@ -59,6 +67,10 @@ cdef object exported(object pairs):
         raise ValueError([error, f"{sep | sep}"])
 """,
 }
+# Each walks the whole tree, only to optimise or diagnose a feature that no module uses.
+SKIPPED_STAGES = {"TrackNumpyAttributes", "ConsolidateOverflowCheck", "FindInvalidUseOfFusedTypes"}
+# Declarations of Cython that many modules read.
+COMMON = ("libc.math", "libc.stdio", "libc.stdlib", "libc.errno", "cpython.bytes", "cpython.object")
 
 
 class Names(TreeVisitor):  # type: ignore[misc]
@@ -106,6 +118,17 @@ def _add_used_declarations(context: Context, module: Any) -> Any:
     return module
 
 
+def _needed_stages(all_stages: Any, *arguments: Any, **options: Any) -> list[Any]:
+    return [each for each in all_stages(*arguments, **options) if type(each).__name__ not in SKIPPED_STAGES]
+
+
+def _preamble(module: Any, write: Any, *arguments: Any) -> None:
+    """Names the helpers' strings first. Cython numbers similar strings, which would make helpers differ."""
+    for text in (".", "?", "__name__", "__module__"):
+        arguments[-1].globalstate.get_py_string_const(EncodedString(text))
+    write(module, *arguments)
+
+
 def is_of_another_cython(target: Path) -> bool:
     """What different versions have made does not work together."""
     return target.exists() and not file_generated_by_this_cython(target)
@@ -129,10 +152,14 @@ class Translator:
             False
         )  # a slow search for cython.pymutex, which is not used
         Code.compression_algorithms.clear()  # else each module compiles a decompressor for its strings
+        Pipeline.create_pipeline = partial(_needed_stages, Pipeline.create_pipeline)
+        ModuleNode.generate_module_preamble = partialmethod(_preamble, ModuleNode.generate_module_preamble)
+        ImportTables().install()
         self._sample = _translate_sample()
         self._context = Context.from_options(_options())
         used = {file for source in sources for file in used_by(source)}
-        for name in sorted(module_name(file) for file in used if file.suffix == ".pxd"):
+        ours = sorted(module_name(file) for file in used if file.suffix == ".pxd")
+        for name in (*ours, *COMMON) if ours else ():
             self._context.find_module(name)
         gc.freeze()
 
@@ -158,8 +185,9 @@ def _translate_sample() -> Translation:
             Path(folder, name).write_text(text)
         code = _run_cython(Path(folder, "helpers.pyx"), "helpers", Context.from_options(_options()))
     assert code is not None
-    _update(HELPERS, library(code))
-    return Translation(code)
+    sample = Translation(code)
+    _update(HELPERS, library(code, sample))
+    return sample
 
 
 def _options(**more: Any) -> CompilationOptions:
