@@ -73,7 +73,8 @@ class TestCluster:
         with client(7379) as proxy:
             assert proxy.mset({"a": 1, "b": 2, "c": 3})
             assert proxy.mget("a", "b", "c") == ["1", "2", "3"]
-            assert int(proxy.config_get("maxmemory")["maxmemory"]) == pytest.approx(0.8 * 2**30)
+        with client(7000) as node:
+            assert int(node.config_get("maxmemory")["maxmemory"]) == pytest.approx(0.8 * 2**30)
 
     def test_writes_continue_through_a_kill_and_survive_down_and_up(self) -> None:
         keys = [f"key:{number}" for number in range(100)]
