@@ -43,14 +43,14 @@ from ctl.execute.local.node_conf import ZONE, Directive, parse_options
 from ctl.execute.local.start import start_nodes
 from ctl.plan.copy_users import differences
 from ctl.plan.create import Layout, plan_layout, with_voters
-from ctl.plan.durable import POLICY, durable_directives, single_failure_notes
+from ctl.plan.durable import POLICY, durable_directives
 from ctl.plan.engines import check_compatible
 from ctl.plan.proxy import proxy_directives
 from ctl.plan.steps import Note, OnEvent
 from ctl.plan.unsharded import require_agreement
 from ctl.plan.voters import VOTERS_MIN
 from ctl.render import created
-from ctl.render.progress import progress, progress_with_notes
+from ctl.render.progress import progress_with_notes
 from ctl.snapshot import Address, ClusterSnapshot
 
 DIRECTIVES = "ctl.directives"
@@ -220,9 +220,9 @@ def _make_of_running(
     if not opts.as_json:
         created.show_layout(layout)
     confirm("Create this cluster?", yes=opts.yes, as_json=opts.as_json)
-    with progress(quiet=opts.as_json) as on_event:
+    with progress_with_notes(quiet=opts.as_json) as (on_event, notes):
         snapshot = run(lambda: _join(layout, credentials, on_event, opts.timeout_s))
-    created.show(snapshot, [*layout.notes, *single_failure_notes(snapshot)], as_json=opts.as_json)
+    created.show(snapshot, [*layout.notes, *notes], as_json=opts.as_json)
 
 
 def _make_local(spec: LocalSpec, opts: CreateOptions, *, named: bool) -> None:
@@ -239,7 +239,7 @@ def _make_local(spec: LocalSpec, opts: CreateOptions, *, named: bool) -> None:
     created.show_local(
         snapshot,
         cluster.directory,
-        [*notes, *single_failure_notes(snapshot)],
+        notes,
         has_tls=cluster.credentials.tls is not None,
         named=named,
         as_json=opts.as_json,

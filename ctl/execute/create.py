@@ -36,6 +36,7 @@ from ctl.plan.create import (
     require_empty,
     with_voters,
 )
+from ctl.plan.durable import single_failure_note
 from ctl.plan.footprint import require_room
 from ctl.plan.steps import Note, OnEvent, StageDone, StageStarted, Waiting
 from ctl.plan.voters import VOTERS_MIN, WITNESS_ZONE, too_few_nodes
@@ -220,7 +221,10 @@ async def join(
             await _name_voters(layout, fleet, on_event, min(deadline - trio.current_time(), stall_s))
         elif len(layout.nodes) > FEW_NODES:  # the plan's last step has just asked them all
             return ClusterSnapshot(tuple(views[address] for address in sorted(views)))
-        return await gather_only(fleet, [node.address for node in layout.nodes])
+        snapshot = await gather_only(fleet, [node.address for node in layout.nodes])
+    if note := single_failure_note(snapshot):
+        on_event(Note(note))
+    return snapshot
 
 
 async def _name_voters(layout: Layout, fleet: Fleet, on_event: OnEvent, timeout_s: float) -> None:

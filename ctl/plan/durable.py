@@ -100,25 +100,22 @@ def unrecorded_replica(snapshot: ClusterSnapshot, view: NodeView) -> str | None:
     return None
 
 
-def single_failure_notes(snapshot: ClusterSnapshot) -> list[str]:
-    """Sentences about the durable shards in which one failed node stops writes."""
-    fragile = [
-        each.name
-        for each in snapshot.slot_owners
-        if each.view and each.view.record_state in ("active", "missing")
-        if 1
-        < len(snapshot.replicas_of(each.node_id)) + 1
-        <= int(each.view.cluster_info.get("shard_min_copies", 2))
-    ]
-    if not fragile:
-        return []
+def single_failure_note(snapshot: ClusterSnapshot) -> str:
+    """Sentences about the durable shards in which one failed node stops writes; empty if there are none."""
+
+    def is_fragile(primary: Member) -> bool:
+        if primary.view is None or primary.view.record_state not in ("active", "missing"):
+            return False
+        minimum = int(primary.view.cluster_info.get("shard_min_copies", 2))
+        return 0 < len(snapshot.replicas_of(primary.node_id)) < minimum
+
+    if not (fragile := [each.name for each in snapshot.slot_owners if is_fragile(each)]):
+        return ""
     which = "A shard" if len(fragile) == len(snapshot.slot_owners) else f"The shard of {listed(fragile)}"
-    alone = f", or let a survivor write alone: `ctl cluster set-config {POLICY} shrink`" * bool(
-        snapshot.named_voters
-    )
-    return [
-        f"{which} refuses writes while any of its nodes is down. To keep writing, add a replica to it{alone}."
-    ]
+    remedy = "add a replica to it"
+    if snapshot.named_voters:
+        remedy += f", or let a survivor write alone: `ctl cluster set-config {POLICY} shrink`"
+    return f"{which} refuses writes while any of its nodes is down. To keep writing, {remedy}."
 
 
 def require_writable_targets(
