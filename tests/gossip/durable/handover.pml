@@ -1,4 +1,4 @@
-/* A slot's atomic handover beside elections in two durable shards (gossip/handover.py, node/slot_migration).
+/* A slot's atomic handover beside elections in two durable shards (gossip/ownership/handover.py, node/slot_migration).
 
    The property: after the pause, only one shard serves the slot, and only with all its keys. The source does
    not serve a slot that the target claims either, since that claim may win later.

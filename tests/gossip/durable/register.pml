@@ -80,7 +80,7 @@ active [ROUNDS] proctype proposer() {
 active proctype restart() { d_step { promised[1] = 0; accepted[1] = 0 } }
 #endif
 
-#ifdef CHANGE /* --- COLLECT and INSTALL (gossip/voter_change.py) ----------------------------------------- */
+#ifdef CHANGE /* --- COLLECT and INSTALL (gossip/voting/voter_change.py) ----------------------------------------- */
 
 inline carry(n) {
   stage[n] == JOINT && announced == JOINT && n != (is_collected -> 0 : 3);

@@ -2,7 +2,7 @@
 
    A primary reserves the record and activates it (protocol.py, leader.py). Another node, or the primary after
    a restart, reads the record or retires the reservation (candidate.py). A replica that knows no record asks
-   for votes (gossip/election.py). The primary never hears of its victory.
+   for votes (gossip/elections/election.py). The primary never hears of its victory.
 
    PREPARE is one step here; register.pml has its details. An ACCEPT may reach any of the three voters, so
    they also act on values that are never chosen. Open votes are on disk.
