@@ -370,7 +370,10 @@ class Admin:
         primary = ctx.me.primary
         if ctx.awaits_election and mode is not FailoverMode.NORMAL and may_lose:
             ctx.log(LogLevel.NOTICE, "Forced election user request accepted.")
-            ctx.is_taking_over = True
+            if mode is FailoverMode.TAKEOVER:
+                ctx.is_taking_over = True
+            else:
+                self._manual.start(may_ask=True, may_lose=True)
             return
         if ctx.me.is_primary:
             raise ClusterError("You should send CLUSTER FAILOVER to a replica")

@@ -21,7 +21,7 @@ from collections.abc import Callable
 from functools import partial
 
 from gossip.bus.sender import Sender
-from gossip.context import Context, TimedTask
+from gossip.context import Context, ManualFailoverState, TimedTask
 from gossip.durable.eligibility import Hindrance, hindrance, rank
 from gossip.durable.proposer import Proposer
 from gossip.durable.shard import OwnShard
@@ -239,6 +239,8 @@ class RecordCandidate:
             ctx.local.append(AdoptMinimum(record.minimum))
         if mine.myself:
             ctx.me.unproven, ctx.me.lineage = False, lineage_from(ctx.run + ctx.now_ms)
+            if ctx.manual.may_ask:  # FORCE holds for one election
+                ctx.manual = ManualFailoverState()
             ctx.local.append(StartHistory())
             self._outgoing.broadcast_pong()
         else:

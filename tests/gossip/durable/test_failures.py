@@ -341,3 +341,14 @@ def test_records_follow_a_rolling_upgrade_and_its_rollback(replicas: int) -> Non
             cluster.machine(number).keeps_records = is_new
             cluster.recover()
             assert any(core.record for core in cluster.cores()) == (is_new and number == 1)
+
+
+def test_force_on_a_restarted_primary_expires() -> None:
+    cluster = formed()
+    for number in (1, 2, 3):
+        cluster.crash(number)
+    cluster.start(1)
+    assert cluster.try_failover(1, FailoverMode.FORCE)
+    cluster.advance(Settings().manual_failover_timeout_ms + 1_000)
+    assert cluster.core(1).election_wait is not None
+    cluster.recover()
