@@ -8,11 +8,12 @@ Times are those of `lease_clock_ms`. Workers read the offsets without a lock; th
 """
 
 cimport cython
-from libc.stdlib cimport calloc, free
+from libc.string cimport memset
 
 from node.base.atomics cimport poke_int64
 from node.base.clock cimport clock_gettime, timespec
 from node.base.parallel cimport ensure_node_lock
+from node.engine.core.memory cimport allocate, free
 
 
 cdef extern from "<time.h>":
@@ -38,9 +39,8 @@ cdef class ReplyGuard:
 
     def turn_on(self):
         """Starts over: any slot may have been changed by the stream's last change."""
-        cdef int64_t* offsets = <int64_t*> calloc(ALL_SLOTS + 1, sizeof(int64_t))
-        if offsets == NULL:
-            raise MemoryError
+        cdef int64_t* offsets = <int64_t*> allocate((ALL_SLOTS + 1) * sizeof(int64_t))
+        memset(offsets, 0, ALL_SLOTS * sizeof(int64_t))
         free(self.changed_at)
         offsets[<int> ALL_SLOTS] = self.data_offset[0]
         self.changed_at, self.visible_offset, self.is_on = offsets, NO_OFFSET, True
