@@ -145,7 +145,7 @@ class CommitRule(NamedTuple):
 
 
 class SavedPosition(NamedTuple):
-    """A position as a node's files state it. An RDB file has no `shard` ("") and no `epoch` (0)."""
+    """A position as a node's files state it. An older RDB file has no `shard` ("") and no `epoch` (0)."""
 
     shard: str
     epoch: int

@@ -42,6 +42,7 @@ class Durability:
         self._history: int | None = None
         self._followed: object = None
         self._confirmation.member_of = self._member_of
+        replication.primary.shard_position = self._shard_position
 
     def follow(self) -> None:
         """Call whenever the core may have changed."""
@@ -55,6 +56,12 @@ class Durability:
             self._follow_shard()
         if core.commit_rule is not self._rule:
             self._apply(core.commit_rule)
+
+    def _shard_position(self) -> bytes:
+        record, position = self._core.record, self._core.data_position()
+        return (
+            ShardPosition(record.shard, *position).line.strip(b"#\r\n") if record and position.epoch else b""
+        )
 
     def _save_epoch(self) -> None:
         record, file = self._core.record, self._file

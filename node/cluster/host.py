@@ -13,6 +13,7 @@ from node.client.client import Client
 from node.client.transaction import CombinedCommand
 from node.context import NodeContext
 from node.dataset.database import count_in_slots
+from node.persistence.aof.positions import ShardPosition
 from node.persistence.aof.service import Aof
 from node.persistence.snapshot import StreamPosition
 from node.registry.command import Command
@@ -53,7 +54,8 @@ class DataHost:
 
     def loaded(self, snapshot: StreamPosition | None) -> None:
         """Notes the position of the files that the node has started from: an AOF's, or else `snapshot`."""
-        if position := self._aof.writer.last_position:
+        in_snapshot = ShardPosition.parse(snapshot.in_shard) if snapshot else None
+        if position := self._aof.writer.last_position or in_snapshot:
             self._saved = SavedPosition(position.shard, position.epoch, UNKNOWN_HISTORY, position.offset)
         elif snapshot is not None:
             with suppress(ValueError):  # a file of another server may have any id

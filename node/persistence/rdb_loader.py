@@ -143,7 +143,7 @@ class RdbLoader:
         offset, db = aux.get(b"repl-offset", b""), aux.get(b"repl-stream-db", b"")
         if len(replid) != _REPLID_BYTES or not offset.isdigit() or not db.isdigit():
             return None
-        return StreamPosition(int(db), replid, int(offset))
+        return StreamPosition(int(db), replid, int(offset), aux.get(b"shoal-position", b""))
 
     def _take(self, items: Iterator[Item]) -> Iterator[None]:
         for number, item in enumerate(items):

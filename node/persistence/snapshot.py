@@ -33,11 +33,15 @@ from node.resp.encode import command
 
 
 class StreamPosition(NamedTuple):
-    """The replication stream's position at the snapshot: selected database, replication id, offset."""
+    """The replication stream's position at the snapshot: selected database, replication id, offset.
+
+    In a shard with a record, `in_shard` is the annotation that an AOF would have.
+    """
 
     db: int
     replid: bytes
     offset: int
+    in_shard: bytes = b""
 
 
 class AuxData(Protocol):
@@ -127,7 +131,8 @@ class Snapshots:
             created_at_s=int(time.time()),
             used_memory_bytes=counted_bytes(),
             aof_base=aof_base,
-            replication=position,
+            replication=position[:3] if position else None,
+            shard_position=position.in_shard if position else b"",
         )
         functions = map(writer.function, self.functions() if with_functions else ())
         before, after = (

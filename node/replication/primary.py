@@ -92,6 +92,7 @@ class Primary(Sender):
             recheck=self.update_state,
         )
         self.keeps_backlog = False  # freeing it would end the history that a record names
+        self.shard_position: Callable[[], bytes] = bytes  # for snapshots
         self._selected_db = selected_db
         self._on_backlog = on_backlog
         self._is_importing = is_importing
@@ -259,7 +260,9 @@ class Primary(Sender):
         self.flush()
         for replica in replicas:
             self._begin(replica)
-        return StreamPosition(self._selected_db(), self._stream.replid, self._stream.offset)
+        return StreamPosition(
+            self._selected_db(), self._stream.replid, self._stream.offset, self.shard_position()
+        )
 
     def _begin(self, replica: Replica) -> None:
         stream = self._stream

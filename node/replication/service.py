@@ -182,7 +182,7 @@ class Replication:
         if stream.backlog is None or stream.is_torn:
             return None
         db = stream.selected_db if self.is_primary else self.follower.selected_db
-        return StreamPosition(db, stream.replid, stream.offset)
+        return StreamPosition(db, stream.replid, stream.offset, self.primary.shard_position())
 
     def data_age_ms(self, now_ms: int) -> int | None:
         """How long ago a replica's data last matched its primary's; None if never, and on a primary."""

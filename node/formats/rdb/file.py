@@ -238,6 +238,7 @@ class RdbWriter:
         created_at_s: int,
         used_memory_bytes: int,
         aof_base: bool = False,
+        shard_position: bytes = b"",
         replication: tuple[int, bytes, int] | None = None,
     ) -> bytes:
         """The header and the usual aux fields; `replication` is (database of the stream, id, offset)."""
@@ -252,6 +253,8 @@ class RdbWriter:
             self._put_aux(b"repl-stream-db", b"%d" % stream_db)
             self._put_aux(b"repl-id", replication_id)
             self._put_aux(b"repl-offset", b"%d" % offset)
+        if shard_position:
+            self._put_aux(b"shoal-position", shard_position)
         self._put_aux(b"aof-base", b"%d" % aof_base)
         return self._take()
 

@@ -406,3 +406,20 @@ def test_a_position_outlasts_rewrites_but_not_a_reset(new_shard: NewShard) -> No
     replica.restart()
     replica.call("CLUSTER", "RESET")
     assert increment_of(replica).read_bytes().rpartition(b"#POS:")[2].startswith(b"\r\n")
+
+
+def test_the_later_snapshot_wins_although_its_node_knows_a_later_record() -> None:
+    with Cluster(
+        shards=1, replicas=1, witness=True, config={**CONFIG, "appendonly": "no", "save": ""}
+    ) as cluster:
+        shard = Shard(cluster)
+        first, second = shard.nodes
+        for node in shard.nodes:
+            shard.write(first)
+            node.call("SAVE")
+        first.kill()
+        eventually(lambda: fields(second)["shard_record_primary"] == second.node_id, "the replica is elected")
+        second.kill()
+        second.restart()
+        first.restart()
+        assert shard.write(first, second) == second
