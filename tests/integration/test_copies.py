@@ -85,6 +85,20 @@ def new_keys(ports: list[int]) -> set[str]:
     return {key for port in ports for key in ask(port, "KEYS", "new:*")}
 
 
+def stored_new_keys(ports: list[int]) -> set[str]:
+    """Like `new_keys`. A durable primary that does not lead refuses KEYS, as its data may be stale."""
+    keys = set()
+    for port in ports:
+        with (
+            redis.Redis(port=port, decode_responses=True) as node,
+            node.pipeline(transaction=False) as pipeline,
+        ):
+            for slot in range(16384):
+                pipeline.execute_command("CLUSTER GETKEYSINSLOT", slot, 1_000_000)
+            keys.update(*pipeline.execute())
+    return {key for key in keys if key.startswith("new:")}
+
+
 def members(port: int) -> set[str]:
     """The addresses that a node knows, its own included."""
     return set(ask(port, "CLUSTER NODES"))
@@ -149,7 +163,7 @@ def test_clients_of_the_original_write_to_no_copy(
         )
     assert all(members(port) == addresses for port in original.ports)
     assert new_keys(original.ports) == set(original.written)
-    assert new_keys(copies) <= known  # those that were copied
+    assert stored_new_keys(copies) <= known  # those that were copied
     for port, copied in zip(original.ports, copies, strict=True):
         of = f"127.0.0.1:{port}"
         assert ask(copied, "INFO", "cluster")["cluster_copy_of"] == of
