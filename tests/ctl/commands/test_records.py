@@ -44,7 +44,7 @@ def test_set_config_the_autopilot_and_add_node_complete_the_mode(ctl, free_run, 
     ctl("autopilot", str(file), "--once", "--yes")
     assert record_states(ctl) == {"active"}
 
-    with Cluster(shards=0) as pool, connect((spare := pool.start_node()).port) as client:
+    with Cluster(shards=0, joined=False) as pool, connect((spare := pool.start_node()).port) as client:
         ctl("add-node", f"127.0.0.1:{spare.port}", "--replica-of", str(port), "--yes")
         assert client.config_get("min-replicas-to-ack*") == {"min-replicas-to-acknowledge": "1"}
         assert client.config_get("appendonly") == {"appendonly": "yes"}
