@@ -193,3 +193,11 @@ def test_helm_deletes_pods_only_after_they_have_left_the_cluster(namespace: Name
     namespace.set_status("pod/shoal-1", conditions=[{"type": "Ready", "status": "False"}])
     namespace.upgrade(f"{values},shards=1")
     assert namespace.get("statefulset/shoal")["spec"]["replicas"] == 1
+
+
+def test_neither_a_low_pod_count_nor_an_adoption_deletes_members(namespace: Namespace) -> None:
+    values = "password=x,replicas=0"
+    namespace.kubectl("run", "shoal-1", "--image=shoal")
+    assert "delete the pod shoal-1" in namespace.upgrade(f"{values},shards=1", fails=True)
+    namespace.upgrade(f"{values},shards=3")
+    assert "--set pods=3" in namespace.upgrade(f"{values},shards=1,pods=1", fails=True)

@@ -17,7 +17,7 @@
 
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
   {{- $pods := int .spec.replicas }}
-  {{- if and (gt $pods $members) (not $.Values.pods) }}
+  {{- if and (gt $pods $members) (lt (int $.Values.pods) (sub $pods 1)) }}
     {{- /* No pod is ready while the cluster is down, so those that stay must be. */}}
     {{- range $number := until $pods }}
       {{- $isReady := false }}
@@ -34,5 +34,11 @@
   {{- $new := include "shoal.storage" $ }}
   {{- if ne (include "shoal.mi" $old) (include "shoal.mi" $new) }}
     {{- fail (printf "A StatefulSet's volumes cannot change from %s to %s. Follow \"Enlarging the volumes\" in docs/kubernetes.md, or keep them with --set storage=%s." $old $new $old) }}
+  {{- end }}
+{{- else }}
+  {{- /* A new StatefulSet adopts the pods of a deleted one. */}}
+  {{- $surplus := printf "%s-%d" $name (int (.Values.pods | default $members)) }}
+  {{- if lookup "v1" "Pod" .Release.Namespace $surplus }}
+    {{- fail (printf "This would delete the pod %s, which may hold data. Give the cluster's present shards and replicas." $surplus) }}
   {{- end }}
 {{- end }}
