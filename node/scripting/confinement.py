@@ -50,8 +50,11 @@ def whole_info(reply: bytes, script: bytes) -> bytes:
     if removed:
         named = b" ".join(strings_and_fields(script))
         words = set(re.findall(rb"\w+", named))
-        reads_kept = b"version" in named or words & _field_names(kept)
-        if not reads_kept or words & _field_names(removed) or re.search(rb"\bdb[\d%(]|keys=|stat_", named):
+        left, gone = _field_names(kept), _field_names(removed)
+        reads_kept = (b"version" in named and b"redis_version" in left) or words & left
+        prefixes = tuple(word for word in words - left if b"_" in word)
+        reads_removed = words & gone or any(name.startswith(prefixes) for name in gone)
+        if not reads_kept or reads_removed or re.search(rb"\bdb[\d%(]|keys=|stat_", named):
             return error(_PARTIAL_INFO)
     return (RESP3 if reply.startswith(b"=") else RESP2).verbatim(b"".join(kept))
 

@@ -11,6 +11,7 @@ def declare(name, handler, **more):
 
 declare(b"INDEX", lambda call, argv: number(call.db.index))
 declare(b"COUNT", lambda call, argv: number(call.db.count))
+declare(b"SESSION", lambda call, argv: number(call.session.db.count))
 declare(b"COUNTALL", lambda call, argv: number(sum(db.count for db in call.databases)))
 declare(b"COUNTHERE", lambda call, argv: number(call.db.count), route=Route.HERE)
 declare(b"HAS", lambda call, argv: number(int(call.read(argv[1]) is not None)))
@@ -31,7 +32,13 @@ def test_only_partial_answers_are_refused(start_cluster, tmp_path):
             for line in ("COUNTALL", "RUN FLUSHALL", "RUN PUBSUB NUMPAT", "RUN INFO keyspace"):
                 assert "one shard" in client.ask(*line.split()), line
             assert "concerns a single node" in client.ask("MANAGE")
-        for line, reply in {"RUN INCR n": at + 1, "COUNT": 1, "HAS n": 1, "RUN KEYS *": [b"n"]}.items():
+        for line, reply in {
+            "RUN INCR n": at + 1,
+            "COUNT": 1,
+            "SESSION": 1,
+            "HAS n": 1,
+            "RUN KEYS *": [b"n"],
+        }.items():
             assert unsharded.ask(*line.split()) == reply, line
             assert "one shard" in sharded.ask(*line.split()), line
         assert unsharded.pipeline(("MULTI",), ("COUNT",), ("EXEC",))[-1] == [1]

@@ -168,7 +168,13 @@ def test_a_script_reads_what_one_node_knows_in_full(cluster, at):
 def test_a_script_gets_no_figures_of_one_shard_from_info(cluster, at):
     client = cluster.connect(at)
     both = "local info = redis.call('INFO') return {info:match('redis_version:(%%S+)'), info:match('%s')}"
-    for text in (both % r"\nused_memory:(%d+)", both % "keys=(%d+)", "return redis.call('INFO')"):
+    for text in (
+        both % r"\nused_memory:(%d+)",
+        both % "keys=(%d+)",
+        both % "used_memory_%a+:(%d+)",
+        "local field = 'version' return redis.call('INFO', 'memory')",
+        "return redis.call('INFO')",
+    ):
         assert "figures of one shard" in client.ask("EVAL", text, 0), text
     assert "figures of one shard" in client.ask("EVAL", CALL, 0, "INFO", "keyspace")
 
