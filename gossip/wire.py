@@ -564,7 +564,17 @@ def _decode_record(header: Header, step: RecordStep, data: bytes) -> RecordMessa
     status = NodeStatus(copy_id, DataPosition(*rest[:2]), *rest[2:])
     view = tuple(_decode_view(memoryview(members)))
     return RecordMessage(
-        header, step, _id(shard), is_reply, number, record, status, agrees, promised, lease_ms, view
+        header,
+        step,
+        _id(shard),
+        is_reply,
+        number,
+        record,
+        status,
+        agrees=agrees,
+        promised=promised,
+        lease_ms=lease_ms,
+        view=view,
     )
 
 
@@ -580,7 +590,9 @@ def _decode_voters(header: Header, step: VoterStep, data: bytes) -> VoterMessage
     if step is not VoterStep.STATE and (step <= VoterStep.ACCEPT) != (voter_set.next is None):
         raise ValueError(f"{step.name} does not belong to its stage")
     view = tuple(_decode_view(memoryview(rest)))
-    return VoterMessage(header, step, voter_set, is_reply, ballot, proposal, members, view, registers)
+    return VoterMessage(
+        header, step, voter_set, is_reply, ballot, proposal, members, view=view, registers=registers
+    )
 
 
 def _decode_view(data: memoryview) -> Iterator[MemberView]:
