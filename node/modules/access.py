@@ -280,7 +280,9 @@ class Session:
         vars(self).update(call=call, _client=call.client)
 
     def __getattr__(self, name: str) -> Any:
-        return getattr(self.call if isinstance(self.call, ConfinedCall) else self._client, name)
+        if isinstance(self.call, ConfinedCall):
+            return getattr(self.call, name)
+        return getattr(self._client, name)
 
     def __setattr__(self, name: str, value: Any) -> None:
         setattr(self._client, name, value)

@@ -32,6 +32,7 @@ def on_config(config: MkDocsConfig) -> None:
 def on_files(files: Files, config: MkDocsConfig) -> Files:
     """Returns the theme's files, all pages, and the images and source files that they link to."""
     pages = [*ROOT.glob("*.md"), *(page for folder in FOLDERS for page in (ROOT / folder).rglob("*.md"))]
+    pages = [page for page in pages if not page.is_symlink()]  # their relative links hold only at the target
     linked = [page.parent / path for page in pages for path in _LINK_TARGET.findall(page.read_text("utf-8"))]
     paths = {os.path.relpath(path, ROOT) for path in (*pages, *linked) if path.is_file()}
     own = [
