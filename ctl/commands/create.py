@@ -83,7 +83,7 @@ class CreateVerb(Verb):
 
 
 def durable_option(function: Decorated) -> Decorated:
-    help_text = "Never lose an acknowledged write: replicas confirm each one first."
+    help_text = "Acknowledge a write only after replicas have confirmed it."
     return click.option("--durable", is_flag=True, help=help_text)(function)
 
 
