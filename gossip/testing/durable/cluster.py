@@ -12,7 +12,7 @@ from gossip.messages import RecordMessage, RecordStep
 from gossip.settings import Settings
 from gossip.slots import SLOT_COUNT
 from gossip.testing.checkers import InvariantError, unsettled
-from gossip.testing.cluster import BUS_PORT, PORT, Life, SimNode
+from gossip.testing.cluster import BUS_PORT, PORT, Cluster, Life, SimNode
 from gossip.testing.durable.ledger import Ledger
 from gossip.testing.durable.process import DurableLife
 from gossip.testing.durable.storage import FileVersion, Machine
@@ -23,19 +23,15 @@ SLOTS = range(1_000, SLOT_COUNT, SLOT_COUNT // 6)
 RECOVERY_MS = 20_000
 
 
-class DurableCluster(CheckedCluster):
-    """Clients send commands to every node that claims a slot, also across partitions; `ledger` checks them.
+class ReplicatingCluster(Cluster):
+    """The processes and their files, without clients."""
 
-    `on_proposal` gets the sender and the receiver of each message that changes a record.
-    """
-
-    def __init__(self, seed: int, node_count: int, settings: Settings, clock_spread_ms: int = 0) -> None:
+    def __init__(
+        self, seed: int, node_count: int, settings: Settings | None = None, clock_spread_ms: int = 0
+    ) -> None:
         self.ledger = Ledger()
         self.machines = [Machine() for _ in range(node_count)]
         self.lives: dict[int, DurableLife] = {}
-        self.client_pause_ms = 150  # at most
-        self.has_readers = True
-        self.on_proposal: Callable[[int, int], None] | None = None
         self._decisions: list[Counter[str]] = []
         super().__init__(seed, node_count, settings, clock_spread_ms)
         self.safety.epochs_are_elected = False  # a record's epoch is unique only within its shard
@@ -45,13 +41,6 @@ class DurableCluster(CheckedCluster):
 
     def running(self) -> list[DurableLife]:
         return [life for life in self.lives.values() if not life.paused]
-
-    def owner(self, slot: int = SLOTS[0]) -> int:
-        """The node with the latest claim to the slot; 0 if no running node claims it."""
-        selves = {life.node.number: life.core.state.me for life in self.running()}
-        return max(((me.config_epoch, at) for at, me in selves.items() if slot in me.slots), default=(0, 0))[
-            1
-        ]
 
     def decisions(self) -> Counter[str]:
         """`Core.decisions` of all processes so far."""
@@ -63,8 +52,6 @@ class DurableCluster(CheckedCluster):
         self.network.place((node.ip, PORT), life.machine)
         self.network.listen((node.ip, PORT), life.replication)
         return life
-
-    # faults
 
     def crash(self, number: int) -> None:
         super().crash(number)
@@ -78,6 +65,28 @@ class DurableCluster(CheckedCluster):
         machine.lose_power(self.agenda.now_ms)
         if not machine.syncs_always:
             self.ledger.disk_lost(before, machine.versions[-1].data.values)
+
+
+class DurableCluster(CheckedCluster, ReplicatingCluster):
+    """Clients send commands to every node that claims a slot, also across partitions; `ledger` checks them.
+
+    `on_proposal` gets the sender and the receiver of each message that changes a record.
+    """
+
+    def __init__(self, seed: int, node_count: int, settings: Settings, clock_spread_ms: int = 0) -> None:
+        self.client_pause_ms = 150  # at most
+        self.has_readers = True
+        self.on_proposal: Callable[[int, int], None] | None = None
+        super().__init__(seed, node_count, settings, clock_spread_ms)
+
+    def owner(self, slot: int = SLOTS[0]) -> int:
+        """The node with the latest claim to the slot; 0 if no running node claims it."""
+        selves = {life.node.number: life.core.state.me for life in self.running()}
+        return max(((me.config_epoch, at) for at, me in selves.items() if slot in me.slots), default=(0, 0))[
+            1
+        ]
+
+    # faults
 
     def wipe(self, number: int) -> None:
         super().wipe(number)
