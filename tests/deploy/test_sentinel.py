@@ -168,7 +168,7 @@ def test_a_unit_keeps_the_file_that_is_written_to(root: Path, tmp_path: Path, ki
     home.mkdir()
     (given / f"{kind}.conf").write_text("port 1\n")
     start = value(unit, "ExecStart").replace("${CREDENTIALS_DIRECTORY}", str(given))
-    start = start.replace("exec /opt", "exec echo /opt")
+    start = start.replace("exec /opt", "echo /opt")
     for text in ("port 1\n", "changed\n"):
         command = subprocess.check_output(["sh", "-c", start], cwd=home, text=True)
         assert (home / f"{kind}.conf").read_text() == text
