@@ -311,7 +311,7 @@ class Admin:
         ctx = self._ctx
         if ctx.me.is_replica:
             return
-        unexplained = slots - ctx.me.slots - SlotSet.joined(ctx.state.taken.values())
+        unexplained = slots - ctx.me.slots - ctx.recorded_slots - SlotSet.joined(ctx.state.taken.values())
         if old := unexplained & ctx.state.given & ctx.state.assigned:
             ctx.local.append(OldKeysFound(old))
         self.keep_keys(unexplained - old)

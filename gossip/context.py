@@ -35,6 +35,7 @@ from gossip.member import Link, LinkId, Member, same_shard
 from gossip.messages import MessageType, NodeId, Ping, Position
 from gossip.records import ShardRecord
 from gossip.settings import Host, Settings
+from gossip.slots import SlotSet
 from gossip.state import ClusterState
 from gossip.timers import DeadlineHeap
 from gossip.unrecorded.completeness import OwnPosition
@@ -159,6 +160,12 @@ class Context:
     def is_recorded(self) -> bool:
         """Whether our shard follows `gossip.durable`, and not Redis's elections."""
         return (record := self.record) is not None and record.is_active
+
+    @property
+    def recorded_slots(self) -> SlotSet:
+        """The slots whose keys here are kept or deleted as the record says (`gossip.durable.moves`)."""
+        record = self.record
+        return SlotSet() if record is None else record.barred | record.moving
 
     @property
     def is_leader(self) -> bool:

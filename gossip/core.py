@@ -39,6 +39,7 @@ from gossip.bus.links import BusLinks
 from gossip.bus.reception import Receiver
 from gossip.bus.sender import Sender
 from gossip.context import Context, TimedTask
+from gossip.durable.moves import SlotMoves
 from gossip.durable.protocol import DurableProtocol
 from gossip.effects import Effect, LogLevel
 from gossip.elections.election import Candidate, Voter
@@ -215,6 +216,7 @@ class Core:
                 epochs=self._epochs,
                 roles=self._roles,
                 claims=self._claims,
+                handover=self._handover,
                 health=self._health,
                 duplicates=self._copies,
                 on_retired=self._candidate.reset,
@@ -514,7 +516,13 @@ class Core:
     def add_slots(self, slots: Iterable[int], now_ms: int) -> None:
         """CLUSTER ADDSLOTS and ADDSLOTSRANGE; the slots are in range."""
         with self._input(now_ms):
+            before = self.state.me.slots
             self._admin.add_slots(slots)
+            self._admit(self.state.me.slots - before)
+
+    def _admit(self, slots: SlotSet) -> None:
+        if slots and (moves := self.moves):
+            moves.admit(slots)
 
     def del_slots(self, slots: Iterable[int], now_ms: int) -> None:
         """CLUSTER DELSLOTS and DELSLOTSRANGE; the slots are in range."""
@@ -542,7 +550,10 @@ class Core:
         Returns whether to propagate the command to our replicas.
         """
         with self._input(now_ms):
-            return self._admin.set_slot(slot, action, node_id, told=told, synced=synced)
+            concerns_shard = self._admin.set_slot(slot, action, node_id, told=told, synced=synced)
+            if action is SlotAction.NODE and node_id == self.state.me.node_id:
+                self._admit(SlotSet([slot]))
+            return concerns_shard
 
     @property
     def slots_concluded(self) -> bool:
@@ -571,7 +582,7 @@ class Core:
         """The primary that we have replaced was exporting these slots. Returns those that it has handed over,
         whose keys are stale here. May be called while effects are being carried out.
         """
-        return self.state.give_up(slots)
+        return self.state.give_up(slots - self._ctx.recorded_slots)
 
     def take_slots(self, slots: SlotSet, above_epoch: int, now_ms: int) -> None:
         """Finish an atomic migration: take the slots with a config epoch above `above_epoch` and all known
@@ -862,6 +873,16 @@ class Core:
     @property
     def commit_rule(self) -> CommitRule:
         return CommitRule() if self._durable is None else self._durable.rule
+
+    @property
+    def moves(self) -> SlotMoves | None:
+        """Our shard's handovers, while this process leads it. A call may bring `next_deadline_ms` forward."""
+        return None if self._durable is None else self._durable.moves
+
+    @property
+    def closed_slots(self) -> SlotSet:
+        """Requests for these slots must wait. RoutesChanged follows each change."""
+        return SlotSet() if self._durable is None else self._durable.closed_slots
 
     def renew_lease(self, now_ms: int) -> None:
         """Ask for a lease that covers all commands that have run so far, until it is granted."""

@@ -290,13 +290,14 @@ class VoterMessage(NamedTuple):
 
 
 class RecordStep(IntEnum):
-    """STATUS goes to the nodes of the sender's shard, all others to the voters (`gossip.durable`)."""
+    """STATUS goes to the nodes of the sender's shard, MOVE to another shard's, the rest to the voters."""
 
     STATUS = 0
     INQUIRE = 1  # has the voter lost the recorded primary too?
     LEASE = 2
     PREPARE = 3
     ACCEPT = 4
+    MOVE = 5  # see `gossip.durable.moves`
 
 
 class NodeStatus(NamedTuple):

@@ -11,15 +11,21 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from enum import StrEnum
 from functools import lru_cache
 from typing import NamedTuple, Protocol
+
+from gossip.node_lines import parse_slots
+from gossip.slots import SlotSet
 
 _ID = "[0-9a-f]{40}"
 _NUMBER = "[0-9]{1,19}"
 _HEX = "[0-9a-f]{1,16}"
+_SLOTS = "[0-9,-]*"
+_MOVE = f"{_HEX}:[a-z]+:{_ID}:{_NUMBER}:{_SLOTS}"
 _record = re.compile(
     f"({_ID}):({_NUMBER}):({_NUMBER}):({_ID}):({_HEX}):({_NUMBER}):({_NUMBER}):({_NUMBER}):({_NUMBER})"
-    f"((?:,{_ID}={_HEX})*)"
+    f"((?:,{_ID}={_HEX})*)(?:;({_SLOTS})((?:;{_MOVE})*))?"
 ).fullmatch
 _register = re.compile(f"({_ID})/({_NUMBER})/(.*)").fullmatch
 
@@ -34,6 +40,38 @@ class DataPosition(NamedTuple):
 NO_DATA = DataPosition()
 
 
+def _format_slots(slots: SlotSet) -> str:
+    return str(slots).replace(" ", ",")
+
+
+def _parse_slots(text: str) -> SlotSet:
+    return parse_slots(text.replace(",", " "))[0]
+
+
+class MoveState(StrEnum):
+    EXPECTED = "expected"
+    GIVEN = "given"
+    TAKEN = "taken"
+
+
+class Move(NamedTuple):
+    """One side of a handover (`gossip.durable.moves`). The shard `peer` took part in `peer_epoch`."""
+
+    number: int
+    state: MoveState
+    peer: str
+    peer_epoch: int
+    slots: SlotSet
+
+    def __str__(self) -> str:
+        return f"{self.number:x}:{self.state}:{self.peer}:{self.peer_epoch}:{_format_slots(self.slots)}"
+
+    @classmethod
+    def parse(cls, text: str) -> Move:
+        number, state, peer, epoch, slots = text.split(":")
+        return cls(int(number, 16), MoveState(state), peer, int(epoch), _parse_slots(slots))
+
+
 class ShardRecord(NamedTuple):
     """Who leads a shard, and who has its confirmed writes.
 
@@ -43,6 +81,8 @@ class ShardRecord(NamedTuple):
 
     `copies` lists the *in-sync* nodes, each with the id of its copy of the data. A node draws a new copy id
     whenever it may have lost data: when it starts, and when it changes shards.
+
+    The shard does not serve its `barred` slots. `moves` are its unfinished handovers.
     """
 
     shard: str
@@ -54,6 +94,15 @@ class ShardRecord(NamedTuple):
     minimum: int = 0
     floor: DataPosition = NO_DATA
     copies: tuple[tuple[str, int], ...] = ()
+    barred: SlotSet = SlotSet()
+    moves: tuple[Move, ...] = ()
+
+    @property
+    def moving(self) -> SlotSet:
+        return SlotSet.joined(move.slots for move in self.moves)
+
+    def move(self, number: int) -> Move | None:
+        return next((move for move in self.moves if move.number == number), None)
 
     @property
     def in_sync(self) -> frozenset[str]:
@@ -80,11 +129,17 @@ class ShardRecord(NamedTuple):
         return self.shard == other.shard and self[2:] == other[2:]
 
     def __str__(self) -> str:
-        """The form in nodes.conf and on the bus: the fields in their order, then `,node=copy id` for each."""
-        return (
+        """The form in nodes.conf and on the bus: the fields in their order, then `,node=copy id` for each.
+
+        If slots are barred or moving, `;barred slots` follows, and `;move` for each.
+        """
+        text = (
             f"{self.shard}:{self.version}:{self.epoch}:{self.primary}:{self.history:x}:{self.start_offset}:"
             f"{self.minimum}:{self.floor.epoch}:{self.floor.offset}"
         ) + "".join(f",{node}={copy_id:x}" for node, copy_id in self.copies)
+        if not (self.barred or self.moves):
+            return text
+        return ";".join([text, _format_slots(self.barred), *map(str, self.moves)])
 
     @classmethod
     @lru_cache(maxsize=256)  # every request for a lease repeats the record
@@ -97,6 +152,12 @@ class ShardRecord(NamedTuple):
         record = cls(
             found[1], version, epoch, found[4], int(found[5], 16), start_offset, minimum, DataPosition(*floor)
         )
+        if found[11] is not None:
+            moves = tuple(map(Move.parse, found[12].split(";")[1:]))
+            moving = [bounds for move in moves for bounds in move.slots.ranges()]
+            if len(SlotSet.from_ranges(moving)) != sum(len(move.slots) for move in moves):
+                raise ValueError("a slot is in two moves of a shard's record")
+            record = record._replace(barred=_parse_slots(found[11]), moves=moves)
         return record.with_copies({each[:40]: int(each[41:], 16) for each in found[10].split(",")[1:]})
 
 

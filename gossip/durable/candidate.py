@@ -77,6 +77,10 @@ class RecordCandidate:
         self._ready_since_ms = 0
         self._voters: dict[NodeId, tuple[int, bool]] = {}  # when each answered, and if it lost the primary
 
+    @property
+    def has_vacancy(self) -> bool:
+        return self._vacancy is not None
+
     def answered(self, voter: Member, reply: RecordMessage) -> None:
         if self._vacancy is not None and reply.number == self._vacancy[0]:
             self._voters[voter.node_id] = self._ctx.now_ms, reply.agrees
@@ -134,7 +138,11 @@ class RecordCandidate:
         if self._has_resigned(record):
             return True
         mine = self._ctx.state.my_primary
-        return mine is not None and (mine.myself or bool(mine.slots)) and self._shard.has_lost_primary(record)
+        return (
+            mine is not None
+            and (mine.myself or bool(mine.slots or record.moves))
+            and self._shard.has_lost_primary(record)
+        )
 
     def _has_resigned(self, record: ShardRecord) -> bool:
         ctx, primary = self._ctx, self._ctx.state.members.get(record.primary)

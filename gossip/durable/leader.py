@@ -20,6 +20,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from gossip.context import Context, TimedTask
+from gossip.durable.moves import SlotMoves
 from gossip.durable.proposer import Proposer
 from gossip.durable.shard import OwnShard
 from gossip.effects import LogLevel, RequestAcks
@@ -67,6 +68,7 @@ class Leader:
         shard: OwnShard,
         proposer: Proposer,
         health: Health,
+        moves: SlotMoves,
         leases_end_ms: int,
         old_history: int,
     ) -> None:
@@ -75,6 +77,7 @@ class Leader:
         self._shard = shard
         self._proposer = proposer
         self._health = health
+        self.moves = moves
         self._leases_end_ms = leases_end_ms
         self._old_history = old_history
         self._replicas: dict[NodeId, _Progress] = {}
@@ -94,6 +97,9 @@ class Leader:
         if ctx.host.history() == self._old_history:  # the adapter has yet to start the new one
             ctx.timers.by(TimedTask.RECORD, ctx.now_ms + 1)
             return
+        self.moves.proceed()
+        if self.moves.wanted(record) != record:
+            self._proposer.propose(partial(self._change, record), self._chosen)
         if ctx.now_ms >= self._due_ms:
             self._look(record)
             is_eager = ctx.now_ms < self._changed_ms + EAGER_MS
@@ -200,9 +206,11 @@ class Leader:
     def _wanted(self, record: ShardRecord) -> ShardRecord:
         ctx = self._ctx
         minimum, have_leases_ended = ctx.settings.minimum_copies, ctx.now_ms > self._leases_end_ms
-        if not minimum or self._is_retiring:
+        is_moving = bool(record.moves or self.moves.moving)  # the other shard relies on our record
+        if self._is_retiring or not (minimum or is_moving):
             return record.retired()
-        wanted = record._replace(history=ctx.host.history(), minimum=minimum)
+        minimum = minimum or record.minimum
+        wanted = self.moves.wanted(record)._replace(history=ctx.host.history(), minimum=minimum)
         if not record.history:
             wanted = wanted._replace(start_offset=self._host.data_offset())
         copies = {**dict(record.copies), ctx.me.node_id: self._shard.copy_id}
@@ -212,7 +220,7 @@ class Leader:
         if not record.is_active and len(copies) <= ctx.settings.must_acknowledge:
             return wanted
         sound = {node: copy_id for node, copy_id in copies.items() if self._is_sound(node)}
-        if have_leases_ended and self._must_retire(record):
+        if have_leases_ended and not is_moving and self._must_retire(record):
             return record.retired()
         if not have_leases_ended and record.is_active:
             ctx.decisions["earlier lease awaited"] += sound != copies

@@ -11,6 +11,7 @@ from gossip.durable.candidate import RecordCandidate
 from gossip.durable.keeper import RecordKeeper
 from gossip.durable.leader import LOOK_MS, Leader
 from gossip.durable.lease import Lease
+from gossip.durable.moves import SlotMoves
 from gossip.durable.proposer import Proposer
 from gossip.durable.shard import OwnShard
 from gossip.effects import CommitRuleChanged
@@ -19,10 +20,11 @@ from gossip.elections.failover import RoleChanges
 from gossip.elections.presence import LivenessCheck
 from gossip.fencing.duplicate_ids import DuplicateIds
 from gossip.health import Health
-from gossip.member import Link, Member
+from gossip.member import NO_SLOTS, Link, Member
 from gossip.messages import RecordMessage, RecordStep
 from gossip.ownership.claims import SlotClaims
 from gossip.ownership.epochs import Epochs
+from gossip.ownership.handover import SlotHandover
 from gossip.records import CommitRule, DurableHost, ShardRecord
 from gossip.unrecorded.candidacy import awaits_candidate
 
@@ -44,6 +46,7 @@ class DurableProtocol:
         epochs: Epochs,
         roles: RoleChanges,
         claims: SlotClaims,
+        handover: SlotHandover,
         health: Health,
         duplicates: DuplicateIds,
         on_retired: Callable[[], None],
@@ -53,6 +56,7 @@ class DurableProtocol:
         self._host = host
         self._epochs = epochs
         self._claims = claims
+        self._handover = handover
         self._health = health
         self._duplicates = duplicates
         self._on_retired = on_retired
@@ -75,6 +79,11 @@ class DurableProtocol:
         self._is_reserving = False
         self._version = shard.version
         self.rule = _WITHOUT_RECORD
+        self.closed_slots = NO_SLOTS
+
+    @property
+    def moves(self) -> SlotMoves | None:
+        return self._leader.moves if self._leader is not None and self._ctx.is_leader else None
 
     @property
     def is_engaged(self) -> bool:
@@ -100,13 +109,37 @@ class DurableProtocol:
         elif message.step is RecordStep.STATUS:
             if is_ours:
                 self.shard.heard(sender, message)
+                if sender.slots and not message.header.replica_of:
+                    self._outbid_if_replaced(sender, message.record)
             if not message.is_reply:
                 self.shard.answer(link, message)
+        elif message.step is RecordStep.MOVE:
+            if message.record is not None:
+                self._heard_of_move(link, message, message.record)
         elif message.is_reply:
             if is_ours and sender.votes:
                 self._answered(sender, message)
         elif ctx.me.votes:
             self._outgoing.send(link, self._keeper.answer(sender, message))
+
+    def _outbid_if_replaced(self, primary: Member, its_record: ShardRecord | None) -> None:
+        """Between two primaries of one shard, the record decides and not the config epoch."""
+        ctx = self._ctx
+        is_replaced = ctx.record and its_record and its_record.has_same_leader(ctx.record) and ctx.is_leader
+        if is_replaced and not ctx.epoch_held and (slots := self._claims.inherited_from(primary)):
+            self._handover.take(slots, primary.config_epoch)
+
+    def _heard_of_move(self, link: Link, message: RecordMessage, theirs: ShardRecord) -> None:
+        moves, known = self.moves, self.shard.known
+        if moves is not None:
+            moves.heard(message, theirs)
+        if message.is_reply or known is None:
+            return
+        if moves is None and self.shard.has_lost_primary(known) and not self.candidate.has_vacancy:
+            self._proposer.doubt(known.version + 1)  # without slots, only a move calls for an election
+        is_closed = moves is not None and not moves.is_open(message.number)
+        reply = message._replace(header=self._outgoing.header(), shard=known.shard, record=known)
+        self._outgoing.send(link, reply._replace(is_reply=True, agrees=is_closed))
 
     def _answered(self, voter: Member, reply: RecordMessage) -> None:
         ctx = self._ctx
@@ -132,9 +165,14 @@ class DurableProtocol:
         while shard.to_self:
             self._answered(ctx.me, self._keeper.answer(ctx.me, shard.to_self.popleft()))
             self._step()
+        moves = self.moves
+        if (record := ctx.record) is not None and record.barred & ctx.me.slots:
+            self._claims.give_up(record.barred - record.moving - (moves.admitted if moves else NO_SLOTS))
         if (rule := self._rule()) != self.rule:
             self.rule = rule
             ctx.local.append(CommitRuleChanged())
+        if (closed := moves.closed if moves else NO_SLOTS) != self.closed_slots:
+            self.closed_slots, ctx.routes_changed = closed, True
 
     def _step(self) -> None:
         ctx, shard = self._ctx, self.shard
@@ -172,7 +210,8 @@ class DurableProtocol:
         ctx, record = self._ctx, self._ctx.record
         assert record is not None
         ctx.leads_epoch, ctx.is_taking_over = record.epoch, False
-        self._leader = self._new_leader(leases_end_ms=leases_end_ms, old_history=old_history)
+        moves = SlotMoves(ctx, self._outgoing, self._handover, leases_end_ms)
+        self._leader = self._new_leader(moves=moves, leases_end_ms=leases_end_ms, old_history=old_history)
 
     def _rule(self) -> CommitRule:
         ctx, record = self._ctx, self._ctx.record

@@ -54,6 +54,7 @@ from gossip.messages import Header, Update
 from gossip.ownership.epochs import Epochs
 from gossip.ownership.lost_claims import LostClaims
 from gossip.ownership.split_shard import SplitShard
+from gossip.records import MoveState
 from gossip.slots import SlotSet
 
 DEFENCES_MAX = 32
@@ -81,6 +82,7 @@ class SlotClaims:
         self._health = health
         self._successor: tuple[Member, int] | None = None  # see `_is_successor`
         self._defences = 0  # since a source last gave in
+        self._outbid = NO_SLOTS  # lost to a node of our own shard
 
     # roles
 
@@ -252,6 +254,9 @@ class SlotClaims:
         for peer, slots in ctx.state.leaving.items():
             if same_shard(peer, claimer):
                 lost = lost - slots
+        for move in ctx.record.moves if ctx.record else ():
+            if (move.state, move.peer) == (MoveState.GIVEN, claimer.shard_id):
+                lost = lost - move.slots
         return self._with_keys(lost)
 
     def _with_keys(self, slots: SlotSet) -> SlotSet:
@@ -378,6 +383,8 @@ class SlotClaims:
                 ctx.local.append(OldKeysFound(unproven))
             if gone := gone - unproven:
                 ctx.local.append(SlotsLost(gone))
+            if same_shard(claimer, me):
+                self._outbid |= from_us
             if is_replaced:
                 self._split_shard.replaced(from_us)
             if stranded and not same_shard(claimer, me):  # we are about to follow a claimer of our shard
@@ -398,7 +405,23 @@ class SlotClaims:
     def _follow(self, successor: Member) -> None:
         text = f"Configuration change detected. Reconfiguring myself as a replica of {successor.label}"
         self._ctx.log(LogLevel.NOTICE, text)
+        self._outbid = NO_SLOTS
         self._roles.follow(successor)
+
+    def inherited_from(self, replaced: Member) -> SlotSet:
+        """The slots of a replaced primary whose data is here. It took an epoch or a slot unnoticed."""
+        slots, state = replaced.slots - self._ctx.recorded_slots, self._ctx.state
+        known, self._outbid = self._outbid | SlotSet(state.importing), self._outbid - slots
+        return (slots & known) | self._with_keys(slots - known)
+
+    def give_up(self, slots: SlotSet) -> None:
+        """Stop claiming slots that our shard has handed over without our knowledge."""
+        ctx = self._ctx
+        if claimed := slots & ctx.me.slots:
+            ctx.log(LogLevel.NOTICE, f"Giving up slots {claimed}, which this shard has handed over")
+            ctx.state.assign(claimed, None)
+            ctx.save()
+            ctx.recheck()
 
     def heard_from_own_shard(self, sender: Member) -> None:
         """Follow a successor that has passed on all our slots, so that none of its claims concerns us."""
@@ -412,6 +435,8 @@ class SlotClaims:
         A replica leaves that to its primary, which may not have propagated the move.
         """
         ctx = self._ctx
+        if ctx.record is not None and any(move.state is not MoveState.GIVEN for move in ctx.record.moves):
+            return False
         if not ctx.host.has_keys():
             return True
         return ctx.me.is_primary and not any(map(ctx.host.count_keys_in_slot, SlotSet.all() - gone))

@@ -123,7 +123,7 @@ class LostClaims:
         ctx, state = self._ctx, self._ctx.state
         left = ALL_SLOTS - (state.assigned - state.unclaimed)
         if left:
-            left &= self.stranded | slots_of(state.importing)
+            left &= (self.stranded | slots_of(state.importing)) - ctx.recorded_slots
             left = SlotSet(slot for slot in left if ctx.host.count_keys_in_slot(slot))
         if not left or not ctx.me.is_primary or ctx.epoch_held or not self._health.in_touch:
             self._left = NO_SLOTS

@@ -52,7 +52,7 @@ class SplitShard:
         due_ms = self._lost_ms + WAIT_TIMEOUTS * ctx.settings.node_timeout_ms
         if me.is_replica:
             self.lost = NO_SLOTS
-        elif self._health.in_touch and ctx.now_ms >= due_ms:
+        elif self._health.in_touch and ctx.now_ms >= due_ms and not me.slots & ctx.recorded_slots:
             lost, self.lost = self.lost, NO_SLOTS
             if any(same_shard(each, me) for each in state.slot_owners() if not each.myself):
                 moved_on = state.give_up(self._lost_claims.stranded)

@@ -24,6 +24,7 @@ from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from gossip.admin_options import SlotAction
+from gossip.slots import SlotSet
 from node.base.errors import CommandError
 from node.client.blocks import Block
 from node.client.client import Client
@@ -61,6 +62,8 @@ def setslot(
     slot = slot_argument(argv[2])
     access.migrations.check_not_moving(slot)
     order = _order(client, argv)
+    if cluster.core.moves and (block := access.migrations.recorded.postpone(client, SlotSet([slot]))):
+        return block
     action, node_id = order.action, order.node_id
     if action is SlotAction.IMPORTING:
         access.migrations.check_may_import(slot)

@@ -35,6 +35,9 @@ reads wait too. The possible outcomes:
   our replica learns it; if not, the import fails when the link breaks. After a restart we learn of the claim
   before we serve (`gossip.fencing.confirmation`).
 
+Between shards with records, those decide the outcome (`gossip.durable.moves`). We withdraw the grant when the
+link breaks, or after the node timeout. If that is too late, we wait for the claim.
+
 A Valkey target has no probes, rounds or DECLINED, and its grant does not expire. Changes count as applied
 once they are sent. The pause starts when at most slot-migration-max-failover-repl-bytes are unsent. It cannot
 be repeated, so it may last as long as with a Valkey source: twice cluster-manual-failover-timeout. After that
@@ -53,6 +56,7 @@ from typing import Protocol
 
 import trio
 
+from gossip.durable.moves import Grant
 from gossip.slots import SlotSet
 from node.base.integers import parse_integer
 from node.config.special_kinds import BufferLimit
@@ -80,6 +84,7 @@ ASK_SHARE = 0.6  # of the maximum pause, for the target to ask; the rest is for 
 GOOD_MS_MIN = 20
 FOREIGN_GRANT_MS = 2000
 ASK_S = 0.2
+NOT_TAKEN = "The target did not take over the slots that it was granted"
 
 
 class TargetLink(Protocol):
@@ -142,6 +147,9 @@ class ExportDeps(Protocol):
     def config_epoch(self) -> int: ...
     def when_may_grant(self, grant: Callable[[], None]) -> None: ...
     def grants_changed(self) -> None: ...
+    def recorded_grant(self, slots: SlotSet) -> Grant | None: ...
+    def withdraw_grant(self, grant: Grant) -> bool: ...
+    def node_timeout_ms(self) -> int: ...
     async def is_alone_owner(self, export: Export) -> bool: ...
     async def owned_by_target(self, export: Export) -> bool | None: ...
 
@@ -163,7 +171,8 @@ class Export:
         self._sending = trio.Lock()  # held for the snapshot, or for a keep-alive before it
         self._link: TargetLink | None = None
         self._hear: Callable[[], Awaitable[list[list[bytes]]]]
-        self._peer_is_ours = False
+        self._peer_is_ours = self._peer_has_record = False
+        self._recorded_grant: Grant | None = None
         self._round = 0
         self._throttle = Throttle(self._hold_writers, lambda: node.unthrottle(job.slots), node.buffer_limit)
         self._probed_bytes = 0  # the offset in the last probe
@@ -251,6 +260,7 @@ class Export:
         if self.job.ended:
             return
         self._closed_ms = 0.0
+        self._withdraw()
         self.job.finish(state, message)
         self._node.export_ended(self)
         self._something.set()
@@ -434,6 +444,7 @@ class Export:
                 if len(args) < 3 or args[0].upper() != b"CLUSTER" or args[1].upper() != b"SYNCSLOTS":
                     shown = b" ".join(args)[:64].decode("utf-8", "backslashreplace")
                     raise MigrationFailed(f"Protocol error from the target: {shown}")
+                self._peer_has_record |= args[2:] == [b"CAPA", protocol.HAS_RECORD]
                 self._heard(args[2].upper(), args[3:])
 
     async def _watch_target(self, link: TargetLink) -> None:
@@ -509,10 +520,19 @@ class Export:
         self._node.hold(self.job.slots, reads=True)
         self._granted_ms = self._node.now_ms()
         self._good_ms = good_ms
+        if self._peer_has_record and (grant := self._node.recorded_grant(self.job.slots)):
+            self._recorded_grant, self._good_ms = grant, max(self._node.node_timeout_ms(), FOREIGN_GRANT_MS)
+            self._queue_up(protocol.message(b"RECORDED-GRANT", b"%d" % grant.number, b"%d" % grant.epoch))
         self._queue_up(protocol.message(*args))
         self._to(MigrationState.GRANTED)
         self._node.grants_changed()
         self._move_on()
+
+    def _withdraw(self) -> bool:
+        """Withdraws a recorded grant. Returns False if that is too late; the record then closes the slots."""
+        if self._recorded_grant is not None and self._node.withdraw_grant(self._recorded_grant):
+            self._recorded_grant = None
+        return self._recorded_grant is None
 
     def _move_on(self) -> None:
         """Wakes the hand-over's task."""
@@ -590,6 +610,7 @@ class Export:
 
     def _resume(self) -> None:
         """Abandons the pause."""
+        self._withdraw()
         self.job.longest_pause_ms = max(self.job.longest_pause_ms, self._node.now_ms() - self._closed_ms)
         self._queue_up(protocol.message(b"RESUMED", b"%d" % self._round))
         self._to(MigrationState.WAITING_TO_PAUSE)
@@ -621,6 +642,11 @@ class Export:
 
         A late DECLINED ends the inquiry, and another pause follows.
         """
+        if self._recorded_grant is not None:
+            while not (self.job.ended or self._withdraw()):
+                await self._until(lambda: False, ASK_S)
+            self.end(MigrationState.FAILED, NOT_TAKEN)
+            return
         left_ms = self._granted_ms + self._good_ms - self._node.now_ms()
         await self._until(lambda: False, max(0.0, left_ms) / 1000)
         while not self.job.ended:
@@ -628,7 +654,7 @@ class Export:
             if self.job.state is not MigrationState.GRANTED:
                 return
             if theirs is False:
-                self.end(MigrationState.FAILED, "The target did not take over the slots that it was granted")
+                self.end(MigrationState.FAILED, NOT_TAKEN)
             elif theirs is None and await self._node.is_alone_owner(self):
                 self.end(
                     MigrationState.FAILED, "The target failed before any node saw it take over the slots"

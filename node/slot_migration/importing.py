@@ -16,6 +16,9 @@ partition acknowledges no write that would later be lost. While this node has gr
 does not know the outcome yet, it uses no grant but asks for another pause (`gossip.ownership.handover` says
 why). So it does during a manual failover: its successor would not get the slots, and the shard would split.
 
+Between shards with records, the import stays GRANTED until those have decided (`gossip.durable.moves`). Once
+its keys are published, nothing else can make it fail.
+
 An import that takes the node above maxmemory fails, whatever the eviction policy: evicted keys would be lost
 for nothing if the import failed later.
 """
@@ -25,6 +28,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Protocol
 
+from gossip.durable.moves import Grant
 from node.base.integers import parse_integer
 from node.client.client import Client
 from node.observe.stats import Stats
@@ -51,6 +55,7 @@ class ImportDeps(Protocol):
     def max_pause_ms(self) -> int: ...
     def out_of_memory(self) -> bool: ...
     def when_replicated(self, then: Callable[[], None], within_ms: int) -> None: ...
+    def offers_record(self, source: str) -> bool: ...
     def take_over(self, incoming: Import, above_epoch: int) -> bool: ...
     def clean_up(self, incoming: Import) -> None: ...
 
@@ -64,6 +69,8 @@ class Import:
         self._client: Client | None = client
         self._node = node
         self._peer_is_ours = False
+        self.recorded_grant: Grant | None = None
+        self.is_published = False
         self._round = b""
         self._asked_ms = 0.0
         self._waits = 0  # numbers the waits for replicas: only the latest one counts
@@ -80,7 +87,8 @@ class Import:
     @property
     def has_data(self) -> bool:
         """Whether keys are staged, or a long command is on its way in."""
-        return not self.job.ended and bool(self.staging.count or self._unapplied_bytes() > MESSAGE_BYTES)
+        is_staged = not (self.job.ended or self.is_published)
+        return is_staged and bool(self.staging.count or self._unapplied_bytes() > MESSAGE_BYTES)
 
     def _unapplied_bytes(self) -> int:
         return 0 if self._client is None else self._client.pending_bytes()
@@ -157,6 +165,8 @@ class Import:
             self._waits += 1
             if state is MigrationState.FAILOVER_REQUESTED:
                 self.job.move(MigrationState.WAITING_FOR_PAUSED)
+        elif arg == b"RECORDED-GRANT" and state in _WITH_DATA and (grant := protocol.read_grant(rest)):
+            self.recorded_grant = grant
         elif arg == b"FAILOVER-GRANTED" and state is MigrationState.FAILOVER_REQUESTED:
             self._granted(rest)
         elif arg == b"FAILOVER-GRANTED" and state is MigrationState.WAITING_FOR_PAUSED and len(rest) == 2:
@@ -205,7 +215,7 @@ class Import:
     # The hand-over
 
     def _paused(self, rest: list[bytes]) -> None:
-        self._round = rest[0] if rest else b""
+        self._round, self.recorded_grant = rest[0] if rest else b"", None
         self._waits += 1
         wait = self._waits
         if self._unacknowledged_since_ms is None:
@@ -216,6 +226,8 @@ class Import:
             if wait == self._waits and self.job.state is MigrationState.WAITING_FOR_PAUSED:
                 self._asked_ms = self._node.now_ms()
                 self.job.move(MigrationState.FAILOVER_REQUESTED)
+                if self._node.offers_record(self.job.source):
+                    self._say(b"CAPA", protocol.HAS_RECORD)
                 self._say(b"REQUEST-FAILOVER", *([self._round] if self._round else []))
 
         self._node.when_replicated(ask, self._node.max_pause_ms() // 2)
@@ -245,7 +257,7 @@ class Import:
 
     def fail(self, why: str) -> None:
         """Fails the import. Once the staged keys are deleted, everything is as it was before."""
-        if self.job.ended or self.job.state is MigrationState.CLEANING_UP:
+        if self.job.ended or self.is_published or self.job.state is MigrationState.CLEANING_UP:
             return
         self.job.message = why
         self.job.move(MigrationState.CLEANING_UP)

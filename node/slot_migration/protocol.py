@@ -24,6 +24,12 @@ some subcommands. An end that has received `shoal-1` from the other may use
     … DECLINED <round>              it has not taken over, and will not on this grant
     … RESUMED <round>               the source has abandoned the pause; another will follow
 
+Between shards with records (`gossip.durable.moves`), in Redis's protocol too:
+
+    … CAPA shoal-record             from the target, before it asks for the slots
+    … RECORDED-GRANT <number> <epoch>
+                                    from the source: the records decide on the grant that follows
+
 The target's replicas get ESTABLISH before the data (SOURCE is included, but has no meaning for them), and
 `… FINISH STATE success|failed NAME <name> [MESSAGE <text>]` after it.
 
@@ -36,6 +42,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
+from gossip.durable.moves import Grant
 from gossip.slots import SLOT_COUNT, SlotSet
 from node.base.errors import CommandError
 from node.base.integers import parse_integer
@@ -44,6 +51,7 @@ from node.resp.encode import command
 from node.slot_migration.job import MigrationJob
 
 CAPABILITY = b"shoal-1"
+HAS_RECORD = b"shoal-record"
 NAME_BYTES = 40
 _PREFIX = [b"CLUSTER", b"SYNCSLOTS"]
 
@@ -111,6 +119,12 @@ def read_ranges(args: Sequence[bytes], start: int, check: Callable[[int], None])
     if not ranges:
         raise CommandError(b"ERR No slot ranges specified")
     return SlotSet.from_ranges(ranges), at
+
+
+def read_grant(args: Sequence[bytes]) -> Grant | None:
+    """Parses the arguments of RECORDED-GRANT; None if they are invalid."""
+    numbers = [number for number in map(parse_integer, args) if number is not None and number >= 0]
+    return Grant(*numbers) if len(numbers) == len(args) == 2 else None
 
 
 class Establish(NamedTuple):

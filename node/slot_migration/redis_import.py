@@ -219,6 +219,8 @@ class RedisImport(Import):
             if not self._changes or now_ms - acked_ms > ACK_S * 1000:
                 self._first_ack_ms, acked_ms = min(self._first_ack_ms, now_ms), now_ms
                 applied = protocol.message(b"ACK", b"wait-stream-eof", b"%d" % self._applied_bytes)
+                if self._host.offers_record(self.job.source):
+                    applied = protocol.message(b"CAPA", protocol.HAS_RECORD) + applied
                 await send_in_time(stream, applied, self._host.timeout_s())
             if not self._changes:
                 self._came = trio.Event()
@@ -269,6 +271,8 @@ class RedisImport(Import):
         self.job.move(MigrationState.GRANTED)
         if not self._host.take_over(self, 0):
             raise MigrationFailed(CANNOT_TAKE_OVER)
+        if self.recorded_grant is not None:
+            await trio.sleep_forever()  # until `close`: the source withdraws its grant when the link ends
 
     def cut_off(self) -> None:
         for stream in self._streams:

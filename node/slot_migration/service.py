@@ -37,6 +37,7 @@ from node.registry.registry import CommandTable
 from node.replication.service import Replication
 from node.resp.encode import OK, error
 from node.scripting.service import Scripting
+from node.slot_migration import protocol
 from node.slot_migration.admission import ImportAdmission
 from node.slot_migration.cleanup import SlotCleanup
 from node.slot_migration.exported_slots import ExportedSlots
@@ -46,6 +47,7 @@ from node.slot_migration.import_tasks import ImportTasks
 from node.slot_migration.jobs import MigrationJobs
 from node.slot_migration.old_keys import OldKeys
 from node.slot_migration.peers import Peers
+from node.slot_migration.recorded_moves import RecordedMoves
 from node.slot_migration.slot_pause import SlotPause
 from node.slot_migration.snapshotter import Snapshotter
 from node.slot_migration.source import MigrationSource
@@ -97,12 +99,14 @@ class Migrations:
         flushes = FlushFilter(effects.slot_watchers)
         peers = Peers(context.config, cluster, tls, faults)
         self.exported_slots = ExportedSlots(cluster, replication, cleanup)
+        self.recorded = RecordedMoves(context, cluster, slot_pause, self.start)
         self.source = MigrationSource(
             context,
             cluster=cluster,
             peers=peers,
             jobs=jobs,
             slot_pause=slot_pause,
+            recorded=self.recorded,
             feed=feed,
             snapshotter=Snapshotter(context, feed=feed, peers=peers, snapshots=snapshots),
             watchers=flushes.watchers,
@@ -120,6 +124,7 @@ class Migrations:
             cluster=cluster,
             jobs=jobs,
             slot_pause=slot_pause,
+            recorded=self.recorded,
             slot_cleanup=cleanup,
             peers=peers,
             source=self.source,
@@ -197,6 +202,10 @@ class Migrations:
             self._aof.rewrite_if_due()  # the gap between two imports may be too short for the cron
         if client.from_primary:
             self.tracking.establish(client, args)
+        elif self.recorded.moving and (
+            block := self.recorded.postpone(client, protocol.read_establish(args, lambda _slot: None).slots)
+        ):
+            return block
         elif self._admission.obstacle() and not client.in_unit:
             return self._postpone_import(client, args)
         else:
@@ -255,6 +264,7 @@ class Migrations:
 
         Runs as one of the core's effects, so it must not call `order`.
         """
+        self.recorded.routes_changed()
         self.source.routes_changed()
         self.target.routes_changed()
         if self._slot_cleanup.count:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 import time
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import AbstractAsyncContextManager
@@ -10,6 +11,8 @@ from functools import partial
 import trio
 
 from gossip.core import Core
+from gossip.durable.moves import NUMBER_BITS, Grant
+from gossip.member import same_shard
 from gossip.slots import SlotSet
 from node.base.errors import CommandError
 from node.client.client import Client
@@ -31,6 +34,7 @@ from node.slot_migration.jobs import MigrationJobs
 from node.slot_migration.ownership import owned
 from node.slot_migration.peers import Peers
 from node.slot_migration.protocol import NAME_BYTES
+from node.slot_migration.recorded_moves import UNSETTLED, RecordedMoves
 from node.slot_migration.redis_export import RedisExport
 from node.slot_migration.slot_pause import SlotPause
 from node.slot_migration.snapshotter import Snapshotter
@@ -54,6 +58,7 @@ class MigrationSource:
         peers: Peers,
         jobs: MigrationJobs,
         slot_pause: SlotPause,
+        recorded: RecordedMoves,
         feed: ChangeFeed,
         snapshotter: Snapshotter,
         watchers: list[Watcher],
@@ -68,6 +73,7 @@ class MigrationSource:
         self._cluster = cluster
         self._jobs = jobs
         self._slot_pause = slot_pause
+        self._recorded = recorded
         self._feed = feed
         self._timers = context.timers
         self._loop = context.loop
@@ -194,7 +200,14 @@ class MigrationSource:
         state = self._cluster.core.state
         for export in list(self._exports.values()):
             slots, target = export.job.slots, state.members.get(export.job.target)
-            if target is not None and owned(slots, target.slots):
+            owner = state.owner(slots.last())
+            if (
+                target
+                and owner
+                and same_shard(owner, target)
+                and not owner.myself
+                and owned(slots, owner.slots)
+            ):
                 export.taken_over()
             elif not owned(slots, state.me.slots):
                 export.end(MigrationState.FAILED, "Slots are no longer owned by myself")
@@ -271,6 +284,8 @@ class MigrationSource:
 
     async def wait_for_turn(self, slots: SlotSet) -> None:
         """Returns when a hand-over may begin. During a failover, our successor would serve the slots too."""
+        if not await self._recorded.settle(slots):
+            raise MigrationFailed(UNSETTLED)
         await self._inform_replicas()
         await self._reservations.wait_until_free(slots)
         while self._cluster.core.pausing_for_failover:
@@ -358,6 +373,20 @@ class MigrationSource:
         else:
             grant()
 
+    def recorded_grant(self, slots: SlotSet) -> Grant | None:
+        """None if our shard has no record. A primary that no longer leads gets a grant that is void."""
+        core = self._cluster.core
+        if core.record is None or not core.record.is_active:
+            return None
+        return Grant(random.getrandbits(NUMBER_BITS), 0) if core.moves is None else core.moves.grant(slots)
+
+    def withdraw_grant(self, grant: Grant) -> bool:
+        moves = self._cluster.core.moves
+        return moves is None or moves.withdraw(grant.number)
+
+    def node_timeout_ms(self) -> int:
+        return self._config[directives.CLUSTER_NODE_TIMEOUT]
+
     def grants_changed(self) -> None:
         """Reports the slots of the granted exports to the cluster.
 
@@ -378,7 +407,7 @@ class MigrationSource:
     async def is_alone_owner(self, export: Export) -> bool:
         """Whether the target has failed and a majority sees us as the owner. If so, renews our claim."""
         core = self._cluster.core
-        node_timeout_ms = self._config[directives.CLUSTER_NODE_TIMEOUT]
+        node_timeout_ms = self.node_timeout_ms()
         target = self.peers.member(export.job.target)
         gone = target is None or target.failed or target.is_replica
         recent = any(each.granted_for_ms < 2 * node_timeout_ms for each in self.granted())

@@ -7,7 +7,7 @@ But the map looks the same if the slots have moved back since, or if the source 
 writes again. A claim would then lose data. The replica cannot tell these cases apart, because the replication
 stream and the bus are not ordered with each other, and it may have missed parts of both. So it asks the
 source. It claims the slots only if the source still waits for that migration's claim, or says that our
-shard owns them.
+shard owns them. Between shards with records, those decide instead.
 """
 
 from __future__ import annotations
@@ -42,7 +42,9 @@ class TakeoverRecovery:
 
     def inherit(self, job: MigrationJob, source_id: str, ended_s: float) -> None:
         """The primary that we have replaced reported this import's success at monotonic time `ended_s`."""
-        source = self._peers.member(source_id)
+        source, record = self._peers.member(source_id), self._cluster.core.record
+        if record is not None and job.slots & (record.barred | record.moving):
+            return
         if source is not None and job.slots & source.slots and time.monotonic() - ended_s < CLAIM_GOOD_S:
             self._start_task(partial(self._resolve, job, source))
 

@@ -9,6 +9,7 @@ from functools import partial
 
 import trio
 
+from gossip.durable.moves import SlotMoves
 from gossip.member import Member
 from gossip.slots import SlotSet
 from node.base.errors import CommandError
@@ -24,11 +25,12 @@ from node.slot_migration import protocol
 from node.slot_migration.admission import ImportAdmission
 from node.slot_migration.cleanup import SlotCleanup
 from node.slot_migration.flushes import FlushWatch, Watcher
-from node.slot_migration.importing import OUT_OF_MEMORY, Import, deletions
+from node.slot_migration.importing import CANNOT_TAKE_OVER, OUT_OF_MEMORY, Import, deletions
 from node.slot_migration.job import MigrationJob, MigrationState
 from node.slot_migration.jobs import MigrationJobs
 from node.slot_migration.ownership import check_can_start, owned
 from node.slot_migration.peers import Peers
+from node.slot_migration.recorded_moves import RecordedMoves
 from node.slot_migration.redis_import import RedisImport
 from node.slot_migration.slot_pause import SlotPause
 from node.slot_migration.source import MigrationSource
@@ -53,6 +55,7 @@ class MigrationTarget:
         cluster: Cluster,
         jobs: MigrationJobs,
         slot_pause: SlotPause,
+        recorded: RecordedMoves,
         slot_cleanup: SlotCleanup,
         peers: Peers,
         source: MigrationSource,
@@ -73,7 +76,9 @@ class MigrationTarget:
         self._jobs = jobs
         self._slot_pause = slot_pause
         self._slot_cleanup = slot_cleanup
+        self._recorded = recorded
         self._source = source
+        self._loop = context.loop
         self._timers = context.timers
         self._propagate = propagate
         self._scripting = scripting
@@ -101,7 +106,8 @@ class MigrationTarget:
         return bool(self._deleting) or bool(self._running())
 
     def _running(self) -> list[Import]:
-        return [each for each in self._imports.values() if not each.job.ended and each not in self._postponed]
+        staging = (each for each in self._imports.values() if not (each.job.ended or each.is_published))
+        return [each for each in staging if each not in self._postponed]
 
     @property
     def is_cleaning_up(self) -> bool:
@@ -179,7 +185,7 @@ class MigrationTarget:
         incoming = self._imports.get(job.name)
         if job.state is MigrationState.FAILED:
             job.withdraw(why)
-        elif incoming is None or job.ended:
+        elif incoming is None or job.ended or incoming.is_published:
             return 0
         else:
             job.cancelled = True
@@ -205,13 +211,14 @@ class MigrationTarget:
         are keys that are not known to be stale: they may exist nowhere else.
         """
         filled = [database for database in self._databases if database.count]
-        if count_in_slots(filled, slots):
+        is_unsettled = count_in_slots(filled, slots & self._recorded.moving)
+        if not is_unsettled and count_in_slots(filled, slots):
             stranded = next(slot for slot in slots if count_in_slots(filled, (slot,)))
             raise CommandError(
                 b"ERR The target already has keys of slot %d, which the source may lack."
                 b" Run 'ctl cluster fix' to merge them" % stranded
             )
-        if self._slot_cleanup.pending(slots) > FINISH_AT_ONCE_KEYS:
+        if is_unsettled or self._slot_cleanup.pending(slots) > FINISH_AT_ONCE_KEYS:
             raise CommandError(
                 b"ERR Keys of these slots are still being deleted on the target, try again later"
             )
@@ -278,7 +285,7 @@ class MigrationTarget:
             self._slot_pause.open(job.slots, job.name)
             if incoming in self._postponed:
                 incoming.fail("A failover occurred during slot import")
-            elif not job.ended and job.state is not MigrationState.CLEANING_UP:
+            elif not (job.ended or incoming.is_published) and job.state is not MigrationState.CLEANING_UP:
                 job.message = "A failover occurred during slot import"
                 job.move(MigrationState.ON_PRIMARY)
                 pending.append(incoming)
@@ -367,6 +374,10 @@ class MigrationTarget:
         else:
             self.delete(incoming.job, incoming.staging)
 
+    def offers_record(self, source: str) -> bool:
+        member = self.peers.member(source)
+        return self._cluster.core.record is not None and member is not None and bool(member.keeps_records)
+
     def take_over(self, incoming: Import, above_epoch: int) -> bool:
         """Takes over the slots after the grant: see node.slot_migration.importing.
 
@@ -381,6 +392,17 @@ class MigrationTarget:
         if source is None or not owned(job.slots, source.slots) or not self._replication.is_primary:
             incoming.fail("Slots are no longer owned by source node")
             return True
+        moves, grant = self._cluster.core.moves, incoming.recorded_grant
+        if moves is None:
+            if grant is not None or self._cluster.core.record is not None:
+                incoming.fail(CANNOT_TAKE_OVER)
+                return True
+        elif grant is not None:
+            if is_expected := self._cluster.order(lambda *_: moves.expect(grant, job.slots, source)):
+                self._start_task(partial(self._take_over_by_record, incoming, moves, grant.number))
+            return is_expected
+        elif not self._cluster.order(lambda *_: moves.admit(job.slots)):
+            return False
         self._slot_pause.close(job.slots, reads=True, holder=job.name)
         self._propagate(0, protocol.finish_args(job, success=True))
         self._cluster.order(lambda core, now_ms: core.take_slots(job.slots, above_epoch, now_ms))
@@ -390,6 +412,40 @@ class MigrationTarget:
             lambda core, now_ms: core.ask_majority(partial(self._serve_soon, incoming), now_ms)
         )
         return True
+
+    async def _take_over_by_record(self, incoming: Import, moves: SlotMoves, number: int) -> None:
+        """Publishes the keys once the move is recorded. The core then claims or discards the slots."""
+        job, core = incoming.job, self._cluster.core
+
+        def is_over() -> bool:
+            return (
+                core.moves is not moves or not moves.is_open(number) or owned(job.slots, core.state.me.slots)
+            )
+
+        await self._recorded.until(lambda: is_over() or moves.is_recorded(number))
+        if job.state is not MigrationState.GRANTED:
+            return
+        if is_over() or core.pausing_for_failover:
+            incoming.fail(CANNOT_TAKE_OVER)
+            return
+        incoming.is_published = True
+        self._slot_pause.close(job.slots, reads=True, holder=job.name)
+        self._propagate(0, protocol.finish_args(job, success=True))
+        job.keys = self.publish(incoming.staging)
+        set_ready = partial(self._cluster.order, lambda *_: moves.set_ready(number))
+        stop_waiting = self._replication.when_confirmed(self._replication.offset(), set_ready)
+        self._loop.end_turn()
+        await self._recorded.until(is_over)
+        stop_waiting()
+        if owned(job.slots, core.state.me.slots):
+            job.finish(MigrationState.SUCCESS)
+        else:
+            job.finish(MigrationState.FAILED, "The source withdrew its grant, or a failover occurred")
+        incoming.close()
+        self._imports.pop(job.name, None)
+        self._slot_pause.open(job.slots, job.name)
+        self._timers.after(0, self._rest)
+        self._loop.end_turn()
 
     def _serve_soon(self, incoming: Import) -> None:
         self._timers.after(0, partial(self._serve, incoming))

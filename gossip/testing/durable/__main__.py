@@ -12,6 +12,8 @@ RULES = (
     "behind",
     "below floor",
     "earlier lease awaited",
+    "grant withdrawn",
+    "keys of barred slots deleted",
     "lease refused",
     "lower ballot refused",
     "minimum inherited",

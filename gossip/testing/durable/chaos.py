@@ -103,7 +103,7 @@ class DurableChaos(Chaos):
             Theme.MEMBERS: self._change_members,
             Theme.SETTINGS: partial(self._disturb, self._change_minimum, self._change_voters),
             Theme.TRANSITIONS: self._end_records,
-            Theme.HANDOVERS: partial(self._disturb, self._move_slot),
+            Theme.HANDOVERS: self._reshard,
         }
         rounds[self._theme]()
 
@@ -340,14 +340,25 @@ class DurableChaos(Chaos):
             cluster.machine(each).keeps_records = is_new
             cluster.start(each)
 
+    def _reshard(self) -> None:
+        """Begin while all nodes are healthy, because few moves get as far as the grant otherwise."""
+        for _ in range(self._rng.randint(1, 4)):
+            self._move_slot()
+            self._cluster.advance(self._rng.randint(20, 150))
+        self._disturb(self._move_slot)
+
     def _move_slot(self) -> None:
-        cluster, rng, slot = self._cluster, self._rng, self._rng.choice(SLOTS)
+        cluster, slot = self._cluster, self._rng.choice(SLOTS)
         source = cluster.owner(slot)
         targets = sorted(set(map(cluster.owner, SLOTS)) - {source, 0})
         if source and targets and not any(life.closed for life in cluster.lives.values()):
-            hit = partial(self._hit, rng.choice((0, source, targets[0])))
-            Handover(
-                cluster, slot, source, targets[0], partial(cluster.agenda.after, rng.randint(0, 12), hit)
+            Handover(cluster, slot, source, targets[0], partial(self._hit_ends, source, targets[0]))
+
+    def _hit_ends(self, *ends: int) -> None:
+        """Hit neither end of a handover, one or both, at any of its steps."""
+        for number in self._rng.sample(ends, self._rng.randint(0, len(ends))):
+            self._cluster.agenda.after(
+                self._rng.randint(0, self._rng.choice((12, 60))), partial(self._hit, number)
             )
 
 

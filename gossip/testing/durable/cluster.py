@@ -171,7 +171,10 @@ class DurableCluster(CheckedCluster, ReplicatingCluster):
     def observe_send(self, life: Life, effect: Send, frame: bytes) -> None:
         super().observe_send(life, effect, frame)
         message = effect.message
-        if not isinstance(message, RecordMessage) or message.step < RecordStep.PREPARE:
+        if (
+            not isinstance(message, RecordMessage)
+            or not RecordStep.PREPARE <= message.step <= RecordStep.ACCEPT
+        ):
             return
         register = life.core.state.registers.get(message.shard)
         if message.agrees and str(register).encode() not in (life.node.disk.durable or b""):
@@ -214,6 +217,12 @@ class DurableCluster(CheckedCluster, ReplicatingCluster):
                 yield f"slot {slot} is not served"
         for number, life in self.lives.items():
             core, primary = life.core, life.core.state.my_primary
+            if core.moves is not None and core.moves.moving:
+                yield f"{number} has not finished its move of slots {core.moves.moving}"
+            if core.moves is not None and any(
+                map(life.host.count_keys_in_slot, self.moved - core.state.me.slots)
+            ):
+                yield f"{number} has keys of another shard's slot"
             if primary is None or not primary.slots:
                 continue
             if not (primary.myself or life.host.is_linked):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Generator, Iterator
 from functools import partial
 
+from gossip.durable.moves import Grant
 from gossip.slots import SlotSet
 from gossip.testing.durable.cluster import DurableCluster
 from gossip.testing.durable.process import DurableLife
@@ -26,7 +27,8 @@ class Handover:
         self._source, self._target = cluster.lives[source], cluster.lives[target]
         self._target_shard = self._target.core.state.me.shard_id
         self._on_grant = on_grant
-        self._is_requested = False
+        self._is_requested = self._has_import_ended = False
+        self._grant: Grant | None = None
         self._granted_ms = self._granted_epoch = 0
         cluster.note(f"slot {slot} starts to move from {source} to {target}")
         cluster.moved |= self._slots
@@ -42,6 +44,7 @@ class Handover:
 
     def _end(self, life: DurableLife) -> None:
         life.closed.pop(self._slot, None)
+        self._has_import_ended |= life is self._target
         if life is self._source:
             life.core.hold_epoch(SlotSet())
             life.core.slots_stay(self._slots)
@@ -62,6 +65,8 @@ class Handover:
 
     def _export(self) -> Iterator[int]:
         source, core = self._source, self._source.core
+        if core.record is not None and (core.moves is None or self._slot in core.moves.moving):
+            return
         core.slots_begin_to_leave(self._slots, self._target.core.state.me.node_id, source.now_ms)
         offset = source.change(source.host.data._replace(leaving=frozenset(self._slots)))
         if not (yield from self._wait(lambda: source.confirmed_offset >= offset and self._are_connected())):
@@ -74,7 +79,40 @@ class Handover:
             self._granted_ms, self._granted_epoch = self._cluster.agenda.now_ms, core.state.me.config_epoch
             self._cluster.note(f"{source.node.number} grants slot {self._slot}")
             self._cluster.agenda.after(0, self._on_grant)
-            yield from self._find_out()
+            yield from (
+                self._grant_by_record() if core.record and self._target.core.record else self._find_out()
+            )
+
+    def _grant_by_record(self) -> Iterator[int]:
+        core, moves = self._source.core, self._source.core.moves
+        grant = self._grant = Grant(self._granted_ms, 0) if moves is None else moves.grant(self._slots)
+        while self._slot in core.state.me.slots and moves is not None and core.moves is moves:
+            is_late = (
+                self._target.dead or self._has_import_ended or self._age_ms > core.settings.node_timeout_ms
+            )
+            if is_late and moves.withdraw(grant.number):
+                return
+            yield STEP_MS
+
+    def _take_by_record(self, grant: Grant) -> Iterator[int]:
+        target, core, moves = self._target, self._target.core, self._target.core.moves
+        source = core.state.members[self._source.core.state.me.node_id]
+        if moves is None or not moves.expect(grant, self._slots, source):
+            return
+        offset, is_ready = None, False
+        while core.moves is moves and moves.is_open(grant.number) and self._slot not in core.state.me.slots:
+            if offset is None and moves.is_recorded(grant.number):
+                offset = self._publish()
+            if offset is not None and target.is_safe(offset) and not is_ready:
+                moves.set_ready(grant.number)
+                is_ready = True
+            yield STEP_MS
+        self._cluster.counts["slots handed over"] += self._slot in core.state.me.slots
+
+    def _publish(self) -> int:
+        target, data = self._target, self._target.host.data
+        target.closed[self._slot] = True
+        return target.change(data._replace(staged=data.staged - {self._slot}), self._slot)
 
     def _find_out(self) -> Iterator[int]:
         source, core, target = self._source, self._source.core, self._target
@@ -122,6 +160,8 @@ class Handover:
 
     def _import(self, value: int) -> Iterator[int]:
         target, core, slot, data = self._target, self._target.core, self._slot, self._target.host.data
+        if target.host.count_keys_in_slot(slot) or slot in core.state.me.slots:
+            return
         offset = target.change(
             data._replace(values={**data.values, slot: value}, staged=data.staged | {slot})
         )
@@ -131,8 +171,12 @@ class Handover:
         source = core.state.members[self._source.core.state.me.node_id]
         if core.pausing_for_failover or slot not in source.slots:
             return
-        target.closed[slot] = True
-        target.change(target.host.data._replace(staged=target.host.data.staged - {slot}), slot)
+        if self._grant is not None:
+            yield from self._take_by_record(self._grant)
+            return
+        if core.record is not None and not (core.moves and core.moves.admit(self._slots)):
+            return
+        self._publish()
         core.take_slots(self._slots, self._granted_epoch, target.now_ms)
         while not (yield from self._ask_majority(target, 10 * PAUSE_MS)):
             continue

@@ -120,6 +120,14 @@ class DurableLife(Life):
         self.replication.propagate()
         return offset
 
+    def is_safe(self, offset: int) -> bool:
+        """Whether the change at this offset is confirmed, and in our own files."""
+        now_ms = self.cluster.agenda.now_ms
+        synced = next(each for each in reversed(self._machine.versions) if each.synced_ms <= now_ms)
+        return offset <= self.confirmed_offset and (
+            offset <= synced.data.offset or not self._machine.syncs_always
+        )
+
     def _save(self) -> None:
         self._synced_ms = self.host.append(self.core.position_to_save())
         if self._synced_ms > self.cluster.agenda.now_ms:
@@ -131,11 +139,14 @@ class DurableLife(Life):
         if not core.ok:
             return
         for slot in slots if rule.in_sync is not None else ():
-            if not self.closed.get(slot):
+            if not (self.closed.get(slot) or slot in core.closed_slots):
                 self._run(slot, is_write=False)
         needed = core.settings.confirming_replicas if rule.in_sync is None else rule.needed
         if written is not None and not (
-            written in self.closed or host.holds_writes or len(host.acks) < needed
+            written in self.closed
+            or written in core.closed_slots
+            or host.holds_writes
+            or len(host.acks) < needed
         ):
             self._run(written, is_write=True)
         self._release()

@@ -1,114 +1,105 @@
-/* A slot's atomic handover beside elections in two durable shards (gossip/ownership/handover.py, node/slot_migration).
+/* A slot's handover beside elections in two shards with records (gossip/durable/moves.py).
 
-   The property: after the pause, only one shard serves the slot, and only with all its keys. The source does
-   not serve a slot that the target claims either, since that claim may win later.
+   The properties: after the grant only one shard serves the slot, only with all its keys, and some shard keeps them.
 
-   Each shard has a leader and an in-sync successor, which also stands for the leader after a restart. By
-   data.pml, the successor has what was confirmed. A replaced leader need not know it. Timeouts end at any
-   time. Config epochs are left out: the target's claim is above the source's, and may be above its
-   successor's.
+   By register.pml, each record is one sequence of values. A leader's proposal may also take effect in the election
+   that replaces it. By data.pml, a successor has what was confirmed. Any value that was ever chosen may be
+   reported at any later time. Gossip is left out: each leader may believe at any time that the slot is its shard's.
 
-   The code does not keep the property. Each of these switches adds a rule that it lacks:
+   Each NO_ switch removes a rule. FINISHES fails if the target can serve after both have dropped the move,
+   and RESUMES if the source can after the target has dropped it. */
 
-     RECORDED_GRANT      the source records the move before it grants, and a successor keeps the slot closed
-     CONFIRMED_REFUSAL   the slot reopens only once the target's shard has confirmed the import's failure
-     CONFIRMED_FINISH    the target claims only once its shard has confirmed the import's success
+#define NONE 0
+#define EXPECTED 1
+#define GIVEN 2
+#define TAKEN 3
 
-   BOTH_SERVE ignores a mere claim. FINISHES fails if the target's successor can serve, and RESUMES if the
-   source's can after a grant. */
+byte source_move, target_move;
+bool source_barred, source_replaced, target_replaced;
+bool has_grant = true, proposes_given, may_expect = true;  /* in the first leaders' memory */
+bool source_keys = true, target_keys, are_confirmed;
+bool said_ready, said_given, said_taken, source_ended, target_ended;  /* messages, which stay in the network */
+bool source_served, target_served, is_taken;
 
-#define LEADER 0
-#define SUCCESSOR 1
-
-#define OPEN 0
-#define SUCCESS 1
-#define FAILURE 2
-
-#define only(n) (1 << (n))
-#define has(nodes, n) (((nodes) >> (n)) & 1)
-#define is_majority(nodes) (((nodes) & ((nodes) - 1)) != 0)
-
-byte know_claim;  /* the voters that have heard the target shard's claim */
-
-bit source, target;  /* whom each record names */
-bool is_recorded, is_granted, is_closed[2], source_served;
-byte votes;  /* for the source's successor, with the slot in its claim */
-byte blank;  /* the voters that have told the source of no claim */
-
-byte outcome[2];  /* FINISH, on the target's nodes */
-bool has_keys[2] = {1, 0};
-bool claims[2], is_refused, target_served;
-
-#define is_claimed (claims[LEADER] || claims[SUCCESSOR])
-byte confirmed;  /* the outcome */
-
-active [3] proctype voter() {
-  do
-  :: d_step { is_claimed -> know_claim = know_claim | only(_pid) }
-  :: d_step { !has(know_claim, _pid) -> votes = votes | only(_pid) }
-#ifndef CONFIRMED_REFUSAL
-  :: d_step { is_granted && !has(know_claim, _pid) -> blank = blank | only(_pid) }
+#ifdef NO_FINAL_READY
+#define is_paused has_grant
+#else
+#define is_paused (has_grant || proposes_given)
 #endif
-  od
-}
+
+#ifdef NO_FINAL_ANSWER
+#define source_is_closed (source_move == NONE)
+#else
+#define source_is_closed (source_move == NONE && !has_grant && !proposes_given)
+#endif
+
+#ifdef NO_LASTING_BAR
+#define is_barred (source_move == GIVEN)
+#else
+#define is_barred source_barred
+#endif
+
+#ifdef NO_WAIT_FOR_TAKEN
+#define may_drop_given true
+#else
+#define may_drop_given (said_taken || target_ended)
+#endif
+
+#ifdef NO_CONFIRMED_KEYS
+#define is_ready target_keys
+#else
+#define is_ready are_confirmed
+#endif
+
+#ifdef NO_WAIT_FOR_GIVEN
+#define may_take said_ready
+#else
+#define may_take said_given
+#endif
 
 active proctype source_shard() {
-  is_closed[LEADER] = true;
   do
-#ifndef RECORDED_GRANT
-  :: is_granted = true
+  :: has_grant = false  /* withdrawn */
+#ifdef NO_OPEN_GRANT
+  :: d_step { said_ready && !source_barred -> has_grant = false; proposes_given = true }
 #else
-  :: d_step { source == LEADER && is_closed[LEADER] -> is_recorded = true }
-  :: d_step { is_recorded -> is_granted = true }
+  :: d_step { said_ready && has_grant -> has_grant = false; proposes_given = true }
 #endif
-  :: d_step { source == LEADER && is_majority(votes) -> source = SUCCESSOR; is_closed[source] = is_recorded }
-  :: d_step { is_refused || is_majority(blank) -> is_closed[source] = false; is_recorded = false }
-  :: d_step { !is_closed[source] -> source_served = true }
+  :: d_step { proposes_given -> proposes_given = false; source_move = GIVEN; source_barred = true }
+  :: d_step { source_replaced = true; has_grant = false; proposes_given = false }
+  :: d_step { source_move == GIVEN -> said_given = true }
+  :: d_step { source_is_closed -> source_ended = true }
+  :: d_step { source_move == GIVEN && may_drop_given -> source_move = NONE; source_keys = false }
+  :: d_step { !is_paused && !is_barred -> assert(source_keys); source_served = true }
   od
 }
-
-#ifndef CONFIRMED_FINISH
-#define may_claim(n) (outcome[n] == SUCCESS)
-#else
-#define may_claim(n) (outcome[n] == SUCCESS && confirmed == SUCCESS)
-#endif
-
-#ifndef CONFIRMED_REFUSAL
-#define may_refuse (outcome[LEADER] == FAILURE || target == SUCCESSOR)  /* a replica owns no slots */
-#else
-#define may_refuse (confirmed == FAILURE)
-#endif
 
 active proctype target_shard() {
   do
-  :: d_step { outcome[LEADER] == OPEN && is_granted -> outcome[LEADER] = SUCCESS }
-  :: d_step { outcome[LEADER] == OPEN -> outcome[LEADER] = FAILURE }
-  :: d_step { target == LEADER -> has_keys[SUCCESSOR] = true; outcome[SUCCESSOR] = outcome[LEADER] }
-  :: confirmed = outcome[SUCCESSOR]
-  :: d_step { may_claim(LEADER) -> claims[LEADER] = true }
-  :: d_step { target == LEADER && claims[LEADER] -> target = SUCCESSOR; claims[SUCCESSOR] = true }
-  :: d_step { target == LEADER -> target = SUCCESSOR }  /* without having heard the claim */
-  :: d_step { target == SUCCESSOR && may_claim(SUCCESSOR) -> claims[SUCCESSOR] = true }
-  :: d_step { target == SUCCESSOR && outcome[target] == OPEN && !claims[target] -> outcome[target] = FAILURE }
-  :: d_step { may_refuse -> is_refused = true }
-  :: d_step {
-       claims[target] && (target == SUCCESSOR || is_majority(know_claim));
-       assert(has_keys[target]); target_served = true
-     }
+  :: d_step { may_expect -> may_expect = false; target_move = EXPECTED }
+  :: d_step { !target_replaced && target_move == EXPECTED -> target_keys = true }
+  :: d_step { target_keys -> are_confirmed = true }
+  :: d_step { !target_replaced && target_move == EXPECTED && is_ready -> said_ready = true }
+  :: d_step { target_replaced = true; may_expect = false }
+  :: d_step { target_replaced = true; may_expect = false; target_keys = are_confirmed }
+  :: d_step { target_move == EXPECTED && may_take -> target_move = TAKEN; is_taken = true }
+  :: d_step { target_move == EXPECTED && source_ended -> target_move = NONE; target_keys = false; are_confirmed = false }
+  :: d_step { target_move == TAKEN -> said_taken = true }
+  :: d_step { target_move == TAKEN -> target_move = NONE }  /* also if the source only seems gone */
+  :: d_step { target_move == NONE && !may_expect -> target_ended = true }
+  :: d_step { is_taken -> assert(target_keys); target_served = true }
   od
 }
 
-active proctype property() {
+active proctype properties() {
   do
   :: assert(!(source_served && target_served))
-#ifndef BOTH_SERVE
-  :: assert(!(source_served && is_claimed))
-#endif
+  :: assert(source_keys || target_keys)
 #ifdef FINISHES
-  :: assert(!(target_served && !claims[LEADER]))
+  :: assert(!(target_served && target_replaced && source_replaced && source_move == NONE && target_move == NONE))
 #endif
 #ifdef RESUMES
-  :: assert(!(source_served && is_granted && is_closed[LEADER]))
+  :: assert(!(source_served && said_ready && target_move == NONE))
 #endif
   od
 }

@@ -218,7 +218,6 @@ def test_only_an_operator_elects_an_outdated_replica(mode: FailoverMode) -> None
 
 
 @pytest.mark.extended
-@pytest.mark.xfail(raises=InvariantError, strict=True, reason="a successor does not inherit an open grant")
 def test_a_late_claim_of_a_migration_loses_no_write_of_the_sources_successor() -> None:
     cluster = formed(shards=2, voters=(3, 5, 6))
 

@@ -30,6 +30,7 @@ def slow(*cases: str) -> list[object]:
         "data REJOIN",
         "data FLOOR",
         "lease",
+        "handover",
         *slow("reservation", "data POSITIONS", "data STREAMS"),
     ],
 )
@@ -83,6 +84,14 @@ def test_the_invariant_holds(tmp_path: Path, case: str) -> None:
             "reservation NO_CLAIM_CHECK",
             "reservation NO_REFUSED_VOTE",
             "reservation NO_CLOSING",
+            # invariant 8
+            "handover NO_CONFIRMED_KEYS",
+            "handover NO_OPEN_GRANT",
+            "handover NO_FINAL_READY",
+            "handover NO_WAIT_FOR_GIVEN",
+            "handover NO_FINAL_ANSWER",
+            "handover NO_WAIT_FOR_TAKEN",
+            "handover NO_LASTING_BAR",
             # assumptions
             "data REJOIN NO_KEPT_FILES",
             "data FLOOR NO_KEPT_FLOOR",
@@ -94,20 +103,11 @@ def test_the_invariant_fails_without_a_rule(tmp_path: Path, case: str) -> None:
     assert check(case, tmp_path)
 
 
-@pytest.mark.parametrize("case", slow("register CHANGE", "reservation", "data RESTARTS", "lease"))
+@pytest.mark.parametrize("case", slow("register CHANGE", "reservation", "data RESTARTS", "lease", "handover"))
 def test_the_model_makes_progress(tmp_path: Path, case: str) -> None:
     assert check(f"{case} FINISHES", tmp_path)
 
 
-@pytest.mark.parametrize(
-    "rules",
-    slow(
-        "",
-        "RECORDED_GRANT CONFIRMED_REFUSAL",
-        "RECORDED_GRANT CONFIRMED_FINISH",
-        "CONFIRMED_REFUSAL CONFIRMED_FINISH",
-    ),
-)
-def test_an_election_during_a_handover_can_leave_two_owners(tmp_path: Path, rules: str) -> None:
-    """A known fault of the protocol, which no two of the model's three rules repair."""
-    assert "target_served" in check(f"handover BOTH_SERVE {rules}", tmp_path)
+@pytest.mark.slow
+def test_a_handover_can_be_abandoned(tmp_path: Path) -> None:
+    assert check("handover RESUMES", tmp_path)

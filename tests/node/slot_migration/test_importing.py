@@ -48,6 +48,9 @@ class FakeNode:
         if not self.has_replicas:
             then()
 
+    def offers_record(self, _source: str) -> bool:
+        return False
+
     def take_over(self, incoming: Import, above_epoch: int) -> bool:
         if self.busy:
             return False

@@ -46,6 +46,9 @@ class FakeNode:
     def max_pause_ms(self) -> int:
         return 100
 
+    def offers_record(self, _source: str) -> bool:
+        return False
+
     def when_replicated(self, _then: object, _within_ms: int) -> None:
         """A required replica never acknowledges."""
 

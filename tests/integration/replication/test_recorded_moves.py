@@ -1,0 +1,102 @@
+"""Slots move between shards with records, on real processes, and either end fails in the last step."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import partial
+
+import pytest
+
+from gossip.slots import key_slot
+from shoal.testing import Cluster, Error, Server
+from waiting import wait_until
+
+pytestmark = pytest.mark.extended
+
+SLOT = key_slot(b"b")
+CONFIG = {
+    "appendonly": "yes",
+    "appendfsync": "always",
+    "min-replicas-to-acknowledge": 1,
+    "cluster-node-timeout": 60_000,
+    "enable-debug-command": "yes",
+}
+eventually = partial(wait_until, not_yet=Error)
+
+
+@pytest.fixture
+def cluster() -> Iterator[Cluster]:
+    with Cluster(shards=2, replicas=1, voters=True, config=CONFIG) as cluster:
+        nodes = cluster.nodes
+        eventually(lambda: all(b"shard_is_in_sync:1" in node.call("CLUSTER", "INFO") for node in nodes))
+        assert cluster.primary_of("b").call("INCR", "b") == 1
+        yield cluster
+
+
+def record_of(node: Server) -> str:
+    lines = (node.directory / "nodes.conf").read_text().splitlines()
+    return next(line for line in lines if line.startswith("vars shoal-record "))
+
+
+def set_voters(cluster: Cluster, voters: list[Server]) -> None:
+    ids = sorted(node.node_id.encode() for node in voters)
+    if (now := voters[0].call("CLUSTER", "VOTERS"))[3] != ids:
+        voters[0].call("CLUSTER", "VOTERS", "SET", now[1], *ids)
+    wait_until(lambda: all(node.call("CLUSTER", "VOTERS")[3::2] == [ids, None] for node in cluster.nodes))
+
+
+def export(source: Server, target: Server) -> None:
+    source.call("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", target.node_id)
+
+
+def wait_for_sole_copy(cluster: Cluster, shard: list[Server], value: int) -> None:
+    def holders() -> set[Server]:
+        return {node for node in cluster.nodes if node.call("CLUSTER", "COUNTKEYSINSLOT", SLOT)}
+
+    eventually(lambda: holders() == set(shard), "only this shard has the key")
+    assert eventually(lambda: cluster.primary_of("b").call("GET", "b")) == b"%d" % value
+
+
+def test_a_slot_moves_back_and_forth_in_all_three_ways(cluster: Cluster) -> None:
+    one, other = cluster.primary_of("b"), cluster.primary_of("a")
+    replicas = cluster.replicas_of("a")
+    export(one, other)
+    wait_for_sole_copy(cluster, [other, *replicas], 1)
+    assert f";{SLOT}" in record_of(one)
+    one.call("CLUSTER", "MIGRATION", "IMPORT", SLOT, SLOT)
+    eventually(lambda: one.call("GET", "b") and not other.call("DBSIZE"))
+    assert f";{SLOT}" in record_of(other)
+    assert one.call("INCR", "b") == 2
+    other.call("CLUSTER", "SETSLOT", SLOT, "IMPORTING", one.node_id)
+    one.call("CLUSTER", "SETSLOT", SLOT, "MIGRATING", other.node_id)
+    one.call("MIGRATE", other.host, other.port, "b", 0, 60_000)
+    for node in (other, one):
+        node.call("CLUSTER", "SETSLOT", SLOT, "NODE", other.node_id)
+    wait_for_sole_copy(cluster, [other, *replicas], 2)
+    assert ";" not in record_of(other)
+
+
+@pytest.mark.parametrize("state", ["expected", "given"])
+def test_successors_finish_or_abandon_a_move(cluster: Cluster, state: str) -> None:
+    """Both primaries die. The source cannot record GIVEN for as long as it is cut off from the voters."""
+    source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    (source_replica,), (target_replica,) = cluster.replicas_of("b"), cluster.replicas_of("a")
+    set_voters(cluster, [source_replica, target_replica, source])
+    source.call("DEBUG", "SLOTMIGRATION", "PREVENT-PAUSE", 1)
+    export(source, target)
+    wait_until(lambda: b"waiting-to-pause" in source.call("CLUSTER", "GETSLOTMIGRATIONS")[0])
+    source.call("DEBUG", "FAULT", "CUT-OFF", 600_000, source_replica.node_id, target_replica.node_id)
+    source.call("DEBUG", "SLOTMIGRATION", "PREVENT-PAUSE", 0)
+    wait_until(lambda: target_replica.call("DBSIZE") and ":expected:" in record_of(target))
+    if state == "given":
+        wait_until(lambda: "Giving slots" in source.log)
+        target.pause()
+        source.call("DEBUG", "FAULT", "HEAL")
+        wait_until(lambda: ":given:" in record_of(source))
+    for node in (source, target):
+        node.kill()
+    shard = [target_replica, target] if state == "given" else [source_replica, source]
+    assert eventually(lambda: shard[0].call("GET", "b")) == b"1"
+    for node in (source, target):
+        node.restart()
+    wait_for_sole_copy(cluster, shard, 1)
