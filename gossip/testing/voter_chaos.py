@@ -23,6 +23,7 @@ from gossip.settings import Settings, StreamState
 from gossip.testing.chaos import CLOCK_SPREAD_MS, NOTED_LINES, Chaos
 from gossip.testing.checkers import InvariantError, unsettled
 from gossip.testing.cluster import BUS_PORT, PORT
+from gossip.testing.durable.cluster import DurableCluster
 from gossip.testing.moves import Operator
 from gossip.testing.voter_checkers import CheckedCluster
 
@@ -42,8 +43,11 @@ class Mode(Enum):
     FENCED = "fenced"  # no write is confirmed, but after one clean partition only one primary may serve
 
 
-def play(seed: int, kind: type[CheckedCluster] = CheckedCluster) -> CheckedCluster:
+def play(seed: int, *, records: bool = False) -> CheckedCluster:
     """Change the voters several times under faults, and check that the cluster recovers.
+
+    Without `records`, durable shards follow the rules of releases before 0.11, which can leave one down.
+    They always do in `Mode.MOVES`, whose keys do not travel in a simulated stream.
 
     Raises InvariantError. Any exception carries the seed and the end of the trace as notes.
     """
@@ -52,6 +56,7 @@ def play(seed: int, kind: type[CheckedCluster] = CheckedCluster) -> CheckedClust
     shards, replicas, witnesses = SHAPES[seed % len(SHAPES)]
     wanted = int(mode not in (Mode.ORDINARY, Mode.FENCED))
     settings = Settings(node_timeout_ms=NODE_TIMEOUT_MS, must_acknowledge=wanted)
+    kind = DurableCluster if records and mode in (Mode.DURABLE, Mode.LOST_DISK) else CheckedCluster
     cluster = kind(seed, shards * (1 + replicas) + witnesses, settings, CLOCK_SPREAD_MS)
     try:
         chaos = VoterChaos(cluster, rng, mode, shards)
@@ -68,7 +73,8 @@ def play(seed: int, kind: type[CheckedCluster] = CheckedCluster) -> CheckedClust
         chaos.recover()
     except Exception as error:
         error.add_note("\n".join(list(cluster.trace)[-NOTED_LINES:]))
-        error.add_note(f"seed {seed} ({mode.value}): again with gossip.testing.voter_chaos.play({seed})")
+        call = f"gossip.testing.voter_chaos.play({seed}{', records=True' if records else ''})"
+        error.add_note(f"seed {seed} ({mode.value}): again with {call}")
         raise
     return cluster
 
@@ -281,7 +287,7 @@ def main(first: int, end: int) -> bool:
     totals = Counter({"failed": 0})
     for seed in range(first, end):
         try:
-            totals.update(play(seed).counts, passed=1)
+            totals.update(play(seed, records=True).counts, passed=1)
         except (AssertionError, ClusterError) as error:
             totals["failed"] += 1
             print(f"seed {seed}: {error!r}", flush=True)

@@ -8,7 +8,6 @@ from gossip.testing import voter_chaos
 from gossip.testing.checkers import InvariantError
 from gossip.testing.durable.__main__ import main
 from gossip.testing.durable.chaos import Theme, play
-from gossip.testing.durable.cluster import DurableCluster
 from gossip.testing.durable.ledger import Ledger
 
 
@@ -26,7 +25,7 @@ def test_a_seed_finds_a_loss_without_records() -> None:
 
 @pytest.mark.extended
 def test_a_lost_disk_during_a_change_of_voters_needs_no_force() -> None:
-    counts = voter_chaos.play(312, DurableCluster).counts
+    counts = voter_chaos.play(312, records=True).counts
     assert (counts["lost disks"], counts["forced failovers after a lost disk"]) == (1, 0)
 
 
