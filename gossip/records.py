@@ -54,6 +54,13 @@ class MoveState(StrEnum):
     TAKEN = "taken"
 
 
+class Grant(NamedTuple):
+    """A move's number, and the epoch of the leader that may give the slots."""
+
+    number: int
+    epoch: int
+
+
 class Move(NamedTuple):
     """One side of a handover (`gossip.durable.moves`). The shard `peer` took part in `peer_epoch`."""
 

@@ -21,7 +21,6 @@ until a move brings them here, or an operator assigns them.
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import NamedTuple
 
 from gossip.bus.sender import Sender, open_links
 from gossip.context import Context, TimedTask
@@ -29,19 +28,12 @@ from gossip.effects import LogLevel, SlotsLost
 from gossip.member import NO_SLOTS, Member
 from gossip.messages import RecordMessage, RecordStep
 from gossip.ownership.handover import QuorumQuery, SlotHandover
-from gossip.records import Move, MoveState, ShardRecord
+from gossip.records import Grant, Move, MoveState, ShardRecord
 from gossip.slots import SlotSet
 from gossip.state import slots_of
 
 ASK_MS = 50
 NUMBER_BITS = 63
-
-
-class Grant(NamedTuple):
-    """A move's number, and the epoch of the leader that may give the slots."""
-
-    number: int
-    epoch: int
 
 
 @dataclass(slots=True)

@@ -56,7 +56,7 @@ from typing import Protocol
 
 import trio
 
-from gossip.durable.moves import Grant
+from gossip.records import Grant
 from gossip.slots import SlotSet
 from node.base.integers import parse_integer
 from node.config.special_kinds import BufferLimit

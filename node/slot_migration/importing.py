@@ -28,7 +28,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Protocol
 
-from gossip.durable.moves import Grant
+from gossip.records import Grant
 from node.base.integers import parse_integer
 from node.client.client import Client
 from node.observe.stats import Stats

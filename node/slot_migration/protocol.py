@@ -42,7 +42,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
-from gossip.durable.moves import Grant
+from gossip.records import Grant
 from gossip.slots import SLOT_COUNT, SlotSet
 from node.base.errors import CommandError
 from node.base.integers import parse_integer

@@ -11,8 +11,9 @@ from functools import partial
 import trio
 
 from gossip.core import Core
-from gossip.durable.moves import NUMBER_BITS, Grant
+from gossip.durable.moves import NUMBER_BITS
 from gossip.member import same_shard
+from gossip.records import Grant
 from gossip.slots import SlotSet
 from node.base.errors import CommandError
 from node.client.client import Client

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Generator, Iterator
 from functools import partial
 
-from gossip.durable.moves import Grant
+from gossip.records import Grant
 from gossip.slots import SlotSet
 from gossip.testing.durable.cluster import DurableCluster
 from gossip.testing.durable.process import DurableLife
