@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from typing import NoReturn
 
-from node.base.garbage_collection import undisturbed
+from node.base.garbage_collection import compact_start
 from node.base.installation import explain
 from node.base.process_exit import run_to_the_end
 
@@ -20,7 +20,7 @@ def main(*more: str) -> NoReturn:
 def start(argv: list[str]) -> int:
     """Runs a node, or one of the tools beside it; returns the exit status."""
     try:
-        with undisturbed():
+        with compact_start():
             from node.app import start as started
         return started.start(argv)
     except ImportError as failed:  # may also come from a type's commands, which are loaded last

@@ -16,13 +16,13 @@ So the parent can record the ids first; if it exits before that, so do the nodes
 
 from __future__ import annotations
 
-import gc
 import os
 import sys
 from collections.abc import Callable, Sequence
 from importlib import import_module
 
 from node.app.services import CLUSTER_PACKAGES
+from node.base.garbage_collection import compact_start
 from node.base.installation import load_packages
 from node.base.platform import show_command
 from node.commands import load_all, load_for_sentinels
@@ -35,12 +35,12 @@ ALONE_MAX = 16
 
 def run_forkserver(args: Sequence[str], start: Callable[[list[str]], int]) -> int:
     """Returns the result of `start` in each forked node; the forking process exits here."""
-    preload()
-    nodes = _by_node([arg for arg in args if arg.strip()] or _read_args())
-    if any("--sentinel" in arguments for arguments in nodes):
-        load_for_sentinels()
-        import_module("node.sentinel.service")
-    gc.freeze()  # a collection would write to the shared pages
+    with compact_start():  # it also freezes the objects: a collection would write to the shared pages
+        preload()
+        nodes = _by_node([arg for arg in args if arg.strip()] or _read_args())
+        if any("--sentinel" in arguments for arguments in nodes):
+            load_for_sentinels()
+            import_module("node.sentinel.service")
     sys.stdout.flush()
     # A fork takes milliseconds, so a second process forks the first half of many nodes.
     helper = os.fork() if len(nodes) > ALONE_MAX else None

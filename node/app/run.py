@@ -21,7 +21,7 @@ from node.config import table as directives
 from node.housekeeping.shutdown import ShutdownError
 from node.net.listen import tcp_listeners
 from node.net.loop import NoThreadError
-from node.observe.memory import human, keep_for_large_values
+from node.observe.memory import human, keep_for_large_values, purge
 from node.persistence.aof.errors import AofError
 from node.persistence.files import InUseError
 from node.persistence.rdb_loader import LoadError
@@ -119,6 +119,7 @@ class NodeRunner:
             metrics_server = self._metrics_server()
             log.notice("Server initialized")
             reserve = mmap(-1, _RESERVE_BYTES, MAP_PRIVATE | MAP_ANONYMOUS)
+            purge()  # what the imports have freed, megabytes if they had to compile
             services.memory.started()  # memory used up to here does not count as data
             try:
                 await self._serve(bus_listeners, metrics_server, pid_file)

@@ -12,7 +12,7 @@ from node.app.kernel import configure_kernel
 from node.app.node import Node
 from node.app.process import CannotStartError, PidFile, daemonize
 from node.app.wire_workers import worker_count
-from node.base.garbage_collection import undisturbed
+from node.base.garbage_collection import compact_start
 from node.base.version import REDIS_VERSION, SHOAL_VERSION
 from node.config.file import ConfigFileError, StartupConfig, load, parse_arguments
 from node.config.table import DAEMONIZE
@@ -101,7 +101,7 @@ def serve(startup: StartupConfig, given: bool) -> int:
     banner.say_without_effect(log, config)
     pid_file = PidFile(config, log)
     try:
-        with undisturbed():  # no garbage collection: nearly all new objects stay alive
+        with compact_start():
             node = Node(
                 config, startup.others, as_sentinel=startup.as_sentinel, workers=worker_count(startup)
             )

@@ -18,28 +18,43 @@ from __future__ import annotations
 import gc
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from types import FunctionType
 
 YOUNG_OBJECTS = 5000
 """Net number of new containers that triggers a young collection."""
 
 YOUNG_ROUNDS = 5
 
+_ANNOTATIONS_UNUSED = ("node.", "gossip.", "trio.")  # a user's module may read its own
+
 
 @contextmanager
-def undisturbed() -> Iterator[None]:
-    """Disables the collector during imports: nearly all their objects stay, so scanning them is wasted."""
-    gc.disable()
+def compact_start() -> Iterator[None]:
+    """Frees what imports leave behind while they run, so that the next ones reuse its memory.
+
+    That is their garbage, and the annotations of functions, which take megabytes in Python 3.14. All other
+    objects stay, so they are frozen after their first collection.
+    """
+    gc.callbacks.append(_freeze_survivors)
     try:
         yield
     finally:
+        gc.collect(0)
+        gc.callbacks.remove(_freeze_survivors)
+
+
+def _freeze_survivors(phase: str, _info: dict[str, int]) -> None:
+    if phase == "stop":
+        for each in gc.get_objects():
+            if type(each) is FunctionType and str(each.__module__).startswith(_ANNOTATIONS_UNUSED):
+                del each.__annotations__
         gc.freeze()
-        gc.enable()
 
 
 @contextmanager
 def short_pauses(hooks: list[Callable[[], None]]) -> Iterator[None]:
     """Within this context, collections take a few milliseconds, and run only when `hooks` are called."""
-    gc.collect(1)  # a full collection takes 20 ms and finds only about 30 objects left by the imports
+    gc.collect(1)
     gc.freeze()
     gc.disable()
     hooks.append(_collect_if_due)

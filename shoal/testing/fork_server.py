@@ -47,15 +47,16 @@ def main(name: str) -> NoReturn:
         os._exit(0)
     sys.meta_path.insert(0, _OwnPackageFinder())
     stop_at_foreign_packages()
+    from node.base.garbage_collection import compact_start
     from node.base.process_exit import run_to_the_end
 
-    gc.disable()
-    program = {"node": _load_node, "supervisor": _load_supervisor, "ctl": _load_ctl}[name]()
-    for module in _IMPORTED_ON_DEMAND:
-        import_module(module)
+    with compact_start():
+        program = {"node": _load_node, "supervisor": _load_supervisor, "ctl": _load_ctl}[name]()
+        for module in _IMPORTED_ON_DEMAND:
+            import_module(module)
+    gc.unfreeze()  # the node that has filled the caches is garbage
     gc.collect()
     gc.freeze()  # a collection in a fork would write to the shared pages
-    gc.enable()
     channel, output, errors, *more = _serve(kills_forks=name != "supervisor")
     arguments = _set_up_fork(channel, output, errors)
     run_to_the_end(lambda: sys.exit(program(arguments, more)))
