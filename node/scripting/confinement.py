@@ -10,7 +10,7 @@ import re
 from node.registry.command import Command
 from node.registry.spec import Route
 from node.resp.encode import RESP2, RESP3, error
-from node.scripting.key_analysis import strings_and_fields
+from node.scripting.key_analysis import patterns_for_result
 
 _WHOLE_AT_ONE_NODE = frozenset(
     b"""FT._LIST FT._NAMES FT.DICTDUMP FT.SYNDUMP FT.EXPLAIN FT.EXPLAINCLI
@@ -19,6 +19,10 @@ _WHOLE_AT_ONE_NODE = frozenset(
 )
 _WHOLE_SECTIONS = (b"# Server\r", b"# Modules\r", b"# Cluster\r")
 _WHOLE_FIELDS = (b"role:", b"maxmemory_policy:")
+# The source of a Lua pattern that begins with a field's name and cannot reach another line.
+_WITHIN_FIELD = rb"""(?x) (?:\\r)? (?:\\n)? (?P<name> \w*version | \w+(?=:) ) (?: :%s[*?]? )?
+    (?: [\w:=,()+*?-] | %[adluwxS.-] | \[ (?:[\w.-]|%[adluwx.-])+ \] | \.(?=\(?%?[d\d]) )*
+    (?: \[\^ (?:\\[rn]|%[sc])+ \] [+*-]? | \.- )? \)? (?:\\[rn]\??|%s)? (?:\\n)?"""
 _PARTIAL_INFO = (
     b"ERR On a proxy port, INFO in a script or a module would give the figures of one shard. "
     b"Ask for INFO server, or send INFO by itself."
@@ -37,27 +41,28 @@ def needs_other_nodes(command: Command, is_unsharded: bool) -> bool:
 def whole_info(reply: bytes, script: bytes) -> bytes:
     """Returns INFO's reply without the figures of one shard.
 
-    If there are any, it is an error unless `script` names a field that is left and none that is removed.
+    If there are any, it is an error unless `script` provably cannot tell that they are missing: it only
+    matches the reply against literal patterns, each within a field that is left.
     """
     if reply.startswith(b"-"):
         return reply
     text = reply.partition(b"\r\n")[2][:-2].removeprefix(b"txt:")
-    kept, removed, is_whole = list[bytes](), list[bytes](), True
+    kept, is_whole, is_trimmed = list[bytes](), True, False
     for line in text.splitlines(keepends=True):
         if line.startswith(b"#"):
             is_whole = line.startswith(_WHOLE_SECTIONS)
-        (kept if is_whole or line.startswith(_WHOLE_FIELDS) else removed).append(line)
-    if removed:
-        named = b" ".join(strings_and_fields(script))
-        words = set(re.findall(rb"\w+", named))
-        left, gone = _field_names(kept), _field_names(removed)
-        reads_kept = (b"version" in named and b"redis_version" in left) or words & left
-        prefixes = tuple(word for word in words - left if b"_" in word)
-        reads_removed = words & gone or any(name.startswith(prefixes) for name in gone)
-        if not reads_kept or reads_removed or re.search(rb"\bdb[\d%(]|keys=|stat_", named):
+            is_trimmed |= not is_whole
+        if is_whole or line.startswith((b"#", *_WHOLE_FIELDS)):
+            kept.append(line)
+    if is_trimmed:
+        patterns = patterns_for_result(script, b"info")
+        names = {line.partition(b":")[0] for line in kept}
+        if not patterns or not all(_stays_within(pattern, names) for pattern in patterns):
             return error(_PARTIAL_INFO)
     return (RESP3 if reply.startswith(b"=") else RESP2).verbatim(b"".join(kept))
 
 
-def _field_names(lines: list[bytes]) -> set[bytes]:
-    return {line.partition(b":")[0] for line in lines}
+def _stays_within(pattern: bytes | None, names: set[bytes]) -> bool:
+    """Versions are never removed, so a script may also look for that of another server."""
+    found = re.fullmatch(_WITHIN_FIELD, pattern or b"")
+    return found is not None and (found["name"] in names or found["name"].endswith(b"version"))

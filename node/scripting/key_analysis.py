@@ -4,15 +4,14 @@ Worker threads run such scripts side by side. Any other script may need a slot t
 one of those runs at a time (node.workers.slot_locks). The answer errs on that side: every `redis.call` must
 name its command literally, and every key must be `KEYS[…]` or a local variable that is never anything else.
 
-It also finds out whether a script may use the result of a command, and errs on the side of yes.
+It also finds out whether and how a script may use the result of a command, and errs on the side of any use.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import lru_cache
-from itertools import pairwise
 
 from node.registry.command import Command
 from node.registry.spec import Flag, Trait
@@ -51,16 +50,17 @@ def may_use_result(text: bytes, command: bytes) -> bool:
     False if each call is a statement or names another command. `text` has compiled, and `command` is in lower
     case.
     """
-    return _Tokens(text).may_use_result(command)
+    return any(True for _ in _Tokens(text).used_calls(command))
 
 
 @lru_cache(16)
-def strings_and_fields(text: bytes) -> tuple[bytes, ...]:
-    """A script's string literals without their escapes, and the names that follow a dot. It has compiled."""
-    pairs = pairwise(_Tokens(text).tokens)
-    return tuple(
-        re.sub(rb"\\.", b" ", token) for before, token in pairs if before == b"." or _is_string(token)
-    )
+def patterns_for_result(text: bytes, command: bytes) -> frozenset[bytes | None]:
+    """The patterns that a script matches a command's reply against, with None if it may do anything else.
+
+    A pattern is the source of a literal for `match` or `find`, between its quotes. The reply may pass through
+    one local variable. `text` has compiled, and `command` is in lower case.
+    """
+    return frozenset(_Tokens(text).patterns_for_result(command))
 
 
 def _is_name(token: bytes) -> bool:
@@ -202,11 +202,12 @@ class _Tokens:
             return self.tokens[argument.start] in self._key_names
         return self._after_key(argument.start) == argument.stop
 
-    def may_use_result(self, command: bytes) -> bool:
+    def used_calls(self, command: bytes) -> Iterator[range | None]:
+        """The calls that may be of `command`, except statements; None for one that cannot be followed."""
         tokens, aliases = self.tokens, set()
         for at in filter(self._is_variable, range(1, len(tokens) - 1)):
             if tokens[at] in _REFLECTION or (tokens[at] in _APIS and tokens[at + 1] != b"."):
-                return True
+                yield None
             if tokens[at] in _APIS and tokens[at + 2] in _CALLS:
                 end = at + 3
             elif tokens[at] in aliases and tokens[at - 1] != b"local":
@@ -215,19 +216,66 @@ class _Tokens:
                 continue
             if tokens[at - 1] == b"=" and tokens[at - 3] == b"local" and self._ends_statement(end):
                 aliases.add(tokens[at - 2])
-            elif tokens[end] != b"(" or not (
-                self._names_other(end + 1, command) or self._begins_statement(at)
-            ):
-                return True
-        return False
+            elif tokens[end] != b"(":
+                yield None
+            elif not (self._names_other(end + 1, command) or self._is_statement(at, self._after[end])):
+                yield range(at, self._after[end])
+
+    def patterns_for_result(self, command: bytes) -> Iterator[bytes | None]:
+        tokens = self.tokens
+        for call in self.used_calls(command):
+            if call is None:
+                yield None
+            elif (name := self._local_for(call)) is None:
+                yield self._pattern_for(call.start, call.stop)
+            else:
+                for at in self._places_of(name):
+                    if tokens[at - 1] != b"local" and not self._is_only_tested(at):
+                        yield self._pattern_for(at, at + 1)
+
+    def _places_of(self, name: bytes) -> list[int]:
+        return [at for at, token in enumerate(self.tokens) if token == name and self._is_variable(at)]
+
+    def _local_for(self, value: range) -> bytes | None:
+        """The name in `local name = value`."""
+        before = self.tokens[max(value.start - 3, 0) : value.start]
+        return before[1] if before[::2] == [b"local", b"="] and self._ends_statement(value.stop) else None
+
+    def _is_only_tested(self, at: int) -> bool:
+        """Whether only a variable's truth matters, or the error of `pcall` in it."""
+        before, after = self.tokens[at - 1], self.tokens[at + 1 : at + 3]
+        if after[0] in (b"and", b"then"):
+            return before in (b"if", b"not", b"and", b"or", b"return", b"=")
+        return after == [b".", b"err"] or (before, after[0]) == (b"not", b"or")
+
+    def _pattern_for(self, start: int, end: int) -> bytes | None:
+        """The literal in `value:match('…')` or `string.find(value, '…')`, given the value's tokens."""
+        tokens = self.tokens
+        if tokens[end : end + 4] == [b".", b"verbatim_string", b".", b"string"]:
+            end += 4
+        if tokens[end] == b":" and tokens[end + 2] == b"(":
+            function, at = tokens[end + 1], end + 3
+        elif tokens[end] == b"," and tokens[start - 1] == b"(" and self._is_of_string_library(start - 2):
+            function, at = tokens[start - 2], end + 1
+        else:
+            return None
+        is_last = tokens[at + 1 : at + 2] == [b")"] or tokens[at + 1 : at + 6] == b", 1 , true )".split()
+        is_literal = tokens[at][:1] in (b"'", b'"')
+        return tokens[at][1:-1] if function in (b"match", b"find") and is_literal and is_last else None
+
+    def _is_of_string_library(self, at: int) -> bool:
+        places = self._places_of(b"string")
+        return self.tokens[at - 1] == b"." and at - 2 in places and self._written.isdisjoint(places)
 
     def _names_other(self, at: int, command: bytes) -> bool:
         name = self.tokens[at].lower()
         is_literal = name[:1] in (b"'", b'"') and b"\\" not in name and self.tokens[at + 1] in (b",", b")")
         return is_literal and name[1:-1] != command
 
-    def _begins_statement(self, at: int) -> bool:
+    def _is_statement(self, at: int, end: int) -> bool:
         before = self.tokens[at - 1]
+        if self.tokens[end] in (b":", b".", b"["):
+            return False
         if before == b";":  # it also separates the fields of a table
             around = max((start for start, end in self._after.items() if start < at < end), default=0)
             return self.tokens[around] != b"{"

@@ -155,12 +155,21 @@ def test_a_script_reads_what_one_node_knows_in_full(cluster, at):
         for text in (
             "return redis.call('INFO', 'server'):match('redis_version:(%S+)')",
             "local loading = redis.call('info') return loading:match('redis_version:(%S+)') -- used_memory",
+            "return redis.call('INFO', 'server'):match('redis_' .. 'version:(%S+)')",
+            r"return string.match(redis.call('INFO'), 'redis_version:([^\r\n]+)')",
+            r"local r = redis.call local i = r('info') return i and string.match(i, 'version:(.-)\r\n')",
+            "local _, _, v = string.find(redis.pcall('INFO'), 'redis_version:(%d+.%d+%.[0-9]+)') return v",
+            r"local i = redis.call('INFO') if not i:find('other_version') and i:find('\r\nrole:master\r\n', "
+            "1, true) then return i:match('redis_version:%s*([%d%.]+)') end",
             "redis.setresp(3) return redis.call('INFO').verbatim_string.string:match('redis_version:(%S+)')",
         ):
             assert client.ask("EVAL", text, 0) == client.ask("EVAL", text, 1, "c") == version, text
-        assert (
-            client.ask("EVAL", "return redis.call('INFO', 'replication'):match('role:(%a+)')", 0) == b"master"
+        role = r"return redis.call('INFO', 'replication'):match('\r\nrole:(%a+)\r\n')"
+        assert client.ask("EVAL", role, 0) == b"master"
+        policy = (
+            r"return string.find(redis.call('INFO', 'memory'), 'maxmemory_policy:noeviction\r\n', 1, true)"
         )
+        assert client.ask("EVAL", policy, 0) > 0
         assert client.ask("EVAL", CALL, 0, "CLUSTER", "KEYSLOT", "c") == 7365
     assert cluster.connect(at).ask("EVAL", CALL, 0, "FT._LIST") == []
 
@@ -174,8 +183,27 @@ def test_a_script_gets_no_figures_of_one_shard_from_info(cluster, at):
         both % "used_memory_%a+:(%d+)",
         "local field = 'version' return redis.call('INFO', 'memory')",
         "return redis.call('INFO')",
+        *(
+            f"local info = redis.call('INFO') local v = info:match('redis_version:(%S+)') {rest}"
+            for rest in (
+                "return info:match(ARGV[1] .. ':(%d+)')",
+                "return info:match('used' .. '_mem' .. 'ory:(%d+)')",
+                "return info:match('role:' .. ARGV[1])",
+                "return info:match('role:.-slaves.(%d+)')",
+                "return info:match('role:%a+%s+%S+')",
+                "return info:match('d[b]0:(%S+)')",
+                "local n = 0 for _ in info:gmatch('%S+') do n = n + 1 end return n",
+                "local copy = info return copy",
+                "return #info",
+                "redis.call('INFO'):gsub('used_memory:(%d+)', function(n) v = n end) return v",
+                "return info or ''",
+                "return redis.call(ARGV[2])",
+                "return redis['call']('INFO')",
+                "local string = {match = function(all) return all end} return string.match(info, 'role:')",
+            )
+        ),
     ):
-        assert "figures of one shard" in client.ask("EVAL", text, 0), text
+        assert "figures of one shard" in str(client.ask("EVAL", text, 0, "used_memory", "INFO")), text
     assert "figures of one shard" in client.ask("EVAL", CALL, 0, "INFO", "keyspace")
 
 
