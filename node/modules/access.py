@@ -11,7 +11,6 @@ from collections.abc import Iterable, Sequence
 from functools import cached_property
 from typing import Any, cast
 
-from node.base.errors import CommandError
 from node.base.integers import INT64_MAX, INT64_MIN
 from node.client.client import Client
 from node.dataset.database import Database, Value
@@ -187,6 +186,8 @@ class ModuleDatabase(LegacyDatabase):
 class ModuleCall:
     """The context of a module's running command; it has all attributes of `node.client.client.Client`."""
 
+    is_confined = False  # see `node.modules.confinement`
+
     def __init__(self, call: Client) -> None:
         self.client = call
         self._databases: dict[Database, ModuleDatabase] = {}
@@ -212,8 +213,11 @@ class ModuleCall:
 
     def _database(self, db: Database) -> ModuleDatabase:
         if db not in self._databases:
-            self._databases[db] = ModuleDatabase(db)
+            self._databases[db] = self._wrap(db)
         return self._databases[db]
+
+    def _wrap(self, db: Database) -> ModuleDatabase:
+        return ModuleDatabase(db)
 
     def rewrite(self, *commands: list[bytes]) -> None:
         """Propagates these commands (possibly none) instead of the running one, which has changed a key."""
@@ -237,39 +241,6 @@ class ModuleCall:
         return self.db.remove(key, self.db.key_slot(key))
 
 
-class ConfinedCall(ModuleCall):
-    """For a command without keys or a route, from a proxy port. It may use only an unsharded database that
-    the client has selected, since the node has just a part of the others.
-    """
-
-    def __init__(self, call: Client, name: bytes) -> None:
-        super().__init__(call)
-        self._whole = call.db if call.db.is_unsharded else None
-        self.refusal = (
-            b"ERR '%b' has no keys, so on a proxy port it would see only one shard. Declare its keys or its "
-            b"route in the module, or use an unsharded database (SELECT 1)." % name.lower()
-        )
-
-    @property
-    def has_whole_database(self) -> bool:
-        return self.client.db is self._whole
-
-    def _database(self, db: Database) -> ModuleDatabase:
-        if db is self._whole:
-            return super()._database(db)
-        return ModuleDatabase(cast(Database, _RefusedDatabase(db, self.refusal)))
-
-
-class _RefusedDatabase:
-    """Stands in for a database whose data a command may not use."""
-
-    def __init__(self, db: Database, refusal: bytes) -> None:
-        self.index, self.key_slot, self._refusal = db.index, db.key_slot, refusal
-
-    def __getattr__(self, name: str) -> Any:
-        raise CommandError(self._refusal)
-
-
 class Session:
     """`call.session` of earlier releases: forwards to the client. Sessions of the same client are equal."""
 
@@ -280,7 +251,7 @@ class Session:
         vars(self).update(call=call, _client=call.client)
 
     def __getattr__(self, name: str) -> Any:
-        if isinstance(self.call, ConfinedCall):
+        if self.call.is_confined:
             return getattr(self.call, name)
         return getattr(self._client, name)
 
@@ -299,7 +270,7 @@ class Session:
 
     @property
     def transport(self) -> Transport:
-        return Transport(self._client)
+        return Transport(cast(Client, self.call) if self.call.is_confined else self._client)
 
     @property
     def speaks(self) -> Encoder:

@@ -16,13 +16,18 @@ from node.base.errors import CommandError
 from node.client.client import Client
 from node.dispatch.checks import SlotMark
 from node.dispatch.dispatcher import Dispatcher
-from node.modules.access import ConfinedCall, ModuleCall
+from node.engine.core.crc16 import key_slot
+from node.modules.access import ModuleCall
+from node.modules.confinement import UNKNOWN_COUNT, ConfinedCall, UnknownCount
 from node.modules.writes import WRITES, MisuseError
 from node.registry.command import Command
 from node.registry.registry import CommandTable
 from node.registry.spec import CommandSpec, Flag
 from node.resp.encode import RESP2, error
 from node.scripting.confinement import needs_other_nodes, whole_info
+
+_ONE_SHARD = b"ERR '%b' runs on one shard, so it cannot call '%b' on a proxy port"
+_UNKNOWN_COUNT = error(UNKNOWN_COUNT)
 
 
 class Commands:
@@ -39,8 +44,11 @@ class Commands:
 
         Raises CommandError with the text of an error reply, and MisuseError.
         """
+        reply = self.reply(call, *args)
+        if reply is _UNKNOWN_COUNT:
+            return UnknownCount()
         reader = hiredis.Reader()
-        reader.feed(self.reply(call, *args))
+        reader.feed(reply)
         value = reader.gets()
         if isinstance(value, hiredis.ReplyError):
             raise CommandError(str(value).encode("utf-8", "surrogateescape"))
@@ -49,22 +57,26 @@ class Commands:
     def reply(self, call: ModuleCall, *args: bytes) -> bytes:
         """Like `call`, but returns the raw RESP2 reply, even an error. Raises MisuseError."""
         argv = list(args)
-        if not isinstance(call, ConfinedCall):
-            return self._run(call.client, argv)
-        command, is_whole = self._found(argv), call.has_whole_database
-        if (command.has_keys and not is_whole) or needs_other_nodes(command, is_whole):
-            return error(call.refusal)
-        reply = self._run(call.client, argv)
-        return whole_info(reply, b"") if command.name == b"INFO" else reply
-
-    def _run(self, call: Client, argv: list[bytes]) -> bytes:
         WRITES.record(call.changes)
         if call.changes.log:
             raise MisuseError(f"{self._title} calls commands after changing a key directly")
         command = self._found(argv)
+        if not isinstance(call, ConfinedCall):
+            return self._run(call.client, command, argv)
+        is_whole = call.has_whole_database
+        if needs_other_nodes(command, is_whole):
+            return error(_ONE_SHARD % (self._title.lower().encode(), command.title))
+        if command.has_keys and not (call.has_keys or is_whole):
+            return error(call.refusal)
+        reply = self._run(call.client, command, argv)
+        if command.name == b"PUBLISH" and reply.startswith(b":"):
+            return _UNKNOWN_COUNT
+        return whole_info(reply, b"") if command.name == b"INFO" else reply
+
+    def _run(self, call: Client, command: Command, argv: list[bytes]) -> bytes:
         client, before = call, (call.db, call.slot, call.reply)
         keys = [argv[position] for position, _ in command.keys_of(argv)] if command.has_keys else []
-        if not client.from_primary and not all(_is_served(client, key) for key in keys):
+        if not client.from_primary and not all(_is_served(client, command, key) for key in keys):
             return error(b"ERR %b: a key is in a slot that this node does not serve" % argv[0])
         call.reply = RESP2
         try:
@@ -88,6 +100,7 @@ class Commands:
         return command
 
 
-def _is_served(client: Client, key: bytes) -> bool:
-    mark = client.served[client.db.key_slot(key)]
+def _is_served(client: Client, command: Command, key: bytes) -> bool:
+    """A shard channel has its own slot, even if the database is unsharded."""
+    mark = client.served[client.db.key_slot(key) if command.names_keys else key_slot(key)]
     return mark == SlotMark.SERVED or (mark == SlotMark.MIGRATING and client.peek(key) is not None)

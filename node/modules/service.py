@@ -29,7 +29,8 @@ from node.client.blocks import Block
 from node.client.client import Client
 from node.context import NodeContext
 from node.dispatch.dispatcher import Dispatcher
-from node.modules.access import ConfinedCall, ModuleCall
+from node.modules.access import ModuleCall
+from node.modules.confinement import ConfinedCall
 from node.modules.loader import ModuleError, ModuleFile, check, described, hung_together, others_code, read
 from node.modules.native import Commands
 from node.modules.writes import WRITES
@@ -151,15 +152,15 @@ class Modules:
         handler: Callable[..., Any] = spec.handler  # type: ignore[assignment]
         may_wait = spec.waits or bool(spec.flags & Flag.BLOCKING)
         calls = any(isinstance(each, Commands) for each in given)
-        name, lacks_route = spec.name.decode(), spec.lacks_route
+        name, may_be_confined = spec.name.decode(), spec.lacks_route or spec.derived.has_keys
 
         def failed(why: str) -> bytes:
             self._log.warning(f"Module '{module}' failed in {name}: {why}")
             return error(f"ERR module '{module}' failed in {name}: {why}".encode("utf-8", "replace"))
 
         def run(call: Any, argv: list[bytes]) -> bytes | Block:
-            is_confined = lacks_route and (call.proxy is not None or call.origin_id)
-            context = ConfinedCall(call, spec.name) if is_confined else ModuleCall(call)
+            is_confined = may_be_confined and (call.proxy is not None or call.origin_id)
+            context = ConfinedCall(call, spec) if is_confined else ModuleCall(call)
             try:
                 with WRITES.during(spec, call.changes):
                     reply: object = handler(*given, context, argv)

@@ -1,13 +1,13 @@
-"""Modules' commands without keys on a proxy port. Those of earlier releases declare no route."""
+"""Modules' commands on a proxy port answer in full or fail. Those of earlier releases declare no route."""
 
 from __future__ import annotations
 
 MODULE = """
-from node.modules.api import OK, WRITE, Commands, Route, command, number
+from node.modules.api import OK, RW, WRITE, Commands, Route, bulk, command, key, number
 from node.registry.spec import ADMIN
 
-def declare(name, handler, **more):
-    command(name, arity=-1, group="module", since="1", **more)(handler)
+def declare(name, handler, arity=-1, **more):
+    command(name, arity=arity, group="module", since="1", **more)(handler)
 
 declare(b"INDEX", lambda call, argv: number(call.db.index))
 declare(b"COUNT", lambda call, argv: number(call.db.count))
@@ -17,12 +17,26 @@ declare(b"COUNTHERE", lambda call, argv: number(call.db.count), route=Route.HERE
 declare(b"HAS", lambda call, argv: number(int(call.read(argv[1]) is not None)))
 declare(b"RUN", lambda commands, call, argv: commands.reply(call, *argv[1:]), needs=Commands, flags=WRITE)
 declare(b"MANAGE", lambda call, argv: OK, flags=ADMIN)
+
+def evaluate(commands, call, argv):
+    names = {"call": call, "db": call.db, "k": argv[1], "number": number}
+    names["run"] = lambda line: commands.call(call, *line.encode().split())
+    return bulk(repr(eval(argv[-1], names)).encode())
+
+declare(b"KEYED", evaluate, 3, needs=Commands, flags=WRITE, keys=[key(1, RW)])
+declare(b"KEYLESS", evaluate, needs=Commands, flags=WRITE)
 """
 
 
 def test_only_partial_answers_are_refused(start_cluster, tmp_path):
-    (tmp_path / "keyless.py").write_text(MODULE)
-    cluster = start_cluster("--loadmodule", str(tmp_path / "keyless.py"))
+    (tmp_path / "probes.py").write_text(MODULE)
+    cluster = start_cluster("--loadmodule", str(tmp_path / "probes.py"))
+    check_commands_without_keys(cluster)
+    check_commands_with_keys(cluster)
+    check_messages(cluster)
+
+
+def check_commands_without_keys(cluster):
     for at in range(4):
         sharded, unsharded = cluster.connect(at), cluster.connect(at, ("SELECT", 1))
         for index, client in enumerate((sharded, unsharded)):
@@ -45,3 +59,47 @@ def test_only_partial_answers_are_refused(start_cluster, tmp_path):
         assert "one shard" in sharded.ask("EVAL", "return redis.call('COUNT')", 1, "a")
         assert sharded.ask("COUNTHERE") == 0
         assert cluster.direct(at).pipeline(("COUNT",), ("SELECT", 1), ("INDEX",)) == [0, b"OK", 1]
+
+
+def check_commands_with_keys(cluster):
+    """The keys a and b are on different shards."""
+    client, unsharded = cluster.connect(0), cluster.connect(0, ("SELECT", 1))
+    client.pipeline(("SET", "a", "x", "PXAT", 2**42), ("SET", "{a}2", "y"), ("SET", "b", "z"))
+    whole = {
+        "call.read(k), call.read(b'{a}2'), run('GET {a}2')": (b"x", b"y", b"y"),
+        "db.deadline(k), db.deadlines[k], db.deadlines.at.get(k), k in db.deadlines": (*[2**42] * 3, True),
+        "db.slot_count(call.slot), len(db.slots[call.slot]), db.index": (2, 2, 0),
+        "db.put_all([], []), db is call.databases[0], bool(db)": (None, True, True),
+        "b'redis_version' in run('INFO server')": True,
+    }
+    partial = """
+        run('DBSIZE'); run('KEYS *'); run('SCAN 0'); run('RANDOMKEY'); run('FLUSHDB'); db.count;
+        list(db.keys()); list(db.slots); len(db.deadlines); db.random_key(None); call.database.count;
+        call.session.db.count; call.session.transport.db.count
+    """
+    elsewhere = """
+        run('FLUSHALL'); run('PUBSUB NUMPAT'); run('INFO'); call.databases[0].read(b'b', 3300, 0);
+        call.databases[0].deadline(b'b'); call.databases[0].put(b'b', 3300, b''); call.databases[2].count
+    """
+    for way in (("KEYED", "a"), ("EVAL", "return redis.call('KEYED', KEYS[1], ARGV[1])", 1, "a")):
+        for expression, value in whole.items():
+            assert client.ask(*way, expression) == repr(value).encode(), expression
+        for expression in map(str.strip, f"{partial}; {elsewhere}; call.read(b'b')".split(";")):
+            assert "one shard" in str(client.ask(*way, expression)), expression
+        assert unsharded.ask(*way, "run('DBSIZE'), call.database.count, call.read(b'n')") == b"(1, 1, 4)"
+        assert "one shard" in unsharded.ask(*way, "call.databases[0].count")
+    assert "one shard" in client.ask("KEYLESS", "call.database.count")
+    assert client.ask("DBSIZE") == 3
+
+
+def check_messages(cluster):
+    listeners = [cluster.connect(at, ("SUBSCRIBE", "news")) for at in range(3)]
+    for client in (cluster.connect(0), cluster.connect(0, ("SELECT", 1))):
+        for way in (("KEYED", "a"), ("KEYLESS",)):
+            assert client.ask(*way, "[run('PUBLISH news hi'), 7][1]") == b"7"
+            assert [each.next() for each in listeners] == [[b"message", b"news", b"hi"]] * 3
+            for use in ("%s", "number(%s)", "%s == 0", "not %s", "%s + 1"):
+                assert "subscribers" in str(client.ask(*way, use % "run('PUBLISH other hi')")), use
+        assert "subscribers" in str(client.ask("RUN", "PUBLISH", "other", "hi"))
+        replies = [client.ask("KEYED", "a", f"run('SPUBLISH {channel} hi')") for channel in "abc"]
+        assert [isinstance(reply, bytes) for reply in replies].count(True) == 1, "one owner for each"

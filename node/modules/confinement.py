@@ -1,0 +1,122 @@
+"""The `call` of a module's command for a client of a proxy port, to which the cluster is one server.
+
+The node has all of the selected database if that is unsharded, but only some slots of the others. So a
+command gets an error when it reaches for more of those. `node.modules.native` checks the commands it calls.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any, NoReturn, cast
+
+from gossip.slots import SLOT_COUNT
+from node.base.errors import CommandError
+from node.client.client import Client
+from node.dataset.database import Database
+from node.dispatch.checks import SlotMark
+from node.modules.access import ModuleCall, ModuleDatabase
+from node.registry.spec import CommandSpec
+
+_WITHOUT_DATA = frozenset(
+    {"index", "key_slot", "only_slot", "is_unsharded", "is_even", "fields_ms"}
+    | {"limits", "changes", "policy", "uses"}
+)
+_TABLES = frozenset(("slots", "expiries", "deadlines", "field_expiries", "field_deadlines", "at"))
+
+UNKNOWN_COUNT = (
+    b"ERR The message was published, but a module's command cannot count its subscribers on a proxy port. "
+    b"Ignore the result of PUBLISH in the module."
+)
+
+
+class ConfinedCall(ModuleCall):
+    """A command with keys may use the slots that this node has.
+
+    One without keys may use none, because it runs at any node.
+    """
+
+    is_confined = True
+
+    def __init__(self, call: Client, spec: CommandSpec) -> None:
+        super().__init__(call)
+        self._spec = spec
+        self._whole = call.db if call.db.is_unsharded else None
+        self._slot = call.slot
+        self.has_keys = spec.derived.has_keys
+
+    @property
+    def refusal(self) -> bytes:
+        return (
+            b"ERR On a proxy port, '%b' would see only one shard. Declare all its keys or its route in the "
+            b"module, or use an unsharded database (SELECT 1)." % self._spec.name.lower()
+        )
+
+    @property
+    def has_whole_database(self) -> bool:
+        return self.client.db is self._whole
+
+    @property
+    def database(self) -> ModuleDatabase:
+        return self.db
+
+    def _wrap(self, db: Database) -> ModuleDatabase:
+        if db is self._whole:
+            return ModuleDatabase(db)
+        slot = self._slot if self.has_keys else None
+        check = partial(_demand_slot, db, slot, self.client.served, self.refusal)
+        return cast(ModuleDatabase, _BySlot(ModuleDatabase(db), check))
+
+
+def _demand_slot(db: Database, own: int | None, served: bytearray, refusal: bytes, what: object) -> None:
+    """Raises CommandError unless `what` is a slot, a key or a sequence of keys that the command may use."""
+    for each in what if isinstance(what, list | tuple) else (what,):
+        slot = db.key_slot(each) if isinstance(each, bytes) else each
+        is_slot = isinstance(slot, int) and 0 <= slot < SLOT_COUNT
+        if own is None or not is_slot or (slot != own and served[cast(int, slot)] != SlotMark.SERVED):
+            raise CommandError(refusal)
+
+
+class _BySlot:
+    """Stands in for a database or one of its tables. Each use must begin with a key or a slot."""
+
+    def __init__(self, target: Any, check: Callable[[object], None]) -> None:
+        self._target, self._check = target, check
+
+    def __getattr__(self, name: str) -> Any:
+        found = getattr(self._target, name)
+        if name in _WITHOUT_DATA:
+            return found
+        if name in _TABLES:
+            return _BySlot(found, self._check)
+        return partial(self._call, found) if callable(found) else self._check(None)
+
+    def _call(self, method: Callable[..., Any], /, *args: object, **named: object) -> Any:
+        self._check(args[0] if args else named.get("key", named.get("slot")))
+        return method(*args, **named)
+
+    def __getitem__(self, what: object) -> Any:
+        self._check(what)
+        return self._target[what]
+
+    def __contains__(self, what: object) -> bool:
+        self._check(what)
+        return what in self._target
+
+    def __iter__(self) -> Any:
+        return self._check(None)
+
+    __len__ = __iter__
+
+    def __bool__(self) -> bool:
+        return bool(self._target) if isinstance(self._target, ModuleDatabase) else len(self) > 0
+
+
+class UnknownCount:
+    """The result of PUBLISH. Other nodes report their subscribers later, so any use of it is an error."""
+
+    def _refuse(self, *_: object) -> NoReturn:
+        raise CommandError(UNKNOWN_COUNT)
+
+    __bool__ = __index__ = __repr__ = __add__ = __radd__ = __sub__ = __rsub__ = _refuse
+    __eq__ = __lt__ = __le__ = __gt__ = __ge__ = __hash__ = _refuse
