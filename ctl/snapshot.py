@@ -188,6 +188,16 @@ class NodeView:
         return {"0": False, "1": True}.get(self.cluster_info.get("shard_is_in_sync", ""))
 
     @property
+    def in_sync_ids(self) -> frozenset[str]:
+        """The nodes that its shard's record lists; none without a record."""
+        return frozenset(self.cluster_info.get("shard_in_sync", "").split(",")) - {""}
+
+    @property
+    def minimum_copies(self) -> int:
+        """How many copies a write needs by its shard's record; 0 without a record."""
+        return int(self.cluster_info.get("shard_min_copies", "0"))
+
+    @property
     def data_position(self) -> tuple[int, int] | None:
         """The epoch and offset of its data, which hold across restarts; None without a record."""
         epoch, _, offset = self.cluster_info.get("shard_position", "").partition("/")

@@ -48,7 +48,7 @@ from ctl.plan.engines import check_compatible
 from ctl.plan.proxy import proxy_directives
 from ctl.plan.steps import Note, OnEvent
 from ctl.plan.unsharded import require_agreement
-from ctl.plan.voters import VOTERS_MIN
+from ctl.plan.voters import check_write_alone
 from ctl.render import created
 from ctl.render.progress import progress_with_notes
 from ctl.snapshot import Address, ClusterSnapshot
@@ -175,11 +175,8 @@ def command(
         return
     spec = _local_spec(replicas=replicas, credentials=given, directives=directives, **local_options)
     spec = replace(spec, node_count=spec.node_count + opts.witness, voters=voters, witness=opts.witness)
-    if local_options["write_alone"] and (voters is False or spec.node_count < VOTERS_MIN):
-        raise UsageError(
-            "--write-alone needs named voters, which record the surviving node",
-            "Leave out --no-voters." if voters is False else "Add --witness, for a third vote.",
-        )
+    if local_options["write_alone"]:
+        check_write_alone(spec.node_count, durable=local_options["durable"], voters=voters)
     named = ctx.get_parameter_source("directory") == ParameterSource.COMMANDLINE
     _make_local(spec, opts, named=named)
 
@@ -266,8 +263,6 @@ def _local_spec(
     check_host(host, parsed)
     if zones and ZONE in dict(parsed):
         raise UsageError(f"--zones and the directive {ZONE} are mutually exclusive", "Give only one of them.")
-    if write_alone and not durable:
-        raise UsageError("--write-alone needs --durable", "Without it, a primary never waits for replicas.")
     if write_alone:
         parsed = _with_defaults({POLICY: "shrink"}, parsed)
     if durable:

@@ -43,6 +43,19 @@ def needs_voters(shard_count: int, node_count: int, *, is_durable: bool) -> bool
     )
 
 
+def check_write_alone(node_count: int, *, durable: bool, voters: bool | None) -> None:
+    """Raises ArgumentError if a new cluster with these options cannot have --write-alone."""
+    if not durable:
+        raise ArgumentError(
+            "--write-alone needs --durable", "Without it, a primary never waits for replicas."
+        )
+    if voters is False or node_count < VOTERS_MIN:
+        raise ArgumentError(
+            "--write-alone needs named voters, which record the surviving node",
+            "Leave out --no-voters." if voters is False else "Add --witness, for a third vote.",
+        )
+
+
 def select(
     candidates: Sequence[Location], witness_count: int, keep: Collection[int] = (), size: int = PREFERRED_SIZE
 ) -> list[int]:

@@ -32,7 +32,7 @@ from ctl.simulate.plan.directives import NODE_TIMEOUT, PERIOD_MS_MAX, parse_dire
 from ctl.simulate.plan.scenario import VERBS, SimulationOptions, plan_scenario
 from ctl.simulate.plan.shape import ZONES, ClusterShape, imagine
 
-OF_A_SHAPE = ("replicas", "hosts", "zones", "durable", "voters", "witness")
+OF_A_SHAPE = ("replicas", "hosts", "zones", "durable", "write_alone", "voters", "witness")
 OF_A_CLUSTER = {
     "addr": "--addr",
     "directory": "--dir",
@@ -71,6 +71,7 @@ def fault_options(function: Decorated) -> Decorated:
 @click.option("--hosts", type=click.IntRange(1), help="Hosts that they run on.  [default: one each]")
 @click.option("--zones", default=1, type=click.IntRange(1, len(ZONES)), help="Zones, named a, b, c …")
 @click.option("--durable", is_flag=True, help="As in `ctl cluster create`.")
+@click.option("--write-alone", is_flag=True, help="As in `ctl cluster create`.")
 @click.option("--voters/--no-voters", default=None, help="As in `ctl cluster create`.")
 @click.option("--witness", is_flag=True, help="Add a witness, on a host and in a zone of its own.")
 @click.option(
@@ -105,7 +106,7 @@ def command(html: Path | None, as_json: bool, **options: Any) -> None:
     """
     question = _question(options)
     require_writable([html] if html else [])
-    scenario = plan_scenario(_cluster(options), question)
+    scenario = plan_scenario(_cluster(options, question), question)
     with progress(quiet=as_json) as on_event:
         report = simulate(scenario, on_event)
     if as_json:
@@ -131,7 +132,7 @@ def _question(options: dict[str, Any]) -> SimulationOptions:
     return SimulationOptions(faults, directives, options["duration"], options["latency"], options["seed"])
 
 
-def _cluster(options: dict[str, Any]) -> Inspection:
+def _cluster(options: dict[str, Any], question: SimulationOptions) -> Inspection:
     """The shape if --nodes is given, otherwise the running cluster. Raises CtlError."""
     if (nodes := options["nodes"]) is not None:
         if typed := [option for name, option in OF_A_CLUSTER.items() if is_typed(name)]:
@@ -139,9 +140,11 @@ def _cluster(options: dict[str, Any]) -> Inspection:
                 f"{typed[0]} is for a running cluster, and --nodes describes another", "Give one."
             )
         shape = {name: options[name] for name in OF_A_SHAPE} | {"hosts": options["hosts"] or nodes}
-        return imagine(ClusterShape(nodes, **shape))
+        return imagine(ClusterShape(nodes, **shape), question.directives)
     if typed := [name for name in OF_A_SHAPE if is_typed(name)]:
-        raise UsageError(f"--{typed[0]} needs --nodes", "A running cluster is simulated as it is.")
+        raise UsageError(
+            f"--{typed[0].replace('_', '-')} needs --nodes", "A running cluster is simulated as it is."
+        )
     try:
         where = target(options["addr"], options["directory"], options["user"], options["password"])
     except UsageError as error:

@@ -21,7 +21,7 @@ from ctl.watch.plan.events import ClusterEvent
 Kind = Literal[
     "fault", "healed", "step", "pfail", "report", "fail", "fail-heard", "delay", "election", "vote", "denied",
     "promoted", "manual", "unable", "paused", "cleared", "state", "demoted", "link", "synced", "ready",
-    "disk", "switch", "write", "gap", "well", "seen", "sdown", "odown", "named",
+    "disk", "switch", "write", "gap", "well", "seen", "sdown", "odown", "named", "in-sync",
 ]  # fmt: skip
 
 _NODE_ID = re.compile(r"\b[0-9a-f]{40}\b(?: \([^)]*\))?")
@@ -44,6 +44,7 @@ _SAYINGS: tuple[tuple[Kind, str], ...] = (
     ("link", "Connection with master lost"),
     ("synced", "sync: Finished with success"),
     ("synced", "Successful partial resynchronization"),
+    ("in-sync", "The shard's in-sync nodes are now"),
     ("ready", "Ready to accept connections"),
     ("disk", "AOF fsync is taking too long"),
     ("switch", "DEBUG FAULT"),

@@ -20,7 +20,7 @@ from gossip.testing.network import Weather
 from gossip.voters import VoterSet
 
 _CAUSES: dict[DownReason, Cause] = {DownReason.UNCOVERED: "coverage", DownReason.MINORITY: "minority"}
-_SAID_BY_MANY: frozenset[Kind] = frozenset(("pfail", "fail", "vote", "denied", "state", "cleared"))
+_SAID_BY_MANY: frozenset[Kind] = frozenset(("pfail", "fail", "vote", "denied", "state", "cleared", "in-sync"))
 _LEFT_OUT: frozenset[Kind] = frozenset(("fail-heard", "unable"))
 
 
@@ -57,15 +57,25 @@ class SimulatedCluster(Cluster):
         epoch = max(view.current_epoch for view in scenario.inspection.snapshot.views)
         named = scenario.inspection.snapshot.named_voters
         voter_set = VoterSet(origin=min(named), version=1, current=named) if named else VoterSet()
-        common = nodes_conf.render(nodes_conf.NodesConf(tuple(records), epoch, 0, voter_set=voter_set))
+        common = nodes_conf.NodesConf(tuple(records), epoch, 0, voter_set=voter_set)
+        common_text = nodes_conf.render(common)
         for member, record, node in zip(scenario.members, records, self.nodes, strict=True):
             if member not in scenario.absent:
                 own = replace(record, flags=record.flags | NodeFlag.MYSELF)
                 line, own_line = (nodes_conf.node_line(each, aux=True).encode() for each in (record, own))
-                node.disk.written = node.disk.durable = common.replace(line, own_line)
+                conf = self._own_conf(member, common)
+                text = common_text if conf is common else nodes_conf.render(conf)
+                node.disk.written = node.disk.durable = text.replace(line, own_line)
                 node.settings = scenario.settings[member.node_id].replace(port=PORT, bus_port=BUS_PORT)
                 self.start(node.number)
                 yield node.number
+
+    def _own_conf(self, member: Member, common: nodes_conf.NodesConf) -> nodes_conf.NodesConf:  # noqa: ARG002
+        return common
+
+    def is_ready(self) -> bool:
+        """Whether the cluster has started."""
+        return all(core.ok for core in self.cores()) and self.all_have_noticed()
 
     def _record(self, member: Member) -> nodes_conf.NodeRecord:
         line = member.line
@@ -170,13 +180,16 @@ class SimulatedCluster(Cluster):
             me = life.core.state.me
             if (shard := self._shard_of.get((me.primary or me).slots)) is not None:
                 (primaries if me.is_primary else replicas)[shard].append(life)
-        return [self._standing(*shard) for shard in zip(primaries, replicas, strict=True)]
+        firsts = self._scenario.inspection.snapshot.slot_owners
+        return [self._standing(*shard) for shard in zip(firsts, primaries, replicas, strict=True)]
 
-    def _standing(self, primaries: list[Life], replicas: list[Life]) -> ShardState:
+    def _leading(self, primaries: list[Life]) -> Life | None:
+        """A primary that has come back claims its slots until it hears of its successor."""
+        return max(primaries, key=lambda life: life.core.state.me.config_epoch, default=None)
+
+    def _standing(self, first: Member, primaries: list[Life], replicas: list[Life]) -> ShardState:  # noqa: ARG002
         candidates = sum(not life.core.settings.replica_no_failover for life in replicas)
-        # A primary that has come back claims its slots until it hears of its successor.
-        primary = max(primaries, key=lambda life: life.core.state.me.config_epoch, default=None)
-        if primary is None:
+        if (primary := self._leading(primaries)) is None:
             return ShardState("no-primary", "", len(replicas), candidates, 0)
         name = self._member_of(primary).name
         return ShardState(

@@ -18,6 +18,7 @@ from ctl.drill.plan.timeline import milestones
 from ctl.errors import CtlError
 from ctl.plan.steps import OnEvent, StageDone, StageStarted, Waiting
 from ctl.simulate.execute.cluster import SimulatedCluster
+from ctl.simulate.execute.records import RecordedCluster
 from ctl.simulate.plan.report import (
     FULL_COVERAGE,
     BusTraffic,
@@ -62,7 +63,7 @@ class _ScenarioRunner:
     def __init__(self, scenario: Scenario, on_event: OnEvent) -> None:
         self._scenario = scenario
         self._on_event = on_event
-        self._cluster = SimulatedCluster(scenario)
+        self._cluster = (RecordedCluster if scenario.keeps_records else SimulatedCluster)(scenario)
         self._shards = scenario.inspection.snapshot.slot_owners
         self._limit_ms = max(LIMIT_TIMEOUTS * scenario.node_timeout_ms, LIMIT_MIN_MS)
         self._started_s = self._shown_s = monotonic()
@@ -117,10 +118,10 @@ class _ScenarioRunner:
             self._show(f"{running:,} run")
         for _ in range(0, self._limit_ms, 10 * LOOK_EVERY_MS):
             self._advance(10 * LOOK_EVERY_MS, "they connect, ")
-            if all(core.ok for core in cluster.cores()) and cluster.all_have_noticed():
+            if cluster.is_ready():
                 return
         raise CtlError(
-            "the cluster is not stable even without a fault: its nodes keep suspecting each other",
+            "the cluster is not stable even without a fault: its nodes answer each other too late",
             "Give a longer --node-timeout, or a shorter --latency.",
         )
 
@@ -184,7 +185,9 @@ class _ScenarioRunner:
         for first, standing, gaps in zip(self._shards, standings, self._gaps, strict=True):
             is_open = bool(gaps) and gaps[-1].end_ms is None
             if standing.cause and not is_open:
-                gaps.append(WriteGap(now_ms, None, standing.cause))
+                begin_ms = now_ms if standing.since_ms is None else standing.since_ms
+                free_ms = (gaps[-1].end_ms or 0) if gaps else 0
+                gaps.append(WriteGap(max(begin_ms, free_ms), None, standing.cause))
             elif is_open and not standing.cause:
                 gaps[-1] = replace(gaps[-1], end_ms=now_ms)
                 if gaps[-1].cause == "no-primary":
@@ -201,7 +204,7 @@ class _ScenarioRunner:
         found = self._obstacles()
         if any(each.cause and not obstacle for each, obstacle in zip(self._standings, found, strict=True)):
             return False
-        may_migrate = any(each.cause == "unconfirmed" for each in self._standings)
+        may_migrate = any(each.cause == "unconfirmed" and not each.has_record for each in self._standings)
         if may_migrate and self._cluster.since_fault_ms - self._changed_ms < MIGRATION_MS:
             return False
         return self._cluster.all_have_noticed()
@@ -225,6 +228,8 @@ class _ScenarioRunner:
         """The obstacle of a shard that was still down at the limit, with the reason that a replica logs."""
         if standing.cause == "coverage":
             return FULL_COVERAGE
+        if standing.wait is not None:
+            return standing.wait
         replicas = self._scenario.inspection.snapshot.replicas_of(first_id)
         said = [text for each in replicas if (text := self._cluster.election_blockers.get(each.name))]
         text = f"nothing changed for {self._limit_ms / 1000:g} s"

@@ -8,7 +8,7 @@ after the fault.
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Literal
 
 from ctl.drill.plan.timeline import Milestone, TimelineEvent
@@ -17,13 +17,14 @@ from ctl.snapshot import ClusterSnapshot, Member, majority_of
 from ctl.text import count
 from gossip.slots import SlotSet
 
-Cause = Literal["no-primary", "coverage", "minority", "rejoining", "unconfirmed"]
+Cause = Literal["no-primary", "coverage", "minority", "rejoining", "unconfirmed", "late-replica"]
 CAUSES: Mapping[Cause, str] = {
     "no-primary": "primary is gone",
     "coverage": "full coverage",
     "minority": "no majority",
     "rejoining": "primary rejoins",
     "unconfirmed": "too few replicas",
+    "late-replica": "waits for a replica",
 }
 
 
@@ -31,6 +32,8 @@ CAUSES: Mapping[Cause, str] = {
 class ShardState:
     """A shard at one moment, as far as clients reach it. `cause` is None while it is available. `primary` is
     empty if they reach none. Of its `replicas`, `candidates` may stand for election.
+
+    With a record, `wait` is why no node stands, and `since_ms` when a client began to wait for its write.
     """
 
     cause: Cause | None
@@ -38,6 +41,9 @@ class ShardState:
     replicas: int
     candidates: int
     confirmations_needed: int
+    has_record: bool = False
+    wait: RecoveryBlocker | None = None
+    since_ms: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,6 +75,20 @@ TOO_FEW_REPLICAS = RecoveryBlocker(
     "too few replicas are left to confirm writes; reads work",
     "Add replicas, or set min-replicas-policy degrade.",
 )
+BELOW_MINIMUM = replace(
+    TOO_FEW_REPLICAS, remedy="Add replicas, or let a survivor write alone: min-replicas-policy shrink."
+)
+_LASTING_WAITS = ("not-in-sync", "unusable-data", "below-floor", "no-failover")
+"""The other reasons of a node may end after a node timeout."""
+
+
+def election_blocker(node: str, code: str, reason: str) -> RecoveryBlocker:
+    """The blocker for a node's `election_wait_code` and its sentence."""
+    return RecoveryBlocker(
+        code,
+        f"{node} is not elected. It says: {reason.rstrip('.')}",
+        f"`ctl cluster failover {node} --force` promotes it, and first says what may be lost.",
+    )
 
 
 def lacking_majority(
@@ -95,9 +115,10 @@ def obstacles(
     """For each shard, what waiting cannot cure; None if it is available or may yet recover."""
 
     def of_orphan(shard: ShardState) -> RecoveryBlocker | None:
-        return (
-            NO_REPLICA if not shard.replicas else no_majority or (None if shard.candidates else NO_FAILOVER)
-        )
+        if not shard.replicas:
+            return NO_REPLICA
+        wait = shard.wait if shard.wait and shard.wait.code in _LASTING_WAITS else None
+        return no_majority or (wait if shard.candidates else NO_FAILOVER)
 
     is_uncovered = any(of_orphan(shard) for shard in standings if not shard.primary)
 
@@ -107,7 +128,7 @@ def obstacles(
         if shard.cause == "coverage" and is_uncovered:
             return FULL_COVERAGE
         if shard.cause == "unconfirmed" and shard.replicas < shard.confirmations_needed:
-            return TOO_FEW_REPLICAS
+            return BELOW_MINIMUM if shard.has_record else TOO_FEW_REPLICAS
         return no_majority if shard.cause == "minority" else None
 
     return [of(shard) for shard in standings]

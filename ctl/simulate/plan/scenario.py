@@ -19,6 +19,7 @@ from ctl.plan.findings.finding import names
 from ctl.plan.placement import Location
 from ctl.plan.steps import ArgumentError, PlanError
 from ctl.simulate.plan.directives import settings_of
+from ctl.simulate.plan.records import ReportedRecord, implied_directives, may_keep_records, reported_records
 from ctl.snapshot import Member
 from ctl.text import count, listed, slots_named
 from gossip.settings import Settings
@@ -59,7 +60,8 @@ class SimulatedFault:
 class Scenario:
     """The nodes and faults of a simulation.
 
-    `settings` are by node id. The `absent` members are down from the start, and stay down.
+    `settings` are by node id. The `absent` members are down from the start, and stay down. Those that
+    are `behind` run and vote, but their shard's record does not vouch for them, and they never catch up.
     """
 
     inspection: Inspection
@@ -67,7 +69,25 @@ class Scenario:
     settings: Mapping[str, Settings]
     absent: frozenset[Member]
     faults: tuple[SimulatedFault, ...]
-    notes: tuple[str, ...]
+    behind: frozenset[Member]
+
+    @cached_property
+    def records(self) -> tuple[ReportedRecord, ...]:
+        return tuple(reported_records(self.inspection.snapshot, self.settings, self.question.directives))
+
+    @property
+    def keeps_records(self) -> bool:
+        """Whether any shard has a record, or would create one."""
+        is_durable = any(each.minimum_copies for each in self.settings.values())
+        return bool(self.records) or (is_durable and may_keep_records(self.inspection.snapshot))
+
+    def current_replicas(self, primary: Member) -> list[Member]:
+        replicas = self.inspection.snapshot.replicas_of(primary.node_id)
+        return [each for each in replicas if each not in self.absent and each not in self.behind]
+
+    @cached_property
+    def notes(self) -> tuple[str, ...]:
+        return tuple(_notes(self))
 
     @property
     def members(self) -> tuple[Member, ...]:
@@ -102,14 +122,19 @@ def plan_scenario(inspection: Inspection, question: SimulationOptions) -> Scenar
     Without faults, the first zone loses power; without zones, a primary is killed. Raises PlanError.
     """
     snapshot = inspection.snapshot
-    absent = frozenset(m for m in snapshot.members if not m.healthy or m.link_state not in ("", "up"))
+    behind = frozenset(filter(_is_behind, snapshot.replicas))
+    absent = (
+        frozenset(m for m in snapshot.members if not m.healthy or m.link_state not in ("", "up")) - behind
+    )
     _require_served(inspection, absent)
     if snapshot.voter_set.next is not None:
         raise PlanError("the voters are being changed", "Try again when that has finished.")
     if not snapshot.is_majority(member.node_id for member in snapshot.voters if member not in absent):
         raise PlanError("most voters are down or out of sync", "See `ctl cluster check`.")
     settings = {
-        member.node_id: settings_of({**(inspection.facts_of(member).config or {}), **question.directives})
+        member.node_id: settings_of(
+            {**(inspection.facts_of(member).config or implied_directives(member)), **question.directives}
+        )
         for member in snapshot.members
         if member not in absent
     }
@@ -132,16 +157,23 @@ def plan_scenario(inspection: Inspection, question: SimulationOptions) -> Scenar
             raise ArgumentError(f"{names(twice, 'is')} hit by two faults", "Name each node once.")
         hit.update(members)
         faults.append(SimulatedFault(kind, listed(phrase for phrase, _ in targets), members))
-    scenario = Scenario(inspection, question, settings, absent, tuple(faults), (*_notes(inspection, absent),))
+    scenario = Scenario(inspection, question, settings, absent, tuple(faults), behind)
     if not scenario.out_of_reach - absent:
         raise ArgumentError("no node is left on the other side of the cut", "Name fewer nodes.")
     return scenario
 
 
+def _is_behind(replica: Member) -> bool:
+    if not replica.healthy or replica.view is None or replica.view.is_in_sync is None:
+        return False
+    return not replica.view.is_in_sync or replica.link_state != "up"
+
+
 def _require_served(inspection: Inspection, absent: frozenset[Member]) -> None:
     down = inspection.snapshot.uncovered | inspection.contested
-    for member in absent:
-        down |= member.line.slots
+    for member in inspection.snapshot.slot_owners:
+        if member in absent or (member.view and member.view.is_in_sync is False):
+            down |= member.line.slots
     if down:
         raise PlanError(
             f"{slots_named(down, 'has')} no single working primary",
@@ -200,11 +232,18 @@ def _drawn(primaries: list[Member], text: str, rng: Random) -> list[Member]:
     return rng.sample(primaries, number)
 
 
-def _notes(inspection: Inspection, absent: frozenset[Member]) -> Iterator[str]:
-    members = inspection.snapshot.members
+def _notes(scenario: Scenario) -> Iterator[str]:
+    inspection, absent, members = scenario.inspection, scenario.absent, scenario.members
     if absent:
         gone = names((member for member in members if member in absent), "is")
         yield f"{gone} down or not in sync now, and simulated as down."
+    if behind := [member for member in members if member in scenario.behind]:
+        yield f"{names(behind, 'is')} not in sync now, and simulated as never catching up."
+    if not scenario.keeps_records and any(each.minimum_copies for each in scenario.settings.values()):
+        yield (
+            "The durable shards have no records, so the weaker rules are simulated. Records need named"
+            " voters, and Shoal 0.11 or later on every node."
+        )
     present = [member for member in members if member not in absent]
     if others := [member for member in present if not member.server.startswith("shoal")]:
         yield (

@@ -6,6 +6,7 @@ the hosts in turn, and hosts to the zones. They get the roles that `ctl cluster 
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from hashlib import sha256
 from string import ascii_lowercase
@@ -13,10 +14,11 @@ from string import ascii_lowercase
 from ctl.inspection import Inspection, NodeFacts
 from ctl.plan.allocate import even_ranges
 from ctl.plan.create import primary_count
-from ctl.plan.durable import durable_directives
+from ctl.plan.durable import POLICY, durable_directives
 from ctl.plan.placement import Location, lay_out
 from ctl.plan.steps import ArgumentError
-from ctl.plan.voters import WITNESS_ZONE, needs_voters, too_few_nodes, wanted_voters
+from ctl.plan.voters import WITNESS_ZONE, check_write_alone, needs_voters, too_few_nodes, wanted_voters
+from ctl.simulate.plan.directives import settings_of
 from ctl.snapshot import Address, ClusterSnapshot, NodeLine, NodeView
 from ctl.text import count
 from gossip.slots import SlotSet
@@ -38,10 +40,14 @@ class ClusterShape:
     durable: bool
     voters: bool | None = None
     witness: bool = False
+    write_alone: bool = False
 
 
-def imagine(shape: ClusterShape) -> Inspection:
-    """A healthy cluster of this shape, in which each view has only the node's own line. Raises PlanError."""
+def imagine(shape: ClusterShape, directives: Mapping[str, str]) -> Inspection:
+    """A healthy cluster of this shape, in which each view has only the node's own line.
+
+    The user's `directives` can make it durable too. Raises PlanError.
+    """
     if shape.hosts > shape.nodes or shape.zones > shape.hosts:
         raise ArgumentError(
             f"{count(shape.nodes, 'node')} on {count(shape.hosts, 'host')} in {count(shape.zones, 'zone')}"
@@ -52,6 +58,8 @@ def imagine(shape: ClusterShape) -> Inspection:
         raise ArgumentError("--durable needs replicas, which confirm writes", "Give --replicas 1.")
     if shape.witness and shape.voters is False:
         raise ArgumentError("--witness and --no-voters are mutually exclusive", "A witness is a named voter.")
+    if shape.write_alone:
+        check_write_alone(shape.nodes + shape.witness, durable=shape.durable, voters=shape.voters)
     primaries = primary_count(shape.nodes, shape.replicas)
     on = [index % shape.hosts for index in range(shape.nodes)]
     hosts = [f"10.0.{host // HOSTS_PER_SUBNET}.{host % HOSTS_PER_SUBNET + 1}" for host in on]
@@ -59,7 +67,11 @@ def imagine(shape: ClusterShape) -> Inspection:
     shards = lay_out([*map(Location, hosts, zones)], primaries)
     shard_of = {index: number for number, shard in enumerate(shards) for index in shard}
     ranges = even_ranges(primaries)
-    config = durable_directives(shape.replicas) if shape.durable else {}
+    config = {
+        **(durable_directives(shape.replicas) if shape.durable else {}),
+        **({POLICY: "shrink"} if shape.write_alone else {}),
+    }
+    is_durable = settings_of({**config, **directives}).minimum_copies > 0
     views = tuple(
         _view(index, hosts[index], zones[index], shards[number][0], ranges[number], (number + 1, primaries))
         for index, number in sorted(shard_of.items())
@@ -67,7 +79,7 @@ def imagine(shape: ClusterShape) -> Inspection:
     if shape.witness:
         zone = WITNESS_ZONE if shape.zones > 1 else ""
         views += (_view(shape.nodes, WITNESS_HOST, zone, shape.nodes, None, (0, primaries)),)
-    by_default = needs_voters(primaries, shape.nodes, is_durable=shape.durable)
+    by_default = needs_voters(primaries, shape.nodes, is_durable=is_durable)
     if shape.witness or (by_default if shape.voters is None else shape.voters):
         views = _with_voters(views, [view.myself.node_id for view in views[shape.nodes :]])
     return Inspection(ClusterSnapshot(views), {view.myself.node_id: NodeFacts(config) for view in views})
@@ -101,6 +113,7 @@ def _view(
         importing={},
     )
     info = {"server_name": "shoal", "availability_zone": zone, "master_link_status": "up"}
+    info["cluster_shard_record"] = "off"  # until the simulated nodes create one
     return NodeView(address, (line,), {"cluster_state": "ok", "cluster_current_epoch": str(epoch)}, info)
 
 

@@ -100,8 +100,16 @@ def test_what_cannot_recover_is_named(simulate: Any, arguments: str, codes: list
 
 
 @pytest.mark.extended
-def test_a_replica_that_may_lack_confirmed_writes_stalls_its_shard(simulate: Any) -> None:
+def test_the_last_node_in_sync_takes_over(simulate: Any) -> None:
     document = simulate("--nodes 9 --replicas 2 --durable --kill 7000,7003", status=1)
+    assert obstacles(document) == ["too-few-replicas", None, None]
+    assert document["shards"][0]["primary"] == "10.0.0.7:7006"
+
+
+@pytest.mark.extended
+def test_a_replica_that_may_lack_confirmed_writes_stalls_a_shard_without_a_record(simulate: Any) -> None:
+    document = simulate("--nodes 9 --replicas 2 --durable --no-voters --kill 7000,7003", status=1)
+    assert "have no records" in document["notes"][0]
     assert obstacles(document) == ["stalled", "full-coverage", "full-coverage"]
     assert "may have confirmed writes" in document["shards"][0]["obstacle"]["text"]
 
@@ -127,6 +135,9 @@ def test_the_report_and_its_page(ctl: Any, tmp_path: Path) -> None:
     [
         ("", "--nodes N simulates one that does not exist"),
         ("--zones 3", "--zones needs --nodes"),
+        ("--write-alone", "--write-alone needs --nodes"),
+        ("--nodes 6 --write-alone", "--write-alone needs --durable"),
+        ("--nodes 2 --durable --write-alone", "Add --witness"),
         ("--nodes 6 --addr 127.0.0.1:1", "--addr is for a running cluster"),
         ("--nodes 6 --hosts 2 --zones 3", "Each zone needs a host"),
         ("--nodes 6 --zones 3 --kill zone:x", "Its zones: a, b, c"),
