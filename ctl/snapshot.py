@@ -285,9 +285,23 @@ class Member:
 
     @property
     def is_well(self) -> bool:
-        """Whether it answers, serves, is suspected by nobody, and as a replica has its link."""
-        serves = self.view is not None and self.view.state_ok and self.link_state in ("", "up")
+        """Whether it answers, serves, is suspected by nobody, and is not impaired."""
+        serves = self.view is not None and self.view.state_ok and not self.impairment
         return serves and not (self.failed_by or self.suspected_by)
+
+    @property
+    def impairment(self) -> str:
+        """What keeps a running node from its role: `link down`, `link syncing`, `not in sync` or `refuses
+        writes`. Empty if nothing does.
+        """
+        if self.view is None:
+            return ""
+        if self.is_primary:
+            is_refusing = self.line.slots and self.view.info.get("confirmation_state") == "refusing"
+            return "refuses writes" if is_refusing else ""
+        if self.link_state != "up":
+            return f"link {self.link_state}"
+        return "not in sync" if self.view.is_in_sync is False else ""
 
     @property
     def server(self) -> str:

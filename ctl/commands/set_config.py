@@ -12,7 +12,7 @@ from ctl.commands.passthrough import PassthroughVerb
 from ctl.execute.fleet import Fleet
 from ctl.execute.settings import current_settings
 from ctl.plan.change import Change, Step
-from ctl.plan.durable import CONFIRMED, POLICY
+from ctl.plan.durable import CONFIRMED, POLICY, setting_risks
 from ctl.plan.records import after_setting
 from ctl.plan.set_config import pairs_of, plan_set_config, risks_of, with_masterauth
 from ctl.plan.step_titles import shown_value
@@ -42,14 +42,22 @@ def command(args: tuple[str, ...], reads: bool, no_rewrite: bool, **options: Any
         values = with_masterauth(given, users)
         current = await current_settings(fleet, snapshot, list(values))
         steps: tuple[Step, ...] = plan_set_config(snapshot, values, current, rewrite=not no_rewrite)
+        risks = risks_of(current, values)
         if values.keys() & {CONFIRMED, POLICY}:
             before, *_ = (await current_settings(fleet, snapshot, [CONFIRMED, POLICY])).values()
-            steps += after_setting(snapshot, before | values)
+            naming = after_setting(snapshot, before | values)
+            steps += naming
+            if steps:
+                risks += (
+                    *setting_risks(
+                        snapshot, before | values, has_voters=bool(naming or snapshot.named_voters)
+                    ),
+                )
         shown = ", ".join(f"{name} {shown_value(name, value)}" for name, value in values.items())
         title = f"all nodes already have {shown}"
         if steps:
             title = f"set {shown} on {plural(len(snapshot.members), 'node')}"
-        return await build(fleet, snapshot, "set-config", title, steps, *risks_of(current, values))
+        return await build(fleet, snapshot, "set-config", title, steps, *risks)
 
     make_change(ChangeOptions.of(options), plan)
 

@@ -1,4 +1,4 @@
-"""Durable mode, in which no acknowledged write is lost: its directives, and its effect on plans.
+"""Durable mode, in which replicas confirm each write: its directives, and its effect on plans.
 
 A write needs at least a majority of the shard's nodes, the primary included. Files are synced
 before the reply is sent, in case all nodes of a shard lose power. See docs/durability.md.
@@ -63,7 +63,7 @@ def has_grace_period(member: Member) -> bool:
 
 def required_by(settings: Mapping[str, str], primary: Member | None = None) -> int:
     """The number of replicas below which a primary with these directives accepts no writes."""
-    may_be_alone = primary and primary.view and primary.view.cluster_info.get("shard_min_copies") == "1"
+    may_be_alone = primary and primary.view and primary.view.minimum_copies == 1
     confirmed = 0 if may_be_alone or settings.get(POLICY) == "degrade" else int(settings.get(CONFIRMED, 0))
     return max(confirmed, int(settings.get(CONNECTED, 0)))
 
@@ -106,14 +106,36 @@ def single_failure_note(snapshot: ClusterSnapshot) -> str:
     def is_fragile(primary: Member) -> bool:
         if primary.view is None or primary.view.record_state not in ("active", "missing"):
             return False
-        minimum = int(primary.view.cluster_info.get("shard_min_copies", 2))
+        minimum = primary.view.minimum_copies or 2
         return 0 < len(snapshot.replicas_of(primary.node_id)) < minimum
 
-    if not (fragile := [each.name for each in snapshot.slot_owners if is_fragile(each)]):
-        return ""
+    fragile = [each.name for each in snapshot.slot_owners if is_fragile(each)]
+    return _fragility(snapshot, fragile, has_voters=bool(snapshot.named_voters)) if fragile else ""
+
+
+def setting_risks(
+    snapshot: ClusterSnapshot, settings: Mapping[str, str], *, has_voters: bool
+) -> Iterator[str]:
+    """Sentences about the shards that have too few replicas for these directives, or none to spare."""
+    needed, policy = settings.get(CONFIRMED, ""), settings.get(POLICY, "").lower()
+    if not needed.isdecimal() or not int(needed) or policy == "degrade":
+        return
+    may_shrink = policy == "shrink" and has_voters
+    spare = {each: len(snapshot.replicas_of(each.node_id)) - int(needed) for each in snapshot.slot_owners}
+    if short := [
+        each.name
+        for each, number in spare.items()
+        if number < 0 and not (may_shrink and each.view and each.view.minimum_copies)
+    ]:
+        yield f"{listed(short, 'has')} too few replicas for that, and will refuse all writes."
+    if not may_shrink and (fragile := [each.name for each, number in spare.items() if not number]):
+        yield _fragility(snapshot, fragile, has_voters=has_voters)
+
+
+def _fragility(snapshot: ClusterSnapshot, fragile: Sequence[str], *, has_voters: bool) -> str:
     which = "A shard" if len(fragile) == len(snapshot.slot_owners) else f"The shard of {listed(fragile)}"
     remedy = "add a replica to it"
-    if snapshot.named_voters:
+    if has_voters:
         remedy += f", or let a survivor write alone: `ctl cluster set-config {POLICY} shrink`"
     return f"{which} refuses writes while any of its nodes is down. To keep writing, {remedy}."
 

@@ -19,6 +19,7 @@ from ctl.text import listed
 from gossip.slots import SlotSet, key_slot
 
 Mode = Literal["graceful", "force", "takeover"]
+_LACKS_DATA = ("not-in-sync", "behind", "unproven-files", "below-floor")
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,6 +69,7 @@ def plan_failover(snapshot: ClusterSnapshot, name: str, mode: Mode) -> Failover:
         rivals = [each for each in snapshot.replicas_of(member.node_id) if each.reachable]
         if max([member, *rivals], key=_data_of) is member:
             require_majority(snapshot)
+            _require_data(member, mode)
             return Failover(member, member, mode)
     replica = best_replica(snapshot, member) if member.is_primary else member
     primary = snapshot.member(replica.line.primary_id or "")
@@ -84,14 +86,34 @@ def plan_failover(snapshot: ClusterSnapshot, name: str, mode: Mode) -> Failover:
     if mode == "graceful" and not primary.healthy:
         raise NoAnswerError(
             f"its primary {primary.name} does not answer, so a graceful failover is not possible",
-            "Use --force. Writes that the replica has not received are lost.",
+            f"Use {override_option(replica)}. {possible_loss(snapshot, replica)}",
         )
     if mode == "graceful" and replica.link_state != "up":
         raise PlanError(
             f"{replica.name} is not in sync with its primary (link {replica.link_state or 'unknown'})",
             "Wait until its link is up, see `ctl cluster status`.",
         )
+    _require_data(replica, mode)
     return Failover(replica, primary, mode)
+
+
+def override_option(node: Member) -> str:
+    """The option that promotes a node in spite of what it lacks. With a record, FORCE needs some data."""
+    view = node.view
+    if view is None or view.is_in_sync is None or view.key_count or node.link_state == "up":
+        return "--force"
+    code = view.cluster_info.get("election_wait_code")
+    is_empty = code == "unusable-data" or (code in _LACKS_DATA and view.info.get("master_repl_offset") == "0")
+    return "--takeover" if is_empty else "--force"
+
+
+def _require_data(node: Member, mode: Mode) -> None:
+    if mode == "force" and override_option(node) != "--force":
+        raise PlanError(
+            f"{node.name} has no data, so --force does not promote it",
+            "Start a node that has the shard's data. Only if all are lost for good: --takeover, which leaves"
+            " the shard empty.",
+        )
 
 
 def require_majority(snapshot: ClusterSnapshot) -> None:

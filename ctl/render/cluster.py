@@ -256,4 +256,4 @@ def _slots(slots: SlotSet) -> Text:
 
 def _style(member: Member) -> str:
     label = health(member)
-    return "yellow" if label == "ok" and member.link_state in ("down", "syncing") else STYLES[label]
+    return "yellow" if label == "ok" and member.impairment else STYLES[label]

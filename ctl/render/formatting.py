@@ -20,14 +20,14 @@ def health(member: Member) -> str:
 
 
 def state_of(member: Member) -> str:
-    """Health, and for a replica the link to its primary: one cell of a table."""
+    """Health, what impairs the node, or a replica's link: one cell of a table."""
     label = health(member)
     if label in ("failed", "unreachable") and member.reason:
         return f"{label}: {member.reason}"
     if label == "fail":
         copy_of = member.view.copy_of if member.view else ""
         return f"copy of {copy_of}" if copy_of else "cluster_state:fail"
-    return f"link {member.link_state}" if label == "ok" and member.link_state else label
+    return (member.impairment or ("link up" if member.link_state else label)) if label == "ok" else label
 
 
 def urgency(member: Member) -> tuple[bool, bool, bool]:

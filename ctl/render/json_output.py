@@ -42,6 +42,7 @@ def member(node: Member) -> dict[str, Json]:
         "failed_by": sorted(node.failed_by),
         "suspected_by": sorted(node.suspected_by),
         "link": node.link_state or None,
+        "impairment": node.impairment or None,
         "replication_offset": node.replication_offset,
         "state": view.cluster_info.get("cluster_state") if view else None,
         "keys": view.key_count if view else None,

@@ -223,12 +223,12 @@ def _cells(before: Sample | None, now: Sample, member: Member, letters: dict[str
 
 
 def _state(member: Member) -> str:
-    return "ok" if member.link_state == "up" and health(member) == "ok" else state_of(member)
+    return "ok" if member.is_well else state_of(member)
 
 
 def _style(member: Member) -> str:
     label = health(member)
-    return "yellow" if label == "ok" and member.link_state in ("down", "syncing") else STYLES[label]
+    return "yellow" if label == "ok" and member.impairment else STYLES[label]
 
 
 def _number(member: Member, field: str) -> int | None:

@@ -16,7 +16,7 @@ const FOUND_BY = 4; // the number of leading columns that are searchable
 const COLUMNS = [
   ["Node", ({ node }) => node.address ?? node.id.slice(0, 8)],
   ["Role", ({ node, vote }) => (vote === "voter" ? `${node.role}, voter` : (vote ?? node.role))],
-  ["State", ({ node }) => (isCutOff(node) ? `link ${node.link}` : node.health)],
+  ["State", ({ node }) => (isImpaired(node) ? node.impairment : node.health)],
   ["Zone", ({ zone }) => zone ?? ""],
   ["Slots", ({ node }) => (node.slot_count ? count(node.slot_count) : "")],
   ["Lag", ({ node }) => bytes(node.lag_bytes)],
@@ -102,7 +102,7 @@ export class NodeTable {
 function inOrder(nodes) {
   if (nodes.length <= MANY) return nodes;
   const shard = (node) => node.primary_id ?? node.id;
-  const troubled = new Set(nodes.filter((node) => node.health !== "ok" || isCutOff(node)).map(shard));
+  const troubled = new Set(nodes.filter((node) => node.health !== "ok" || isImpaired(node)).map(shard));
   return [...nodes].sort((one, other) => troubled.has(shard(other)) - troubled.has(shard(one)));
 }
 
@@ -112,15 +112,15 @@ function voteOf({ id }, voters) {
   return voters.named && voters.ids.includes(id) ? "voter" : null;
 }
 
-// A healthy replica with no link to its primary.
-function isCutOff(node) {
-  return node.health === "ok" && Boolean(node.link) && node.link !== "up";
+// A healthy node that cannot fill its role, such as a replica with no link to its primary.
+function isImpaired(node) {
+  return node.health === "ok" && Boolean(node.impairment);
 }
 
 function fill(row) {
   const { element, cells, node, figures } = row;
   set(element, { className: node.role });
-  set(cells[STATE], { title: node.reason ?? "", className: isCutOff(node) ? "warn" : (HEALTH[node.health] ?? "") });
+  set(cells[STATE], { title: node.reason ?? "", className: isImpaired(node) ? "warn" : (HEALTH[node.health] ?? "") });
   set(cells[MEMORY], { title: figures.memory_max_bytes ? `of ${bytes(figures.memory_max_bytes)}` : "" });
   const tint = colour(node.id);
   if (row.tint !== tint) element.style.setProperty("--shard", (row.tint = tint));

@@ -125,7 +125,8 @@ def durability(examination: Examination) -> Iterator[Finding]:
     }
     if not any(wanted.values()):
         return
-    without = examination.where(lambda member: wanted.get(member.node_id) == 0)
+    # A node that is promoted adopts the minimum of its shard's record.
+    without = examination.where(lambda member: wanted.get(member.node_id) == 0 and not _minimum(member))
     if without:
         yield Finding(
             "warning",
@@ -155,17 +156,25 @@ def durability(examination: Examination) -> Iterator[Finding]:
     bound = [
         primary
         for primary in snapshot.primaries
-        if primary.line.slots and len(snapshot.replicas_of(primary.node_id)) <= wanted.get(primary.node_id, 0)
+        if primary.line.slots
+        and len(snapshot.replicas_of(primary.node_id))
+        < (_minimum(primary) or wanted.get(primary.node_id, 0) + 1)
     ]
     if bound:
         yield Finding(
             "info",
             "no-spare-replica",
             f"writes to {everywhere(examination, bound)} must be confirmed by every replica",
-            "If a replica fails, writes are refused, or go unconfirmed with min-replicas-policy degrade.",
+            "If a node fails, its shard refuses writes, unless min-replicas-policy is shrink."
+            if all(map(_minimum, bound))
+            else "If a replica fails, writes are refused, unless min-replicas-policy is degrade.",
             ids(bound),
             "Add another replica to each: ctl cluster add-node HOST:PORT --replica-of NODE",
         )
+
+
+def _minimum(member: Member) -> int:
+    return member.view.minimum_copies if member.view else 0
 
 
 def access(examination: Examination) -> Iterator[Finding]:

@@ -12,7 +12,7 @@ from ctl.commands.common import ClusterTarget, confirm, json_option, run, target
 from ctl.drill.commands.output import FILE, limits_of, pages_of, report_options, show
 from ctl.drill.execute.run import DrillOptions, run_drill
 from ctl.drill.plan.audit import audit
-from ctl.drill.plan.drill import Drill, Kind, plan_drill, refusal_risks
+from ctl.drill.plan.drill import Drill, Kind, outage_risks, plan_drill, refusal_risks
 from ctl.drill.plan.report import DrillLimits
 from ctl.drill.render.report import print_plan
 from ctl.execute.durable import required_replicas
@@ -168,5 +168,8 @@ async def _plan(where: ClusterTarget, kind: Kind, planning: dict[str, Any]) -> t
             planned = replace(planned, risks=(*planned.risks, *risks))
         elif kind == "replace-nodes":
             refusals = refusal_risks(planned, await required_replicas(fleet, snapshot))
+            planned = replace(planned, risks=(*planned.risks, *refusals))
+        elif planned.out_of_reach:
+            refusals = outage_risks(planned, await required_replicas(fleet, snapshot))
             planned = replace(planned, risks=(*planned.risks, *refusals))
         return planned, node_timeout_ms

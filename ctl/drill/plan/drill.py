@@ -265,6 +265,19 @@ def _replacement(snapshot: ClusterSnapshot, named: list[Member]) -> Drill:
     return Drill("replace-nodes", title, victims, (snapshot.members,), 0.0, tuple(risks), details=details)
 
 
+def outage_risks(drill: Drill, required: Mapping[str, int]) -> tuple[str, ...]:
+    """A sentence about the shards that the fault leaves with fewer replicas than `required`."""
+    snapshot = drill.snapshot
+
+    def is_short(primary: Member) -> bool:
+        nodes = {member.name for member in (primary, *snapshot.replicas_of(primary.node_id))}
+        return 0 < len(nodes - drill.out_of_reach) <= required.get(primary.node_id, 0)
+
+    short = [primary for primary in snapshot.slot_owners if is_short(primary)]
+    effect = "writes to the shard are refused until the fault ends"
+    return (f"{names(short, 'has')} too few replicas for this fault: {effect}.",) if short else ()
+
+
 def refusal_risks(drill: Drill, required: Mapping[str, int]) -> tuple[str, ...]:
     """A sentence about the shards that a destroyed node leaves with fewer replicas than `required`."""
     snapshot = drill.snapshot

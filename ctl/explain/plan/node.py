@@ -15,7 +15,7 @@ from collections.abc import Iterator, Mapping
 
 from ctl.explain.plan.slot import Explanation, Statement
 from ctl.inspection import Inspection
-from ctl.plan.failover import possible_loss
+from ctl.plan.failover import override_option, possible_loss
 from ctl.plan.findings.finding import count, names, role
 from ctl.plan.findings.streams import stream_error
 from ctl.snapshot import Member, NodeLine, NodeView, VoterSet, lag_bytes, majority_of
@@ -34,6 +34,7 @@ def explain_node(inspection: Inspection, member: Member, reports: Mapping[str, i
     statements = [*_identity(inspection, member), *_answering(member)]
     statements += _opinions(inspection, member, reports)
     statements += _own_state(member)
+    statements += _refused_writes(member)
     if member.is_primary:
         statements += _succession(inspection, member)
     else:
@@ -177,11 +178,20 @@ def _own_state(member: Member) -> Iterator[Statement]:
     yield Statement(f"It refuses commands (cluster_state:fail): {why}.", tuple(evidence), "bad")
 
 
+def _refused_writes(member: Member) -> Iterator[Statement]:
+    if (view := member.view) and view.state_ok and member.is_primary and member.impairment:
+        evidence = [f"confirming_replicas:{view.info.get('confirming_replicas', '?')}", *_recorded(view)]
+        if view.minimum_copies:
+            evidence.append(f"a write must be on {count(view.minimum_copies, 'node')}")
+        text = "It refuses writes (NOREPLICAS): too few replicas acknowledge them."
+        yield Statement(text, tuple(evidence), "bad")
+
+
 def _recorded(view: NodeView) -> tuple[str, ...]:
     """A line that lists the in-sync nodes, if the node's shard has a record."""
-    ids = view.cluster_info.get("shard_in_sync", "").split(",")
     known = [
-        str(line.address or node[:8]) if (line := view.by_id.get(node)) else node[:8] for node in ids if node
+        str(line.address or node[:8]) if (line := view.by_id.get(node)) else node[:8]
+        for node in view.in_sync_ids
     ]
     return (f"in sync by the shard's record: {', '.join(sorted(known))}",) if known else ()
 
@@ -215,7 +225,7 @@ def _succession(inspection: Inspection, member: Member) -> Iterator[Statement]:
 
 
 def _candidacy(inspection: Inspection, replica: Member, primary: Member) -> Iterator[Statement]:
-    forced = f"`ctl cluster failover {replica.name} --force` does it now"
+    forced = f"`ctl cluster failover {replica.name} {override_option(replica)}` does it now"
     forced += f". {possible_loss(inspection.snapshot, replica)}"
     obstacles = list(_obstacles(inspection, replica, primary, failed=True))
     if (view := replica.view) and view.election_wait and (view.is_in_sync is not None or not obstacles):

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from ctl.inspection import Inspection
 from ctl.plan import unsharded
 from ctl.plan.engines import MISREAD, clash
-from ctl.plan.failover import best_replica, possible_loss
+from ctl.plan.failover import best_replica, override_option, possible_loss
 from ctl.plan.findings.finding import FIX, Finding, Severity, count, names, role
 from ctl.plan.findings.streams import stream_error
 from ctl.plan.voters import is_gone, lost_majority
@@ -91,8 +91,8 @@ def _if_failed(snapshot: ClusterSnapshot, member: Member, *, is_stuck: bool) -> 
             f"{best.name} says: {best.view.election_wait}"
             if best.view.election_wait
             else "An election is due.",
-            f"Restart it. Only if it will never return: ctl cluster failover {best.name} --force. "
-            + possible_loss(snapshot, best),
+            f"Restart it. Only if it will never return: ctl cluster failover {best.name} "
+            f"{override_option(best)}. {possible_loss(snapshot, best)}",
         )
     if best:
         return (

@@ -14,6 +14,7 @@ from ctl.snapshot import Member
 
 LAG_LIMIT_S = 10
 BACKLOG_SHARE = 0.5
+_ONLY_IN_SYNC = "It is elected only if it has every confirmed write."
 
 
 def replication_links(inspection: Inspection) -> Iterator[Finding]:
@@ -23,7 +24,9 @@ def replication_links(inspection: Inspection) -> Iterator[Finding]:
                 "warning",
                 "link-down",
                 f"{replica.name} has no link to its primary{_since(replica)}",
-                "It is missing writes, which are lost if it is promoted.",
+                _ONLY_IN_SYNC
+                if _has_record(replica)
+                else "It is missing writes, which are lost if it is promoted.",
                 (replica.node_id,),
                 f"ctl cluster explain --node {replica.name}",
             )
@@ -35,6 +38,10 @@ def replication_links(inspection: Inspection) -> Iterator[Finding]:
                 "It cannot take over until that is done.",
                 (replica.node_id,),
             )
+
+
+def _has_record(member: Member) -> bool:
+    return member.view is not None and member.view.record_state == "active"
 
 
 def _since(replica: Member) -> str:
@@ -68,12 +75,13 @@ def _lagging(
 ) -> Finding:
     where = f"{fields.get('ip', '')}:{fields.get('port', '')}"
     replica = next((m for m in inspection.snapshot.replicas_of(primary.node_id) if m.name == where), None)
+    risk = _ONLY_IN_SYNC if _has_record(primary) else "The missing writes are lost if it takes over now."
     return Finding(
         "warning",
         "replica-lag",
         f"{where} is {count(behind, 'byte')} behind its primary {primary.name}"
         f" and last acknowledged {silent_s} s ago",
-        "The missing writes are lost if it takes over now. If its link breaks while it is behind by"
+        f"{risk} If its link breaks while it is behind by"
         f" more than the backlog ({backlog:,} bytes), it needs a full sync.",
         (replica.node_id,) if replica else (primary.node_id,),
         "Check its disk and network. A larger repl-backlog-size bridges longer gaps.",
@@ -85,15 +93,13 @@ def unconfirmed_writes(inspection: Inspection) -> Iterator[Finding]:
     for primary in inspection.snapshot.primaries:
         state = confirmation(primary)
         if state == "refusing" and primary.line.slots:
-            policy = "shrink" if primary.view and primary.view.is_in_sync else "degrade"
             yield Finding(
                 "error",
                 "writes-refused",
                 f"{primary.name} refuses writes because too few replicas acknowledge them",
-                "min-replicas-policy is refuse: a failover could lose such writes.",
+                "A failover could lose such writes.",
                 (primary.node_id,),
-                "Bring its replicas back; or ctl cluster call --node primaries "
-                f"CONFIG SET min-replicas-policy {policy}",
+                _if_refusing(primary),
             )
         elif state == "degraded":
             yield Finding(
@@ -104,6 +110,16 @@ def unconfirmed_writes(inspection: Inspection) -> Iterator[Finding]:
                 (primary.node_id,),
                 f"ctl cluster explain --node {primary.name}",
             )
+
+
+def _if_refusing(primary: Member) -> str:
+    """set-config is no remedy here: it needs every node."""
+    command = f"ctl cluster call --node {primary.name} CONFIG SET min-replicas-policy"
+    if not _has_record(primary):
+        return f"Bring back or add replicas; or accept that risk: {command} degrade"
+    if primary.view and primary.view.is_in_sync and primary.view.minimum_copies > 1:
+        return f"Bring back or add replicas; or let writes depend on its disk alone: {command} shrink"
+    return f"ctl cluster explain --node {primary.name}"
 
 
 def missing_records(inspection: Inspection) -> Iterator[Finding]:

@@ -1,13 +1,21 @@
 """What ctl makes of the records of durable shards."""
 
+from contextlib import nullcontext
+
 import pytest
 
+from ctl.doctor.plan.checklist import durability
+from ctl.doctor.plan.facts import Examination
+from ctl.drill.plan.drill import outage_risks, plan_drill
 from ctl.explain.plan.node import explain_node
-from ctl.inspection import Inspection
+from ctl.inspection import Inspection, NodeFacts
 from ctl.plan.check import check
-from ctl.plan.durable import CONFIRMED, POLICY, inherited_directives
-from ctl.plan.failover import plan_failover, possible_loss
+from ctl.plan.durable import CONFIRMED, POLICY, inherited_directives, setting_risks
+from ctl.plan.failover import override_option, plan_failover, possible_loss
 from ctl.plan.records import after_setting, after_upgrade
+from ctl.plan.steps import PlanError
+from ctl.render import json_output
+from ctl.render.formatting import state_of
 
 NOT_IN_SYNC = "This node is not in sync, so it may lack confirmed writes."
 
@@ -94,3 +102,98 @@ def test_explain_repeats_why_a_replica_waits(clusters):
     assert f"10.0.0.1:7001 is not elected. It says: {NOT_IN_SYNC}" in text
     assert "lost for good" in text
     assert "Nothing prevents" not in text
+
+
+def pair(clusters, primary=None, replica=None, minimum=2):
+    """A primary and its replica with a record; the arguments add to what they report."""
+    common = {"cluster_shard_record": "active", "shard_min_copies": str(minimum), "shard_is_in_sync": "1"}
+    common |= {"shard_in_sync": clusters.node_id("p"), "confirmation_state": "ok"}
+    return clusters.build(
+        clusters.node("p", slots="0-16383", info=common | (primary or {})),
+        clusters.node("q", primary="p", info=common | (replica or {})),
+    )
+
+
+def finding(snapshot, code):
+    [found] = [each for each in check(snapshot) if each.code == code]
+    return found
+
+
+def test_tables_show_refused_writes_and_replicas_out_of_sync(clusters):
+    assert [state_of(each) for each in pair(clusters).members] == ["ok", "link up"]
+    snapshot = pair(clusters, {"confirmation_state": "refusing"}, {"shard_is_in_sync": "0"})
+    states = ["refuses writes", "not in sync"]
+    assert [state_of(each) for each in snapshot.members] == states
+    assert [each["impairment"] for each in json_output.cluster(snapshot)["nodes"]] == states
+    assert not any(each.is_well for each in snapshot.members)
+
+
+def test_explain_and_check_say_why_a_primary_refuses_writes(clusters):
+    snapshot = pair(clusters, {"confirmation_state": "refusing", "confirming_replicas": "0"})
+    statements = explain_node(Inspection(snapshot), snapshot.members[0], {}).statements
+    [refusal] = [each for each in statements if "NOREPLICAS" in each.text]
+    assert "a write must be on 2 nodes" in refusal.evidence
+    action = finding(snapshot, "writes-refused").action
+    assert action.endswith(
+        "disk alone: ctl cluster call --node 10.0.0.1:7000 CONFIG SET min-replicas-policy shrink"
+    )
+
+
+def test_check_offers_no_policy_to_a_primary_that_is_not_elected(clusters):
+    snapshot = pair(clusters, {"confirmation_state": "refusing", "shard_is_in_sync": "0"})
+    assert finding(snapshot, "writes-refused").action == "ctl cluster explain --node 10.0.0.1:7000"
+
+
+def test_check_predicts_no_loss_that_a_record_prevents(clusters):
+    lagging = {"master_repl_offset": "9", "slave0": "ip=10.0.0.1,port=7001,state=online,offset=0,lag=20"}
+    snapshot = pair(clusters, lagging, {"master_link_status": "down"})
+    for code in ("link-down", "replica-lag"):
+        assert "lost" not in str(finding(snapshot, code))
+
+
+@pytest.mark.parametrize(("minimum", "codes"), [(2, {"no-spare-replica"}), (1, set())])
+def test_doctor_goes_by_the_minimum_of_the_record(clusters, minimum, codes):
+    facts = {clusters.node_id(name): NodeFacts({CONFIRMED: value}) for name, value in ("p1", "q0")}
+    examination = Examination(Inspection(pair(clusters, minimum=minimum), facts), {})
+    assert {each.code for each in durability(examination)} == codes
+
+
+@pytest.mark.parametrize(("offset", "keys", "is_empty"), [("0", 0, True), ("7", 0, False), ("0", 1, False)])
+def test_force_is_not_offered_for_a_node_without_data(clusters, offset, keys, is_empty):
+    waiting = {"shard_is_in_sync": "0", "election_wait_code": "not-in-sync", "master_link_status": "down"}
+    snapshot = pair(clusters, replica=waiting | {"master_repl_offset": offset, "db0": f"keys={keys}"})
+    assert override_option(snapshot.members[1]) == ("--takeover" if is_empty else "--force")
+    with pytest.raises(PlanError, match="has no data") if is_empty else nullcontext():
+        plan_failover(snapshot, "7001", "force")
+    assert plan_failover(snapshot, "7001", "takeover")
+
+
+def test_a_refused_graceful_failover_says_what_force_may_lose(clusters):
+    with pytest.raises(PlanError) as raised:
+        plan_failover(shard(clusters, None, (False, "5/10"), (False, "5/20")), "7000", "graceful")
+    assert raised.value.hint == "Use --force. It may lack confirmed writes, which are then lost for good."
+
+
+@pytest.mark.parametrize(
+    ("needed", "policy", "said"),
+    [
+        ("1", "refuse", "refuses writes while any of its nodes is down"),
+        ("2", "refuse", "will refuse all writes"),
+        ("2", "shrink", "will refuse all writes"),  # a first record needs the replicas
+        ("1", "shrink", None),
+        ("1", "degrade", None),
+        ("0", "refuse", None),
+        ("x", "refuse", None),
+    ],
+)
+def test_set_config_says_which_failures_will_stop_writes(clusters, needed, policy, said):
+    risks = setting_risks(three_shards(clusters), {CONFIRMED: needed, POLICY: policy}, has_voters=True)
+    assert [said in each for each in risks] == ([True] if said else [])
+
+
+@pytest.mark.parametrize(("kind", "node"), [("kill", "7000"), ("pause", "7003")])
+def test_a_drill_says_when_its_fault_stops_writes(clusters, kind, node):
+    drill = plan_drill(three_shards(clusters, confirmation_state="ok"), kind, nodes=[node])
+    [risk] = outage_risks(drill, {clusters.node_id(name): 1 for name in "abc"})
+    assert risk.startswith("10.0.0.1:7000 has too few replicas for this fault")
+    assert not outage_risks(drill, {})
