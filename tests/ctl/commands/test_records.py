@@ -4,7 +4,7 @@ import pytest
 import redis
 
 from shoal.testing import Cluster
-from waiting import TIMEOUT_S
+from waiting import TIMEOUT_S, wait_until
 
 pytestmark = pytest.mark.extended
 
@@ -49,3 +49,23 @@ def test_set_config_the_autopilot_and_add_node_complete_the_mode(ctl, free_run, 
         assert client.config_get("min-replicas-to-ack*") == {"min-replicas-to-acknowledge": "1"}
         assert client.config_get("appendonly") == {"appendonly": "yes"}
         assert client.execute_command("CLUSTER INFO")["shard_is_in_sync"] == "1"
+
+
+@pytest.mark.parametrize(("keys", "option"), [([], "--takeover"), (["early"], "--force")])
+def test_an_outdated_partner_is_promoted_by_the_option_that_ctl_names(ctl, free_run, keys, option):
+    port = free_run(3)
+    ctl("create", "--durable", "--write-alone", "--nodes", "2", "--witness", "--base-port", str(port))
+    with connect(port) as primary:
+        for key in keys:
+            primary.set(key, "value")
+        ctl("stop", str(port + 1))
+        primary.set("late", "value")
+    ctl("stop", str(port))
+    ctl("start", str(port + 1), "--timeout", "0.1", status=None)
+    wait_until(lambda: "says: This node is not in sync" in ctl("check", "--json", status=None))
+    assert f"{port + 1} {option}" in ctl("check", "--json", status=None)
+    if not keys:
+        assert "has no data" in ctl("failover", str(port), "--force", "--yes", status=1)
+    ctl("failover", str(port), option, "--yes")
+    with connect(port + 1) as successor:
+        assert successor.keys("[el]*") == keys

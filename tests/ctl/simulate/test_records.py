@@ -15,6 +15,8 @@ from ctl.simulate.execute.run import simulate
 from ctl.simulate.plan.scenario import SimulationOptions, plan_scenario
 from waiting import TIMEOUT_S, wait_until
 
+pytestmark = pytest.mark.extended
+
 THREE = "--durable --nodes 3 --replicas 2"
 TWO = "--durable --nodes 2 --witness"
 ALONE = f"{TWO} --write-alone"
@@ -106,7 +108,6 @@ def outcome(inspection: Inspection, killed: str, duration_s: float | None = None
         ("a", 1, "y", "7001", 7000, None),
     ],
 )
-@pytest.mark.extended
 def test_a_running_cluster_starts_from_its_records(clusters, in_sync, minimum, down, killed, primary, code):
     shard = outcome(running(clusters, in_sync, minimum, down), killed)
     assert shard.primary == (f"10.0.0.1:{primary}" if primary else "")
@@ -129,7 +130,6 @@ def test_a_shard_that_waits_for_an_election_is_not_simulated(clusters):
         outcome(running(clusters, "ax", 2, waiting="a"), "7001")
 
 
-@pytest.mark.extended
 def test_real_nodes_do_what_was_predicted(ctl: Any, free_run: Callable[[int], int]) -> None:
     port = free_run(3)
     ctl("create", *TWO.split(), "--base-port", str(port))
