@@ -11,9 +11,6 @@ change is in nodes.conf and on its way to the replicas, and it survives a proces
 more: the change is applied, synced to disk and answered once all replicas have acknowledged it, and refused
 if they do not do so in time. Such a change also survives the loss of the machine.
 
-redis-server 7 rejects SETSLOT in the replication stream. So we propagate it only if all replicas report that
-they support it (REPLCONF version 8.0 or later, as Valkey's replicas and ours do).
-
 Source: https://valkey.io/commands/cluster-setslot/; error texts are those of Redis 7.2 and Valkey 8.
 """
 
@@ -33,9 +30,8 @@ from node.commands.cluster_access import ClusterAccess
 from node.commands.cluster_admin import node_argument, slot_argument
 from node.commands.timeouts import deadline_ms
 from node.registry.spec import ADMIN, NO_ASYNC_LOADING, STALE, Route, command
-from node.replication.replicas import Replica
 from node.replication.service import Replication
-from node.resp.encode import OK, bulks
+from node.resp.encode import OK
 
 if TYPE_CHECKING:
     from gossip.core import Core
@@ -67,16 +63,15 @@ def setslot(
     action, node_id = order.action, order.node_id
     if action is SlotAction.IMPORTING:
         access.migrations.check_may_import(slot)
-    from_primary = client.from_primary
-    informed = None if from_primary or client.in_unit else _informed(replication)
+    from_primary, open_slots = client.from_primary, access.migrations.open_slots
+    informed = None if from_primary or client.in_unit else open_slots.readers()
     if informed is not None and replication.primary.offset_held:
         raise CommandError(_FAILING_OVER)
 
     def propagate_to_replicas() -> None:
-        replication.primary.flush()
-        replication.stream.feed(client.db.index, bulks(argv[: 4 if action is SlotAction.STABLE else 5]))
         # Orders in quick succession are sent together, at the latest when the core applies their effects.
-        replication.primary.flush(with_next=not (order.waits or cluster.core.slots_concluded))
+        with_next = not (order.waits or cluster.core.slots_concluded)
+        open_slots.propagate(slot, argv[3 : 4 if action is SlotAction.STABLE else 5], with_next=with_next)
 
     def carry_out(core: Core, now_ms: int) -> None:
         concerns_shard = core.set_slot(slot, action, node_id, now_ms, told=from_primary, synced=order.waits)
@@ -124,16 +119,6 @@ def _order(client: Client, argv: list[bytes]) -> _SetSlotRequest:
     if argv[end].upper() != b"TIMEOUT":
         raise CommandError(_BAD_ACTION)
     return _SetSlotRequest(action, node_id, True, deadline_ms(client, argv[end + 1]))
-
-
-def _informed(replication: Replication) -> list[Replica] | None:
-    """The replicas that must acknowledge the order; None if it is not propagated.
-
-    With a record, a replica that is not connected now may still be in sync.
-    """
-    online = replication.primary.replicas.online()
-    has_readers = online or replication.primary.confirmation.has_record
-    return online if has_readers and all(replica.knows_setslot for replica in online) else None
 
 
 def _answer(clients: Clients, client: Client, carry_out: Callable[[], None]) -> None:

@@ -97,6 +97,7 @@ class Primary(Sender):
         self._on_backlog = on_backlog
         self._is_importing = is_importing
         self.on_urgent_sync: list[Callable[[], None]] = []  # an import holds up a sync that writes need
+        self.on_online: list[Callable[[], None]] = []  # a replica has resumed, or has been sent its snapshot
         state_inputs = (
             directives.MIN_REPLICAS_TO_WRITE,
             directives.MIN_REPLICAS_MAX_LAG,
@@ -138,7 +139,7 @@ class Primary(Sender):
             f"Partial resynchronization request from {replica.name} accepted. "
             f"Sending {self._stream.offset + 1 - offset} bytes of backlog starting from offset {offset}."
         )
-        self.update_state()
+        self._came_online()
         return True
 
     def _may_continue(self, replica: Replica, replid: bytes, offset: int) -> bool:
@@ -287,7 +288,12 @@ class Primary(Sender):
         replica.starts_on_ack = starts_on_ack
         self.spill.start_soon()
         self._log.notice(f"Synchronization with replica {replica.name} succeeded")
+        self._came_online()
+
+    def _came_online(self) -> None:
         self.update_state()
+        for callback in self.on_online:
+            callback()
 
     def transfer_ended(self) -> None:
         self._transfer = None

@@ -46,6 +46,7 @@ from node.slot_migration.flushes import FlushFilter
 from node.slot_migration.import_tasks import ImportTasks
 from node.slot_migration.jobs import MigrationJobs
 from node.slot_migration.old_keys import OldKeys
+from node.slot_migration.open_slots import OpenSlots
 from node.slot_migration.peers import Peers
 from node.slot_migration.recorded_moves import RecordedMoves
 from node.slot_migration.slot_pause import SlotPause
@@ -99,6 +100,7 @@ class Migrations:
         flushes = FlushFilter(effects.slot_watchers)
         peers = Peers(context.config, cluster, tls, faults)
         self.exported_slots = ExportedSlots(cluster, replication, cleanup)
+        self.open_slots = OpenSlots(cluster, replication)
         self.recorded = RecordedMoves(context, cluster, slot_pause, self.start)
         self.source = MigrationSource(
             context,
@@ -155,6 +157,7 @@ class Migrations:
         replication.on_role_change.append(self.role_changed)
         replication.on_data_replaced.append(self.data_replaced)
         replication.primary.on_urgent_sync.append(self.target.yield_to_sync)
+        replication.primary.on_online.append(self.open_slots.replica_online)
         replication.on_link_client.append(self.tracking.follow)
         cluster.on_routes_changed.append(self.routes_changed)
         cluster.on_slots_lost.append(self.slots_lost)
@@ -304,4 +307,5 @@ class Migrations:
         self.target.every_second()
         self.orders.every_second()
         self.exported_slots.announce()
+        self.open_slots.repeat_if_due()
         self.jobs.trim()

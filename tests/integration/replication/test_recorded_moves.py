@@ -100,3 +100,21 @@ def test_successors_finish_or_abandon_a_move(cluster: Cluster, state: str) -> No
     for node in (source, target):
         node.restart()
     wait_for_sole_copy(cluster, shard, 1)
+
+
+def open_slot(source: Server, target: Server) -> None:
+    target.call("CLUSTER", "SETSLOT", SLOT, "IMPORTING", source.node_id)
+    source.call("CLUSTER", "SETSLOT", SLOT, "MIGRATING", target.node_id)
+
+
+def test_replicas_that_join_during_a_move_by_keys_continue_it(cluster: Cluster) -> None:
+    source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    open_slot(source, target)
+    source.call("MIGRATE", target.host, target.port, "b", 0, 60_000)
+    successors = [cluster.join(cluster.start_node(), replica_of=node) for node in (source, target)]
+    for node in successors:
+        eventually(lambda node=node: b"shard_is_in_sync:1" in node.call("CLUSTER", "INFO"))
+        cluster.failover(node)
+    assert b"[%d-<-" % SLOT in successors[1].call("CLUSTER", "NODES")
+    with pytest.raises(Error, match=f"ASK {SLOT} "):
+        successors[0].call("INCR", "b")
