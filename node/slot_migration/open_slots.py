@@ -1,6 +1,8 @@
 """Keeps replicas informed of the slots that move key by key, so that a successor goes on redirecting.
 
-A snapshot does not say which slots are open, so they are repeated whenever a replica comes online.
+SETSLOT enters the replication stream as a change of its slot. In the durable mode, ASK therefore waits until
+every possible successor would answer the same. A snapshot does not say which slots are open, so they are
+repeated whenever a replica comes online.
 
 redis-server 7 rejects SETSLOT in the replication stream. So it is propagated only if all replicas report that
 they support it (REPLCONF version 8.0 or later, as Valkey's replicas and ours do).
@@ -9,15 +11,17 @@ they support it (REPLCONF version 8.0 or later, as Valkey's replicas and ours do
 from __future__ import annotations
 
 from node.cluster.service import Cluster
+from node.dispatch.effects import Effects
 from node.replication.replicas import Replica
 from node.replication.service import Replication
 from node.resp.encode import bulks
 
 
 class OpenSlots:
-    def __init__(self, cluster: Cluster, replication: Replication) -> None:
+    def __init__(self, cluster: Cluster, replication: Replication, effects: Effects) -> None:
         self._cluster = cluster
         self._replication = replication
+        self._effects = effects
         self._is_due = False
 
     def readers(self) -> list[Replica] | None:
@@ -35,6 +39,7 @@ class OpenSlots:
         primary, stream = self._replication.primary, self._replication.stream
         primary.flush()
         stream.feed(stream.selected_db, bulks([b"CLUSTER", b"SETSLOT", b"%d" % slot, *args]))
+        self._effects.slots_replaced([slot])
         primary.flush(with_next=with_next)
 
     def replica_online(self) -> None:

@@ -100,7 +100,7 @@ class Migrations:
         flushes = FlushFilter(effects.slot_watchers)
         peers = Peers(context.config, cluster, tls, faults)
         self.exported_slots = ExportedSlots(cluster, replication, cleanup)
-        self.open_slots = OpenSlots(cluster, replication)
+        self.open_slots = OpenSlots(cluster, replication, effects)
         self.recorded = RecordedMoves(context, cluster, slot_pause, self.start)
         self.source = MigrationSource(
             context,

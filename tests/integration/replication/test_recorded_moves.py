@@ -7,6 +7,7 @@ from functools import partial
 
 import pytest
 
+from gossip.records import ShardRecord
 from gossip.slots import key_slot
 from shoal.testing import Cluster, Error, Server
 from waiting import wait_until
@@ -118,3 +119,14 @@ def test_replicas_that_join_during_a_move_by_keys_continue_it(cluster: Cluster) 
     assert b"[%d-<-" % SLOT in successors[1].call("CLUSTER", "NODES")
     with pytest.raises(Error, match=f"ASK {SLOT} "):
         successors[0].call("INCR", "b")
+
+
+def test_ask_waits_until_every_successor_knows_that_the_slot_is_open(cluster: Cluster) -> None:
+    source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    (replica,) = cluster.replicas_of("b")
+    set_voters(cluster, [source, target, *cluster.replicas_of("a")])
+    replica.pause()
+    open_slot(source, target)
+    with pytest.raises(Error, match=f"ASK {SLOT} "):
+        source.call("GET", "{b}new")
+    assert ShardRecord.parse(record_of(source).split()[-1]).floor.offset  # the replica can no longer win
