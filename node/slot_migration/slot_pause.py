@@ -89,7 +89,7 @@ class SlotPause:
             holds = held.get(slot, {})
             if not ((holds or slot in self._throttled) and (writes or any(holds.values()))):
                 return None
-        elif not (writes and held):
+        elif not (writes and held) or command.flags & Flag.PUBSUB:
             return None
         self._waiting.append(client)
         return Block(

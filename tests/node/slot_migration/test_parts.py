@@ -62,6 +62,12 @@ def test_reads_wait_too_once_the_other_side_may_have_taken_over(slot_pause: Slot
     assert client.raw("GET", KEY) is None
 
 
+def test_messages_are_published_while_slots_are_held(slot_pause: SlotPause, client: Any) -> None:
+    slot_pause.close(SLOTS, reads=True)
+    assert client.raw("PUBLISH", "channel", "v") == b":0\r\n"
+    assert client.raw("FLUSHALL") is None
+
+
 def test_a_waiting_request_runs_when_the_slots_are_open(
     node: Node, slot_pause: SlotPause, client: Any
 ) -> None:
