@@ -123,7 +123,14 @@ class RecordCandidate:
                 )
                 if has_claimed and not ctx.me.slots:
                     self._roles.follow(primary)
+            elif primary.shard_id != record.shard and primary.primary and self._is_left_behind(record):
+                self._roles.follow(primary.primary)
         ctx.timers.by(TimedTask.RECORD, due_ms)
+
+    def _is_left_behind(self, record: ShardRecord) -> bool:
+        """Whether we are a replaced primary without slots. Its keys are stale, whatever claims say."""
+        me = self._ctx.me
+        return me.is_primary and not me.slots and me.node_id not in record.in_sync
 
     @property
     def _is_ordered(self) -> bool:

@@ -130,3 +130,17 @@ def test_ask_waits_until_every_successor_knows_that_the_slot_is_open(cluster: Cl
     with pytest.raises(Error, match=f"ASK {SLOT} "):
         source.call("GET", "{b}new")
     assert ShardRecord.parse(record_of(source).split()[-1]).floor.offset  # the replica can no longer win
+
+
+def test_a_replaced_primary_follows_a_successor_that_has_given_all_slots_away(cluster: Cluster) -> None:
+    old, target = cluster.primary_of("b"), cluster.primary_of("a")
+    others = [*cluster.replicas_of("b"), cluster.join(cluster.start_node(), replica_of=old)]
+    set_voters(cluster, [others[0], target, *cluster.replicas_of("a")])
+    eventually(lambda: b"shard_is_in_sync:1" in others[1].call("CLUSTER", "INFO"))
+    old.kill()
+    eventually(lambda: cluster.primary_of("b").call("INCR", "b"))
+    cluster.primary_of("b").call("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", 0, 8191, "NODE", target.node_id)
+    follower = [b"slave", target.host.encode(), target.port]
+    eventually(lambda: all(node.call("ROLE")[:3] == follower for node in others))
+    old.restart()
+    eventually(lambda: old.call("ROLE")[:3] == follower)
