@@ -473,10 +473,10 @@ class Follower:
             cluster=self.cluster,
             on_refusal=self._get_stuck,
         )
+        self.gave_up_data = False
         if self.has_record and self._aof.is_starting:
             applier.awaits_files = True
             self._aof.rewrite_if_due()
-        self.gave_up_data = False
         self._data_of = self.primary
         self._connected_at_s = trio.current_time()
         self.trouble = ""

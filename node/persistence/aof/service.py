@@ -35,7 +35,11 @@ SNAPSHOT_KIND = "aof"
 
 
 class Aof:
-    """Manages the append-only file. `is_importing` returns whether a slot import has staged keys."""
+    """Manages the append-only file. `is_importing` returns whether a slot import has staged keys.
+
+    `is_data_dropped` returns whether a replica has dropped its data for a full sync that is not complete. The
+    files then have its only copy, so no rewrite starts.
+    """
 
     reload: Callable[[], None]  # DEBUG LOADAOF; it needs the whole node, so node.app.wire_aof sets it
 
@@ -47,6 +51,7 @@ class Aof:
         snapshots: Snapshots,
         writer: AofWriter,
         is_importing: Callable[[], bool],
+        is_data_dropped: Callable[[], bool],
     ) -> None:
         self._config = context.config
         self._log = context.log
@@ -55,6 +60,7 @@ class Aof:
         self._propagation = propagation
         self._snapshots = snapshots
         self._is_importing = is_importing
+        self._is_data_dropped = is_data_dropped
         self.writer = writer
         self.directory = AofDirectory(
             context.config[directives.DIR],
@@ -81,7 +87,7 @@ class Aof:
 
     def _can_rewrite(self) -> bool:
         is_busy = self._snapshots.is_busy or self._in_unit() or StateFlag.LOADING in self._server_state
-        return not is_busy and self._nursery is not None
+        return not (is_busy or self._is_data_dropped()) and self._nursery is not None
 
     def _content(self, as_rdb: bool) -> Content:
         """The data set as RDB or as commands."""
@@ -116,7 +122,7 @@ class Aof:
     @property
     def is_first_base_coming(self) -> bool:
         """Whether the first base is scheduled or in progress. False after a failure: do not wait for it."""
-        return self.state is AofState.STARTING and (self.scheduled or self.rewriting)
+        return self.is_starting and (self.rewriting or (self.scheduled and not self._is_data_dropped()))
 
     @property
     def rewriting(self) -> bool:

@@ -229,6 +229,23 @@ def test_a_primary_with_a_short_file_is_not_copied(new_shard: NewShard) -> None:
     assert shard.write(*shard.nodes) is not primary
 
 
+def test_files_are_not_rewritten_while_the_data_is_dropped_for_a_sync(new_shard: NewShard) -> None:
+    shard = new_shard({"repl-diskless-load": "flushdb"}, replicas=1, witness=True)
+    primary, replica = shard.nodes
+    for number in range(20):
+        primary.call("SET", f"large{number}", os.urandom(200_000))
+    primary.call("CONFIG", "SET", "rdb-key-save-delay", 300_000)
+    replica.restart()
+    eventually(lambda: fields(replica, "INFO", "persistence")["loading"] == "1")
+    primary.kill()
+    eventually(lambda: replica.call("DBSIZE") == 0)
+    replica.call("BGREWRITEAOF")
+    eventually(lambda: fields(replica, "INFO", "persistence")["aof_rewrite_in_progress"] == "0")
+    replica.kill()
+    replica.restart()
+    assert replica.call("DBSIZE") == 21
+
+
 # No reply is stale or unconfirmed
 
 
