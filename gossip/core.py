@@ -821,6 +821,13 @@ class Core:
             self.state.whole = "" if ctx.is_learner else whole
             ctx.save(fsync=True)
 
+    def forget_whole(self, now_ms: int) -> None:
+        """Withdraw what `keep_whole` has recorded, because the files are gone or damaged. Once, at start."""
+        with self._input(now_ms) as ctx:
+            if self.state.whole:
+                self.state.whole = ""
+                ctx.save(fsync=True)
+
     @property
     def may_follow(self) -> bool:
         """Whether this replica may receive and acknowledge its primary's stream."""

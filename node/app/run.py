@@ -63,6 +63,8 @@ async def load_data(services: Services) -> None:
     if services.cluster is not None:
         _follow_unsharded_setting(services, services.cluster)
         services.cluster.host.loaded(position)
+        if not found:
+            services.cluster.order(lambda core, now_ms: core.forget_whole(now_ms))
     if appends:
         services.aof.begin()
     if services.cluster is not None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
@@ -227,6 +228,28 @@ def test_a_primary_with_a_short_file_is_not_copied(new_shard: NewShard) -> None:
     for node in shard.nodes:
         node.restart()
     assert shard.write(*shard.nodes) is not primary
+
+
+def restart_alone(node: Server) -> None:
+    """Returns once the node has stopped waiting for the others, whether it was elected or not."""
+    node.restart()
+    node.call("CONFIG", "SET", "cluster-node-timeout", 1000)
+    eventually(lambda: "election_wait_code" in fields(node))
+    since_s = int(node.call("TIME")[0])
+    wait_until(lambda: int(node.call("TIME")[0]) > since_s + 2)
+
+
+def test_an_old_snapshot_does_not_pass_for_a_complete_aof(new_shard: NewShard) -> None:
+    shard = new_shard(replicas=1, witness=True)
+    primary, replica = shard.nodes
+    replica.call("SAVE")
+    shard.write(primary)
+    power_cut(shard)
+    shutil.rmtree(replica.directory / "appendonlydir")
+    restart_alone(replica)
+    assert fields(replica).get("election_wait_code") == "unproven-files"
+    primary.restart()
+    shard.write(*shard.nodes)
 
 
 def test_files_are_not_rewritten_while_the_data_is_dropped_for_a_sync(new_shard: NewShard) -> None:
