@@ -37,6 +37,9 @@ async def load_aof(services: Services) -> bool:
     found = await load_directory(services.aof.directory, services.loading, replay, cut_torn_tail=cut)
     if services.cluster is not None:
         services.aof.writer.last_position = ShardPosition.parse(replay.last_position)
+        if replay.has_gap:
+            services.cluster.order(lambda core, now_ms: core.forget_whole(now_ms))
+            services.aof.scheduled = True  # until a rewrite, later positions would not count either
     services.replication.choose_expiry()
     if found:
         services.log.notice(f"DB loaded from append only file: {services.loading.elapsed_s:.3f} seconds")

@@ -3,6 +3,9 @@
 Each written batch ends with the annotation `#POS:<shard>:<epoch>:<offset>`, which other servers skip. It
 follows the data that it describes, so a file that is cut short never overstates it. A bare `#POS:` voids the
 earlier ones. More data may follow the last position, so no partial resync can start there.
+
+A rewrite continues in a new increment, which starts with `#PREV:<bytes>`, the size of the one before. If that
+is loaded with another size, changes are missing in between, and no position counts.
 """
 
 from __future__ import annotations
@@ -12,6 +15,7 @@ from typing import NamedTuple
 
 TAG = b"POS:"
 NO_POSITION = b"#%b\r\n" % TAG
+PREVIOUS_TAG = b"PREV:"
 SHARD_DIGITS = 8
 
 _position = re.compile(TAG + rb"([0-9a-f]{1,40}):([0-9]{1,19}):([0-9]{1,19})").fullmatch

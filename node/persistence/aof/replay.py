@@ -39,7 +39,7 @@ from node.formats.rdb.search_commands import UNSUPPORTED
 from node.observe.access import AccessRecorder
 from node.persistence.aof.directory import AofDirectory
 from node.persistence.aof.errors import AofError
-from node.persistence.aof.positions import TAG
+from node.persistence.aof.positions import PREVIOUS_TAG, TAG
 from node.persistence.aof.runner import AofCommandRunner
 from node.persistence.aof.salvage import commands_behind, copy_tail, tail_name
 from node.persistence.files import keep_aside
@@ -99,7 +99,9 @@ class Replay:
         self._slice_end_s = math.inf if at_once else 0.0
         self._delay = None if at_once else LoadDelay(context.config)
         self._read_bytes = 0
+        self._previous = b""  # the annotation that describes the last file loaded, if that was an increment
         self.last_position = b""  # an annotation: see positions.py
+        self.has_gap = False
 
     async def load(self, paths: Iterable[str], cut_torn_tail: bool) -> None:
         """Loads the files in order, and cuts a torn tail off the last one if allowed. Raises AofError.
@@ -157,6 +159,7 @@ class Replay:
         except OSError as failed:
             raise AofError(f"Can't read the append only file {path}: {failed.strerror}") from failed
         torn = await reading.end()
+        self._previous = b"%b%d" % (PREVIOUS_TAG, reading.fed_bytes) if path.endswith(".incr.aof") else b""
         took_s = time.monotonic() - started_s
         self._log.notice(f"DB loaded from AOF file {os.path.basename(path)}: {took_s:.3f} seconds")
         return torn
@@ -187,6 +190,14 @@ class Replay:
             if failed is not None:
                 start, name, text = failed
                 self._refused(path, batch.offset + start, name, text)
+
+    def note(self, path: str, annotation: bytes) -> None:
+        """Takes in the annotations of positions.py."""
+        if annotation.startswith(TAG) and not self.has_gap:
+            self.last_position = annotation
+        elif annotation.startswith(PREVIOUS_TAG) and self._previous not in (b"", annotation):
+            self._log.warning(f"The increment before {path} has changed its size, so writes may be missing.")
+            self.last_position, self.has_gap = b"", True
 
     def _refused(self, path: str, offset: int, sent_name: bytes, text: bytes) -> None:
         """Handles a command's error reply. Raises AofError if the command must not be skipped."""
@@ -252,14 +263,14 @@ class _FileReading:
         self._path = path
         self._scanner: AofScanner | None = None
         self._rdb: RdbLoader | None = None
-        self._fed_bytes = 0
+        self.fed_bytes = 0
         self._head = b""
         self._held: list[CommandBatch] = []  # the open transaction, from its MULTI on
         self._damage: AofFormatError | None = None
 
     async def feed(self, block: bytes) -> None:
         """Processes the next block. Raises AofError."""
-        self._fed_bytes += len(block)
+        self.fed_bytes += len(block)
         if self._scanner is None and self._rdb is None:
             block = self._head + block
             begins_with_rdb = is_rdb(block)
@@ -277,8 +288,8 @@ class _FileReading:
                 for item in self._scanner.feed(block):
                     if type(item) is CommandBatch:
                         await self._run(item, self._scanner.multi_at)
-                    elif type(item) is Annotation and item.text.startswith(TAG) and not self._held:
-                        self._replay.last_position = item.text
+                    elif type(item) is Annotation and not self._held:
+                        self._replay.note(self._path, item.text)
             except AofFormatError as bad:
                 self._damage = bad
 
@@ -294,7 +305,7 @@ class _FileReading:
             return b""
         rest = rdb.rest
         self._end_rdb(rdb)
-        self._scanner = AofScanner(self._fed_bytes - len(rest))
+        self._scanner = AofScanner(self.fed_bytes - len(rest))
         return rest
 
     def _bad_rdb(self, bad: RdbError) -> AofError:

@@ -35,7 +35,7 @@ from node.context import NodeContext
 from node.dispatch.propagation import PropagationLog, Sink
 from node.persistence.aof.appender import Appender
 from node.persistence.aof.buffer import AofBuffer
-from node.persistence.aof.positions import NO_POSITION, ShardPosition
+from node.persistence.aof.positions import NO_POSITION, PREVIOUS_TAG, ShardPosition
 from node.persistence.snapshot import Snapshots
 
 SYNC_PERIOD_S = 1.0
@@ -383,6 +383,8 @@ class AofWriter(AofBuffer):
         """Switches to this file for everything fed from now on."""
         if self.appender is not None:
             self._retired.append(self.appender)
+            if self.last_position is not None:
+                self.annotate(b"#%b%d\r\n" % (PREVIOUS_TAG, self.appender.size))
         self.appender = appender
         self.begin_file()
         self._write_position()

@@ -230,6 +230,21 @@ def test_a_primary_with_a_short_file_is_not_copied(new_shard: NewShard) -> None:
     assert shard.write(*shard.nodes) is not primary
 
 
+def test_a_short_increment_is_noticed_although_a_later_one_follows(new_shard: NewShard) -> None:
+    shard = new_shard()
+    primary = shard.nodes[0]
+    earlier = increment_of(primary)
+    size = earlier.stat().st_size
+    shard.write(primary)
+    primary.call("CONFIG", "SET", "rdb-key-save-delay", 60_000_000)
+    primary.call("BGREWRITEAOF")
+    power_cut(shard)
+    os.truncate(earlier, size)
+    for node in shard.nodes:
+        node.restart()
+    assert shard.write(*shard.nodes) is not primary
+
+
 def restart_alone(node: Server) -> None:
     """Returns once the node has stopped waiting for the others, whether it was elected or not."""
     node.restart()
