@@ -74,7 +74,7 @@ class Durability:
     def _follow_shard(self) -> None:
         core, record = self._core, self._core.record
         primary, follower = self._replication.primary, self._replication.follower
-        primary.keeps_backlog = follower.has_record = record is not None
+        self._replication.set_record(has_record=record is not None)
         follower.trusts_primary = record is not None and record.is_active
         self._confirmation.lead(core.leads)
         follower.hold(held=not core.may_follow)

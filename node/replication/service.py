@@ -295,6 +295,12 @@ class Replication:
             self.promote()
             self._log.notice(f"MASTER MODE enabled (user request from '{client}')")
 
+    def set_record(self, *, has_record: bool) -> None:
+        """Sets whether the shard has a record. That vouches for a replica's data, so it is read-only."""
+        if has_record != self.follower.has_record:
+            self.primary.keeps_backlog = self.follower.has_record = has_record
+            self._update_server_state()
+
     def hold_offset(self, until_ms: int) -> None:
         """Freezes a paused primary's offset until `until_ms` (0 releases it), while the replica that takes
         over compares offsets: no PING, no GETACK, no key expiry.
@@ -475,7 +481,8 @@ class Replication:
     def _update_server_state(self) -> None:
         config = self._config
         replica = not self.is_primary
-        self._server_state.set(StateFlag.REPLICA, replica and config[directives.REPLICA_READ_ONLY])
+        is_read_only = config[directives.REPLICA_READ_ONLY] or self.follower.has_record
+        self._server_state.set(StateFlag.REPLICA, replica and is_read_only)
         stale = replica and not self.link_up and not config[directives.REPLICA_SERVE_STALE_DATA]
         self._server_state.set(StateFlag.STALE, stale)
         self.primary.update_state()

@@ -284,6 +284,12 @@ def test_files_are_not_rewritten_while_the_data_is_dropped_for_a_sync(new_shard:
     assert replica.call("DBSIZE") == 21
 
 
+def test_a_replica_with_a_record_is_never_writable(new_shard: NewShard) -> None:
+    _, replica, _ = new_shard({"replica-read-only": "no"}).nodes
+    with pytest.raises(Error, match="READONLY"):
+        replica.call("FLUSHALL")
+
+
 # No reply is stale or unconfirmed
 
 
