@@ -4,7 +4,7 @@
 from cpython.object cimport PyObject
 
 from node.base.parallel cimport add_count, assert_node_locked
-from node.client.guard cimport NO_ACCESS
+from node.client.guard cimport NO_ACCESS, READS
 from node.registry.command cimport Command
 
 from itertools import count
@@ -97,6 +97,12 @@ cdef class ClientTable:
         client.postponed = client.blocked.request()
         self.stop_block(client)
         client.proceed()
+
+    def refuse_read(self, Client client not None, bytes error not None):
+        """Ends the client's block with `error`, if its reply would show data."""
+        if client.blocked_access == READS:
+            client.blocked_access = NO_ACCESS
+            self.unblock(client, error)
 
     def retry_as(self, Client client not None, list argv not None):
         """Ends the client's block, and runs `argv` in place of its request."""

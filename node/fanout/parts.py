@@ -49,7 +49,7 @@ DELETED_AT_ONCE = 128
 _UNCHARGED_BYTES = 8192
 _ARRIVING_COPIES = 3  # a link's buffer grows by doubling, and is then copied
 _OF_OLD_NODES = (SYNTAX, b"FT.PROFILE is not supported", b"EXPLAINSCORE is not supported")
-_NOT_READY = (b"LOADING", b"MASTERDOWN")
+_NOT_READY = (b"LOADING", b"MASTERDOWN", b"TRYAGAIN The node cannot confirm")
 _NO_SLOTS, _ALL_SLOTS = SlotSet(), SlotSet.all()
 _slots_in = lru_cache(maxsize=256)(SlotSet.from_bitmap)
 

@@ -31,6 +31,7 @@ from node.persistence.aof.service import Aof
 from node.persistence.loading import LoadProgress
 from node.persistence.rdb_loader import Losses, RdbLoader
 from node.persistence.snapshot import Snapshots, StreamPosition
+from node.replication.confirmation import UNCERTAIN_READ
 from node.replication.failover import Failover
 from node.replication.follower import Follower
 from node.replication.primary import Primary
@@ -492,14 +493,21 @@ class Replication:
             callback()
 
     def _end_blocks(self) -> None:
-        """Unblocks and closes blocked clients, which would wait for ever on a replica."""
+        """Unblocks and closes blocked clients, which would wait for ever on a replica.
+
+        A query goes on, unless its reply needs the guard, which a replica lacks.
+        """
         for callback in self.on_demoted:
             callback()
         for client in self._clients:
-            if client.blocked is not None and client.blocked.kind not in (POSTPONED, QUERYING):
+            if client.blocked is None or client.blocked.kind == POSTPONED:
+                continue
+            if client.blocked.kind != QUERYING:
                 self._clients.redirect(client, UNBLOCKED)
                 if client.proxy is None:
                     client.close_after_reply()
+            elif self._clients.guard.is_on:
+                self._clients.refuse_read(client, UNCERTAIN_READ)
 
     def _new_link_client(self, address: bytes) -> Client:
         client = self._make_client(next(self._clients.next_ids))

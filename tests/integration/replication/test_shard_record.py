@@ -307,6 +307,27 @@ def test_a_replaced_primary_answers_no_read(new_shard: NewShard) -> None:
     assert primary.call("PING") == b"PONG"
 
 
+def test_a_query_does_not_outlast_its_primary(new_shard: NewShard) -> None:
+    shard = new_shard({"cluster-proxy-timeout": 30_000}, shards=2)
+    primary, successor, _ = shard.nodes
+    other = next(each for each in shard.cluster.primaries if each is not primary)
+    primary.call("TS.ADD", "{k}series", 1, 1, "LABELS", "a", "b")
+    primary.call("TS.MGET", "FILTER", "a=b")  # opens the link
+    for node in set(shard.cluster.nodes) - {primary}:
+        cut(node, primary)
+    successor.call("CLUSTER", "FAILOVER", "FORCE")
+    shard.write(successor).call("TS.ADD", "{k}series", 2, 2)
+    other.pause()
+    with redis_client(primary) as client, ThreadPoolExecutor(1) as pool:
+        query = pool.submit(client.execute_command, "TS.MGET", "FILTER", "a=b")
+        eventually(lambda: b" flags=b " in primary.call("CLIENT", "LIST"))
+        successor.call("DEBUG", "FAULT", "HEAL")
+        eventually(lambda: primary.call("ROLE")[0] == b"slave")
+        other.resume()
+        with pytest.raises(redis.RedisError, match="cannot confirm"):
+            query.result()
+
+
 def test_an_unconfirmed_lock_is_not_shown_to_its_holder(new_shard: NewShard) -> None:
     shard = new_shard()
     primary, *replicas = shard.nodes
