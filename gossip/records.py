@@ -239,5 +239,5 @@ class DurableHost(Protocol):
     def is_usable(self) -> bool:
         """False while the data is dropped for a full sync, or the stream could not be applied to it."""
 
-    def has_slow_disk(self) -> bool:
-        """Whether recent writes have each waited for the disk for a second or more."""
+    def has_bad_disk(self) -> bool:
+        """Whether the disk refuses writes, or recent ones have each waited for it for a second or more."""

@@ -160,7 +160,7 @@ class RecordCandidate:
             return False
         if not status.copy_id:  # it has left the shard; if we are its replica, we will too
             return primary is not ctx.me.primary
-        return not status.is_leader or (status.is_yielding and not self._host.has_slow_disk())
+        return not status.is_leader or (status.is_yielding and not self._host.has_bad_disk())
 
     def _statuses(self, record: ShardRecord) -> dict[NodeId, NodeStatus]:
         """The reports and our own status. A node that was forgotten has no data."""

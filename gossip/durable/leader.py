@@ -197,9 +197,8 @@ class Leader:
         if self._was_connected and responsive + 1 < record.minimum <= self._count_silent(patience_ms):
             return "this node's stream does not reach them"
         keeping_up = sum(each.keeps_up for each in self._replicas.values())
-        return (
-            "this node's disk is slow" if keeping_up >= record.minimum and self._host.has_slow_disk() else ""
-        )
+        has_bad_disk = keeping_up >= record.minimum and self._host.has_bad_disk()
+        return "this node's disk is slow or refuses writes" if has_bad_disk else ""
 
     # changing the record
 

@@ -129,8 +129,8 @@ class DataHost:
         replication = self._replication
         return replication.is_primary or not (replication.is_stuck or replication.follower.gave_up_data)
 
-    def has_slow_disk(self) -> bool:
-        return self._aof.writer.has_slow_disk
+    def has_bad_disk(self) -> bool:
+        return self._aof.writer.has_slow_disk or bool(self._aof.writer.error)
 
 
 def count_keys(client: Client, command: Command, keys: list[bytes]) -> int:

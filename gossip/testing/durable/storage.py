@@ -118,7 +118,7 @@ class DataHost(SimHost):
     def is_usable(self) -> bool:
         return not self.is_dropped
 
-    def has_slow_disk(self) -> bool:
+    def has_bad_disk(self) -> bool:
         return self.machine.fsync_ms >= SLOW_DISK_MS
 
     # what happens to it

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import resource
 import shutil
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -439,6 +440,17 @@ def test_a_primary_with_a_slow_disk_hands_over(new_shard: NewShard) -> None:
     primary, *replicas = shard.nodes
     primary.call("DEBUG", "FAULT", "SLOW-SYNC", 1100, FAULT_MS)
     wait_until(lambda: shard.write(*replicas, primary) is not primary)
+
+
+def test_a_primary_with_a_full_disk_hands_over(new_shard: NewShard) -> None:
+    shard = new_shard({"appendfsync": "everysec"})
+    primary, *replicas = shard.nodes
+    primary.call("SET", "large", bytes(200_000))  # so that the limit spares its other files
+    size = increment_of(primary).stat().st_size
+    resource.prlimit(primary.pid, resource.RLIMIT_FSIZE, (size, size))
+    with pytest.raises(Error, match="UNCONFIRMED"):
+        primary.call("SET", "k", 1)
+    shard.write(*replicas)
 
 
 def test_a_shutdown_hands_over_to_a_replica_in_sync(new_shard: NewShard) -> None:
