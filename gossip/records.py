@@ -239,5 +239,8 @@ class DurableHost(Protocol):
     def is_usable(self) -> bool:
         """False while the data is dropped for a full sync, or the stream could not be applied to it."""
 
+    def is_stalled(self) -> bool:
+        """Whether a long command keeps us from sending the stream and reading acknowledgements."""
+
     def has_bad_disk(self) -> bool:
         """Whether the disk refuses writes, or recent ones have each waited for it for a second or more."""

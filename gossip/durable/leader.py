@@ -113,6 +113,7 @@ class Leader:
     def _look(self, record: ShardRecord) -> None:
         ctx, peers = self._ctx, self._shard.peers()
         passed_ms, self._looked_ms = min(ctx.now_ms - self._looked_ms, 2 * LOOK_MS), ctx.now_ms
+        passed_ms = 0 if self._host.is_stalled() else passed_ms
         self._linked, offset = self._host.acknowledged(), self._host.data_offset()
         nodes = sorted({each.node_id for each in peers} | (record.in_sync - {ctx.me.node_id}))
         self._replicas = {node: self._replicas.get(node) or _Progress(offset) for node in nodes}

@@ -390,7 +390,11 @@ class Services:
         from node.cluster.replies import ClusterReplies
 
         host = DataHost(
-            self.context, replication=self.replication, aof=self.aof, may_change=self._may_change_in_pause
+            self.context,
+            replication=self.replication,
+            aof=self.aof,
+            may_change=self._may_change_in_pause,
+            runs_script=lambda: self.scripting.runs.running is not None,
         )
         try:
             self.cluster = cluster = self._make_cluster(host)

@@ -41,10 +41,17 @@ class DataHost:
     """Answers the gossip core's questions about the node's data (`Host` and `DurableHost`)."""
 
     def __init__(
-        self, context: NodeContext, *, replication: Replication, aof: Aof, may_change: Callable[[], bool]
+        self,
+        context: NodeContext,
+        *,
+        replication: Replication,
+        aof: Aof,
+        may_change: Callable[[], bool],
+        runs_script: Callable[[], bool],
     ) -> None:
         """`may_change` returns whether the data or the slots may still change in spite of a pause."""
         self._may_change = may_change
+        self._runs_script = runs_script
         self._clock = context.clock
         self._databases = context.databases
         self._replication = replication
@@ -128,6 +135,9 @@ class DataHost:
     def is_usable(self) -> bool:
         replication = self._replication
         return replication.is_primary or not (replication.is_stuck or replication.follower.gave_up_data)
+
+    def is_stalled(self) -> bool:
+        return self._runs_script()
 
     def has_bad_disk(self) -> bool:
         return self._aof.writer.has_slow_disk or bool(self._aof.writer.error)

@@ -118,6 +118,9 @@ class DataHost(SimHost):
     def is_usable(self) -> bool:
         return not self.is_dropped
 
+    def is_stalled(self) -> bool:
+        return False
+
     def has_bad_disk(self) -> bool:
         return self.machine.fsync_ms >= SLOW_DISK_MS
 
