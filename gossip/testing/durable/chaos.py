@@ -169,7 +169,7 @@ class DurableChaos(Chaos):
 
     def _hit(self, number: int) -> None:
         cluster, rng = self._cluster, self._rng
-        if number not in cluster.lives:
+        if number not in cluster.lives or cluster.is_recovering:  # nothing would end a fault that late
             return
         match rng.choice(("stop", "stop", "pause", "partition", "cut")):
             case "stop":

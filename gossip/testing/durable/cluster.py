@@ -76,6 +76,7 @@ class DurableCluster(CheckedCluster, ReplicatingCluster):
     def __init__(self, seed: int, node_count: int, settings: Settings, clock_spread_ms: int = 0) -> None:
         self.client_pause_ms = 150  # at most
         self.has_readers = True
+        self.is_recovering = False
         self.on_proposal: Callable[[int, int], None] | None = None
         super().__init__(seed, node_count, settings, clock_spread_ms)
 
@@ -197,7 +198,7 @@ class DurableCluster(CheckedCluster, ReplicatingCluster):
 
         `repair` does an operator's work meanwhile. Raises InvariantError.
         """
-        since_ms = self.agenda.now_ms
+        since_ms, self.is_recovering = self.agenda.now_ms, True
         self.end_faults()
         while problem := next(self._problems(since_ms), None) or unsettled(self.cores()):
             if self.agenda.now_ms > since_ms + RECOVERY_MS:
@@ -205,6 +206,7 @@ class DurableCluster(CheckedCluster, ReplicatingCluster):
                 raise InvariantError(f"stuck after the last fault: {problem}; elections wait for {waits}")
             repair()
             self.advance(100)
+        self.is_recovering = False
 
     def _problems(self, since_ms: int) -> Iterator[str]:
         ledger, is_supported = self.ledger, all(each.keeps_records for each in self.machines)
