@@ -159,6 +159,8 @@ class Admin:
         concerns_shard = slot in state.given
         if not self._would_change(slot, action, peer):
             return concerns_shard
+        if ctx.record is not None and action is SlotAction.MIGRATING:
+            ctx.save(fsync=True)  # or the deletions of moved keys could survive a power cut without it
         size = state.size
         if peer is None:
             state.importing.pop(slot, None)

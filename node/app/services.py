@@ -505,15 +505,19 @@ class Services:
         self.clients.on_pause.append(self.eviction.start_afresh)
 
     def _make_moving(self) -> KeyMigrator:
+        flight = KeysInFlight(self.context, watchers=self.effects.slot_watchers)
+        if self.cluster is not None:
+            self.cluster.router.in_flight = flight
         return KeyMigrator(
             self.context,
-            flight=KeysInFlight(self.context, watchers=self.effects.slot_watchers),
+            flight=flight,
             targets=TargetPool(
                 lambda: self.config[directives.BIND_SOURCE_ADDR], self.faults.may_reach, self.tls.to_node
             ),
             apply_removed=self.apply_changes,
             is_replica=self._has_primary,
             in_cluster=self.cluster is not None,
+            guard=self.migrations.key_moves if self.migrations else None,
         )
 
     def _make_serving(self, lines: Mapping[str, Sequence[ConfigLine]]) -> None:

@@ -11,7 +11,7 @@ Source: the Redis cluster specification, "MOVED redirection", "ASK redirection",
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Container
 
 from gossip.core import Core
 from gossip.member import Member
@@ -47,6 +47,8 @@ def copy_error(core: Core) -> bytes:
 
 
 class Router:
+    """Keys that MIGRATE may still deliver get no ASK: those `in_flight`, and those of slots `in_doubt`."""
+
     def __init__(self, core: Core, config: Config, count_keys: CountKeys) -> None:
         self._core = core
         self._config = config
@@ -59,6 +61,8 @@ class Router:
         self.served_readonly = bytearray(SLOT_COUNT)
         self._own = self._readable = self._migrating_slots = SlotSet()
         self._suspended: set[int] = set()
+        self.in_flight: Container[tuple[int, bytes]] = ()
+        self.in_doubt: set[int] = set()
 
     def rebuild(self) -> None:
         """Rebuilds the arrays from the core's state, in place, since clients hold references to them."""
@@ -199,7 +203,9 @@ class Router:
         here = self._count_keys(client, command, keys)
         if here == len(keys):
             return None
-        return TRYAGAIN if here else self._redirect(b"ASK", client, slot, target)
+        if here or slot in self.in_doubt or any((client.db.index, key) in self.in_flight for key in keys):
+            return TRYAGAIN
+        return self._redirect(b"ASK", client, slot, target)
 
     def _redirect(self, kind: bytes, client: Client, slot: int, owner: Member) -> bytes:
         """Encodes a redirect. An empty host means the one that the client already used."""

@@ -37,7 +37,7 @@ class KeysInFlight:
         self._waiting: dict[DatabaseKey, list[Client]] = {}  # the clients waiting for each key in flight
         self.changed: set[DatabaseKey] = set()
 
-    def __contains__(self, key: DatabaseKey) -> bool:
+    def __contains__(self, key: object) -> bool:
         return key in self._waiting
 
     def __len__(self) -> int:

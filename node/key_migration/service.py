@@ -8,6 +8,8 @@ only after its own reply. So if either side dies, a key is here, or there, or br
 A connection that breaks before the first reply is replaced once, since the other side may have closed a
 cached one. Keys that the target refuses stay here, and the first refusal becomes the reply.
 
+When a slot leaves a durable shard, a `MoveGuard` sees to it that no copy of a key outlives a failure.
+
 Source: https://redis.io/commands/migrate/; the texts of errors are those of Redis 7.2.
 """
 
@@ -15,7 +17,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 import trio
 
@@ -51,6 +53,7 @@ _REFUSED_CONNECTION = "connection refused"  # Redis sees it when it writes
 _REFUSED = b"ERR Target instance replied with error: "
 _RESTLESS = b"ERR A key kept changing while it was being sent, so it stays on this node"
 _NOT_OURS = b"READONLY You can't write against a read only replica."
+_UNCONFIRMED = b"TRYAGAIN The shard has not confirmed the move, so the keys stay on this node"
 _NOT_HERE = b"ERR MIGRATE cannot wait for the target inside a transaction or a script"
 
 
@@ -67,19 +70,47 @@ class MigrateRequest(NamedTuple):
     keys: list[bytes]
 
 
+class Ticket(NamedTuple):
+    """Lets the leader of `epoch` send the keys of `slot`, on a connection called `name`."""
+
+    slot: int
+    epoch: int
+    name: bytes
+
+
+def naming(ticket: Ticket) -> list[bytes]:
+    """The request that names a connection. Unlike CLIENT SETNAME, it needs no permission."""
+    return [b"HELLO", b"2", b"SETNAME", ticket.name]
+
+
+class MoveGuard(Protocol):
+    """What MIGRATE asks of `node.slot_migration.key_moves` above it."""
+
+    def ticket(self, slot: int) -> Ticket | None:
+        """None unless the slot is leaving a shard with a record."""
+
+    async def confirm(self, ticket: Ticket) -> bool:
+        """Whether this node still leads, and all its changes so far are confirmed."""
+
+    def doubt(self, ticket: Ticket, db: Database, keys: list[bytes]) -> None:
+        """These keys have not left, but the target may have them or still get them."""
+
+
 class _Job:
     """A MIGRATE in progress. `keys` are still in flight; `refusal` is the error to reply, if any."""
 
-    __slots__ = ("answered", "db", "dialect", "keys", "order", "refusal", "restless")
+    __slots__ = ("answered", "db", "dialect", "keys", "order", "refusal", "restless", "sent", "ticket")
 
-    def __init__(self, order: MigrateRequest, db: Database, keys: list[bytes]) -> None:
+    def __init__(self, order: MigrateRequest, db: Database, keys: list[bytes], ticket: Ticket | None) -> None:
         self.order = order
+        self.ticket = ticket
         self.db = db
         self.keys = dict.fromkeys(keys)  # in flight
         self.dialect = RdbDialect.REDIS  # the format that the target reads
         self.answered = False  # whether the target has replied about any key
         self.refusal: bytes | None = None
         self.restless: dict[bytes, None] = {}  # changed after they were sent
+        self.sent: set[bytes] = set()  # unless the target has certainly not stored them
 
     @property
     def timeout_s(self) -> float:
@@ -98,6 +129,7 @@ class KeyMigrator:
         apply_removed: Callable[[], None],
         is_replica: Callable[[], bool],
         in_cluster: bool,
+        guard: MoveGuard | None,
     ) -> None:
         """`apply_removed` propagates and signals the keys that were deleted outside a command."""
         self._clock = context.clock
@@ -107,6 +139,7 @@ class KeyMigrator:
         self.targets = targets
         self._apply_removed = apply_removed
         self._is_replica = is_replica
+        self._guard = guard
         self._restore = b"RESTORE-ASKING" if in_cluster else b"RESTORE"
         self._nursery: trio.Nursery | None = None
 
@@ -133,7 +166,8 @@ class KeyMigrator:
         assert self._nursery is not None, "the task has not been started"
         self.flight.depart(db, here)
         block = Block(BLOCKED_KIND, None, lambda: b"", lambda: None, may_time_out=False)
-        self._nursery.start_soon(self._move, _Job(order, db, here), client, block)
+        ticket = self._guard.ticket(db.key_slot(here[0])) if self._guard and not order.copy else None
+        self._nursery.start_soon(self._move, _Job(order, db, here, ticket), client, block)
         return block
 
     async def _move(self, job: _Job, client: Client, block: Block) -> None:
@@ -141,6 +175,8 @@ class KeyMigrator:
             try:
                 reply = await self._attempts(job)
             finally:
+                if self._guard and job.ticket and (doubtful := [key for key in job.keys if key in job.sent]):
+                    self._guard.doubt(job.ticket, job.db, doubtful)
                 for key in job.keys:
                     self.flight.land(job.db, key)
             if client.blocked is block:
@@ -161,7 +197,8 @@ class KeyMigrator:
                 return OK if job.refusal is None else error(job.refusal)
             except WriteFailed as failed:
                 await self.targets.drop(target)
-                if may_retry and not failed.timed_out and not job.answered and job.refusal is None:
+                has_begun = job.answered or job.refusal is not None or (job.ticket and job.sent)
+                if may_retry and not failed.timed_out and not has_begun:
                     may_retry = False
                     continue
                 text = _CANNOT_READ if isinstance(failed, ReadFailed) else _CANNOT_WRITE
@@ -176,17 +213,21 @@ class KeyMigrator:
             return
         replace = job.order.replace
         keys = deque(job.keys)
-        for _ in range(ATTEMPTS_AT_ONE_KEY):
+        for attempt in range(ATTEMPTS_AT_ONE_KEY):
+            if self._guard and job.ticket and not await self._guard.confirm(job.ticket):
+                job.refusal = job.refusal or _UNCONFIRMED
+                return
             await self._learn(job, target)
             unanswered: deque[list[bytes]] = deque()
             while keys:
                 batch, pieces = await self._batch(job, keys, replace)
+                job.sent.update(batch)
                 await target.send(pieces, job.timeout_s)
                 unanswered.append(batch)
                 if len(unanswered) == BATCHES_UNANSWERED:
-                    await self._answers(job, target, unanswered.popleft())
+                    await self._answers(job, target, unanswered.popleft(), attempt > 0)
             while unanswered:
-                await self._answers(job, target, unanswered.popleft())
+                await self._answers(job, target, unanswered.popleft(), attempt > 0)
             if not job.restless:
                 return
             keys, replace = deque(job.restless), True
@@ -194,13 +235,15 @@ class KeyMigrator:
         job.refusal = job.refusal or _RESTLESS
 
     async def _introduce(self, job: _Job, target: Target) -> bool:
-        """Sends AUTH and SELECT if needed; returns whether the target accepted them."""
+        """Sends AUTH, SELECT and a name if needed; returns whether the target accepted them."""
         order = job.order
         requests: list[list[bytes]] = []
         if order.auth:
             requests.append([b"AUTH", *order.auth])
         if target.database != order.database:
             requests.append([b"SELECT", b"%d" % order.database])
+        if job.ticket:
+            requests.append(naming(job.ticket))
         if requests:
             await target.send([b"".join(map(encode_command, requests))], job.timeout_s)
             for _ in requests:
@@ -293,7 +336,7 @@ class KeyMigrator:
 
     # Answers
 
-    async def _answers(self, job: _Job, target: Target, batch: list[bytes]) -> None:
+    async def _answers(self, job: _Job, target: Target, batch: list[bytes], is_repeat: bool) -> None:
         """Reads the replies to a batch; keys that have arrived are deleted here. Raises ReadFailed."""
         arrived: list[bytes] = []
         try:
@@ -302,6 +345,8 @@ class KeyMigrator:
                 job.answered = True
                 if self._reject(job, reply):
                     target.database = -1
+                    if not (is_repeat or _may_be_applied(reply)):
+                        job.sent.remove(key)
                 else:
                     arrived.append(key)
         finally:
@@ -318,6 +363,9 @@ class KeyMigrator:
         if self._is_replica():  # demoted meanwhile: the keys belong to the new primary
             job.refusal = job.refusal or _NOT_OURS
             return
+        if self._guard and self._guard.ticket(db.key_slot(keys[0])) != job.ticket:
+            job.refusal = job.refusal or _UNCONFIRMED  # the guard may be deleting the target's copies
+            return
         removed: list[bytes] = []
         for key in keys:
             if db.free(key, db.key_slot(key), UNLINKED):
@@ -330,6 +378,10 @@ class KeyMigrator:
         for key in keys:
             del job.keys[key]
             self.flight.land(db, key)
+
+
+def _may_be_applied(refusal: Reply) -> bool:
+    return isinstance(refusal, ReplyError) and refusal.code == "UNCONFIRMED"
 
 
 def _joined(pieces: list[bytes]) -> list[bytes]:

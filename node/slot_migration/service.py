@@ -45,6 +45,7 @@ from node.slot_migration.feed import ChangeFeed
 from node.slot_migration.flushes import FlushFilter
 from node.slot_migration.import_tasks import ImportTasks
 from node.slot_migration.jobs import MigrationJobs
+from node.slot_migration.key_moves import KeyMoves
 from node.slot_migration.old_keys import OldKeys
 from node.slot_migration.open_slots import OpenSlots
 from node.slot_migration.peers import Peers
@@ -101,6 +102,15 @@ class Migrations:
         peers = Peers(context.config, cluster, tls, faults)
         self.exported_slots = ExportedSlots(cluster, replication, cleanup)
         self.open_slots = OpenSlots(cluster, replication, effects)
+        self.key_moves = KeyMoves(
+            context,
+            cluster=cluster,
+            replication=replication,
+            open_slots=self.open_slots,
+            slot_pause=slot_pause,
+            peers=peers,
+            start=self.start,
+        )
         self.recorded = RecordedMoves(context, cluster, slot_pause, self.start)
         self.source = MigrationSource(
             context,
@@ -268,6 +278,7 @@ class Migrations:
         Runs as one of the core's effects, so it must not call `order`.
         """
         self.recorded.routes_changed()
+        self.key_moves.routes_changed()
         self.source.routes_changed()
         self.target.routes_changed()
         if self._slot_cleanup.count:
@@ -280,6 +291,7 @@ class Migrations:
 
     def role_changed(self) -> None:
         """Updates the migrations after this node has become a replica or a primary."""
+        self.key_moves.role_changed()
         if self._replication.is_primary:
             self.tracking.promoted()
             self.slots_lost(self._cluster.core.inherit_exports(self.exported_slots.slots))

@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from functools import partial
+from select import select
+from socket import create_connection, create_server
+from threading import Event, Thread
 
 import pytest
 
 from gossip.records import ShardRecord
 from gossip.slots import key_slot
 from shoal.testing import Cluster, Error, Server
-from waiting import wait_until
+from waiting import TIMEOUT_S, wait_until
+from whole_cluster.connection import Connection, parsed
 
 pytestmark = pytest.mark.extended
 
@@ -144,3 +149,121 @@ def test_a_replaced_primary_follows_a_successor_that_has_given_all_slots_away(cl
     eventually(lambda: all(node.call("ROLE")[:3] == follower for node in others))
     old.restart()
     eventually(lambda: old.call("ROLE")[:3] == follower)
+
+
+def follow(node: Server, target: Server, *request: object) -> object:
+    """The reply of a slot's source, or that of its target after ASK."""
+    try:
+        return node.call(*request)
+    except Error as error:
+        if not str(error).startswith("ASK "):
+            raise
+    with Connection(target.port, None, {}, TIMEOUT_S) as connection:
+        return parsed(connection.exchange(("ASKING",), request)[-1])
+
+
+@contextmanager
+def late_link(port: int, target: Server) -> Iterator[tuple[Event, Callable[[], None]]]:
+    """A way to the target that holds back RESTORE and all that follows.
+
+    Yields an event for the arrival of a RESTORE, and a function that delivers it at last.
+    """
+    held, is_held = bytearray(), Event()
+    with (
+        create_server(("127.0.0.1", port)) as listener,
+        create_connection((target.host, target.port)) as onward,
+    ):
+
+        def relay() -> None:
+            with listener.accept()[0] as source, suppress(OSError):
+                while not is_held.is_set():
+                    if onward in select([source, onward], [], [])[0]:
+                        source.sendall(onward.recv(4096))
+                    elif b"RESTORE" in (data := source.recv(4096)):
+                        held.extend(data)
+                        is_held.set()
+                    else:
+                        onward.sendall(data)
+                source.recv(1)
+
+        def deliver() -> None:
+            with suppress(OSError):
+                onward.sendall(held)
+                onward.recv(4096)
+
+        Thread(target=relay, daemon=True).start()
+        yield is_held, deliver
+
+
+@pytest.mark.parametrize("is_late", [False, True], ids=["arrived", "under way"])
+@pytest.mark.parametrize("event", ["timeout", "failover", "restart"])
+def test_a_migrate_without_an_answer_leaves_no_copy(
+    cluster: Cluster, free_port, event: str, is_late: bool
+) -> None:
+    source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    (replica,) = cluster.replicas_of("b")
+    set_voters(cluster, [source, target, *cluster.replicas_of("a")])
+    open_slot(source, target)
+    with (
+        late_link(port := free_port(), target) as (is_held, deliver),
+        Connection(source.port, None, {}, TIMEOUT_S) as mover,
+    ):
+        timeout_ms = 2_000 if event == "timeout" else 60_000
+        mover.send(("MIGRATE", "127.0.0.1", port, "b", 0, timeout_ms, "REPLACE"))
+        assert is_held.wait(TIMEOUT_S)
+        if not is_late:
+            deliver()
+            assert target.call("CLUSTER", "COUNTKEYSINSLOT", SLOT) == 1
+        if event != "timeout":
+            killed = [source, replica] if event == "restart" else [source]
+            for node in killed:
+                node.kill()
+            if event == "failover":
+                wait_until(lambda: replica.call("ROLE")[0] == b"master")
+            for node in killed:
+                node.restart()
+            eventually(lambda: cluster.primary_of("b").call("SET", "b", 2))
+        leader = cluster.primary_of("b")
+        assert leader.call("DEL", "b") == 1
+        assert follow(leader, target, "GET", "b") is None
+        assert follow(leader, target, "INCRBY", "b", 7) == 7
+        if is_late:
+            deliver()
+        assert follow(leader, target, "GET", "b") == b"7"
+
+
+def test_a_key_that_vanishes_in_flight_is_not_written_on_the_target_meanwhile(
+    cluster: Cluster, free_port
+) -> None:
+    source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    open_slot(source, target)
+    with (
+        late_link(port := free_port(), target) as (is_held, _),
+        Connection(source.port, None, {}, TIMEOUT_S) as mover,
+    ):
+        mover.send(("MIGRATE", "127.0.0.1", port, "b", 0, 60_000, "REPLACE"))
+        assert is_held.wait(TIMEOUT_S)
+        source.call("FLUSHALL")
+        with pytest.raises(Error, match="TRYAGAIN"):
+            source.call("SET", "b", 2)
+
+
+def test_a_refused_key_stays_on_both_sides(cluster: Cluster) -> None:
+    """`ctl cluster fix` lets the operator choose between them."""
+    source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    open_slot(source, target)
+    source.call("MIGRATE", target.host, target.port, "b", 0, 60_000, "COPY")
+    with pytest.raises(Error, match="BUSYKEY"):
+        source.call("MIGRATE", target.host, target.port, "b", 0, 60_000)
+    assert source.call("INCR", "b") == 2
+    assert target.call("CLUSTER", "COUNTKEYSINSLOT", SLOT) == 1
+
+
+def test_a_source_that_confirms_nothing_sends_no_key(cluster: Cluster) -> None:
+    source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    set_voters(cluster, [source, target, *cluster.replicas_of("a")])
+    open_slot(source, target)
+    cluster.replicas_of("b")[0].pause()
+    with pytest.raises(Error, match=r"TRYAGAIN|UNCONFIRMED|NOREPLICAS"):
+        source.call("MIGRATE", target.host, target.port, "b", 0, 60_000)
+    assert target.call("CLUSTER", "COUNTKEYSINSLOT", SLOT) == 0

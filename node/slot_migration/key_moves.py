@@ -1,0 +1,196 @@
+"""Keeps the durable mode's guarantees while a slot leaves key by key.
+
+Clients use a key here while it exists, and on the target afterwards. So the target must have no copy of a key
+that can still change here, and no RESTORE may reach it after its key has left. Either can happen when a
+MIGRATE ends without a clear answer, and a new leader must assume that of its predecessor.
+
+The slot is then *in doubt*. Its writes wait, and missing keys get TRYAGAIN instead of ASK, until this node
+has closed the slot's earlier connections on the target, and deleted the doubtful keys there.
+
+Each sender names its connection, and then has its shard confirm a change before it sends anything. So either
+a successor finds that connection, or the sender finds that it has been replaced. No clock is involved.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from functools import partial
+
+import trio
+
+from gossip.slots import SlotSet
+from node.cluster.service import Cluster
+from node.config import table as directives
+from node.context import NodeContext
+from node.dataset.database import Database
+from node.key_migration.service import Ticket, naming
+from node.replication.service import Replication
+from node.resp.client import Client, ReplyError
+from node.resp.stream import LinkError
+from node.slot_migration.open_slots import OpenSlots
+from node.slot_migration.peers import Peers
+from node.slot_migration.slot_pause import SlotPause
+
+RETRY_S = 0.1
+WARN_AFTER_S = 10
+BATCH_KEYS = 1000
+_NAME = b"shoal-migrate:"
+_HOLDER = b"doubt"
+
+_Keys = tuple[int, list[bytes]]  # a database's index, and keys in it
+
+
+class _NotYetError(Exception):
+    """Says why a doubt cannot be settled now."""
+
+
+class KeyMoves:
+    """The `MoveGuard` of MIGRATE."""
+
+    def __init__(
+        self,
+        context: NodeContext,
+        *,
+        cluster: Cluster,
+        replication: Replication,
+        open_slots: OpenSlots,
+        slot_pause: SlotPause,
+        peers: Peers,
+        start: Callable[[Callable[[], Awaitable[None]]], None],
+    ) -> None:
+        self._config = context.config
+        self._log = context.log
+        self._loop = context.loop
+        self._clients = context.clients
+        self._databases = context.databases
+        self._cluster = cluster
+        self._replication = replication
+        self._open_slots = open_slots
+        self._slot_pause = slot_pause
+        self._peers = peers
+        self._start_task = start
+        self._epoch = 0  # in which we lead a shard with an active record, or 0
+        self._doubts: dict[int, tuple[list[_Keys], trio.CancelScope]] = {}  # by slot
+
+    # For MIGRATE
+
+    def ticket(self, slot: int) -> Ticket | None:
+        if not self._is_leaving(slot):
+            return None
+        shard = self._cluster.core.state.me.shard_id.encode()
+        return Ticket(slot, self._epoch, b"%b%b:%d" % (_NAME, shard, slot))
+
+    def _is_leaving(self, slot: int) -> bool:
+        state = self._cluster.core.state
+        return bool(self._epoch) and slot in state.migrating and slot in state.me.slots
+
+    def _is_valid(self, ticket: Ticket) -> bool:
+        return ticket == self.ticket(ticket.slot)
+
+    async def confirm(self, ticket: Ticket) -> bool:
+        """The change that is confirmed repeats that the slot is open."""
+        replication, confirmed = self._replication, trio.Event()
+        with trio.move_on_after(self._config[directives.MIN_REPLICAS_ACKNOWLEDGE_TIMEOUT] / 1000):
+            while replication.primary.offset_held:
+                await trio.sleep(RETRY_S)
+            if not self._is_valid(ticket):
+                return False
+            target = self._cluster.core.state.migrating[ticket.slot]
+            self._open_slots.propagate(ticket.slot, [b"MIGRATING", target.node_id.encode()], with_next=True)
+            cancel = replication.when_confirmed(replication.stream.offset, confirmed.set)
+            try:
+                await confirmed.wait()
+            finally:
+                cancel()
+        return confirmed.is_set() and self._is_valid(ticket)
+
+    def doubt(self, ticket: Ticket, db: Database, keys: list[bytes]) -> None:
+        if self._is_valid(ticket):
+            self._doubt(ticket.slot, [(db.index, keys)])
+
+    # Events
+
+    def routes_changed(self) -> None:
+        """Also follows each change of the record."""
+        core, record = self._cluster.core, self._cluster.core.record
+        before, self._epoch = self._epoch, record.epoch if record and record.is_active and core.moves else 0
+        for slot in list(self._doubts):
+            if self._epoch != before or not self._is_leaving(slot):
+                self._end_doubt(slot)
+        if self._epoch != before:
+            for slot in filter(self._is_leaving, core.state.migrating):
+                self._doubt(slot, [(db.index, db.slot_keys(slot, db.count)) for db in self._databases])
+
+    def role_changed(self) -> None:
+        """On a target: a source that settles a doubt on another primary cannot close the connections here."""
+        for client in list(self._clients):
+            if client.name.startswith(_NAME):
+                client.close("the target of its MIGRATE has changed its role")
+
+    # Doubts
+
+    def _doubt(self, slot: int, keys: list[_Keys]) -> None:
+        """Starts over, so that the connection of the MIGRATE that has just failed is closed too."""
+        if slot in self._doubts:
+            earlier, scope = self._doubts[slot]
+            keys += earlier
+            scope.cancel()
+        self._doubts[slot] = keys, trio.CancelScope()
+        self._cluster.router.in_doubt.add(slot)
+        self._slot_pause.close(SlotSet([slot]), reads=False, holder=_HOLDER)
+        self._start_task(partial(self._settle, slot, *self._doubts[slot]))
+
+    def _end_doubt(self, slot: int) -> None:
+        self._doubts.pop(slot)[1].cancel()
+        self._cluster.router.in_doubt.remove(slot)
+        self._slot_pause.open(SlotSet([slot]), _HOLDER)
+
+    async def _settle(self, slot: int, keys: list[_Keys], scope: trio.CancelScope) -> None:
+        warn_s = trio.current_time() + WARN_AFTER_S
+        with scope:
+            while True:
+                try:
+                    await self._remove_copies(slot, keys)
+                    break
+                except (LinkError, ReplyError, _NotYetError) as failed:
+                    if trio.current_time() >= warn_s:
+                        warn_s += WARN_AFTER_S
+                        self._log.warning(f"Writes to slot {slot} wait for its migration's target: {failed}")
+                await trio.sleep(RETRY_S)
+            if not scope.cancel_called:
+                self._end_doubt(slot)
+                self._loop.end_turn()
+
+    async def _remove_copies(self, slot: int, keys: list[_Keys]) -> None:
+        """Raises LinkError, ReplyError, _NotYetError."""
+        ticket, target = self.ticket(slot), self._cluster.core.state.migrating.get(slot)
+        if ticket is None or target is None or not self._peers.may_reach(target):
+            raise _NotYetError("it cannot be reached")
+        async with await self._peers.connect(target) as client:
+            await _call_all(client, [naming(ticket)])
+            if not await self.confirm(ticket):
+                raise _NotYetError("this shard confirms no writes")
+            _, nodes = await _call_all(
+                client, [[b"CLIENT", b"KILL", b"NAME", ticket.name], [b"CLUSTER", b"NODES"]]
+            )
+            if not (isinstance(nodes, bytes) and _is_importing(nodes, slot)):
+                raise _NotYetError("it is not a primary that imports the slot")
+            for db_index, names in keys:
+                for at in range(0, len(names), BATCH_KEYS):
+                    requests = [[b"SELECT", b"%d" % db_index]]
+                    for name in names[at : at + BATCH_KEYS]:
+                        requests += [[b"ASKING"], [b"DEL", name]]
+                    await _call_all(client, requests)
+
+
+async def _call_all(client: Client, requests: list[list[bytes]]) -> list[object]:
+    """Raises LinkError, or the first ReplyError."""
+    replies = await client.pipeline(requests)
+    for reply in replies:
+        if isinstance(reply, ReplyError):
+            raise reply
+    return list(replies)
+
+
+def _is_importing(nodes: bytes, slot: int) -> bool:
+    return any(b"myself,master" in line and b"[%d-<-" % slot in line for line in nodes.splitlines())
