@@ -215,7 +215,8 @@ class _NodeUpgrade:
         try:
             await self._launch(server, name)
         except CtlError:
-            if not await self._can_copy() or not files.set_aside():
+            _, node = self._local()  # one that is merely slow still uses its files
+            if node.running or not await self._can_copy() or not files.set_aside():
                 raise
             await self._launch(server, name)
 

@@ -14,6 +14,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+import psutil
 import pytest
 from redis.cluster import RedisCluster
 from redis.exceptions import RedisClusterException, RedisError
@@ -144,6 +145,20 @@ def test_an_upgrade_that_fails_halfway_can_be_resumed_or_rolled_back(
         undone = ctl.json("rollback", "--yes")
     assert len(undone["upgraded"]) == 4
     assert servers(ctl) == {"shoal": 6}
+
+
+def test_a_replica_that_is_slow_to_start_is_not_started_twice(
+    ctl: Any, free_run: Callable[[int], int], tripping: Callable[..., str], tmp_path: Path
+) -> None:
+    port, starts = free_run(2), tmp_path / "starts"
+    ctl("create", "--nodes", "2", "--base-port", str(port))
+    ctl("call", "--node", f"127.0.0.1:{port + 1}", "SAVE")
+    slow = tripping(f"echo $$ >> {starts}; exec sleep 60", port + 1)
+    said = ctl("upgrade", str(port + 1), "--server", slow, "--yes", "--timeout", "5", status=1)
+    assert "does not answer 5 s after its start" in said
+    [pid] = starts.read_text().split()
+    assert not psutil.pid_exists(int(pid))
+    assert servers(ctl) == {"shoal": 2}
 
 
 def test_another_node_that_dies_is_named_and_the_new_version_is_not_blamed(
