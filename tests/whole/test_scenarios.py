@@ -76,6 +76,15 @@ SCENARIOS = {
         [Client("registers"), Client("bank", proxy=True)],
         [[Event("partition", for_s=5, seed=1)], [Event("kill-ahead")], [Event("kill-shard")]],
     ),
+    "shards with records write on through a kill, also during a join or a reshard": Scenario(
+        Setup(shards=2, durable=True, voters=True, minimum_copies=1, full_coverage=False),
+        [Client("registers"), Client("bank", proxy=True), Client("cache", proxy=True, unsharded=True)],
+        [
+            [Event("kill-during-reshard", for_s=1, seed=1)],
+            [Event("kill-during-join", shard=1, for_s=1)],
+            [Event("set-minimum"), Event("kill-replica", after_s=1, for_s=1)],
+        ],
+    ),
     "restores across planned changes": Scenario(
         Setup(shards=2, tls=True, restricted=True, indexes=2, archive="1d"),
         [Client("mirror", proxy=True), Client("mirror", unsharded=True, seed=1), Client("spread-bank")],

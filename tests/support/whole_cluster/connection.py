@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import socket
 import ssl
+import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Self
@@ -34,6 +35,8 @@ class Connection:
         self, port: int, tls: ssl.SSLContext | None, names: Mapping[bytes, bytes], timeout_s: float
     ) -> None:
         self.port = port
+        self.nodes = frozenset({port})  # the one at the other end; none if that is unknown
+        self.open_s = time.monotonic()  # when it was last known to be open
         self.pushes: list[Any] = []
         self._names = names
         self._data = bytearray()
@@ -86,12 +89,13 @@ class Connection:
 
     def poll(self) -> bool:
         """Adds whatever has arrived to `pushes`, and returns whether the connection is still open."""
-        timeout_s = self.socket.gettimeout()
+        timeout_s, now_s = self.socket.gettimeout(), time.monotonic()
         self.socket.setblocking(False)
         try:
             while True:
                 self.pushes.append(self.next_message())
         except (BlockingIOError, ssl.SSLWantReadError):
+            self.open_s = now_s
             return True
         except OSError:
             return False

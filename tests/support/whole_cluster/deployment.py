@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import ssl
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from datetime import datetime
 from functools import partial
@@ -11,12 +11,13 @@ from itertools import count
 from pathlib import Path
 from typing import NamedTuple
 
-from ctl.snapshot import parse_cluster_nodes, parse_info
+from ctl.snapshot import keys_by_database, parse_cluster_nodes, parse_info
 from gossip.slots import SLOT_COUNT, SlotSet, key_slot
 from shoal.testing import Cluster, Node, Server, Tls
 from waiting import wait_until
 from whole_cluster.connection import Connection, Request
-from whole_cluster.effects import Effects, Outages
+from whole_cluster.effects import Effects
+from whole_cluster.outages import Layout, Outages, ShardLayout
 from whole_cluster.scenario import Setup
 from wire import REPLY_DEADLINE_S
 
@@ -38,6 +39,10 @@ class Shard(NamedTuple):
     replicas: list[Server]
     slots: SlotSet
 
+    @property
+    def members(self) -> list[Server]:
+        return [self.primary, *self.replicas]
+
 
 class Deployment:
     """`planned_effects` are those of all events to come, `effects` those of the current round."""
@@ -46,7 +51,10 @@ class Deployment:
         self.setup = setup
         self.planned_effects = planned_effects
         self.effects = Effects.NONE
-        self.outages = Outages()
+        self.outages = Outages(Layout(frozenset(), [], [], 0))
+        self.minimum_copies = setup.minimum_copies if setup.durable else 0
+        # It is short only if an event needs that, since a busy machine can make it expire.
+        self._node_timeout_ms = 3000 if Effects.ISOLATES in planned_effects else 8000
         self._certificates, self._log = certificates, log
         self.user = "app" if setup.restricted else "default"
         self.passwords = dict.fromkeys([self.user, *_USERS], FIRST_PASSWORD)
@@ -88,11 +96,11 @@ class Deployment:
         return config
 
     def _cluster_config(self) -> dict:
-        """Timeouts are short only if an event needs that, since a busy machine can make them expire."""
         setup = self.setup
         config = {
             "worker-threads": setup.workers,
-            "cluster-node-timeout": 3000 if Effects.ISOLATES in self.planned_effects else 8000,
+            "cluster-node-timeout": self._node_timeout_ms,
+            "cluster-require-full-coverage": "yes" if setup.full_coverage else "no",
             "cluster-allow-replica-migration": "yes" if setup.replica_migration else "no",
             "cluster-proxy-transactions": "yes" if setup.transactions else "no",
         }
@@ -103,11 +111,7 @@ class Deployment:
         if setup.aof or setup.durable:
             config |= {"appendonly": "yes", "appendfsync": setup.aof or "no"}
         if setup.durable:
-            config |= {
-                "min-replicas-to-acknowledge": max(setup.minimum_copies - 1, 1),
-                "min-replicas-policy": "refuse" if setup.minimum_copies > 1 else "shrink",
-                "min-replicas-acknowledge-timeout": 4000,
-            }
+            config |= {**directives_for(setup.minimum_copies), "min-replicas-acknowledge-timeout": 4000}
         return config
 
     @contextmanager
@@ -120,20 +124,55 @@ class Deployment:
     def find_servers(self) -> None:
         self.servers = {server.port: server for server in self.cluster.nodes}
 
-    def find_voters(self) -> None:
+    def begin_round(self, effects: Effects) -> None:
         """For a cluster at rest."""
+        self.effects = effects
+        self._find_voters()
+        if self._has_records:  # a change that has failed may have reached some nodes
+            self.minimum_copies = max(map(self._minimum_copies_of, self.servers.values()))
+        self.outages = Outages(self._layout())
+
+    def _minimum_copies_of(self, server: Server) -> int:
+        replicas, policy = (self.call(server, "CONFIG", "GET", name)[1] for name in directives_for(1))
+        return 1 if policy == b"shrink" else int(replicas) + 1
+
+    def _layout(self) -> Layout:
+        shards = [shard for shard in self.shards() if shard.slots]
+        anchored = [shard for slot in self.anchors() for shard in shards if slot in shard.slots]
+        return Layout(
+            nodes=frozenset(self.servers),
+            shards=[ShardLayout(each.primary.port, ports(each.members), each.slots) for each in anchored],
+            electorates=[ports(self.voters or [shard.primary for shard in shards])],
+            node_timeout_s=self._node_timeout_ms / 1000,
+            minimum_copies=self.minimum_copies,
+            has_records=self.has_linearizable_reads,
+            needs_full_coverage=self.setup.full_coverage,
+            full_sync_s=self._full_sync_s(shards) if self.setup.slow_snapshots else 0,
+        )
+
+    def _full_sync_s(self, shards: list[Shard]) -> float:
+        """All keys may move to one shard, and its sync may have to wait for another snapshot."""
+        keys = sum(
+            sum(keys_by_database(self.info(each.primary, "INFO", "keyspace")).values()) for each in shards
+        )
+        return 2 * keys * _KEY_SAVE_DELAY_US / 1e6
+
+    def _find_voters(self) -> None:
         if self.setup.voters or self.setup.witness:
-            info = parse_info(self.call(self.shard(0).primary, "INFO", "cluster").decode())
+            info = self.info(self.shard(0).primary, "INFO", "cluster")
             self.voters = [each for each in self.servers.values() if each.node_id in info["cluster_voters"]]
             empty = [shard.primary for shard in self.shards() if not shard.slots]
             self.witnesses = [server for server in empty if server in self.voters]
             self._has_records = self.setup.durable and bool(self.voters)
             for shard in self.shards() if self._has_records else ():
                 if shard.slots:
-                    wait_until(partial(self._is_recorded, shard.primary), "a durable shard has a record")
+                    wait_until(
+                        partial(self._is_recorded, shard), "a durable shard's record has all its nodes"
+                    )
 
-    def _is_recorded(self, server: Server) -> bool:
-        return b"cluster_shard_record:active" in self.call(server, "INFO", "cluster")
+    def _is_recorded(self, shard: Shard) -> bool:
+        in_sync = self.info(shard.primary, "CLUSTER", "INFO").get("shard_in_sync", "")
+        return all(server.node_id in in_sync for server in shard.members)
 
     @property
     def has_linearizable_reads(self) -> bool:
@@ -180,6 +219,9 @@ class Deployment:
         with self.connect(server.port, timeout_s=timeout_s) as connection:
             return connection.call(*request)
 
+    def info(self, server: Server, *request: str) -> dict[str, str]:
+        return parse_info(self.call(server, *request).decode())
+
     # Topology
 
     def shards(self) -> list[Shard]:
@@ -220,6 +262,18 @@ class Deployment:
         keys = (b"key:%d" % number for number in count())
         owners = [shard for shard in self.shards() if shard.slots]
         return [next(key for key in keys if key_slot(key) in shard.slots) for shard in owners]
+
+
+def ports(servers: Iterable[Server]) -> frozenset[int]:
+    return frozenset(server.port for server in servers)
+
+
+def directives_for(minimum_copies: int) -> dict[str, object]:
+    """Those of the durable mode. One copy is what `--write-alone` asks for."""
+    return {
+        "min-replicas-to-acknowledge": max(minimum_copies - 1, 1),
+        "min-replicas-policy": "refuse" if minimum_copies > 1 else "shrink",
+    }
 
 
 def _port(line) -> int | None:

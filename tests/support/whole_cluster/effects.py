@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from enum import Flag, auto
 
 
@@ -34,22 +33,3 @@ class Effects(Flag):
 
     def allow_refusal(self, code: bytes) -> bool:
         return self.is_fault or (code == b"TRYAGAIN" and Effects.SPLITS_SLOTS in self)
-
-
-class Outages:
-    """The causes for which requests may currently have to wait."""
-
-    def __init__(self) -> None:
-        self._causes: set[object] = set()
-        self._ended_s = time.monotonic()
-
-    def begin(self, cause: object) -> None:
-        self._causes.add(cause)
-
-    def end(self, cause: object) -> None:
-        if cause in self._causes:
-            self._ended_s = time.monotonic()
-            self._causes.remove(cause)
-
-    def since_last_s(self) -> float:
-        return 0 if self._causes else time.monotonic() - self._ended_s

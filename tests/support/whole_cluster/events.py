@@ -5,8 +5,11 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager, suppress
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, nullcontext, suppress
+from dataclasses import replace
 from functools import partial, reduce
+from itertools import chain
 from operator import or_
 from random import Random
 from typing import NamedTuple
@@ -14,11 +17,13 @@ from typing import NamedTuple
 import psutil
 
 from ctl.execute.local.node_files import remove_tree
-from gossip.slots import SLOT_COUNT
+from gossip.slots import SLOT_COUNT, SlotSet
 from shoal.testing import Error, Server
 from waiting import wait_until
+from whole_cluster.deployment import directives_for, ports
 from whole_cluster.effects import Effects
 from whole_cluster.operator import Operator
+from whole_cluster.outages import Cause, Outage
 from whole_cluster.scenario import Event, Setup
 from whole_cluster.session import RESUME_S
 
@@ -41,12 +46,30 @@ class Action:
         self._operator, self._event, self._is_alone = operator, event, is_alone
         self._deployment = operator.deployment
         self._rng = Random(event.seed)
+        self._layout = self._deployment.outages.layout
+        self._shard = event.shard % self._deployment.setup.shards
+        self.outages: list[Outage] = []  # the caller ends them
+
+    @contextmanager
+    def _causing(self, cause: Cause, *servers: Server, slots: SlotSet | None = None) -> Iterator[None]:
+        """An outage of these nodes, and of the event's shard unless `slots` are given.
+
+        The block brings it about. It lasts until the event has ended.
+        """
+        if slots is None and not set(servers) & set(self._deployment.witnesses):
+            outage = Outage(cause, ports(servers), self._shard)
+        else:
+            outage = Outage(cause, ports(servers), slots=slots or SlotSet())
+        self.outages.append(outage)
+        self._deployment.outages.all.append(outage)
+        yield
+        outage.struck_s = time.monotonic()
 
     def _primary(self) -> Server:
-        return self._deployment.shard(self._event.shard).primary
+        return self._deployment.shard(self._shard).primary
 
     def _replica(self) -> Server:
-        _require(replicas := self._deployment.shard(self._event.shard).replicas)
+        _require(replicas := self._deployment.shard(self._shard).replicas)
         return self._rng.choice(replicas)
 
     def _witness(self) -> Server:
@@ -54,8 +77,7 @@ class Action:
         return self._deployment.witnesses[0]
 
     def _members(self) -> list[Server]:
-        shard = self._deployment.shard(self._event.shard)
-        return [shard.primary, *shard.replicas]
+        return self._deployment.shard(self._shard).members
 
     # Planned changes
 
@@ -84,13 +106,19 @@ class Action:
             slots := [slot for slot in dict.fromkeys(slots) if slot not in owned and slot not in anchors]
         )
         listed = ",".join(map(str, slots))
-        self._operator.change(
-            "reshard", "--slot", listed, "--to", target.port, *options, kill_after_s=kill_after_s
-        )
+        for shard, anchor in zip(self._layout.shards, anchors, strict=True):
+            if anchor in owned:
+                shard.slots |= SlotSet(slots)
+        with self._causing(Cause.CHANGE, slots=SlotSet(slots)) if "--no-atomic" in options else nullcontext():
+            self._operator.change(
+                "reshard", "--slot", listed, "--to", target.port, *options, kill_after_s=kill_after_s
+            )
         return slots
 
     def failover(self) -> None:
-        self._operator.change("failover", self._replica().port)
+        replica = self._replica()
+        with self._causing(Cause.CHANGE):
+            self._operator.change("failover", replica.port)
 
     def add_replica(self) -> None:
         with self._operator.changing:
@@ -98,7 +126,7 @@ class Action:
 
     def add_shard(self) -> None:
         with self._operator.changing:
-            replicas = min(self._deployment.setup.replicas, max(self._deployment.setup.minimum_copies - 1, 1))
+            replicas = min(self._deployment.setup.replicas, max(self._deployment.minimum_copies - 1, 1))
             _require(self._operator.added_nodes + 1 + max(replicas, 1) <= _ADDED_NODES_MAX)
             primary = self._add()
             for _ in range(replicas):
@@ -116,12 +144,19 @@ class Action:
     def remove_node(self) -> None:
         with self._operator.changing, self._operator.starting:
             _require(self._operator.spare)
-            self._operator.change("remove-node", self._operator.spare.pop().port)
+            server = self._operator.spare.pop()
+            shards, minimum = self._deployment.shards(), self._deployment.minimum_copies
+            _require(all(len(each.members) > minimum for each in shards if server in each.replicas))
+            slots = SlotSet.joined(each.slots for each in shards if each.primary == server)
+            for shard in self._layout.shards:  # any of them may get these
+                shard.slots |= slots
+            with self._causing(Cause.CHANGE, server, slots=slots):
+                self._operator.change("remove-node", server.port)
 
     def upgrade(self) -> None:
         with self._operator.changing:
             _require(len(members := self._members()) > 1)  # which may have to wait for a restart
-            with self._operator.starting:
+            with self._operator.starting, self._causing(Cause.CHANGE, *members):
                 self._operator.change("upgrade", *(server.port for server in members))
 
     def rotate_password(self) -> None:
@@ -138,12 +173,30 @@ class Action:
         """Names the witnesses, and some nodes of the shards."""
         with self._operator.changing:
             shards = [shard for shard in self._deployment.shards() if shard.slots]
-            nodes = [server for shard in shards for server in (shard.primary, *shard.replicas)]
+            nodes = [server for shard in shards for server in shard.members]
             nodes = [*self._deployment.witnesses, *self._rng.sample(nodes, len(nodes))]
             _require(sizes := [size for size in (3, 5, 7) if size <= len(nodes)])
+            voters = nodes[: self._rng.choice(sizes)]
+            self._layout.electorates.append(ports(voters))
             if by_way_of_primaries:
+                self._layout.electorates.append(frozenset(shard.primary for shard in self._layout.shards))
                 self._operator.change("voters", "--primaries")
-            self._operator.change("voters", *(server.port for server in nodes[: self._rng.choice(sizes)]))
+            self._operator.change("voters", *(server.port for server in voters))
+
+    def set_minimum(self) -> None:
+        """Changes how many copies a write needs, to any number that all shards have."""
+        deployment = self._deployment
+        with self._operator.changing:
+            _require(deployment.has_linearizable_reads)  # without a record, raising it can lose writes
+            shards = [shard for shard in deployment.shards() if shard.slots]
+            most = min(1 + deployment.setup.replicas, *(len(shard.members) for shard in shards))
+            _require(others := [each for each in range(1, most + 1) if each != deployment.minimum_copies])
+            copies = self._rng.choice(others)
+            deployment.minimum_copies = self._layout.minimum_copies = max(deployment.minimum_copies, copies)
+            self._operator.change("set-config", *chain(*directives_for(copies).items()))
+        for shard in shards if self._is_alone else ():
+            info = partial(deployment.info, shard.primary, "CLUSTER", "INFO")
+            wait_until(lambda info=info: int(info()["shard_min_copies"]) == copies, "the record changes")
 
     def kill_autopilot(self) -> None:
         time.sleep(self._rng.uniform(0, 2))  # a repair begins after the grace period
@@ -170,11 +223,15 @@ class Action:
     # Faults
 
     @contextmanager
-    def _killed(self, *servers: Server) -> Iterator[None]:
-        self._deployment.note(f"kill {[server.port for server in servers]}")
+    def _killed(
+        self, *servers: Server, first: Callable[[], None] = lambda: None, cause: Cause = Cause.EXIT
+    ) -> Iterator[None]:
         try:
-            for server in servers:
-                server.kill()
+            with self._causing(cause, *servers):
+                first()
+                self._deployment.note(f"kill {[server.port for server in servers]}")
+                for server in servers:
+                    server.kill()
             yield
             time.sleep(self._event.for_s)
         finally:
@@ -191,6 +248,7 @@ class Action:
     def _wait_for_successor(self, primary: Server) -> None:
         if self._is_alone and self._deployment.setup.replicas and self._deployment.can_fail_over:
             wait_until(lambda: self._primary() != primary, "a replica takes over", timeout_s=RESUME_S)
+            self.outages[-1].has_successor = True
 
     def kill_primary(self) -> None:
         with self._killed(primary := self._primary()):
@@ -201,11 +259,17 @@ class Action:
         """The primary dies with writes that it has not replicated."""
         primary, *replicas = self._members()
         _require(replicas and self._deployment.can_fail_over)
-        for replica in replicas:
-            self._cut(replica, [f"127.0.0.1:{primary.port}"], 1)
-        time.sleep(0.3)
-        with self._killed(primary):
-            self._wait_for_successor(primary)
+
+        def cut_streams() -> None:
+            for replica in replicas:
+                self._cut(replica, [f"127.0.0.1:{primary.port}"], 1)
+            time.sleep(0.3)
+
+        # With a minimum of one, which another event may set, it can drop its replicas and leave no successor.
+        cause = Cause.EXIT if self._is_alone and self._deployment.minimum_copies != 1 else Cause.IMPAIRMENT
+        with self._killed(primary, first=cut_streams, cause=cause):
+            if cause is Cause.EXIT:
+                self._wait_for_successor(primary)
 
     def kill_and_reshard(self) -> None:
         """A primary returns after some of its slots have gone to another shard, and hears of that last."""
@@ -215,9 +279,39 @@ class Action:
             self._wait_for_successor(primary)
             _require(len(self._members()) > 1 or not self._deployment.setup.durable)
             self._move(self._some_slots(), target.primary)
-            self._deployment.cluster.partition(primary, *self._members())
+            with self._causing(Cause.IMPAIRMENT, *(members := [primary, *self._members()])):
+                self._deployment.cluster.partition(*members)
         time.sleep(0.5)
         self._deployment.cluster.reconnect()
+
+    def kill_during_join(self) -> None:
+        """A node of the shard dies as soon as a new replica has connected."""
+        primary, *replicas = members = self._members()
+
+        def has_connected() -> bool:
+            return int(self._deployment.info(primary, "INFO")["connected_slaves"]) > len(replicas)
+
+        self._kill_during(self.add_replica, has_connected, self._rng.choice([primary, *members]))
+
+    def kill_during_reshard(self) -> None:
+        """A node dies as soon as slots begin to move to its shard, or from there to the next one."""
+        _require(self._deployment.setup.shards > 1)
+        target = self._shard + self._rng.randrange(2)
+        move = Action(self._operator, replace(self._event, shard=target), is_alone=False).reshard
+        primary, *_ = members = self._members()
+
+        def is_migrating() -> bool:
+            return self._deployment.info(primary, "INFO")["slot_migrations_ongoing"] != "0"
+
+        self._kill_during(move, is_migrating, self._rng.choice([primary, *members]))
+
+    def _kill_during(self, change: Callable[[], None], has_begun: Callable[[], bool], server: Server) -> None:
+        with ThreadPoolExecutor() as pool:
+            changing = pool.submit(change)
+            wait_until(lambda: changing.done() or has_begun(), "the change begins", timeout_s=math.inf)
+            with self._killed(server):
+                pass
+        changing.result()
 
     def kill_replica(self) -> None:
         with self._killed(self._replica()):
@@ -235,10 +329,11 @@ class Action:
         self._deployment.note(f"destroy {server.port}")
         process = psutil.Process(server.pid)
         (self._operator.directory / f"{server.port}-{process.pid}.log").write_text(server.log)
-        process.suspend()
-        with suppress(psutil.NoSuchProcess):  # the autopilot may have removed it by now
-            remove_tree(server.directory)
-            process.kill()
+        with self._causing(Cause.EXIT, server):
+            process.suspend()
+            with suppress(psutil.NoSuchProcess):  # the autopilot may have removed it by now
+                remove_tree(server.directory)
+                process.kill()
         if shape:
             found = self._operator.autopilot.settle()
             assert found == shape, f"the cluster had {shape!r}, and has {found!r}"
@@ -252,12 +347,14 @@ class Action:
             pass
 
     def restart(self) -> None:
-        self._restart(self._rng.choice(self._members()))
+        with self._causing(Cause.EXIT, server := self._rng.choice(self._members())):
+            self._restart(server)
 
     def pause(self) -> None:
         server = self._rng.choice([self._primary(), *self._members()])
         self._deployment.note(f"pause {server.port}")
-        server.pause()
+        with self._causing(Cause.SILENCE, server):
+            server.pause()
         time.sleep(self._event.for_s)
         try:
             server.resume()
@@ -270,7 +367,8 @@ class Action:
         _require(len(side) < len(self._deployment.servers))
         self._deployment.note(f"cut off {[server.port for server in side]}")
         try:
-            self._deployment.cluster.partition(*side)
+            with self._causing(Cause.SILENCE, *side):
+                self._deployment.cluster.partition(*side)
             time.sleep(self._event.for_s)
         finally:
             self._deployment.cluster.reconnect()
@@ -281,7 +379,8 @@ class Action:
         others = [server for server in self._deployment.servers.values() if server != primary]
         chosen = self._rng.sample(others, self._rng.randint(1, len(others)))
         _require(ids := [node for server in chosen if (node := server.node_id)])  # a destroyed one has none
-        self._cut(primary, ids, self._event.for_s)
+        with self._causing(Cause.SILENCE if len(ids) in (1, len(others)) else Cause.IMPAIRMENT, primary):
+            self._cut(primary, ids, self._event.for_s)
         time.sleep(self._event.for_s)
 
     def _cut(self, server: Server, peers: list[str], for_s: float) -> None:
@@ -290,7 +389,8 @@ class Action:
 
     def slow_disk(self) -> None:
         fault = ("SLOW-SYNC", self._rng.randint(5, 300), int(self._event.for_s * 1000) + 1)
-        self._deployment.call(self._rng.choice(self._members()), "DEBUG", "FAULT", *fault)
+        with self._causing(Cause.IMPAIRMENT, server := self._rng.choice(self._members())):
+            self._deployment.call(server, "DEBUG", "FAULT", *fault)
         time.sleep(self._event.for_s)
 
 
@@ -315,6 +415,11 @@ def _lacks_autopilot(setup: Setup) -> bool:
     return not setup.autopilot
 
 
+def _may_write_alone(setup: Setup) -> bool:
+    """The autopilot's events could destroy the only copy."""
+    return setup.durable and _has_voters(setup) and not setup.autopilot
+
+
 _MOVES, _SPLITS = Effects.REROUTES, Effects.REROUTES | Effects.SPLITS_SLOTS
 _EXITS = Effects.REROUTES | Effects.DISCONNECTS
 _LOSES = Effects.FAULT | Effects.ANY_LOSS
@@ -336,6 +441,8 @@ EVENTS = {
     "kill-primary": Kind(Action.kill_primary, _LOSES, 4),
     "kill-ahead": Kind(Action.kill_ahead, Effects.FAULT | Effects.LOSES, 2),
     "kill-and-reshard": Kind(Action.kill_and_reshard, _ISOLATES, suits=_lacks_autopilot),
+    "kill-during-join": Kind(Action.kill_during_join, _LOSES, may_stop=True),
+    "kill-during-reshard": Kind(Action.kill_during_reshard, _LOSES, 2, may_stop=True),
     "kill-replica": Kind(Action.kill_replica, Effects.FAULT, 3),
     "replace-replica": Kind(Action.replace_replica, Effects.FAULT, suits=_lacks_autopilot),
     "kill-shard": Kind(Action.kill_shard, _LOSES),
@@ -348,6 +455,7 @@ EVENTS = {
     "unset-and-set-voters": Kind(
         partial(Action.set_voters, by_way_of_primaries=True), Effects.DROPS_RECORDS, 2, suits=_has_voters
     ),
+    "set-minimum": Kind(Action.set_minimum, Effects.NONE, 5, suits=_may_write_alone),
     "kill-witness": Kind(Action.kill_witness, Effects.FAULT, 3, suits=lambda setup: setup.witness),
     "kill-autopilot": Kind(Action.kill_autopilot, Effects.NONE, 3, suits=_has_autopilot),
     "kill-archiver": Kind(Action.kill_archiver, Effects.NONE, suits=lambda setup: bool(setup.archive)),

@@ -9,6 +9,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
+from datetime import datetime
 from itertools import chain
 from pathlib import Path
 from random import Random
@@ -21,7 +22,9 @@ from whole_cluster.copies import compare_imported_files, compare_refilled, read_
 from whole_cluster.deployment import Deployment
 from whole_cluster.effects import Effects
 from whole_cluster.events import EVENTS, Action, NotApplicableError, effects_of, on_cluster
+from whole_cluster.load import LoadMeter
 from whole_cluster.operator import CtlFailedError, Operator
+from whole_cluster.outages import Outage, Symptom, Window
 from whole_cluster.probes import Proxied, Single, observe
 from whole_cluster.restores import Restores
 from whole_cluster.scenario import Event, Scenario
@@ -31,7 +34,7 @@ from whole_cluster.workloads.base import Workload
 
 _WARM_UP_S = 0.2
 _DOCUMENTS = 1500
-_UNFINISHED = "an event may have left a node down or a slot open"
+_SYMPTOMS_SHOWN = 5
 
 
 class Failure(NamedTuple):
@@ -165,27 +168,45 @@ class _Run:
         deployment, ended = self._deployment, threading.Event()
         self.outcome.rounds += 1
         deployment.note(f"ROUND {self.outcome.rounds}: {events}")
-        deployment.effects, self._unfinished = effects_of(events, deployment.setup), []
-        deployment.find_voters()
+        deployment.begin_round(effects_of(events, deployment.setup))
+        self._unfinished = []
         self._operator.choose_spare()
         clients = [(workload, step, ended) for workload, steps in self._steps.items() for step in steps]
-        with _in_threads(self._repeat, clients):
-            try:
-                with _in_threads(self._cause, [(event, len(on_cluster(events)) == 1) for event in events]):
-                    pass
-                self._operator.recover(self._unfinished)
-            finally:
-                deployment.outages.end(_UNFINISHED)
-                ended.set()
-        self._write_to_every_shard()
+        causes = [(event, len(on_cluster(events)) == 1) for event in events]
+        with LoadMeter(deployment.cluster.directory) as load:
+            with _in_threads(self._repeat, clients):
+                try:
+                    with _in_threads(self._cause, causes):
+                        pass
+                    self._operator.recover(self._unfinished)
+                finally:
+                    _end(deployment.outages.all)
+                    ended.set()
+            self._write_to_every_shard()
+        self._stage("outages", self._check_outages, load.allowance_s)
         deployment.cluster.settle()
+
+    def _check_outages(self, allowance_s: float) -> None:
+        deployment, outages = self._deployment, self._deployment.outages
+        deployment.note(f"{len(outages.symptoms)} symptoms; the load allows {allowance_s:.2f} s more")
+        if found := outages.symptoms_outside(allowance_s):
+            lines = [
+                f"{len(found)} errors or delays have no excuse, even with {allowance_s:.2f} s for the load:"
+            ]
+            lines += [
+                f"{_times(each)}, slot {each.slot}, nodes {sorted(each.nodes)}: {each.text}"
+                for each in found[:_SYMPTOMS_SHOWN]
+            ]
+            lines += [
+                f"excused: {_times(each)}, slots {each.slots!s:.60}, nodes {sorted(each.nodes)}"
+                for each in outages.windows()
+            ]
+            raise AssertionError("\n".join(lines))
 
     def _cause(self, event: Event, is_alone: bool) -> None:
         time.sleep(_WARM_UP_S + event.after_s)
-        kind, outages = EVENTS[event.kind], self._deployment.outages
-        action = Action(self._operator, event, is_alone)
-        if kind.effects & (Effects.REFUSES | Effects.SPLITS_SLOTS):
-            outages.begin(action)
+        kind, action = EVENTS[event.kind], Action(self._operator, event, is_alone)
+        needs_repair = self._deployment.setup.autopilot and kind.effects.is_fault
         with self._checking(event.kind), suppress(NotApplicableError):
             try:
                 if not kind.suits(self._deployment.setup):  # shrinking has removed the setting
@@ -194,14 +215,12 @@ class _Run:
             except (CtlFailedError, Error, OSError) as error:
                 self._unfinished.append(kind.effects)
                 self._deployment.note(f"{event.kind} has stopped: {error!r:.150}")
-                if kind.effects & (Effects.DISCONNECTS | Effects.SPLITS_SLOTS):
-                    outages.begin(_UNFINISHED)
+                needs_repair = True  # it may have left a node down or a slot open
                 if is_alone and not kind.may_stop:
                     raise
             finally:
-                if self._deployment.setup.autopilot and kind.effects.is_fault:
-                    outages.begin(_UNFINISHED)
-                outages.end(action)
+                if not needs_repair:
+                    _end(action.outages)
             self.outcome.events[event.kind] += 1
 
     def _write_to_every_shard(self) -> None:
@@ -237,6 +256,18 @@ class _Run:
                 cluster.call("FLUSHALL")
             self._operator.ctl("restore", backup, "--yes")
             compare_refilled(deployment, data)
+
+
+def _end(outages: list[Outage]) -> None:
+    for outage in outages:
+        outage.end_s = min(outage.end_s, time.monotonic())
+
+
+def _times(span: Symptom | Window) -> str:
+    """As in the logs."""
+    offset_s = time.time() - time.monotonic()
+    times = (datetime.fromtimestamp(each_s + offset_s).time() for each_s in (span.begin_s, span.end_s))
+    return " to ".join(each.isoformat("milliseconds") for each in times)
 
 
 @contextmanager

@@ -37,6 +37,7 @@ class Setup:
     autopilot: bool = False
     slow_snapshots: bool = False  # saves, syncs, reshards and backups stay open while clients write
     minimum_copies: int = 2  # of a durable write
+    full_coverage: bool = True  # a shard without a primary stops the others
     archive: str = ""  # `ctl cluster backup --follow` runs, with this value of --every
 
     __repr__ = _as_code

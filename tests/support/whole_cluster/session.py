@@ -1,14 +1,15 @@
 """A client library: it follows redirections, reconnects, and repeats what was refused.
 
-Every request passes through here, so this is where two properties are checked: clients see no error that
-the round's effects do not allow, and requests are served soon after a fault has ended.
+Every request passes through here. An error that the round's effects do not allow fails at once. Other errors
+and delays are recorded as symptoms, which the round's outages must explain.
 """
 
 from __future__ import annotations
 
 import re
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from random import Random
 from typing import Any
 
@@ -17,11 +18,13 @@ from waiting import PAUSE_MAX_S
 from whole_cluster.connection import Connection, Request, checked
 from whole_cluster.deployment import GLANCE_S, Deployment
 from whole_cluster.effects import Effects
+from whole_cluster.outages import PROMPT_S, Symptom
 from wire import REPLY_DEADLINE_S
 
 RESUME_S = 25.0
-"""The longest that a request may take, not counting the time of a fault."""
+"""When to give up waiting, not counting the time of an outage. The outages set tighter limits."""
 
+_CONFIG_FILE = re.compile(rb"\nconfig_file:.*/(\d+)/")
 _NOT_EXECUTED = re.compile(
     rb"-(?:EXECABORT Transaction discarded because of: )?"
     rb"(MOVED|ASK|TRYAGAIN|CLUSTERDOWN|NOREPLICAS|READONLY|LOADING|MASTERDOWN|UNBLOCKED) .*"
@@ -45,6 +48,8 @@ class Session:
         self.greeting: list[Request] = [("HELLO", protocol), ("SELECT", database)]
         self.is_impatient = False  # it abandons a node that is silent during a fault
         self.sends_keyless = False  # for such a write, a replica's READONLY takes the place of MOVED
+        self.spans_shards = False  # a request may need other shards or nodes than its key's
+        self.blocks_s = 0.0  # for how long a request may ask to wait
         self.current: Connection | None = None  # the one that was used last
         self.on_disconnect: Callable[[], None] = lambda: None
         self.connections: dict[int, Connection] = {}
@@ -54,6 +59,8 @@ class Session:
         self._password = deployment.passwords[user]
         self._owners: dict[int, int] = {}
         self._asked_port = 0
+        self._last_slot: int | None = None
+        self._visited: list[int] = []  # the nodes that requests under way were sent to
         self._abandoned: list[Connection] = []
 
     def call(self, *request: bytes | str | int | float, key: bytes | None = None) -> Any:
@@ -63,29 +70,50 @@ class Session:
     def send(self, key: bytes, *requests: Request) -> list[bytes]:
         """The replies to one request or transaction. Raises UnknownOutcomeError."""
         start_s, attempts = time.monotonic(), 0
-        while True:
-            try:
-                replies, last = self.attempt(key, *requests), "it was served"
-            except NotExecutedError as refusal:
-                replies, last = None, str(refusal)
-            waited_s = min(time.monotonic() - start_s, self._deployment.outages.since_last_s())
-            assert waited_s < RESUME_S, f"{requests!r:.200} has waited {waited_s:.0f} s; last: {last}"
-            if replies is not None:
-                return replies
-            if (attempts := attempts + 1) > 2:
-                time.sleep(PAUSE_MAX_S)
+        with self._timed(requests):
+            while True:
+                try:
+                    return self._attempt(key, requests, None)
+                except NotExecutedError as refusal:
+                    last = str(refusal)
+                waited_s = min(time.monotonic() - start_s, self._deployment.outages.since_last_s())
+                assert waited_s < RESUME_S, f"{requests!r:.200} has waited {waited_s:.0f} s; last: {last}"
+                if (attempts := attempts + 1) > 2:
+                    time.sleep(PAUSE_MAX_S)
 
     def attempt(self, key: bytes, *requests: Request, on: Connection | None = None) -> list[bytes]:
         """Like `send`, but raises NotExecutedError too; also if `on` is no longer the key's connection."""
-        slot = self._slot(key)
+        with self._timed(requests):
+            return self._attempt(key, requests, on)
+
+    @contextmanager
+    def _timed(self, requests: Sequence[Request]) -> Iterator[None]:
+        begin_s, self._visited = time.monotonic(), []
+        try:
+            yield
+        finally:
+            if (took_s := time.monotonic() - begin_s) > PROMPT_S + self.blocks_s:
+                text = f"{requests!r:.200} takes {took_s:.2f} s"
+                self.report(text, set(self._visited), begin_s + self.blocks_s, is_error=False)
+
+    def report(self, text: str, nodes: Iterable[int], begin_s: float, *, is_error: bool = True) -> None:
+        """Records a symptom of the latest request's slot, which has appeared since `begin_s`."""
+        slot = None if self.spans_shards else self._last_slot
+        symptom = Symptom(text, is_error, slot, frozenset(nodes), begin_s, time.monotonic())
+        self._deployment.outages.symptoms.append(symptom)
+
+    def _attempt(self, key: bytes, requests: Sequence[Request], on: Connection | None) -> list[bytes]:
+        slot = self._last_slot = self._slot(key)
         asked_port, self._asked_port = self._asked_port, 0
         connection = self.current = self._connection(asked_port or self.port_of(key), slot)
         if on not in (None, connection):
             raise NotExecutedError("the connection has changed")
         asking = [("ASKING",)] if asked_port else []
+        self._visited += connection.nodes
+        sent_s = time.monotonic()
         replies = self._exchange(connection, [*asking, *requests])[len(asking) :]
         for request, reply in zip(requests, replies, strict=True):
-            self._check(slot, request, reply)
+            self._check(slot, request, reply, sent_s)
         if not asked_port:
             self._owners[slot] = connection.port
         self.served += 1
@@ -101,16 +129,33 @@ class Session:
         effects = self._deployment.effects
         is_shared = port == self._deployment.proxy_port
         timeout_s = GLANCE_S if Effects.ISOLATES in effects and not is_shared else REPLY_DEADLINE_S
+        begin_s, nodes = time.monotonic(), [] if is_shared else [port]
         try:
             connection = self._deployment.connect(port, *self.greeting, user=self._user, timeout_s=timeout_s)
+            if is_shared:
+                self._identify(connection)
         except OSError as error:
             is_gone = not self._is_proxied and port not in self._deployment.servers
             hangs = is_shared and isinstance(error, TimeoutError)
             if hangs or not (is_gone or Effects.DISCONNECTS in effects):
                 raise
+            if isinstance(error, TimeoutError):
+                self._visited += nodes
+            elif not is_gone:
+                suspects = nodes or self._deployment.outages.layout.nodes
+                self.report(f"port {port}: {error!r}", suspects, begin_s)
             raise NotExecutedError(f"port {port}: {error!r}") from None
         connection.socket.settimeout(REPLY_DEADLINE_S)
         return connection
+
+    def _identify(self, connection: Connection) -> None:
+        """Finds the node behind the shared port, if the user may ask."""
+        try:
+            found = _CONFIG_FILE.search(connection.exchange(("INFO", "server"))[0])
+        except OSError:
+            connection.close()
+            raise
+        connection.nodes = frozenset({int(found[1])} if found else ())
 
     def tidy(self) -> None:
         """Closes the connections that a node has closed, and those with a password that is being replaced."""
@@ -135,6 +180,8 @@ class Session:
     def _is_open(self, connection: Connection) -> bool:
         is_open = connection.poll()
         assert is_open or Effects.DISCONNECTS in self._deployment.effects, f"{connection.port} has hung up"
+        if not is_open:
+            self.report(f"port {connection.port} has hung up", connection.nodes, connection.open_s)
         return is_open
 
     def _connection(self, port: int, slot: int) -> Connection:
@@ -151,7 +198,7 @@ class Session:
 
     def _exchange(self, connection: Connection, requests: Sequence[Request]) -> list[bytes]:
         effects = self._deployment.effects
-        gives_up = self.is_impatient and effects.is_fault
+        gives_up, sent_s = self.is_impatient and effects.is_fault, time.monotonic()
         connection.socket.settimeout(GLANCE_S if gives_up else REPLY_DEADLINE_S)
         try:
             return connection.exchange(*requests)
@@ -159,17 +206,19 @@ class Session:
             assert gives_up, f"port {connection.port} does not answer {requests!r:.200}"
             self._abandoned.append(self._forget(connection))
         except OSError as error:
-            if Effects.DISCONNECTS not in effects:
-                raise AssertionError(f"{requests!r:.200} at port {connection.port}: {error!r}") from error
+            text = f"{requests!r:.200} at port {connection.port}: {error!r}"
+            assert Effects.DISCONNECTS in effects, text
+            self.report(text, connection.nodes, sent_s)
             self._forget(connection).close()
         raise UnknownOutcomeError
 
-    def _check(self, slot: int, request: Request, reply: bytes) -> None:
+    def _check(self, slot: int, request: Request, reply: bytes, sent_s: float) -> None:
         if not reply.startswith(b"-"):
             return
         effects, text = self._deployment.effects, f"{request!r:.200} at {self.current.port} gets {reply!r}"
         if reply.startswith(b"-UNCONFIRMED"):
             assert effects.is_fault, f"without a fault, {text}"
+            self.report(text, self.current.nodes, 0 if request[0] == "WAIT" else sent_s)  # of earlier writes
             raise UnknownOutcomeError
         if not (refusal := _NOT_EXECUTED.match(reply)):
             return
@@ -183,5 +232,7 @@ class Session:
         else:
             is_redirected = refusal[1] == b"READONLY" and self.sends_keyless and not self._is_proxied
             assert is_redirected or effects.allow_refusal(refusal[1]), f"without a fault, {text}"
+            if not is_redirected:
+                self.report(text, self.current.nodes, sent_s)
             self._owners.pop(slot, None)
         raise NotExecutedError(text)

@@ -58,6 +58,7 @@ class SpreadBank(Bank):
 
     needs = {"proxy": True, "unsharded": False}
     pause_s = 0.005
+    spans_shards = True
 
     def start(self):
         if self.deployment.setup.transactions:

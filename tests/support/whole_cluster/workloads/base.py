@@ -21,6 +21,8 @@ class Workload(ABC):
 
     pause_s = 0.02
     """Between two steps of a thread."""
+    spans_shards = False
+    """Whether a request on the proxy port may need other shards or nodes than its key's."""
     needs: dict[str, object] = {}
     """Fields of `Client` that the scenario cannot choose."""
 
@@ -56,14 +58,16 @@ class Workload(ABC):
             session.close()
 
     def session(self, *, user: str = "", proxy: bool | None = None) -> Session:
+        is_proxied = self.client.proxy if proxy is None else proxy
         session = Session(
             self.deployment,
             Random(self.rng.random()),
             user or self.deployment.user,
-            self.client.proxy if proxy is None else proxy,
+            is_proxied,
             self.database,
             self.client.protocol,
         )
+        session.spans_shards = self.spans_shards and is_proxied
         self.sessions.append(session)
         return session
 

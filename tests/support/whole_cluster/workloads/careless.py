@@ -18,14 +18,17 @@ class _Careless(Workload):
 
     needs = {"proxy": True}
     pause_s = 0.1
+    spans_shards = True
 
     @contextmanager
     def _unless_disconnected(self) -> Iterator[None]:
+        begin_s = time.monotonic()
         try:
             yield
         except OSError as error:
             if isinstance(error, TimeoutError) or not self.expects(Effects.DISCONNECTS):
                 raise
+            self._session.report(f"{self.client.workload}: {error!r}", (), begin_s)
 
 
 class HangUp(_Careless):
@@ -72,12 +75,15 @@ class LateReader(_Careless):
             for key, value in zip(keys, map(parsed, connection.replies()), strict=True):
                 excuse = Effects.REFUSES if isinstance(value, Exception) else Effects.LOSES
                 assert value == self._values[key] or self.expects(excuse), f"{key!r} is {value!r:.200}"
+                if isinstance(value, Exception):
+                    self._session.report(f"GET {key!r} gets {value!r}", connection.nodes, connection.open_s)
 
 
 class Visitor(_Careless):
     """Connects for one request, of any length."""
 
     def start(self):
+        self._session = self.session()
         return [self._step]
 
     def _step(self) -> None:

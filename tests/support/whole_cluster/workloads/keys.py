@@ -10,12 +10,15 @@ from whole_cluster.connection import parsed
 from whole_cluster.effects import Effects
 from whole_cluster.workloads.base import Workload
 
+_WAIT_S = 10
+
 
 class Keys(Workload):
     """Uses several slots in one request where that is allowed. `_possible` has each key's possible values."""
 
     def start(self):
         self._session = self.session()
+        self._session.spans_shards = self.client.proxy and not self.database
         self._keys = [b"{%b-%d}%d" % (self.name, number % 8, number) for number in range(200)]
         self._possible: dict[bytes, set[bytes | None]] = {key: {None} for key in self._keys}
         self._in_doubt: set[bytes] = set()  # a write may still arrive
@@ -66,6 +69,7 @@ class Scanner(Workload):
 
     def start(self):
         self._session = self.session()
+        self._session.spans_shards = not self.database
         self._names = {b"%b%d" % (self.prefix, number) for number in range(5000)}
         key, pairs = self.prefix + b"names", [*chain(*((name, 1) for name in self._names))]
         scan, *write = (
@@ -110,13 +114,16 @@ class Waiter(Workload):
 
     def start(self):
         self._session = self.session()
+        self._session.spans_shards, self._session.blocks_s = not self.database, _WAIT_S
         self._confirmed: list[bytes] = []
         return [self._step]
 
     def _step(self) -> None:
         key, replicas = b"%b:%d" % (self.name, self.next_number()), self.deployment.setup.replicas
         self._session.call("SET", key, "1")
-        [reply] = self._session.attempt(key, ("WAIT", min(replicas, 1), 10_000), on=self._session.current)
+        [reply] = self._session.attempt(
+            key, ("WAIT", min(replicas, 1), _WAIT_S * 1000), on=self._session.current
+        )
         assert reply.startswith(b":"), f"WAIT gets {reply!r}"
         if parsed(reply) >= max(replicas, 1):
             self._confirmed.append(key)

@@ -13,6 +13,7 @@ from whole_cluster.workloads.base import Workload
 
 
 class Channel(Workload):
+    spans_shards = True
     _excuses = Effects.DISCONNECTS
     """For messages that are out of order, or lost on an ordinary port."""
 
@@ -58,12 +59,16 @@ class Channel(Workload):
 
     def _take_messages(self, subscriber: Connection) -> bool:
         """Returns whether the subscription goes on."""
-        goes_on = subscriber.poll()
+        since_s, goes_on = subscriber.open_s, subscriber.poll()
         assert goes_on or self.expects(Effects.DISCONNECTS), "the subscriber was disconnected"
+        if not goes_on:
+            self._publisher.report("the subscriber was disconnected", subscriber.nodes, since_s)
         for frame in subscriber.pushes:
             if isinstance(frame, Exception) or frame[0] == b"sunsubscribe":
                 excuse = Effects.REFUSES if self.client.proxy else Effects.REROUTES
                 assert self.expects(excuse), f"the subscriber gets {frame!r}"
+                if self.client.proxy:
+                    self._publisher.report(f"the subscriber gets {frame!r}", subscriber.nodes, since_s)
                 goes_on = False
             elif frame[0].endswith(b"message"):
                 self._heard.append(self._number_in(frame))

@@ -10,6 +10,7 @@ from whole_cluster.workloads.base import Workload
 class Queue(Workload):
     def start(self):
         self._producer, self._consumer = self.session(), self.session()
+        self._consumer.blocks_s = 0.3
         self._pushed: list[int] = []
         self._popped: list[int] = []
         self._unanswered_pops = 0
@@ -22,7 +23,7 @@ class Queue(Workload):
 
     def _consume(self) -> None:
         self._unanswered_pops += 1
-        if reply := self._consumer.call("BLPOP", self.prefix, 0.3):
+        if reply := self._consumer.call("BLPOP", self.prefix, self._consumer.blocks_s):
             self._popped.append(int(reply[1]))
         self._unanswered_pops -= 1
 

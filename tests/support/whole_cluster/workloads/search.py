@@ -32,7 +32,7 @@ class Search(Workload):
 
     def start(self):
         self._session = self.session()
-        self._session.sends_keyless = True
+        self._session.sends_keyless = self._session.spans_shards = True
         self._keys = [b"%b:%d" % (self.name, number) for number in range(70)]
         self._colours: dict[bytes, str] = {}
         self._in_doubt = set(self._keys)

@@ -142,7 +142,7 @@ class Tenant(Workload):
 
     def start(self):
         self._session, self._other = self.session(user="tenant"), self.session(user="tenant")
-        self._session.sends_keyless = True
+        self._session.sends_keyless = self._session.spans_shards = self._other.spans_shards = True
         generator = Generator(self.client.seed, prefix=self.prefix, deterministic=False)
         self._units = _units(generator, [_BEYOND_THE_CLIENT, rb"WATCH"])
         self._of_server = Generator(self.client.seed, prefix=self.prefix, deterministic=False)
