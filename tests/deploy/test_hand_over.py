@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import socket
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -11,6 +12,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import pytest
+import redis
 
 from manifests import ROOT, container, shipped
 from shoal.testing import Cluster, Node
@@ -49,6 +51,32 @@ def test_the_last_node_of_a_shard_waits_for_the_other_and_hands_over() -> None:
             assert hook.wait(TIMEOUT_S) == 0
         last.kill()
         assert lost.call("GET", "key") == b"written meanwhile"
+
+
+def test_a_node_that_is_out_of_connections_for_a_moment_still_hands_over() -> None:
+    with Cluster(shards=1, replicas=2, voters=True) as cluster:
+        primary = cluster.primary_of("key")
+        with redis.Redis("127.0.0.1", primary.port, single_connection_client=True) as client:
+            client.config_set("maxclients", 1)
+            with stopping(primary) as hook:
+                wait_until(lambda: client.info("stats")["rejected_connections"], "the hook is refused")
+                client.config_set("maxclients", 100)
+                assert hook.wait(TIMEOUT_S) == 0
+            assert client.role()[0] == b"slave"
+
+
+def test_a_busy_script_does_not_end_the_wait() -> None:
+    with Cluster(shards=1, replicas=2, voters=True, config={"busy-reply-threshold": 1}) as cluster:
+        primary, [lost, _] = cluster.primary_of("key"), cluster.replicas_of("key")
+        lost.kill()
+        with stopping(primary) as hook, socket.create_connection(("127.0.0.1", primary.port)) as script:
+            assert "is down" in hook.stdout.readline()
+            script.sendall(b"EVAL 'for _ = 1, 1e15 do end' 0\r\n")
+            assert "BUSY" in hook.stdout.readline()
+            primary.call("SCRIPT", "KILL")
+            lost.restart()
+            assert hook.wait(TIMEOUT_S) == 0
+        assert primary.call("ROLE")[0] == b"slave"
 
 
 def test_nodes_stop_in_turn_unless_all_of_them_stop() -> None:
