@@ -51,3 +51,14 @@ def test_the_password_of_the_manifest_always_works(tmp_path: Path, free_port: Ca
     with pod(tmp_path, free_port(), 'a "third" #one\n') as client:
         assert len(client.acl_getuser("default")["passwords"]) == 1
         assert client.acl_users() == ["app", "default"]
+
+
+def test_the_output_limit_of_each_class_is_a_setting_of_its_own(
+    tmp_path: Path, free_port: Callable[[], int]
+) -> None:
+    """The chart changes that of replicas with `memory`."""
+    name = "client-output-buffer-limit"
+    with pod(tmp_path, free_port(), "p", f"--{name} replica 1000 0 0") as client:
+        client.config_set(name, "pubsub 3000 0 0")
+    with pod(tmp_path, free_port(), "p", f"--{name} slave 2000 0 0 normal 4000 0 0") as client:
+        assert client.config_get(name)[name] == "normal 4000 0 0 slave 2000 0 0 pubsub 3000 0 0"
