@@ -17,6 +17,7 @@ import pytest
 
 from ctl.plan.durable import durable_directives
 from manifests import CHART, ROOT, SHIPPED, container, memory_bytes, rendered, run_tool, volume_bytes
+from node.config.file import parse_arguments
 from programs import program
 from waiting import wait_until
 
@@ -70,6 +71,13 @@ def test_all_sizes_follow_the_memory(megabytes: int, maxmemory: str, buffer: str
 def test_the_durable_mode_is_that_of_ctl_and_directives_can_be_added() -> None:
     found = directives(rendered("durable=true,replicas=3,config.activedefrag=false,config.hz=20"))
     assert found.items() >= {**durable_directives(3), "activedefrag": "no", "hz": "20"}.items()
+
+
+def test_a_directive_can_have_several_arguments() -> None:
+    values = "config.user app=on >secret ~app:* +@all,config.rename-command=FLUSHALL EMPTY,config.save="
+    node = container(rendered(values)["StatefulSet"])
+    options = parse_arguments(node["args"]).options.splitlines()
+    assert options[-3:] == [b"rename-command FLUSHALL EMPTY", b'save ""', b"user app on >secret ~app:* +@all"]
 
 
 @pytest.fixture(scope="module")

@@ -144,11 +144,15 @@ spec:
             - --availability-zone
             - $(ZONE)
             {{- range $directive, $value := $config }}
-            - --{{ $directive }}
+            {{- if contains " " (print $directive (toString $value)) }}
+            {{- /* The node splits such an argument like a line of a configuration file. */}}
+            - {{ printf "--%s %v" $directive $value | quote }}
+            {{- else if kindIs "bool" $value }}
             {{- /* YAML reads yes and no as booleans, and Helm reads numbers as floats. */}}
-            {{- if kindIs "bool" $value }}
+            - --{{ $directive }}
             - {{ ternary "yes" "no" $value | quote }}
             {{- else }}
+            - --{{ $directive }}
             - {{ ternary $value (int64 $value) (kindIs "string" $value) | quote }}
             {{- end }}
             {{- end }}
