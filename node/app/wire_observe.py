@@ -12,7 +12,7 @@ from node.config import table as directives
 from node.config.config import Config
 from node.observe.constant_fields import add_never
 from node.observe.info import Derived, Fields, If, Info, Of
-from node.observe.metrics import NodeMetrics
+from node.observe.metrics import MY_SLOTS, NodeMetrics
 from node.observe.pause_info import PauseInfo
 from node.observe.proxy_figures import ProxyFigures
 from node.observe.sections import SectionSources, add_sections
@@ -33,8 +33,18 @@ def wire_observers(services: Services) -> Callable[[], Iterator[str]]:
     _add_info(services)
     _count_by_slot(services)
     return NodeMetrics(
-        services.info, services.table, services.command_log, services.latency, lambda: _cluster_info(services)
+        services.info,
+        services.table,
+        services.command_log,
+        services.latency,
+        lambda: _cluster_metrics(services),
     ).pieces
+
+
+def _cluster_metrics(services: Services) -> dict[str, str]:
+    if services.cluster is None:
+        return {}
+    return _cluster_info(services) | {MY_SLOTS: str(len(services.cluster.core.state.me.slots))}
 
 
 def _cluster_info(services: Services) -> dict[str, str]:

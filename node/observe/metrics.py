@@ -17,6 +17,7 @@ from node.observe.latency import LatencyMonitor
 from node.registry.registry import CommandTable
 
 PREFIX = "redis_"
+MY_SLOTS = "cluster_my_slots"
 _SECTIONS = ("server", "clients", "memory", "persistence", "stats", "replication", "cpu", "cluster")
 
 _GAUGES = {
@@ -109,7 +110,7 @@ _INSTANCE = ("role", "redis_version", "redis_mode", "os", "maxmemory_policy", "t
 
 
 class NodeMetrics:
-    """Collects the metrics of one node. `cluster` returns CLUSTER INFO's fields; empty without a cluster."""
+    """Collects the metrics of one node. `cluster` returns CLUSTER INFO's fields and MY_SLOTS, or nothing."""
 
     def __init__(
         self,
@@ -141,6 +142,7 @@ class NodeMetrics:
             for name in _CLUSTER:
                 field = f"cluster_{name}"
                 yield gauge(PREFIX + field, f"CLUSTER INFO's {field}.", _number(reported[field]))
+            yield gauge(PREFIX + MY_SLOTS, "The slots that this node owns.", _number(reported[MY_SLOTS]))
         yield from self._commands()
         yield from self._databases()
         yield from _replication(fields)

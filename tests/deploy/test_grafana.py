@@ -127,6 +127,10 @@ tests:
       - {{series: 'redis_cluster_slots_assigned{{instance="spare"}}', values: 0x20}}
       - {{series: 'redis_instance_info{{instance="spare",role="master"}}', values: 1x20}}
       - {{series: 'redis_connected_slaves{{instance="spare"}}', values: 0x20}}
+      - {{series: 'redis_cluster_slots_assigned{{instance="witness"}}', values: 16384x20}}
+      - {{series: 'redis_cluster_my_slots{{instance="witness"}}', values: 0x20}}
+      - {{series: 'redis_instance_info{{instance="witness",role="master"}}', values: 1x20}}
+      - {{series: 'redis_connected_slaves{{instance="witness"}}', values: 0x20}}
       - {{series: 'redis_cluster_state{{instance="a"}}', values: 1x15 0x4}}
       - {{series: 'redis_cluster_slots_assigned{{instance="a"}}', values: 16384x20}}
     alert_rule_test:
@@ -160,5 +164,5 @@ def test_an_archiver_does_not_count_as_a_replica(root: Path, tmp_path: Path) -> 
     run_rule_tests(ONLY_AN_ARCHIVER, root, tmp_path)
 
 
-def test_a_spare_fires_no_alert_but_a_member_does(root: Path, tmp_path: Path) -> None:
+def test_spares_and_witnesses_fire_no_alert_but_a_member_does(root: Path, tmp_path: Path) -> None:
     run_rule_tests(A_SPARE, root, tmp_path)

@@ -81,6 +81,7 @@ def test_alerts_name_only_what_is_exported(client, node, tmp_path):
     assert names <= exported(node) | exported(member)
     assert samples(member)["redis_cluster_state", ""] == 0
     assert samples(member)["redis_cluster_known_nodes", ""] == 1
+    assert samples(member)["redis_cluster_my_slots", ""] == 0
 
 
 def test_the_dashboard_names_only_what_is_exported(node):
