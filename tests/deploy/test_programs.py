@@ -292,6 +292,24 @@ class TestNodeHealth:
             lambda: finished(start(tmp_path, sys.executable, "-ISc", script)) == (0, "", ""), "healthy"
         )
 
+    @pytest.mark.parametrize("script", ["node-health", "node-hook"])
+    def test_a_node_at_maxclients_is_alive_although_it_ends_tls_handshakes(
+        self, tmp_path: Path, node: tuple[socket.socket, list[bytes]], certificates: Path, script: str
+    ) -> None:
+        listener, _ = node
+        port = str(listener.getsockname()[1])
+        words = ["shoal-node", "--port", "0", "--tls-port", port, f"--tls-cert-file {certificates}/node.crt"]
+        (tmp_path / "cmdline").write_text("\0".join([*words, f"--tls-key-file {certificates}/node.key", ""]))
+        text = (BIN / script).read_text().replace("/proc/1/", "")
+        text = text.replace("\nTIMEOUT_S = 2.0", f"\nTIMEOUT_S = {TIMEOUT_S}")
+        mode = "--alive" if script == "node-health" else "hand-over"
+        variables = {"SHOAL_PORT": port, "SHOAL_TLS": "1", "SHOAL_CACERT": str(certificates / "ca.crt")}
+        process = start(tmp_path, sys.executable, "-ISc", text, mode, **variables)
+        with listener, listener.accept()[0] as connection:
+            connection.recv(1 << 16)
+        status, output, _ = finished(process)
+        assert (status, "trying again" in output) == (0, script == "node-hook")
+
     def test_nobody_there(self, tmp_path: Path, free_port: Callable[[], int]) -> None:
         port = free_port()
         process = start(tmp_path, "node-health", str(port))
