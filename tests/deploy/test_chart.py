@@ -209,3 +209,12 @@ def test_neither_a_low_pod_count_nor_an_adoption_deletes_members(namespace: Name
     assert "delete the pod shoal-1" in namespace.upgrade(f"{values},shards=1", fails=True)
     namespace.upgrade(f"{values},shards=3")
     assert "--set pods=3" in namespace.upgrade(f"{values},shards=1,pods=1", fails=True)
+
+
+def test_a_single_member_is_deleted_only_if_a_spare_can_replace_it(namespace: Namespace) -> None:
+    namespace.upgrade("password=x,shards=3")
+    assert "--set pods=6" in namespace.upgrade("password=x,shards=2,pods=5", fails=True), "no spare yet"
+    namespace.upgrade("password=x,shards=2,pods=6")
+    namespace.upgrade("password=x,shards=2,pods=5")
+    namespace.upgrade("password=x,shards=2,replicas=0,pods=5")
+    assert "--set pods=5" in namespace.upgrade("password=x,shards=2,replicas=0,pods=4", fails=True)

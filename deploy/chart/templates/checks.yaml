@@ -17,7 +17,11 @@
 
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
   {{- $pods := int .spec.replicas }}
-  {{- if and (gt $pods $members) (lt (int $.Values.pods) (sub $pods 1)) }}
+  {{- /* Once the autopilot has the new shape, a spare can replace one member that has a replica. */}}
+  {{- $declared := dig "data" "autopilot.toml" "" (lookup "v1" "ConfigMap" $.Release.Namespace (print $name "-autopilot")) }}
+  {{- $shape := printf "shards = %v\nreplicas = %v\n" $.Values.shards $.Values.replicas }}
+  {{- $replaceable := ternary (min 1 $.Values.replicas) 0 (contains $shape $declared) }}
+  {{- if and (gt $pods $members) (lt (int $.Values.pods) (sub $pods $replaceable)) }}
     {{- /* No pod is ready while the cluster is down, so those that stay must be. */}}
     {{- range $number := until $pods }}
       {{- $isReady := false }}
