@@ -80,7 +80,8 @@ def command(
         title = f"upgrade {plural(count, 'node')} to {to}" + (", one after the other" if count > 1 else "")
         risks = (*upgrade.risks, *already_running(upgrade, program), *([] if chosen else [FORGOTTEN]))
         risks += (UNKNOWN_SUPPORT,) if snapshot.named_voters and not chosen else ()
-        risks += await changelog_notices(fleet, snapshot, program.name or f"shoal {SHOAL_VERSION}")
+        target = program.name or f"shoal {SHOAL_VERSION}"
+        risks += await changelog_notices(fleet, snapshot, target, is_local=opts.where.local is not None)
         steps = upgrade_steps(upgrade, program, before_upgrade(snapshot, program))
         steps += after_upgrade(snapshot, upgrade.members, program.name)
         return await build(fleet, snapshot, "upgrade", title, steps, *risks)

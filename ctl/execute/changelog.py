@@ -7,13 +7,15 @@ from importlib.resources import files
 from ctl.execute.call import call_each
 from ctl.execute.fleet import Fleet
 from ctl.execute.settings import current_settings
-from ctl.plan.changelog import MINOR, MODULES, SEARCH, between, notices, parse
+from ctl.plan.changelog import FEATURES, MODULES, REMOTE, SEARCH, between, notices, parse
 from ctl.snapshot import ClusterSnapshot, parse_info
 
 _BUILT_IN_MODULES = (b"bf", b"ReJSON", b"search", b"timeseries", b"vectorset")
 
 
-async def changelog_notices(fleet: Fleet, snapshot: ClusterSnapshot, target: str) -> tuple[str, ...]:
+async def changelog_notices(
+    fleet: Fleet, snapshot: ClusterSnapshot, target: str, *, is_local: bool
+) -> tuple[str, ...]:
     """What to know before the nodes run `target`, such as `shoal 0.9.0`. Raises CtlError."""
     try:
         changelog = (files("ctl") / "CHANGELOG.md").read_text(encoding="utf-8")
@@ -22,7 +24,7 @@ async def changelog_notices(fleet: Fleet, snapshot: ClusterSnapshot, target: str
     entries = between(parse(changelog), {member.server or "" for member in snapshot.members}, target)
     if not entries:
         return ()
-    directives = {name for entry in entries for name in entry.conditions} - {SEARCH, MODULES, MINOR}
+    directives = {name for entry in entries for name in entry.conditions} - {*FEATURES}
     settings = await current_settings(fleet, snapshot, sorted(directives))
     holding = {name for each in settings.values() for name in each if each[name] not in ("", "0", "no")}
     # Not FT._LIST: for that, an old node would import files that may have been replaced.
@@ -30,7 +32,7 @@ async def changelog_notices(fleet: Fleet, snapshot: ClusterSnapshot, target: str
         fleet, [view.address for view in snapshot.views], ["INFO", SEARCH, MODULES]
     ):
         holding |= _features(answer.reply) if isinstance(answer.reply, bytes) else {SEARCH, MODULES}
-    return notices(entries, holding)
+    return notices(entries, holding if is_local else holding | {REMOTE})
 
 
 def _features(info: bytes) -> set[str]:

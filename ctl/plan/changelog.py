@@ -6,6 +6,7 @@ conditions must hold:
 
     search       the cluster has a search index
     modules      a node has loaded a Python module
+    remote       ctl did not start the nodes, so they may run in containers or under systemd
     a directive  its value on some node is not empty, 0 or no
     minor        never: the entry concerns neither the upgrade nor running applications
 """
@@ -19,7 +20,7 @@ from typing import NamedTuple
 from ctl.plan.engines import is_since
 from ctl.text import count
 
-SEARCH, MODULES, MINOR = "search", "modules", "minor"
+FEATURES = SEARCH, MODULES, REMOTE, MINOR = "search", "modules", "remote", "minor"
 _CONDITIONS = re.compile(r"\s*<!-- if: (.*?) -->")
 _LINK = re.compile(r"\[([^]]*)\]\([^)]*\)")
 _OF_DOWNGRADES = re.compile(r"downgrad|earlier versions.* cannot|cannot .* earlier versions", re.IGNORECASE)

@@ -351,3 +351,4 @@ def test_the_plan_names_the_changelog_entries_that_apply(
     for text in ("sorts on JSON text get an error", "Run BGREWRITEAOF before the upgrade"):
         assert (text in before, text in after) == (False, True)
     assert "Private Python modules" not in after
+    assert "Kubernetes" not in after, "ctl has started these nodes"

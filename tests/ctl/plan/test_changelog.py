@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from ctl.plan.changelog import MINOR, MODULES, SEARCH, between, notices, parse
+from ctl.plan.changelog import FEATURES, REMOTE, SEARCH, between, notices, parse
 from node.base.version import SHOAL_VERSION
 from node.config.table import BY_NAME
 
@@ -65,4 +65,14 @@ def test_the_changelog_is_well_formed():
     for entry in entries:
         assert entry.is_in(f"shoal {SHOAL_VERSION}")
         assert "<!--" not in entry.text
-        assert all(name.encode() in BY_NAME for name in entry.conditions - {SEARCH, MODULES, MINOR}), entry
+        assert all(name.encode() in BY_NAME for name in entry.conditions - {*FEATURES}), entry
+
+
+@pytest.mark.parametrize(
+    ("condition", "word"), [(REMOTE, "Kubernetes"), ("cluster-archived-until", "archiver")]
+)
+def test_an_upgrade_from_0_10_warns_only_those_concerned(condition, word):
+    text = (Path(__file__).parents[3] / "CHANGELOG.md").read_text()
+    entries = between(parse(text), ["shoal 0.10.0"], "shoal 0.11.0")
+    assert word in str(notices(entries, {condition}))
+    assert word not in str(notices(entries, set()))
