@@ -80,6 +80,7 @@ class DuplicateIds:
         self._homes: dict[NodeId, tuple[Endpoint, int]] = {}  # where members may come back to, and until when
         self._seen: dict[tuple[NodeId, str, int], RefusedDuplicate] = {}
         self._since_ms: dict[NodeId, int] = {}  # when each member first reported the original alive
+        self._asked_ms: dict[NodeId, int] = {}  # a member's next answer is at least this recent
         self._witnesses: set[NodeId] = set()  # have reported it for longer than a dead node can seem alive
         self.refusals: dict[NodeId, GossipEntry] = {}  # by refusing member: its gossip entry for our id
         self.admitted = False  # some member has accepted us under our id
@@ -187,11 +188,11 @@ class DuplicateIds:
 
     def refused(self, member: NodeId, entry: GossipEntry) -> None:
         """Handle a member's reply that our id belongs to another node."""
-        now_ms = self._ctx.now_ms
+        now_ms, asked_ms = self._ctx.now_ms, self._asked_ms.get(member, 0)
         self.refusals[member] = entry
         if not entry.pong_received_s:
             self._since_ms.pop(member, None)
-        elif now_ms - self._since_ms.setdefault(member, now_ms) >= self._ctx.settings.handshake_timeout_ms:
+        elif asked_ms - self._since_ms.setdefault(member, now_ms) >= self._ctx.settings.handshake_timeout_ms:
             self._witnesses.add(member)
         self._judge()
 
@@ -245,6 +246,7 @@ class DuplicateIds:
         for node_id in self.refusals:
             member = ctx.state.members.get(node_id)
             if member is not None and member.link is not None and not member.link.unanswered:
+                self._asked_ms[node_id] = ctx.now_ms
                 self._outgoing.ping(member.link)
         ctx.timers.at(TimedTask.DISPUTE, ctx.now_ms + ASK_AGAIN_MS)
 

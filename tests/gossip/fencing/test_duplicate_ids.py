@@ -11,6 +11,8 @@ from gossip.effects import FollowPrimary
 from gossip.errors import ClusterError
 from gossip.fencing.duplicate_ids import ASK_AGAIN_MS, HOME_MS
 from gossip.messages import AuthRequest, MessageType, Ping
+from gossip.settings import Settings
+from gossip.testing.cluster import Cluster
 from gossip.testing.instant import SETTINGS, InstantCluster, Resident
 
 TIMEOUT_MS = SETTINGS.node_timeout_ms
@@ -232,6 +234,21 @@ def test_a_node_refused_and_then_partitioned_is_not_taken_for_a_copy(cluster: In
     cluster.run(5 * TIMEOUT_MS)
     cluster.heal()
     cluster.until(lambda: undisturbed([*others, back]), 5 * TIMEOUT_MS)
+
+
+def test_a_node_that_reads_its_refusals_late_is_not_taken_for_a_copy() -> None:
+    cluster = Cluster(1, 3, Settings(node_timeout_ms=2_000))
+    cluster.form(0)
+    cluster.advance(3_000)
+    cluster.copy(3)
+    moved = cluster.core(4)
+    assert cluster.advance_until(lambda: len(moved.copies.refusals) == 2, ASK_AGAIN_MS, step_ms=1)
+    links = [member.link for member in moved.state.others()]
+    assert cluster.advance_until(lambda: all(each and each.unanswered for each in links), 1_000, step_ms=1)
+    cluster.pause(4, 3_000)
+    cluster.advance(100)
+    cluster.crash(3)
+    assert cluster.advance_until(lambda: moved.copies.admitted, 10_000)
 
 
 def test_a_restart_lifts_the_ban_when_the_other_is_gone(cluster: InstantCluster) -> None:
