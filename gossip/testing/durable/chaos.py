@@ -142,7 +142,9 @@ class DurableChaos(Chaos):
 
     def _leave_behind(self) -> None:
         cluster = self._cluster
-        number = self._rng.choice([at for at, life in cluster.lives.items() if life.core.state.me.is_replica])
+        if not (replicas := [at for at, life in cluster.lives.items() if life.core.state.me.is_replica]):
+            return
+        number = self._rng.choice(replicas)
         cluster.note(f"{number} falls behind")
         cluster.machine(number).lag_ms = 3 * NODE_TIMEOUT_MS
         cluster.advance(cluster.client_pause_ms)
@@ -351,7 +353,8 @@ class DurableChaos(Chaos):
         cluster, slot = self._cluster, self._rng.choice(SLOTS)
         source = cluster.owner(slot)
         targets = sorted(set(map(cluster.owner, SLOTS)) - {source, 0})
-        if source and targets and not any(life.closed for life in cluster.lives.values()):
+        is_busy = any(life.closed for life in cluster.lives.values())
+        if source and targets and not (is_busy or cluster.core(source).state.leaving):
             Handover(cluster, slot, source, targets[0], partial(self._hit_ends, source, targets[0]))
 
     def _hit_ends(self, *ends: int) -> None:
