@@ -104,7 +104,9 @@ class DuplicateIds:
         awaited = never_came and header.run and ctx.now_ms - since_ms < ctx.settings.rejoin_delay_ms
         if lives or awaited:
             if header.run and kind in (MessageType.PING, MessageType.MEET):
-                self._answer(link, member, lives=lives)
+                # A rebooted machine waits for its successor, but must not conclude that it is a copy.
+                has_rebooted = endpoint == (member.ip, member.bus_port) and not self._is_heard(member)
+                self._answer(link, member, lives=lives and not has_rebooted)
             return True
         if never_came:
             self._keep_home(member)
@@ -114,14 +116,12 @@ class DuplicateIds:
 
     def lives_elsewhere(self, member: Member, endpoint: Endpoint, header: Header) -> bool:
         """Whether the member is a different process from the one that uses its id at address `endpoint`."""
-        ctx = self._ctx
         has_moved = endpoint != (member.ip, member.bus_port)
         links = (member.link, member.inbound_link if has_moved else None)
         runs = [link.run for link in links if link is not None and link.run is not None]
-        is_heard = ctx.now_ms - member.data_received_ms < ctx.settings.node_timeout_ms
         if any(_is_same(member, run, header) for run in runs) or self._comes_home(member, endpoint):
             return False
-        if not (runs and is_heard):
+        if not (runs and self._is_heard(member)):
             return self._is_being_replaced(member, header)
         if self._rivals.get(member.node_id) == header.run:  # seen twice: not just an overlapping restart
             self.note(member, endpoint[0], header.port)
@@ -131,6 +131,9 @@ class DuplicateIds:
         if member.ping_sent_ms == 0:
             self._outgoing.ping(member.link)  # detects a silent death sooner
         return True
+
+    def _is_heard(self, member: Member) -> bool:
+        return self._ctx.now_ms - member.data_received_ms < self._ctx.settings.node_timeout_ms
 
     def _has_never_come(self, member: Member, endpoint: Endpoint) -> bool:
         """Whether our nodes.conf has the member elsewhere, and it has not answered there."""

@@ -236,6 +236,20 @@ def test_a_node_refused_and_then_partitioned_is_not_taken_for_a_copy(cluster: In
     cluster.until(lambda: undisturbed([*others, back]), 5 * TIMEOUT_MS)
 
 
+def test_a_rebooted_primary_is_not_taken_for_a_copy_while_its_failover_is_late() -> None:
+    cluster = Cluster(1, 6, Settings(node_timeout_ms=2_000, replica_no_failover=True))
+    cluster.form(1)
+    cluster.advance(3_000)
+    cluster.power_off(1)
+    cluster.start(1)
+    core = cluster.core(1)
+    assert cluster.advance_until(lambda: len(core.copies.refusals) == 5, ASK_AGAIN_MS, step_ms=1)
+    cluster.partition([[1]])
+    cluster.advance(3_000)
+    cluster.heal()
+    assert cluster.advance_until(lambda: core.ok, 20_000)
+
+
 def test_a_node_that_reads_its_refusals_late_is_not_taken_for_a_copy() -> None:
     cluster = Cluster(1, 3, Settings(node_timeout_ms=2_000))
     cluster.form(0)
