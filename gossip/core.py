@@ -215,6 +215,7 @@ class Core:
                 voter=self._voter,
                 epochs=self._epochs,
                 roles=self._roles,
+                manual=self._manual,
                 claims=self._claims,
                 handover=self._handover,
                 health=self._health,

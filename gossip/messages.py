@@ -290,7 +290,7 @@ class VoterMessage(NamedTuple):
 
 
 class RecordStep(IntEnum):
-    """STATUS goes to the nodes of the sender's shard, MOVE to another shard's, the rest to the voters."""
+    """STATUS and HAND_BACK stay in the sender's shard, MOVE goes to another, the rest to the voters."""
 
     STATUS = 0
     INQUIRE = 1  # has the voter lost the recorded primary too?
@@ -298,6 +298,7 @@ class RecordStep(IntEnum):
     PREPARE = 3
     ACCEPT = 4
     MOVE = 5  # see `gossip.durable.moves`
+    HAND_BACK = 6  # see `gossip.durable.stand_in`
 
 
 class NodeStatus(NamedTuple):

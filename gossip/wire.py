@@ -543,7 +543,7 @@ def _decode_module(header: Header | None, body: memoryview) -> Module | VoterMes
     _check_body(body, _MODULE.size + payload_bytes)
     payload = bytes(body[_MODULE.size :])
     try:
-        if module_id == _RECORD_MODULE and header is not None and type_ <= RecordStep.MOVE:
+        if module_id == _RECORD_MODULE and header is not None and type_ <= RecordStep.HAND_BACK:
             return _decode_record(header, RecordStep(type_), payload)
         if module_id == _VOTERS_MODULE and header is not None and type_ <= max(VoterStep):
             return _decode_voters(header, VoterStep(type_), payload)

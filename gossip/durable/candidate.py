@@ -25,6 +25,7 @@ from gossip.context import Context, ManualFailoverState, TimedTask
 from gossip.durable.eligibility import Hindrance, hindrance, rank
 from gossip.durable.proposer import Proposer
 from gossip.durable.shard import OwnShard
+from gossip.durable.stand_in import HandBack, needs_stand_in
 from gossip.effects import AdoptMinimum, LogLevel, StartHistory
 from gossip.elections.failover import RoleChanges
 from gossip.member import Member, lineage_from
@@ -55,6 +56,7 @@ class RecordCandidate:
         proposer: Proposer,
         epochs: Epochs,
         roles: RoleChanges,
+        hand_back: HandBack,
         on_elected: Callable[[int], None],
     ) -> None:
         self._ctx = ctx
@@ -64,6 +66,7 @@ class RecordCandidate:
         self._proposer = proposer
         self._epochs = epochs
         self._roles = roles
+        self._hand_back = hand_back
         self._on_elected = on_elected
         self._polled_ms = self._closed_epoch = 0
         self._proposal: ShardRecord | None = None
@@ -176,13 +179,17 @@ class RecordCandidate:
     def _lacks_data(self, record: ShardRecord) -> Hindrance | None:
         return hindrance(record, self._ctx.me.node_id, self._statuses(record), has_waited=self._has_waited)
 
+    def _is_reluctant(self, record: ShardRecord) -> bool:
+        ctx = self._ctx
+        return record.is_active and ctx.settings.replica_no_failover and record.primary != ctx.me.node_id
+
     def _hindrance(self, record: ShardRecord) -> Hindrance | None:
         ctx = self._ctx
         if record.is_active and not self._may_lose and (lack := self._lacks_data(record)):
             return lack
         if self._is_ordered:
             return None
-        if record.is_active and ctx.settings.replica_no_failover and record.primary != ctx.me.node_id:
+        if self._is_reluctant(record) and not needs_stand_in(record, self._statuses(record)):
             return Hindrance.NO_FAILOVER
         since_ms = self._shard.fresh_since_ms
         voters = {node: has_lost for node, (at_ms, has_lost) in self._voters.items() if at_ms >= since_ms}
@@ -230,6 +237,10 @@ class RecordCandidate:
             self._closed_epoch = epoch
             return closed
         ctx.log(LogLevel.NOTICE, f"Starting a failover election for epoch {epoch}.")
+        if found.primary != me:
+            self._hand_back.owed_to = (
+                found.primary if self._is_reluctant(found) and not self._is_ordered else ""
+            )
         others = {} if self._lacks_data(found) else dict(found.copies)
         floor = min(found.floor, self._shard.position())
         elected = closed._replace(primary=me, floor=floor)

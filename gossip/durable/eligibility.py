@@ -32,6 +32,10 @@ class Hindrance(Enum):
     BELOW_FLOOR = "This node has every confirmed write, but lacks later data that clients may have read."
     BEHIND = "This node has restarted, and another one has more data."
     UNPROVEN_FILES = "This node has restarted, and an in-sync node that does not answer may have more data."
+    UNUSABLE_PEER = (
+        "This node has restarted, and an in-sync node with unusable data may have more in its files. "
+        "Restart that node."
+    )
 
 
 def hindrance(
@@ -55,7 +59,9 @@ def hindrance(
             (node, each.copy_id) in record.copies or (each.has_whole_files and trusts_files)
             for node, each in covered.items()
         ):
-            return Hindrance.BEHIND if covered != heard else Hindrance.UNPROVEN_FILES
+            if covered != heard:
+                return Hindrance.BEHIND
+            return Hindrance.UNUSABLE_PEER if record.in_sync <= statuses.keys() else Hindrance.UNPROVEN_FILES
     return None if covers_all or mine.position >= record.floor else Hindrance.BELOW_FLOOR
 
 

@@ -14,9 +14,10 @@ from gossip.durable.lease import Lease
 from gossip.durable.moves import SlotMoves
 from gossip.durable.proposer import Proposer
 from gossip.durable.shard import OwnShard
+from gossip.durable.stand_in import HandBack
 from gossip.effects import CommitRuleChanged
 from gossip.elections.election import Voter
-from gossip.elections.failover import RoleChanges
+from gossip.elections.failover import ManualFailover, RoleChanges
 from gossip.elections.presence import LivenessCheck
 from gossip.fencing.duplicate_ids import DuplicateIds
 from gossip.health import Health
@@ -45,6 +46,7 @@ class DurableProtocol:
         voter: Voter,
         epochs: Epochs,
         roles: RoleChanges,
+        manual: ManualFailover,
         claims: SlotClaims,
         handover: SlotHandover,
         health: Health,
@@ -64,6 +66,7 @@ class DurableProtocol:
         shard = self.shard = OwnShard(ctx, host, outgoing, presence)
         proposer = self._proposer = Proposer(ctx, shard)
         self.lease = Lease(ctx, shard)
+        self._hand_back = HandBack(ctx, outgoing, manual)
         self.candidate = RecordCandidate(
             ctx,
             host=host,
@@ -72,6 +75,7 @@ class DurableProtocol:
             proposer=proposer,
             epochs=epochs,
             roles=roles,
+            hand_back=self._hand_back,
             on_elected=lambda leases_end_ms: self._lead(leases_end_ms, ctx.host.history()),
         )
         self._new_leader = partial(Leader, ctx, host=host, shard=shard, proposer=proposer, health=health)
@@ -116,6 +120,8 @@ class DurableProtocol:
         elif message.step is RecordStep.MOVE:
             if message.record is not None:
                 self._heard_of_move(link, message, message.record)
+        elif message.step is RecordStep.HAND_BACK:
+            self._hand_back.requested(sender)
         elif message.is_reply:
             if is_ours and sender.votes:
                 self._answered(sender, message)
@@ -204,6 +210,7 @@ class DurableProtocol:
         else:
             self._leader.proceed(record)
             self.lease.proceed()
+            self._hand_back.proceed(record)
         self._proposer.proceed()
 
     def _lead(self, leases_end_ms: int, old_history: int) -> None:

@@ -18,6 +18,7 @@ def restarted(offset: int, **flags: bool) -> NodeStatus:
 
 
 WHOLE = restarted(10, has_whole_files=True)
+DROPPED = restarted(0, is_usable=False)
 
 
 @pytest.mark.parametrize(
@@ -31,6 +32,12 @@ WHOLE = restarted(10, has_whole_files=True)
         ({"me": restarted(11), "stranger": WHOLE}, Hindrance.UNPROVEN_FILES, Hindrance.UNPROVEN_FILES),
         ({"me": restarted(11), "other": restarted(10), "p": restarted(9)}, None, None),
         ({"me": restarted(10), "other": intact(10, is_willing=False)}, None, None),
+        ({"me": restarted(11), "other": DROPPED}, Hindrance.UNPROVEN_FILES, Hindrance.UNPROVEN_FILES),
+        (
+            {"me": restarted(11), "other": DROPPED, "p": DROPPED},
+            Hindrance.UNUSABLE_PEER,
+            Hindrance.UNUSABLE_PEER,
+        ),
         ({"me": restarted(11), "other": intact(10)}, Hindrance.BEHIND, Hindrance.BEHIND),
         ({"me": WHOLE, "other": restarted(11, is_willing=False)}, Hindrance.BEHIND, Hindrance.BEHIND),
     ],

@@ -171,10 +171,51 @@ def test_a_short_aof_does_not_win_against_a_replica_that_may_not_stand() -> None
     cluster.crash(1)
     cluster.truncate(1)
     cluster.start(1)
-    assert not cluster.writes_within(LONG_MS)
-    assert cluster.core(1).election_wait[0] == "behind"
-    cluster.configure([2], replica_no_failover=False)
+    assert cluster.advance_until(lambda: cluster.core(1).leads or cluster.core(2).leads, LONG_MS)
+    assert cluster.owner() == 2, "it stands in, and the primary gets its data"
+    assert cluster.advance_until(lambda: cluster.owner() == 1, LONG_MS)
     cluster.recover()
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("restarted", [(1,), (1, 2), (1, 2, 3)])
+def test_replicas_that_may_not_stand_wait_for_their_primary_and_hand_back(restarted: tuple[int, ...]) -> None:
+    cluster = formed(2, 2, (3, 4, 5))
+    cluster.configure([1, 2, 3], replica_no_failover=True)
+    cluster.advance(500)
+    for number in restarted:
+        cluster.crash(number)
+    for number in restarted[1:]:
+        cluster.start(number)
+    assert not cluster.writes_within(2 * TIMEOUT_MS)
+    cluster.truncate(1)
+    cluster.start(1)
+    assert cluster.advance_until(lambda: cluster.core(1).leads, LONG_MS)
+    cluster.recover()
+    assert cluster.owner() == 1
+
+
+@pytest.mark.extended
+def test_no_replica_stands_in_while_another_one_may_stand() -> None:
+    cluster = formed()
+    cluster.configure([2], replica_no_failover=True)
+    cluster.advance(500)
+    cluster.crash(1)
+    cluster.truncate(1)
+    cluster.start(1)
+    assert not cluster.advance_until(lambda: cluster.core(2).leads, TIMEOUT_MS)
+    assert cluster.owner() == 3
+
+
+@pytest.mark.extended
+def test_a_forced_failover_is_not_handed_back() -> None:
+    cluster = formed(1, 1)
+    cluster.configure([2], replica_no_failover=True)
+    cluster.crash(1)
+    assert cluster.try_failover(2, FailoverMode.FORCE)
+    cluster.advance(500)
+    cluster.recover()
+    assert not cluster.advance_until(lambda: cluster.owner() != 2, TIMEOUT_MS)
 
 
 @pytest.mark.extended

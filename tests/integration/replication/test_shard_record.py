@@ -285,6 +285,38 @@ def test_files_are_not_rewritten_while_the_data_is_dropped_for_a_sync(new_shard:
     assert replica.call("DBSIZE") == 21
 
 
+def test_a_shard_without_a_usable_copy_says_which_restart_helps(new_shard: NewShard) -> None:
+    config = {"repl-diskless-load": "flushdb", "appendonly": "no", "save": "3600 1"}
+    shard = new_shard(config, replicas=1, witness=True)
+    primary, replica = shard.nodes
+    for number in range(20):
+        primary.call("SET", f"large{number}", os.urandom(200_000))
+    primary.call("SAVE")
+    primary.call("CONFIG", "SET", "rdb-key-save-delay", 300_000)
+    replica.kill()
+    replica.restart()
+    eventually(lambda: fields(replica, "INFO", "persistence")["loading"] == "1")
+    primary.kill()
+    primary.restart()
+    eventually(lambda: fields(primary).get("election_wait_code") == "unusable-peer")
+    assert "Restart that node" in fields(primary)["election_wait_reason"]
+    replica.restart()
+    assert shard.write(*shard.nodes).call("DBSIZE") == 22
+
+
+def test_replicas_that_never_fail_over_hand_the_shard_back_to_a_restarted_primary(
+    new_shard: NewShard,
+) -> None:
+    shard = new_shard({"cluster-replica-no-failover": "yes", "repl-ping-replica-period": 1})
+    primary, replica, _ = shard.nodes
+    written = fields(primary, "INFO", "replication")["master_repl_offset"]
+    eventually(lambda: int(fields(replica, "INFO", "replication")["master_repl_offset"]) > int(written))
+    primary.kill()
+    primary.restart()
+    shard.write(primary)
+    assert "which has stood in" in primary.log
+
+
 def test_a_replica_with_a_record_is_never_writable(new_shard: NewShard) -> None:
     _, replica, _ = new_shard({"replica-read-only": "no"}).nodes
     with pytest.raises(Error, match="READONLY"):
