@@ -189,7 +189,8 @@ class RecordCandidate:
             return lack
         if self._is_ordered:
             return None
-        if self._is_reluctant(record) and not needs_stand_in(record, self._statuses(record)):
+        primary = ctx.state.members.get(record.primary)
+        if self._is_reluctant(record) and not needs_stand_in(record, primary, self._statuses(record)):
             return Hindrance.NO_FAILOVER
         since_ms = self._shard.fresh_since_ms
         voters = {node: has_lost for node, (at_ms, has_lost) in self._voters.items() if at_ms >= since_ms}

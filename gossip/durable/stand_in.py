@@ -23,12 +23,20 @@ from gossip.records import ShardRecord
 ASK_PERIOD_MS = 100
 
 
-def needs_stand_in(record: ShardRecord, statuses: Mapping[NodeId, NodeStatus]) -> bool:
-    """Whether the recorded primary is back, but neither it nor any willing node has the data to win."""
-    primary = statuses.get(record.primary)
-    if primary is None or not primary.copy_id or primary.is_leader:
+def needs_stand_in(
+    record: ShardRecord, primary: Member | None, statuses: Mapping[NodeId, NodeStatus]
+) -> bool:
+    """Whether the recorded primary is back, but neither it nor any willing node can win."""
+    if primary is None:
         return False
-    preferred = {record.primary, *(node for node, each in statuses.items() if each.is_willing)}
+    preferred = {node for node, each in statuses.items() if each.is_willing}
+    if primary.keeps_records is False:  # an older release never stands, and does not take the shard back
+        if primary.unreachable:
+            return False
+    elif (status := statuses.get(record.primary)) and status.copy_id and not status.is_leader:
+        preferred.add(record.primary)
+    else:
+        return False
     return all(hindrance(record, node, statuses, has_waited=True) for node in preferred)
 
 

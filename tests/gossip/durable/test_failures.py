@@ -208,6 +208,15 @@ def test_no_replica_stands_in_while_another_one_may_stand() -> None:
 
 
 @pytest.mark.extended
+def test_a_replica_stands_in_for_a_primary_that_returns_as_an_older_release() -> None:
+    cluster = formed(1, 1)
+    cluster.configure([2], replica_no_failover=True)
+    cluster.crash(1)
+    cluster.machine(1).keeps_records = False
+    cluster.recover()
+
+
+@pytest.mark.extended
 def test_a_forced_failover_is_not_handed_back() -> None:
     cluster = formed(1, 1)
     cluster.configure([2], replica_no_failover=True)
