@@ -40,17 +40,22 @@ class ManifestError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class AofFile:
-    """A line of the manifest; `name` has no directory, `sequence` counts bases or increments from 1."""
+    """A line of the manifest; `name` has no directory, `sequence` counts bases or increments from 1.
+
+    A base may state its `size_bytes`, in a field that other servers skip.
+    """
 
     name: str
     sequence: int
     type: FileType
+    size_bytes: int | None = None
 
     def line(self) -> bytes:
         name = os.fsencode(self.name)
         if any(byte in _QUOTED or not 32 <= byte < 127 for byte in name):
             name = quote(name)
-        return b"file %b seq %d type %b\n" % (name, self.sequence, self.type.value)
+        size = b"" if self.size_bytes is None else b" size %d" % self.size_bytes
+        return b"file %b seq %d type %b%b\n" % (name, self.sequence, self.type.value, size)
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,13 +78,13 @@ class Manifest:
     def dump(self) -> bytes:
         return b"".join(file.line() for file in self.all_files)
 
-    def with_base(self, stem: str, suffix: str) -> tuple[Manifest, AofFile]:
+    def with_base(self, stem: str, suffix: str, size_bytes: int | None = None) -> tuple[Manifest, AofFile]:
         """Returns the manifest with a new base, and that base; the old one becomes history.
 
         `suffix` is `rdb` or `aof`.
         """
         sequence = self._next_sequence(FileType.BASE, ".base.")
-        base = AofFile(f"{stem}.{sequence}.base.{suffix}", sequence, FileType.BASE)
+        base = AofFile(f"{stem}.{sequence}.base.{suffix}", sequence, FileType.BASE, size_bytes)
         old = () if self.base is None else (replace(self.base, type=FileType.HISTORY),)
         return replace(self, base=base, history=(*old, *self.history)), base
 
@@ -154,7 +159,7 @@ def _parse_line(line: bytes) -> AofFile:
         type = FileType(letter)
     except ValueError:
         raise ManifestError("Unknown AOF file type") from None
-    return AofFile(name, sequence, type)
+    return AofFile(name, sequence, type, parse_integer(fields.get(b"size", b"")))
 
 
 def read(path: str) -> Manifest | None:

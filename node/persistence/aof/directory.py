@@ -32,12 +32,15 @@ class AofDirectory:
     its AOF (a single file named `stem`).
     """
 
-    def __init__(self, parent: str, name: str, stem: str, notice: Notice) -> None:
+    def __init__(
+        self, parent: str, name: str, stem: str, notice: Notice, *, notes_size: bool = False
+    ) -> None:
         self.parent = parent
         self.path = os.path.join(parent, name)
         self.stem = stem
         self.manifest = Manifest()
         self._notice = notice
+        self._notes_size = notes_size  # of each new base, in the manifest: see positions.py
         self._lock = -1
         self._sync_failure = ""  # of the directory, after the last change of the manifest
 
@@ -182,7 +185,11 @@ class AofDirectory:
 
         It may run in a thread, so it returns its log lines.
         """
-        after, base = self.manifest.with_base(self.stem, suffix)
+        try:
+            size_bytes = os.stat(temporary).st_size if self._notes_size else None
+        except OSError as failed:
+            raise AofError(f"Can't read the size of {temporary}: {failed.strerror}") from failed
+        after, base = self.manifest.with_base(self.stem, suffix, size_bytes)
         new_path = self.path_of(base)
         self._rename(temporary, new_path)
         moved = ""

@@ -4,8 +4,9 @@ Each written batch ends with the annotation `#POS:<shard>:<epoch>:<offset>`, whi
 follows the data that it describes, so a file that is cut short never overstates it. A bare `#POS:` voids the
 earlier ones. More data may follow the last position, so no partial resync can start there.
 
-A rewrite continues in a new increment, which starts with `#PREV:<bytes>`, the size of the one before. If that
-is loaded with another size, changes are missing in between, and no position counts.
+A rewrite continues in a new increment, which starts with `#PREV:<bytes>`, the size of the one before. The
+manifest has the size of the base. If a file is loaded with another size, or a command fails, changes are
+missing in between, and no position counts.
 """
 
 from __future__ import annotations

@@ -196,8 +196,14 @@ class Replay:
         if annotation.startswith(TAG) and not self.has_gap:
             self.last_position = annotation
         elif annotation.startswith(PREVIOUS_TAG) and self._previous not in (b"", annotation):
-            self._log.warning(f"The increment before {path} has changed its size, so writes may be missing.")
-            self.last_position, self.has_gap = b"", True
+            self.note_resized(f"The increment before {path}")
+
+    def note_resized(self, file: str) -> None:
+        self._log.warning(f"{file} has changed its size, so writes may be missing.")
+        self._note_gap()
+
+    def _note_gap(self) -> None:
+        self.last_position, self.has_gap = b"", True
 
     def _refused(self, path: str, offset: int, sent_name: bytes, text: bytes) -> None:
         """Handles a command's error reply. Raises AofError if the command must not be skipped."""
@@ -206,6 +212,7 @@ class Replay:
             return
         command = self._client.last_command
         must_end = self._panics or is_foreign(command, text)
+        self._note_gap()
         self._complaints += 1
         self._stats.unexpected_error_replies += 1
         if self._complaints > _COMPLAINTS_MAX and not must_end:
@@ -370,6 +377,9 @@ async def load_directory(
     sizes = directory.sizes()
     if not sizes:
         return False
+    for file, size in sizes:
+        if file.size_bytes not in (None, size):
+            replay.note_resized(directory.path_of(file))
     loading.begin(sum(size for _, size in sizes))
     await replay.load([directory.path_of(file) for file, _ in sizes], cut_torn_tail)
     return True

@@ -67,6 +67,7 @@ class Aof:
             context.config[directives.APPENDDIRNAME],
             context.config[directives.APPENDFILENAME],
             context.log.notice,
+            notes_size=context.config[directives.CLUSTER_ENABLED],
         )
         self.state = AofState.OFF
         self._bases = FileWriter()
