@@ -768,7 +768,10 @@ CLUSTER_MANUAL_FAILOVER_TIMEOUT = integer(
     "cluster-manual-failover-timeout", 5000, "Milliseconds until CLUSTER FAILOVER gives up.", low=1
 )
 CLUSTER_REPLICA_NO_FAILOVER = yes_no(
-    "cluster-replica-no-failover", False, "Never stand for election.", alias="cluster-slave-no-failover"
+    "cluster-replica-no-failover",
+    False,
+    "Never replace a failed primary automatically.",
+    alias="cluster-slave-no-failover",
 )
 CLUSTER_MIGRATION_BARRIER = integer(
     "cluster-migration-barrier", 1, "Replicas a primary must keep when one moves to a primary that has none."

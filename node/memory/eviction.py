@@ -219,9 +219,9 @@ class Eviction:
     def is_allowed(self) -> bool:
         """Whether keys may be evicted.
 
-        False while the data must not change, and on a replica with replica-ignore-maxmemory.
+        False while the data must not change, and on a replica that leaves eviction to its primary.
         """
-        if not self._replication.is_primary and self._config[directives.REPLICA_IGNORE_MAXMEMORY]:
+        if not (self._replication.is_primary or self._replication.follower.may_evict):
             return False
         state = self._server_state
         if StateFlag.LOADING in state or StateFlag.PAUSED in state or self._propagation.depth > 0:

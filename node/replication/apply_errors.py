@@ -40,10 +40,13 @@ class ApplyErrorHandler:
     `die` ends the process at once, with the reason.
     """
 
-    def __init__(self, context: NodeContext, *, die: Callable[[str], None]) -> None:
+    def __init__(
+        self, context: NodeContext, *, is_read_only: Callable[[], bool], die: Callable[[str], None]
+    ) -> None:
         self._config = context.config
         self._log = context.log
         self._stats = context.stats
+        self._is_read_only = is_read_only
         self._die = die
 
     def judge(self, command: Command | None, name: bytes, text: bytes) -> None:
@@ -56,7 +59,7 @@ class ApplyErrorHandler:
             "== CRITICAL == This replica is sending an error to its primary: "
             f"'{text.decode('utf-8', 'backslashreplace')}' after processing the command '{title}'"
         )
-        is_copy = self._config[directives.REPLICA_READ_ONLY]
+        is_copy = self._is_read_only()
         if is_copy and self._config[directives.PROPAGATION_ERROR_BEHAVIOR] != "ignore":
             self._die(
                 f"This replica is exiting because it could not apply the command '{title}' from its primary "

@@ -144,8 +144,11 @@ class Follower:
         self._released.set()
         self._db_index = 0  # the stream's selected database while there is no link, also across primaries
         self._data_ms: int | None = None  # when our data last matched the primary's
-        self._refusals = ApplyErrorHandler(context, die=context.log.die)
+        self._refusals = ApplyErrorHandler(
+            context, is_read_only=lambda: self.is_read_only, die=context.log.die
+        )
         self.gave_up_data = False  # the data was dropped for a snapshot that has not been loaded yet
+        self._may_differ = False  # from the primary's data, by changes of our own since the last full sync
         self.stuck = ""  # why writes are missing here; cleared by the next full sync
         self._data_of: tuple[str, int] | None = None  # the primary we have synced with since `follow`
         self._connected_at_s: float | None = None
@@ -173,6 +176,26 @@ class Follower:
         """Whether the link has been up since the last `follow`."""
         return self._data_of is not None and self._data_of == self.primary
 
+    # A shard's record vouches for a replica's data, so only the stream may change it.
+
+    @property
+    def is_read_only(self) -> bool:
+        return self.has_record or self._config[directives.REPLICA_READ_ONLY]
+
+    @property
+    def may_evict(self) -> bool:
+        return not (self.has_record or self._config[directives.REPLICA_IGNORE_MAXMEMORY])
+
+    def check_copy(self) -> None:
+        """Replaces data that may have had changes of its own before the record. Call when the link, the
+        record or those directives change.
+        """
+        self._may_differ |= self.is_up and (self.may_evict or not self.is_read_only)
+        if self._may_differ and self.has_record and not self.stuck:
+            self.stuck = "this replica could write or evict before its shard had a record"
+            self._log.notice(f"Asking for a full sync, because {self.stuck}.")
+            self.drop()
+
     def follow(self, primary: tuple[str, int] | None, data_age_ms: int | None = None) -> None:
         """Sets the primary. Takes effect at once; the link is made as soon as the task runs.
 
@@ -183,7 +206,7 @@ class Follower:
         self._data_ms = None if data_age_ms is None else self._clock.update_steady() - data_age_ms
         self._data_of = None
         if primary is None:
-            self.stuck = ""
+            self.stuck, self._may_differ = "", False
         self.down_since_ms = None
         self.trouble = ""
         self._set_state(LinkState.NONE if primary is None else LinkState.CONNECT)
@@ -383,7 +406,7 @@ class Follower:
             self._context,
             accesses=self._accesses,
             losses=self._losses,
-            skip_modules=self._config[directives.RDB_SKIP_MODULE_VALUES],
+            skip_modules=self._config[directives.RDB_SKIP_MODULE_VALUES] and not self.has_record,
             relaxed=self._config[directives.RDB_VERSION_CHECK] == "relaxed",
         )
         sync = FullSync(
@@ -409,7 +432,7 @@ class Follower:
         self._on_new_history()
         old = loader.swap_in()
         self._stream.adopt(answer.replid, answer.offset, self._config[directives.REPL_BACKLOG_SIZE])
-        self.stuck = ""
+        self.stuck, self._may_differ = "", False
         self._db_index = loader.stream_db
         loader.file.log_skipped("the primary's snapshot", self._log)
         self._take_aux_data(loader.file)

@@ -83,7 +83,7 @@ def _of_replica(replication: Replication, config: Config, clock: Clock) -> Itera
         yield "master_stream_error", follower.stuck
     # Priority 0 is the only way to keep sentinels from promoting this replica.
     yield "slave_priority", 0 if follower.stuck else config[directives.REPLICA_PRIORITY]
-    yield "slave_read_only", int(config[directives.REPLICA_READ_ONLY])
+    yield "slave_read_only", int(follower.is_read_only)
     yield "replica_announced", int(config[directives.REPLICA_ANNOUNCED])
 
 

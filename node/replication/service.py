@@ -139,7 +139,12 @@ class Replication:
         context.loop.writers.append(self.primary)
         context.clients.on_removed.append(self.primary.closed)
         context.config.on_change_of(
-            (directives.REPLICA_READ_ONLY, directives.REPLICA_SERVE_STALE_DATA), self._update_server_state
+            (
+                directives.REPLICA_READ_ONLY,
+                directives.REPLICA_IGNORE_MAXMEMORY,
+                directives.REPLICA_SERVE_STALE_DATA,
+            ),
+            self._update_server_state,
         )
 
     # Role and state
@@ -297,7 +302,7 @@ class Replication:
             self._log.notice(f"MASTER MODE enabled (user request from '{client}')")
 
     def set_record(self, *, has_record: bool) -> None:
-        """Sets whether the shard has a record. That vouches for a replica's data, so it is read-only."""
+        """Sets whether the shard has a record."""
         if has_record != self.follower.has_record:
             self.primary.keeps_backlog = self.follower.has_record = has_record
             self._update_server_state()
@@ -482,8 +487,8 @@ class Replication:
     def _update_server_state(self) -> None:
         config = self._config
         replica = not self.is_primary
-        is_read_only = config[directives.REPLICA_READ_ONLY] or self.follower.has_record
-        self._server_state.set(StateFlag.REPLICA, replica and is_read_only)
+        self.follower.check_copy()
+        self._server_state.set(StateFlag.REPLICA, replica and self.follower.is_read_only)
         stale = replica and not self.link_up and not config[directives.REPLICA_SERVE_STALE_DATA]
         self._server_state.set(StateFlag.STALE, stale)
         self.primary.update_state()

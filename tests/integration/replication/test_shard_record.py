@@ -246,6 +246,21 @@ def test_a_short_increment_is_noticed_although_a_later_one_follows(new_shard: Ne
     assert shard.write(*shard.nodes) is not primary
 
 
+@pytest.mark.parametrize("as_rdb", ["no", "yes"])
+def test_a_short_base_is_noticed_although_an_increment_follows(new_shard: NewShard, as_rdb: str) -> None:
+    shard = new_shard({"aof-use-rdb-preamble": as_rdb})
+    primary = shard.nodes[0]
+    primary.call("BGREWRITEAOF")
+    eventually(lambda: fields(primary, "INFO", "persistence")["aof_rewrite_in_progress"] == "0")
+    shard.write(primary)
+    power_cut(shard)
+    [base] = primary.directory.glob("appendonlydir/*.base.*")
+    os.truncate(base, base.read_bytes().rindex(b"*3\r\n$3\r\nSET") if as_rdb == "no" else 0)
+    for node in shard.nodes:
+        node.restart()
+    assert shard.write(*shard.nodes) is not primary
+
+
 def restart_alone(node: Server) -> None:
     """Returns once the node has stopped waiting for the others, whether it was elected or not."""
     node.restart()
@@ -321,6 +336,44 @@ def test_a_replica_with_a_record_is_never_writable(new_shard: NewShard) -> None:
     _, replica, _ = new_shard({"replica-read-only": "no"}).nodes
     with pytest.raises(Error, match="READONLY"):
         replica.call("FLUSHALL")
+
+
+EVICTING = {"replica-ignore-maxmemory": "no", "maxmemory-policy": "allkeys-random"}
+
+
+def test_a_replica_with_a_record_evicts_nothing(new_shard: NewShard) -> None:
+    shard = new_shard(EVICTING)
+    primary, replica, _ = shard.nodes
+    replica.call("CONFIG", "SET", "maxmemory", 1)
+    shard.write(primary)
+    assert replica.call("DBSIZE") == 2
+
+
+@pytest.mark.parametrize("config", [EVICTING, {"replica-read-only": "no"}])
+def test_a_replica_that_changed_its_data_before_the_record_gets_a_new_copy(
+    new_shard: NewShard, config: dict[str, str]
+) -> None:
+    shard = new_shard(config | {"min-replicas-to-acknowledge": 0}, replicas=1, witness=True)
+    primary, replica = shard.nodes
+    eventually(lambda: replica.call("DBSIZE") == 1)
+    replica.call(*(("CONFIG", "SET", "maxmemory", 1) if config is EVICTING else ("FLUSHALL",)))
+    eventually(lambda: replica.call("DBSIZE") == 0)
+    replica.call(
+        "CONFIG", "SET", "maxmemory", 0, "replica-ignore-maxmemory", "yes", "replica-read-only", "yes"
+    )
+    shard.configure("min-replicas-to-acknowledge", 1)
+    wait_in_sync(primary, replica)
+    eventually(lambda: replica.call("DBSIZE") == 1)
+    shard.write(primary)
+
+
+def test_a_replica_with_a_record_skips_no_failed_command(new_shard: NewShard) -> None:
+    shard = new_shard({"replica-read-only": "no"})
+    primary, replica, _ = shard.nodes
+    replica.call("DEBUG", "POPULATE", 1, "list")
+    primary.call("LPUSH", "list:0", "element")
+    eventually(lambda: "for a full sync" in replica.log)
+    shard.write(primary)
 
 
 # No reply is stale or unconfirmed
