@@ -22,6 +22,7 @@ from ctl.execute.settings import node_timeout
 from ctl.execute.voters import force_voters
 from ctl.plan.failover import (
     Failover,
+    lacks_replicas,
     probe_key,
     undone,
     uninformed,
@@ -44,6 +45,7 @@ LOOK_EVERY_S = 0.02
 NO_LINK = "Master is down or failed"
 IS_PRIMARY = "You should send CLUSTER FAILOVER to a"
 UNDONE = "the other nodes have undone the takeover by"
+MORE_REPLICAS = "Writes need more replicas. `ctl cluster add-node --replica` adds one."
 WHY_UNDONE = "redis-server counted the votes of its last election"
 
 
@@ -149,9 +151,9 @@ class WriteProbe:
 
     async def _clean_up(self, key: bytes) -> None:
         try:
-            client = await self._fleet.connect(self._addresses[0])
-            await client.call("DEL", key)
-            await client.aclose()
+            await self._leave()
+            self._client = await self._fleet.connect(self._addresses[0])
+            await self._client.call("DEL", key)
         except (LinkError, ReplyError):
             return  # the key expires anyway
         finally:
@@ -188,7 +190,7 @@ async def run_failover(
     except trio.TooSlowError:
         raise CtlError(
             f"not done after {timeout_s:g} s: {last_step}",
-            "Writes need more replicas. `ctl cluster add-node --replica` adds one."
+            MORE_REPLICAS
             if "NOREPLICAS" in probe.errors
             else "The replica's log may say more: `ctl cluster logs`.",
         ) from None
@@ -226,6 +228,10 @@ async def _promote(
         await force_voters(fleet, observers, failover.voters, progress, timeout_s=math.inf)
     converged_at = trio.current_time()
     if will_serve:
+        if failover.mode != "graceful" and lacks_replicas(
+            failover, await gather_only(fleet, observers, "replication")
+        ):
+            raise CtlError(f"{replica} is a primary now, but refuses writes", MORE_REPLICAS)
         progress("no write has gone through yet")
         await probe.wrote_since(promoted)
     return FailoverReport(

@@ -81,6 +81,7 @@ async def do(context: ChangeContext, step: Step) -> None:
             await run_trial(context, step)
         case Restart():
             await restart(context, step)
+            await _await_missing_records(context, await context.look())
         case AssignSlots() | BumpEpoch() | Meet():
             await run_repair(context, step)
         case AddPassword():
@@ -312,6 +313,11 @@ async def _set_voters(context: ChangeContext, step: SetVoters) -> None:
         raise UnreachableError(f"{step.address} does not answer")
     voters = {*step.voters, *joined}
     await set_voters(context.fleet, addresses(snapshot), voters, context.say, timeout_s=context.timeout_s)
+    await _await_missing_records(context, snapshot)
+
+
+async def _await_missing_records(context: ChangeContext, snapshot: ClusterSnapshot) -> None:
+    """Records appear once voters are named and the last old node is upgraded, in either order."""
     if lacking_records(snapshot):
         await await_records(context.fleet, addresses(snapshot), context.say, timeout_s=context.timeout_s)
 

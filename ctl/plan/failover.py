@@ -12,6 +12,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Literal
 
+from ctl.plan.durable import confirmation
 from ctl.plan.steps import ArgumentError, NoAnswerError, PlanError
 from ctl.plan.voters import FORCE, is_gone, lost_majority, surviving_voters
 from ctl.snapshot import Address, ClusterSnapshot, Member, majority_of
@@ -19,7 +20,7 @@ from ctl.text import listed
 from gossip.slots import SlotSet, key_slot
 
 Mode = Literal["graceful", "force", "takeover"]
-_LACKS_DATA = ("not-in-sync", "behind", "unproven-files", "below-floor")
+_LACKS_DATA = ("not-in-sync", "behind", "unproven-files", "unusable-peer", "below-floor")
 
 
 @dataclass(frozen=True, slots=True)
@@ -215,6 +216,16 @@ def possible_loss(snapshot: ClusterSnapshot, replica: Member) -> str:
     siblings = [each for each in snapshot.replicas_of(replica.line.primary_id or "") if each.reachable]
     best = max([replica, *siblings], key=_data_of)
     return loss if best is replica else f"{loss} {best.name} has more data."
+
+
+def lacks_replicas(failover: Failover, snapshot: ClusterSnapshot) -> bool:
+    """Whether too few nodes of the shard are alive for the promoted replica to confirm a write."""
+    promoted = snapshot.member(failover.replica.node_id)
+    if promoted is None or promoted.view is None:
+        return False
+    shard = {failover.primary.node_id, promoted.node_id}
+    alive = sum(each.reachable for each in snapshot.members if shard & {each.node_id, each.line.primary_id})
+    return alive < (promoted.view.minimum_copies or 1 + (confirmation(promoted) == "refusing"))
 
 
 def uninformed(failover: Failover, snapshot: ClusterSnapshot) -> list[Address]:

@@ -18,7 +18,7 @@ from ctl.inspection import Inspection
 from ctl.plan.failover import override_option, possible_loss
 from ctl.plan.findings.finding import count, names, role
 from ctl.plan.findings.streams import stream_error
-from ctl.snapshot import Member, NodeLine, NodeView, VoterSet, lag_bytes, majority_of
+from ctl.snapshot import ClusterSnapshot, Member, NodeLine, NodeView, VoterSet, lag_bytes, majority_of
 from ctl.text import shortened
 
 DEFAULT_NODE_TIMEOUT_MS = 15_000
@@ -33,7 +33,7 @@ def explain_node(inspection: Inspection, member: Member, reports: Mapping[str, i
     """
     statements = [*_identity(inspection, member), *_answering(member)]
     statements += _opinions(inspection, member, reports)
-    statements += _own_state(member)
+    statements += _own_state(inspection.snapshot, member)
     statements += _refused_writes(member)
     if member.is_primary:
         statements += _succession(inspection, member)
@@ -144,7 +144,7 @@ def _flag(line: NodeLine) -> str:
     return "FAIL" if line.failed else "PFAIL" if line.suspected else ""
 
 
-def _own_state(member: Member) -> Iterator[Statement]:
+def _own_state(snapshot: ClusterSnapshot, member: Member) -> Iterator[Statement]:
     """Why the node reports cluster_state:fail, judging from its own view."""
     view = member.view
     if view is None or view.state_ok:
@@ -169,6 +169,11 @@ def _own_state(member: Member) -> Iterator[Statement]:
     elif member.is_primary and view.election_wait:
         why = "its shard has not elected it since it restarted"
         evidence = [view.election_wait, *_recorded(view)]
+        evidence += [
+            f"{each.name} says: {each.view.election_wait}"
+            for each in snapshot.replicas_of(member.node_id)
+            if each.view and each.view.election_wait
+        ]
     elif int(info.get("cluster_slots_assigned", "16384")) < 16384:
         why = "it knows no owner for some slots, and cluster-require-full-coverage is on"
     elif int(info.get("cluster_slots_fail", "0")):

@@ -123,13 +123,17 @@ def refused_addresses(inspection: Inspection) -> Iterator[Finding]:
 def states(inspection: Inspection) -> Iterator[Finding]:
     failing = [member for member in inspection.snapshot.members if member.view and not member.view.state_ok]
     if failing:
+        waiting = [each for each in failing if each.is_primary and each.view and each.view.election_wait]
+        first = (waiting or failing)[0]
         yield Finding(
             "error",
             "state-fail",
             f"{names(failing)} say{'s' if len(failing) == 1 else ''} cluster_state:fail",
-            "Commands are refused: slots have no owner, or no majority of the voters can be reached.",
+            f"Its shard has not elected {first.name} again. It says: {first.view.election_wait}"
+            if waiting and first.view
+            else "Commands are refused: slots have no owner, or no majority of the voters can be reached.",
             tuple(member.node_id for member in failing),
-            f"ctl cluster explain --node {failing[0].name}",
+            f"ctl cluster explain --node {first.name}",
         )
     for view in inspection.snapshot.views:
         if view.info.get("loading") == "1":

@@ -11,6 +11,8 @@ from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import shortened, slots_named
 from gossip.slots import SLOT_COUNT, SlotSet
 
+GRANTED = "failover-granted"
+
 
 def uncovered_slots(inspection: Inspection) -> Iterator[Finding]:
     if missing := inspection.snapshot.uncovered:
@@ -202,5 +204,22 @@ def migrations(inspection: Inspection) -> Iterator[Finding]:
                 if healthy
                 else "The source or the target is down, so it cannot complete.",
                 (job.source_id, job.target_id),
-                "" if healthy else f"ctl cluster call --node {source} CLUSTER CANCELSLOTMIGRATIONS",
+                "" if healthy else _if_interrupted(inspection.snapshot, job.state, *ends),
             )
+
+
+def _if_interrupted(
+    snapshot: ClusterSnapshot, state: str, source: Member | None, target: Member | None
+) -> str:
+    """Only a live source can cancel a migration, and only until it has granted the slots."""
+    if source is not None and source.healthy and state != GRANTED:
+        return f"ctl cluster call --node {source.name} CLUSTER CANCELSLOTMIGRATIONS"
+    down = [end for end in (source, target) if end is not None and not end.healthy]
+    if not down:
+        return "It ends by itself."
+    shards = [each for end in down for each in (end, *snapshot.replicas_of(end.node_id))]
+    start = f"Start {names(down)} again"
+    if any(each.healthy for each in shards):
+        return f"{start}, or wait until a replica has taken over."
+    forget = " ".join(f"--forget {each.name}" for each in shards)
+    return f"{start}. Only if its shard will never return: {FIX} {forget}"

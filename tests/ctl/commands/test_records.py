@@ -69,3 +69,15 @@ def test_an_outdated_partner_is_promoted_by_the_option_that_ctl_names(ctl, free_
     ctl("failover", str(port), option, "--yes")
     with connect(port + 1) as successor:
         assert successor.keys("[el]*") == keys
+
+
+def test_a_forced_promotion_says_at_once_that_writes_need_a_replica(ctl, free_run):
+    port = free_run(3)
+    ctl("create", "--durable", "--nodes", "2", "--witness", "--base-port", str(port))
+    with connect(port) as primary, connect(port + 1) as replica:
+        primary.set("key", "value")
+        replica.config_set("cluster-replica-no-failover", "yes")
+    ctl("stop", str(port))
+    output = " ".join(ctl("failover", str(port + 1), "--force", "--yes", status=1).split())
+    assert "is a primary now, but refuses writes" in output
+    assert "Writes need more replicas" in output

@@ -96,7 +96,7 @@ def assert_kept(proxy_port: int, acknowledged: dict[str, list[int]]) -> None:
 
 
 @pytest.mark.parametrize("commit", COMMITS)
-@pytest.mark.parametrize("mode", ["ordinary", "durable"])
+@pytest.mark.parametrize("mode", ["ordinary", "durable", "durable with voters"])
 def test_every_acknowledged_write_is_kept(
     ctl: Any, free_run: Callable[[int], int], tmp_path: Path, commit: str, mode: str
 ) -> None:
@@ -104,7 +104,9 @@ def test_every_acknowledged_write_is_kept(
     installation, home = Installation(tmp_path / "old", built_release(commit)), ctl.directory
     proxy_port = free_run(8)
     options = f"--yes --base-port {proxy_port + 1} --proxy-port {proxy_port} --timeout 120".split()
-    installation.ctl(home, "create", *options, *(["--durable"] if mode == "durable" else []))
+    installation.ctl(home, "create", *options, *(["--durable"] if mode != "ordinary" else []))
+    if mode == "durable with voters":
+        installation.ctl(home, "voters", "--auto", "--yes")
     clients = {
         "direct": RedisCluster("127.0.0.1", proxy_port + 1, socket_timeout=TIMEOUT_S),
         "proxied": Redis(port=proxy_port, socket_timeout=TIMEOUT_S),
@@ -112,13 +114,14 @@ def test_every_acknowledged_write_is_kept(
     }
     clients["proxied"].execute_command("FT.CREATE", "numbers", "SCHEMA", "n", "NUMERIC")
     with writing(clients) as acknowledged:
-        if mode == "durable":
+        if mode != "ordinary":
             installation = Installation(tmp_path / "new", ROOT)
         else:
             installation.install(ROOT)
         assert "6 nodes run another version" in " ".join(ctl("start").split()), "as in make up"
         assert f"Changelog {SHOAL_VERSION}: " in ctl("upgrade", "--dry-run")
         upgraded = installation.ctl(home, "upgrade", "--yes")["upgraded"]
+        assert "no-record" not in ctl("check", "--json", status=None)
     assert [node["after"] for node in upgraded] == [f"shoal {SHOAL_VERSION}"] * 6
     assert_kept(proxy_port, acknowledged)
     ctl("verify")

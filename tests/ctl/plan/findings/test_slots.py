@@ -89,6 +89,22 @@ def test_atomic_migrations_are_reported_once_and_warn_if_a_peer_is_gone(clusters
     assert "CANCELSLOTMIGRATIONS" in found.action
 
 
+def test_a_migration_that_cannot_be_cancelled_needs_its_other_end(clusters: Any) -> None:
+    a, b = clusters.node_id("a"), clusters.node_id("b")
+    specs = clusters.three_shards()
+
+    def action(state: str, reporter: str) -> str:
+        facts = {reporter: NodeFacts(migrations=(SlotMigration("j1", "export", "7-8", a, b, state, ""),))}
+        [found] = slots.migrations(Inspection(clusters.build(*specs), facts))
+        return found.action
+
+    specs[0].answers = False
+    assert action("receiving-snapshot", b).startswith("Start 10.0.0.1:7000 again, or wait")
+    for spec in specs:
+        spec.answers = spec not in (specs[1], specs[4])
+    assert action("failover-granted", a).endswith("fix --forget 10.0.0.2:7001 --forget 10.0.0.5:7004")
+
+
 def test_migrations_on_replicas_are_not_reported(clusters: Any) -> None:
     """It knows of that of its primary, without the ends."""
     job = SlotMigration("1", "import", "5", "", "", "occurring-on-primary", "")
