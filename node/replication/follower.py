@@ -14,13 +14,14 @@ next link starts with a snapshot, which contains their effect. A stuck replica n
 A cluster node does not connect until it is certain that it is a replica, and not a clone of one (`hold`).
 
 An order to follow another primary, or none, takes effect at once: no further command of the old primary is
-applied, even if it has already been received.
+applied and no data is dropped or replaced, even if the bytes have already been received.
 
 Source: https://redis.io/docs/management/replication/; the log lines are Redis 7.2's.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 from enum import Enum
 from typing import Protocol
@@ -368,6 +369,7 @@ class Follower:
 
     def _check_history(self, answer: Continue | FullResync) -> None:
         """Raises HandshakeRefused unless we may take the offered stream."""
+        _check_not_cancelled()
         replid = answer.replid or self._stream.replid
         is_doubtful = self.has_record or (isinstance(answer, FullResync) and self._may_have_lost_data(answer))
         if self.cluster and is_doubtful and not self.cluster.knows_history(replid):
@@ -402,6 +404,7 @@ class Follower:
             rest = await sync.run(float(self._config[directives.REPL_TIMEOUT]))
         finally:
             self.receiver = None
+        _check_not_cancelled()
         if self._is_data_loss(loader.keys_loaded, answer):
             raise PrimaryLostData(loader.keys_loaded, self.held_keys())
         self._log.notice("MASTER <-> REPLICA sync: Swapping active DB with loaded DB")
@@ -438,6 +441,7 @@ class Follower:
 
     def _give_up_data(self, loader: SnapshotLoader) -> None:
         """Drops our data to make room for the primary's. Until that is loaded, we have no history."""
+        _check_not_cancelled()
         self._data_ms = None
         self.gave_up_data = True
         self._flush()
@@ -529,3 +533,9 @@ class Follower:
             self.applier.end()
         if self._attempt is not None:
             self._attempt.cancel()
+
+
+def _check_not_cancelled() -> None:
+    """Raises HandshakeRefused. A task whose wait had already ended runs on after its cancellation."""
+    if trio.current_effective_deadline() == -math.inf:
+        raise HandshakeRefused("The sync with MASTER was cancelled", soon=True)

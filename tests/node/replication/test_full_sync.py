@@ -354,3 +354,26 @@ async def test_an_unreachable_primary_is_tried_every_second(
     pauses = [round(b - a, 3) for a, b in zip(primary.attempts, primary.attempts[1:], strict=False)]
     assert pauses[:5] == [0.1, 0.2, 0.4, 0.8, 1.0]
     assert set(pauses[5:]) == {1.0}
+
+
+@pytest.mark.parametrize("way", ["swapdb", "flushdb"])
+async def test_a_promotion_ends_a_sync_whose_bytes_have_arrived(
+    node: Node, primary: Any, client: Any, way: str, snapshot_of: Any
+) -> None:
+    """Tasks run in random order, so each moment is tried several times."""
+    client.call("CONFIG", "SET", "repl-diskless-load", way, "replica-refuse-empty-primary", "no")
+    snapshot = snapshot_of({b"k": b"theirs"})
+    for turns in [0, 1, 2, 3] * 5:
+        client.call("SET", "k", "ours")
+        client.call("REPLICAOF", "p", 1)
+        conversation = await primary.accept()
+        await conversation.greet()
+        await conversation.say(b"+FULLRESYNC %b 1000\r\n" % REPLID)
+        await trio.testing.wait_all_tasks_blocked()
+        await conversation.say(b"$%d\r\n%b" % (len(snapshot), snapshot))
+        for _ in range(turns):
+            await trio.lowlevel.checkpoint()
+        node.replication.promote()
+        promoted = node.databases[0].count and client.call("GET", "k"), node.replication.stream.replid
+        await trio.testing.wait_all_tasks_blocked()
+        assert (client.call("GET", "k") or 0, node.replication.stream.replid) == promoted
