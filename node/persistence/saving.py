@@ -43,6 +43,7 @@ from node.persistence.files import (
     write,
 )
 from node.persistence.snapshot import Snapshots, StreamPosition
+from node.replication.stream import new_replid
 
 SNAPSHOT_KIND = "rdb"
 _RDB_KINDS = (SNAPSHOT_KIND, "sync")
@@ -155,9 +156,9 @@ class SnapshotSaver:
         """SAVE: blocks the server. Raises SaveError, with the old file unchanged."""
         if self.is_writing_file:
             raise SaveError("Background save already in progress")
-        self._save()
+        self._save(self.position())
 
-    def _save(self) -> None:
+    def _save(self, position: StreamPosition | None) -> None:
         path = self.path
         temporary = temporary_name(path)
         self.saves += 1
@@ -165,7 +166,7 @@ class SnapshotSaver:
             self._lock.hold(path)
             self._writer.settle(os.path.dirname(path))
             incremental = self._config[directives.RDB_SAVE_INCREMENTAL_FSYNC]
-            write(temporary, self._snapshots.at_once(self._content()), incremental_fsync=incremental)
+            write(temporary, self._snapshots.at_once(self._content(position)), incremental_fsync=incremental)
             publish(temporary, path)
         except (OSError, InUseError) as failed:
             raise self._failed(failed) from failed
@@ -173,10 +174,10 @@ class SnapshotSaver:
         self._log.notice("DB saved on disk")
         self._succeeded()
 
-    def _content(self) -> Content:
+    def _content(self, position: StreamPosition | None) -> Content:
         checksum = self._config[directives.RDBCHECKSUM]
         return self._snapshots.rdb(
-            self.position(),
+            position,
             compress=self._config[directives.RDBCOMPRESSION],
             checksum=checksum,
             dialect=RdbDialect(self._config[directives.RDB_FIELD_EXPIRY]),
@@ -201,15 +202,20 @@ class SnapshotSaver:
         self.cancel("the shutdown")
         if self._config[directives.SAVE] if wanted is None else wanted:
             self._log.notice("Saving the final RDB snapshot before exiting.")
-            self._save()
+            self._save(self.position())
 
     def flushed(self) -> None:
-        """After FLUSHALL: cancels a background save and saves again, so the data cannot come back."""
+        """After FLUSHALL: cancels a background save and saves again, so the data cannot come back.
+
+        The stream does not have the flush yet, and may go on without it after a failover. So the file gets a
+        replication id of its own, from which no partial resync can start.
+        """
         self.cancel("a flush")
         running = self._nursery is not None and StateFlag.LOADING not in self._server_state
         if running and self._config[directives.SAVE]:
+            position = self.position()
             with suppress(SaveError):  # already logged
-                self._save()
+                self._save(position and position._replace(replid=new_replid()))
 
     # Saving in the background
 
@@ -229,7 +235,7 @@ class SnapshotSaver:
             raise SaveError(text) from failed
         temporary = temporary_name(path)
         self._writer.current = job = FileJob(
-            self._snapshots.start(SNAPSHOT_KIND, self._content()),
+            self._snapshots.start(SNAPSHOT_KIND, self._content(self.position())),
             temporary,
             partial(publish, temporary, path),
             incremental_fsync=self._config[directives.RDB_SAVE_INCREMENTAL_FSYNC],

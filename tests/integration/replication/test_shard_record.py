@@ -285,6 +285,25 @@ def test_files_are_not_rewritten_while_the_data_is_dropped_for_a_sync(new_shard:
     assert replica.call("DBSIZE") == 21
 
 
+def test_no_resync_starts_from_the_snapshot_of_a_lost_flushall(new_shard: NewShard) -> None:
+    shard = new_shard({"appendonly": "no", "save": "3600 1", "min-replicas-acknowledge-timeout": 200})
+    primary, *replicas = shard.nodes
+    for replica in replicas:
+        replica.pause()
+    with redis_client(primary) as client, pytest.raises(redis.ResponseError, match="UNCONFIRMED"):
+        client.pipeline().client_kill_filter(_type="replica").flushall().execute()
+    primary.kill()
+    for replica in replicas:
+        replica.resume()
+    successor = shard.write(*replicas)
+    for _ in range(2):  # the first time it is a primary, and so starts a history of its own
+        primary.kill()
+        wait_in_sync(*replicas)
+        primary.restart()
+        wait_in_sync(*shard.nodes)
+        assert primary.call("DBSIZE") == successor.call("DBSIZE")
+
+
 def test_a_replica_with_a_record_is_never_writable(new_shard: NewShard) -> None:
     _, replica, _ = new_shard({"replica-read-only": "no"}).nodes
     with pytest.raises(Error, match="READONLY"):
