@@ -316,7 +316,7 @@ class Services:
             snapshots=self.snapshots,
             writer=writer,
             is_importing=self.is_importing,
-            is_data_dropped=lambda: self._has_primary() and self.replication.follower.gave_up_data,
+            is_data_dropped=lambda: self.replication.follower.gave_up_data,
         )
         self.cron.every_round.append(self.aof.tick)
         self.cron.due_in_s.append(writer.due_in_s)

@@ -237,6 +237,9 @@ class Replication:
             return
         self.primary.grace.role_changed(expects_replicas=expects_replicas)  # before a shortage is logged
         self.follower.follow(None)
+        if self.follower.gave_up_data:  # the files still have it, and would replay new writes on top of it
+            self.follower.gave_up_data = False
+            self._data_replaced()
         self._branch()
         self._role_changed(expects_replicas=expects_replicas)
 

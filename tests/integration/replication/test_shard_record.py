@@ -268,8 +268,8 @@ def test_an_old_snapshot_does_not_pass_for_a_complete_aof(new_shard: NewShard) -
     shard.write(*shard.nodes)
 
 
-def test_files_are_not_rewritten_while_the_data_is_dropped_for_a_sync(new_shard: NewShard) -> None:
-    shard = new_shard({"repl-diskless-load": "flushdb"}, replicas=1, witness=True)
+def break_off_a_sync(shard: Shard) -> Server:
+    """Kills the primary, and returns its replica: without data, but with 21 keys in its files."""
     primary, replica = shard.nodes
     for number in range(20):
         primary.call("SET", f"large{number}", os.urandom(200_000))
@@ -278,11 +278,28 @@ def test_files_are_not_rewritten_while_the_data_is_dropped_for_a_sync(new_shard:
     eventually(lambda: fields(replica, "INFO", "persistence")["loading"] == "1")
     primary.kill()
     eventually(lambda: replica.call("DBSIZE") == 0)
+    return replica
+
+
+def test_files_are_not_rewritten_while_the_data_is_dropped_for_a_sync(new_shard: NewShard) -> None:
+    replica = break_off_a_sync(new_shard({"repl-diskless-load": "flushdb"}, replicas=1, witness=True))
     replica.call("BGREWRITEAOF")
     eventually(lambda: fields(replica, "INFO", "persistence")["aof_rewrite_in_progress"] == "0")
     replica.kill()
     replica.restart()
     assert replica.call("DBSIZE") == 21
+
+
+def test_dropped_data_does_not_return_beneath_later_writes(new_shard: NewShard) -> None:
+    config = {"repl-diskless-load": "flushdb", "min-replicas-policy": "shrink"}
+    node = break_off_a_sync(new_shard(config, replicas=1, witness=True))
+    node.call("CLUSTER", "FAILOVER", "TAKEOVER")
+    assert eventually(lambda: node.call("INCR", "{k}0")) == 1
+    idle = {"aof_rewrite_scheduled": "0", "aof_rewrite_in_progress": "0"}.items()
+    wait_until(lambda: idle <= fields(node, "INFO", "persistence").items())
+    node.kill()
+    node.restart()
+    assert eventually(lambda: node.call("GET", "{k}0")) == b"1"
 
 
 def test_no_resync_starts_from_the_snapshot_of_a_lost_flushall(new_shard: NewShard) -> None:
