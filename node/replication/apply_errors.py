@@ -7,7 +7,7 @@ they are meant for another database. So the stream ends there; `node.replication
 
 Two kinds of error are logged and skipped. One is CLUSTER SETSLOT, whose information also arrives over the
 cluster bus. The other occurs on a writable replica (replica-read-only no), where clients may have changed the
-data that a command finds.
+data that a command finds. In a shard with a record, no replica is writable.
 
 With propagation-error-behavior panic or panic-on-replicas, an error exits the process, except on a writable
 replica, as in redis-server.
@@ -19,6 +19,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from node.base.state import StateFlag
 from node.config import table as directives
 from node.context import NodeContext
 from node.registry.command import Command
@@ -44,6 +45,7 @@ class ApplyErrorHandler:
         self._config = context.config
         self._log = context.log
         self._stats = context.stats
+        self._server_state = context.server_state
         self._die = die
 
     def judge(self, command: Command | None, name: bytes, text: bytes) -> None:
@@ -56,7 +58,7 @@ class ApplyErrorHandler:
             "== CRITICAL == This replica is sending an error to its primary: "
             f"'{text.decode('utf-8', 'backslashreplace')}' after processing the command '{title}'"
         )
-        is_copy = self._config[directives.REPLICA_READ_ONLY]
+        is_copy = self._config[directives.REPLICA_READ_ONLY] or StateFlag.REPLICA in self._server_state
         if is_copy and self._config[directives.PROPAGATION_ERROR_BEHAVIOR] != "ignore":
             self._die(
                 f"This replica is exiting because it could not apply the command '{title}' from its primary "

@@ -327,6 +327,30 @@ def test_a_replica_with_a_record_is_never_writable(new_shard: NewShard) -> None:
         replica.call("FLUSHALL")
 
 
+MODULE = """
+from node.modules.api import RW, WRITE, CommandError, command, key, number
+
+@command(b"MARK", arity=2, group="module", since="1.0.0", flags=WRITE, keys=[key(1, RW)])
+def mark(call, argv):
+    "Sets a key to 1."
+    %s
+    return number(1)
+"""
+
+
+def test_a_replica_with_a_record_skips_no_write(new_shard: NewShard, tmp_path: Path) -> None:
+    shard = new_shard({"replica-read-only": "no", "enable-module-command": "yes"}, replicas=1, witness=True)
+    bodies = 'call.db.put(argv[1], call.slot, b"1")', 'raise CommandError(b"ERR not here")'
+    for node, body in zip(shard.nodes, bodies, strict=True):
+        (path := tmp_path / f"mark{node.port}.py").write_text(MODULE % body)
+        node.call("MODULE", "LOAD", str(path))
+    primary, replica = shard.nodes
+    primary.call("CONFIG", "SET", "min-replicas-acknowledge-timeout", 60_000)
+    assert primary.call("MARK", "n") == 1
+    primary.kill()
+    assert eventually(lambda: replica.call("MGET", "n")) == [b"1"]
+
+
 # No reply is stale or unconfirmed
 
 
