@@ -123,6 +123,9 @@ class ShardRecord(NamedTuple):
     def is_retired(self) -> bool:
         return not self.minimum
 
+    def copy_of(self, node: str) -> int | None:
+        return dict(self.copies).get(node)
+
     def retired(self) -> ShardRecord:
         return ShardRecord(self.shard, self.version, self.epoch, self.primary)
 

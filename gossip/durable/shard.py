@@ -67,6 +67,9 @@ class OwnShard:
             return
         self.position()
         ctx.state.records[record.shard] = record
+        ours = None, self.copy_id, before and before.copy_of(ctx.me.node_id)
+        if record.copy_of(ctx.me.node_id) not in ours:  # another process has acknowledged under our id
+            ctx.state.whole = ""
         ctx.save(fsync=True)
         ctx.recheck()
         if record.is_active:

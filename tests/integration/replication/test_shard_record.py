@@ -268,6 +268,22 @@ def test_an_old_snapshot_does_not_pass_for_a_complete_aof(new_shard: NewShard) -
     shard.write(*shard.nodes)
 
 
+def test_files_do_not_pass_for_those_of_a_later_copy(new_shard: NewShard, tmp_path: Path) -> None:
+    shard = new_shard(replicas=1, witness=True)
+    primary, replica = shard.nodes
+    replica.kill()
+    shutil.copytree(replica.directory, tmp_path / "image")
+    replica.restart()
+    wait_in_sync(*shard.nodes)
+    shard.write(primary)
+    power_cut(shard)
+    shutil.copytree(tmp_path / "image", replica.directory, dirs_exist_ok=True)
+    restart_alone(replica)
+    assert fields(replica).get("election_wait_code") == "unproven-files"
+    primary.restart()
+    shard.write(*shard.nodes)
+
+
 def break_off_a_sync(shard: Shard) -> Server:
     """Kills the primary, and returns its replica: without data, but with 21 keys in its files."""
     primary, replica = shard.nodes
