@@ -112,8 +112,11 @@ class GossipSection:
     def _learn_shard(self, sender: Member, shard_id: str) -> None:
         """Update a member's shard id.
 
-        A primary decides its shard's id; a replica decides only if we do not know its primary.
+        A primary decides its shard's id; a replica decides only if we do not know its primary. A recorded
+        shard keeps its id while it has slots: its primary may have been reset, and the record guards our data.
         """
+        if self._ctx.is_recorded and sender is self._ctx.me.primary and sender.slots:
+            return
         if sender.primary is None and self._ctx.state.set_shard(sender, shard_id):
             self._ctx.save_news(sender)
 

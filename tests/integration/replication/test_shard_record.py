@@ -284,6 +284,25 @@ def test_files_do_not_pass_for_those_of_a_later_copy(new_shard: NewShard, tmp_pa
     shard.write(*shard.nodes)
 
 
+def test_a_reset_primary_does_not_take_its_replica_along(new_shard: NewShard) -> None:
+    shard = new_shard(replicas=1, witness=True)
+    cluster, (primary, replica) = shard.cluster, shard.nodes
+    cluster.join(cluster.start_node())
+    voters = set(cluster.nodes) - {primary}
+    primary.call("CLUSTER", "VOTERS", "SET", 1, *(each.node_id for each in voters))
+    wait_until(lambda: all("(version 2)" in each.log for each in cluster.nodes))
+    power_cut(shard)
+    shutil.rmtree(primary.directory / "appendonlydir")
+    primary.restart()
+    primary.call("CLUSTER", "RESET")
+    replica.restart()
+    wait_until(lambda: replica.log.count("Full resync from master") > 3 or not replica.call("DBSIZE"))
+    assert replica.call("DBSIZE") == 1
+    primary.kill()
+    replica.call("CONFIG", "SET", "cluster-node-timeout", 1000)
+    assert eventually(lambda: replica.call("EXISTS", *shard.confirmed)) == 1
+
+
 def break_off_a_sync(shard: Shard) -> Server:
     """Kills the primary, and returns its replica: without data, but with 21 keys in its files."""
     primary, replica = shard.nodes
