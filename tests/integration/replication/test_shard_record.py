@@ -283,8 +283,43 @@ def test_an_old_snapshot_does_not_pass_for_a_complete_aof(new_shard: NewShard) -
     shard.write(*shard.nodes)
 
 
-def test_files_are_not_rewritten_while_the_data_is_dropped_for_a_sync(new_shard: NewShard) -> None:
-    shard = new_shard({"repl-diskless-load": "flushdb"}, replicas=1, witness=True)
+def test_files_do_not_pass_for_those_of_a_later_copy(new_shard: NewShard, tmp_path: Path) -> None:
+    shard = new_shard(replicas=1, witness=True)
+    primary, replica = shard.nodes
+    replica.kill()
+    shutil.copytree(replica.directory, tmp_path / "image")
+    replica.restart()
+    wait_in_sync(*shard.nodes)
+    shard.write(primary)
+    power_cut(shard)
+    shutil.copytree(tmp_path / "image", replica.directory, dirs_exist_ok=True)
+    restart_alone(replica)
+    assert fields(replica).get("election_wait_code") == "unproven-files"
+    primary.restart()
+    shard.write(*shard.nodes)
+
+
+def test_a_reset_primary_does_not_take_its_replica_along(new_shard: NewShard) -> None:
+    shard = new_shard(replicas=1, witness=True)
+    cluster, (primary, replica) = shard.cluster, shard.nodes
+    cluster.join(cluster.start_node())
+    voters = set(cluster.nodes) - {primary}
+    primary.call("CLUSTER", "VOTERS", "SET", 1, *(each.node_id for each in voters))
+    wait_until(lambda: all("(version 2)" in each.log for each in cluster.nodes))
+    power_cut(shard)
+    shutil.rmtree(primary.directory / "appendonlydir")
+    primary.restart()
+    primary.call("CLUSTER", "RESET")
+    replica.restart()
+    wait_until(lambda: replica.log.count("Full resync from master") > 3 or not replica.call("DBSIZE"))
+    assert replica.call("DBSIZE") == 1
+    primary.kill()
+    replica.call("CONFIG", "SET", "cluster-node-timeout", 1000)
+    assert eventually(lambda: replica.call("EXISTS", *shard.confirmed)) == 1
+
+
+def break_off_a_sync(shard: Shard) -> Server:
+    """Kills the primary, and returns its replica: without data, but with 21 keys in its files."""
     primary, replica = shard.nodes
     for number in range(20):
         primary.call("SET", f"large{number}", os.urandom(200_000))
@@ -293,6 +328,11 @@ def test_files_are_not_rewritten_while_the_data_is_dropped_for_a_sync(new_shard:
     eventually(lambda: fields(replica, "INFO", "persistence")["loading"] == "1")
     primary.kill()
     eventually(lambda: replica.call("DBSIZE") == 0)
+    return replica
+
+
+def test_files_are_not_rewritten_while_the_data_is_dropped_for_a_sync(new_shard: NewShard) -> None:
+    replica = break_off_a_sync(new_shard({"repl-diskless-load": "flushdb"}, replicas=1, witness=True))
     replica.call("BGREWRITEAOF")
     eventually(lambda: fields(replica, "INFO", "persistence")["aof_rewrite_in_progress"] == "0")
     replica.kill()
@@ -330,6 +370,37 @@ def test_replicas_that_never_fail_over_hand_the_shard_back_to_a_restarted_primar
     primary.restart()
     shard.write(primary)
     assert "which has stood in" in primary.log
+
+
+def test_dropped_data_does_not_return_beneath_later_writes(new_shard: NewShard) -> None:
+    config = {"repl-diskless-load": "flushdb", "min-replicas-policy": "shrink"}
+    node = break_off_a_sync(new_shard(config, replicas=1, witness=True))
+    node.call("CLUSTER", "FAILOVER", "TAKEOVER")
+    assert eventually(lambda: node.call("INCR", "{k}0")) == 1
+    idle = {"aof_rewrite_scheduled": "0", "aof_rewrite_in_progress": "0"}.items()
+    wait_until(lambda: idle <= fields(node, "INFO", "persistence").items())
+    node.kill()
+    node.restart()
+    assert eventually(lambda: node.call("GET", "{k}0")) == b"1"
+
+
+def test_no_resync_starts_from_the_snapshot_of_a_lost_flushall(new_shard: NewShard) -> None:
+    shard = new_shard({"appendonly": "no", "save": "3600 1", "min-replicas-acknowledge-timeout": 200})
+    primary, *replicas = shard.nodes
+    for replica in replicas:
+        replica.pause()
+    with redis_client(primary) as client, pytest.raises(redis.ResponseError, match="UNCONFIRMED"):
+        client.pipeline().client_kill_filter(_type="replica").flushall().execute()
+    primary.kill()
+    for replica in replicas:
+        replica.resume()
+    successor = shard.write(*replicas)
+    for _ in range(2):  # the first time it is a primary, and so starts a history of its own
+        primary.kill()
+        wait_in_sync(*replicas)
+        primary.restart()
+        wait_in_sync(*shard.nodes)
+        assert primary.call("DBSIZE") == successor.call("DBSIZE")
 
 
 def test_a_replica_with_a_record_is_never_writable(new_shard: NewShard) -> None:
@@ -374,6 +445,30 @@ def test_a_replica_with_a_record_skips_no_failed_command(new_shard: NewShard) ->
     primary.call("LPUSH", "list:0", "element")
     eventually(lambda: "for a full sync" in replica.log)
     shard.write(primary)
+
+
+MODULE = """
+from node.modules.api import RW, WRITE, CommandError, command, key, number
+
+@command(b"MARK", arity=2, group="module", since="1.0.0", flags=WRITE, keys=[key(1, RW)])
+def mark(call, argv):
+    "Sets a key to 1."
+    %s
+    return number(1)
+"""
+
+
+def test_a_replica_with_a_record_skips_no_write(new_shard: NewShard, tmp_path: Path) -> None:
+    shard = new_shard({"replica-read-only": "no", "enable-module-command": "yes"}, replicas=1, witness=True)
+    bodies = 'call.db.put(argv[1], call.slot, b"1")', 'raise CommandError(b"ERR not here")'
+    for node, body in zip(shard.nodes, bodies, strict=True):
+        (path := tmp_path / f"mark{node.port}.py").write_text(MODULE % body)
+        node.call("MODULE", "LOAD", str(path))
+    primary, replica = shard.nodes
+    primary.call("CONFIG", "SET", "min-replicas-acknowledge-timeout", 60_000)
+    assert primary.call("MARK", "n") == 1
+    primary.kill()
+    assert eventually(lambda: replica.call("MGET", "n")) == [b"1"]
 
 
 # No reply is stale or unconfirmed
