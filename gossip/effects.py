@@ -118,7 +118,10 @@ class OldKeysFound(NamedTuple):
 
 
 class PauseWrites(NamedTuple):
-    """One of our replicas is taking over manually: pause client writes until `until_ms` or `ResumeWrites`."""
+    """One of our replicas is taking over manually: pause client writes until `until_ms` or `ResumeWrites`.
+
+    In a shard with a record, pause reads too.
+    """
 
     until_ms: int
 

@@ -3,7 +3,8 @@
 The state is down, and clients are refused, when (in order of precedence):
 - another node has our id (`gossip.fencing.duplicate_ids`);
 - this node was paused or restarted, and a majority has not confirmed it (`gossip.fencing.confirmation`);
-- this node is a primary, but not the one that its shard's record names (`gossip.durable`);
+- this node is a primary, but not the one that its shard's record names (`gossip.durable`), unless a manual
+  failover has paused its clients: they wait for the winner's claim, and are then redirected;
 - slots are not covered, or their owner has failed, and full coverage is required;
 - most of the voters (`gossip.voters`) cannot be reached: we may be the ones cut off, and the majority may
   elect replacements for us.
@@ -153,7 +154,7 @@ class Health:
             return DownReason.PAUSED if self._confirmation.paused else DownReason.REJOINING
         if in_minority:
             return DownReason.MINORITY
-        if ctx.awaits_election:
+        if ctx.awaits_election and not (ctx.ok and ctx.manual.paused):
             return DownReason.UNELECTED
         if ctx.settings.require_full_coverage and not self._is_covered():
             return DownReason.UNCOVERED

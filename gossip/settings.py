@@ -151,4 +151,4 @@ class Host(Protocol):
         """On a primary, how many replicas have reported the same data as ours."""
 
     def has_pending_writes(self) -> bool:
-        """On a primary, whether writes have yet to run or be acknowledged, or slots are changing hands."""
+        """On a primary, whether writes have yet to run, replies are held, or slots are changing hands."""

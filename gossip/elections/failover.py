@@ -15,7 +15,8 @@ Manual failover, without losing a write:
 
 The replica sends MFSTART only once it receives the primary's stream. A new replica may not be that far yet,
 and no write is paused in the meantime. In the durable mode, the primary sends PAUSED only once its last
-writes are confirmed, because it can confirm none as a replica.
+writes are confirmed, because it can confirm none as a replica. With a record it pauses and finishes reads
+too, because it gets no lease once the replica is elected.
 
 Either side gives up after `manual_failover_timeout_ms`, and the primary releases its clients. The pause lasts
 at most twice that long, so that a replica that wins at the last moment still finds them waiting. FORCE skips
@@ -146,7 +147,7 @@ class ManualFailover:
         ctx = self._ctx
         if ctx.manual.paused:
             ctx.local.append(ResumeWrites())
-            if ctx.state.candidates:
+            if ctx.state.candidates or ctx.awaits_election:
                 ctx.recheck()
         ctx.manual = ManualFailoverState()
         ctx.timers.cancel(TimedTask.MANUAL_FAILOVER)

@@ -28,13 +28,17 @@ Report = Callable[[BaseException, Client | None], None]
 
 
 class Pause:
-    """One reason to hold requests back. A node may be paused by a client and by a failover at once."""
+    """One reason to hold requests back. A node may be paused by a client and by a failover at once.
 
-    __slots__ = ("all_commands", "until_ms")
+    Writes always wait. With `reads`, so do the commands that read data.
+    """
 
-    def __init__(self, until_ms: int, all_commands: bool) -> None:
+    __slots__ = ("all_commands", "reads", "until_ms")
+
+    def __init__(self, until_ms: int, all_commands: bool, reads: bool) -> None:
         self.until_ms = until_ms
         self.all_commands = all_commands
+        self.reads = reads
 
 
 class Clients(ClientTable):
@@ -70,7 +74,7 @@ class Clients(ClientTable):
 
     # Pausing
 
-    def pause(self, reason: str, until_ms: int, all_commands: bool) -> None:
+    def pause(self, reason: str, until_ms: int, all_commands: bool, *, reads: bool = False) -> None:
         """Holds requests back until a steady time. A second pause for the same reason never shortens or
         softens the first.
         """
@@ -78,7 +82,8 @@ class Clients(ClientTable):
         if held is not None and held.until_ms > self.clock.steady_ms:
             until_ms = max(until_ms, held.until_ms)
             all_commands = all_commands or held.all_commands
-        self._pauses[reason] = Pause(until_ms, all_commands)
+            reads = reads or held.reads
+        self._pauses[reason] = Pause(until_ms, all_commands, reads)
         self._pauses_changed()
 
     def unpause(self, reason: str) -> None:
@@ -90,7 +95,9 @@ class Clients(ClientTable):
         held = [pause for pause in self._pauses.values() if pause.until_ms > self.clock.steady_ms]
         if not held:
             return None
-        return Pause(max(p.until_ms for p in held), any(p.all_commands for p in held))
+        return Pause(
+            max(p.until_ms for p in held), any(p.all_commands for p in held), any(p.reads for p in held)
+        )
 
     def pauses(self) -> Mapping[str, Pause]:
         """The pauses by reason."""

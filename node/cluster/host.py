@@ -112,7 +112,8 @@ class DataHost:
         return self._replication.replicas_in_step()
 
     def has_pending_writes(self) -> bool:
-        return self._replication.primary.confirmation.is_pending or self._may_change()
+        confirmation = self._replication.primary.confirmation
+        return confirmation.is_pending or confirmation.oldest_read_ms is not None or self._may_change()
 
     def data_offset(self) -> int:
         return self._replication.stream.data_offset

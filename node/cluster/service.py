@@ -536,7 +536,7 @@ class Cluster:
 
     def _pause_writes(self, duration_ms: int) -> None:
         until_ms = self._node_clock.update_steady() + duration_ms
-        self._clients.pause("failover", until_ms, all_commands=False)
+        self._clients.pause("failover", until_ms, all_commands=False, reads=self.core.record is not None)
         self._replication.hold_offset(until_ms)
 
     # What replication asks (node.replication.apply.Membership)

@@ -142,7 +142,7 @@ cdef class Checks:
             with gil:
                 return _reject_with(call, self.deps.busy_text())
 
-        if (state & ALL_PAUSED or state & PAUSED and flags & MAY_WRITE) and not call.client.is_replica:
+        if (state & ALL_PAUSED or state & PAUSED and flags & (MAY_WRITE | READONLY)) and not call.client.is_replica:
             if self._pause(call, flags) == BLOCKED:
                 return BLOCKED
         if state & SLOTS_HELD and self._may_be_held(call) and self._hold(call) == BLOCKED:
@@ -286,7 +286,7 @@ cdef class Checks:
 
     cdef int _pause(self, Call call, int flags) except -1 with gil:
         pause = self.deps.clients.paused()
-        if pause is None or not (pause.all_commands or flags & MAY_WRITE):
+        if pause is None or not (pause.all_commands or flags & MAY_WRITE or pause.reads and flags & READONLY):
             return ADMITTED
         return self._postpone(call, self.deps.clients.postpone(call.client))
 

@@ -11,6 +11,7 @@ import pytest
 
 from gossip.admin import FailoverMode
 from gossip.core import Core
+from gossip.health import DownReason
 from gossip.settings import Settings
 from gossip.testing.checkers import InvariantError
 from gossip.testing.cluster import PORT
@@ -350,4 +351,39 @@ def test_force_on_a_restarted_primary_expires() -> None:
     assert cluster.try_failover(1, FailoverMode.FORCE)
     cluster.advance(Settings().manual_failover_timeout_ms + 1_000)
     assert cluster.core(1).election_wait is not None
+    cluster.recover()
+
+
+def learns_record_before_claim(cluster: DurableCluster, primary: int, replica: int) -> bool:
+    """Runs a planned failover until the primary learns its result. It does not hear the winner."""
+    old, new = cluster.core(primary), cluster.core(replica)
+    assert cluster.try_failover(replica, FailoverMode.NORMAL)
+    registers, before = new.state.registers, new.record
+    assert cluster.advance_until(lambda: registers[before.shard].promised > before.version, 1_000, 1)
+    cluster.silence(replica, [primary])
+    assert cluster.advance_until(lambda: not old.leads, 1_000, 1)
+    cluster.silence(3, [primary])
+    cluster.advance(100)
+    return old.state.me.is_primary
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("is_claim_lost", [False, True])
+def test_a_paused_primary_refuses_no_client_while_it_awaits_the_winners_claim(is_claim_lost: bool) -> None:
+    cluster = formed()
+    cluster.configure((1, 2, 3), node_timeout_ms=60_000)
+    for primary, replica in [(1, 2), (2, 1)] * 10:
+        if learns_record_before_claim(cluster, primary, replica):
+            break
+        cluster.heal()
+        cluster.recover()
+    old = cluster.core(primary)
+    assert (old.state.me.is_primary, old.ok) == (True, True)
+    if is_claim_lost:
+        assert cluster.advance_until(lambda: not old.ok, Settings().manual_failover_timeout_ms)
+        assert old.down is DownReason.UNELECTED
+    else:
+        cluster.heal()
+        assert cluster.advance_until(lambda: old.state.me.is_replica or not old.ok, 1_000, 1)
+        assert old.ok
     cluster.recover()

@@ -9,7 +9,9 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from functools import partial
+from itertools import cycle, islice
 from pathlib import Path
+from threading import Event
 from typing import Any
 
 import pytest
@@ -371,6 +373,41 @@ def test_workers_and_proxy_ports_show_each_confirmed_write(new_shard: NewShard) 
     with ThreadPoolExecutor(6) as pool:
         list(pool.map(count, [shard.nodes[0].port, shard.cluster.proxy_port] * 3))
     assert shard.nodes[0].call("GET", "{k}count") == b"300"
+
+
+@pytest.mark.parametrize("replicas", [1, 2])
+def test_planned_failovers_only_redirect_clients(new_shard: NewShard, replicas: int) -> None:
+    config = {"min-replicas-acknowledge-timeout": 60_000}
+    shard = new_shard(config, replicas=replicas, shards=3 - replicas, proxy=True)
+    is_over = Event()
+
+    def repeat(port: int, *command: str) -> None:
+        follows_redirects = port != shard.cluster.proxy_port
+        while not is_over.is_set():
+            with redis.Redis(port=port, host="127.0.0.1", retry=None) as client:
+                try:
+                    while not is_over.is_set():
+                        client.execute_command(*command)
+                except redis.exceptions.MovedError as moved:
+                    assert follows_redirects
+                    port = moved.port
+
+    with ThreadPoolExecutor(4) as pool:
+        clients = [
+            pool.submit(repeat, port, command, "{k}count")
+            for port in (shard.nodes[0].port, shard.cluster.proxy_port)
+            for command in ("INCR", "GET")
+        ]
+        try:
+            for node in islice(cycle(shard.nodes), 1, 7):
+                node.call("CLUSTER", "FAILOVER")
+                wait_until(lambda node=node: fields(node, "INFO")["role"] == "master", "it is promoted")
+                shard.write(node)
+                wait_in_sync(*shard.nodes)
+        finally:
+            is_over.set()
+        for client in clients:
+            client.result()
 
 
 # One failure stops no shard
