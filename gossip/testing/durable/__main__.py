@@ -48,7 +48,7 @@ def main(args: list[str]) -> bool:
         try:
             cluster = play(seed, theme, records=not options.without_records)
             totals.update(cluster.counts + cluster.decisions(), passed=1)
-        except Exception as error:  # a crash counts as a failure too, and the other seeds go on
+        except Exception as error:  # noqa: BLE001 - a crash fails its seed, and the others go on
             totals["failed"] += 1
             print(f"seed {seed} ({theme.value}): {error!r}", flush=True)
     for name, count in sorted(totals.items()):
