@@ -410,6 +410,28 @@ def test_planned_failovers_only_redirect_clients(new_shard: NewShard, replicas: 
             client.result()
 
 
+def test_a_planned_failover_holds_reads_and_then_redirects_them(new_shard: NewShard) -> None:
+    timeouts = dict.fromkeys(("min-replicas-acknowledge-timeout", "cluster-manual-failover-timeout"), 60_000)
+    primary, successor, other = new_shard(timeouts | {"min-replicas-to-acknowledge": 2}).nodes
+
+    def call(*command: str) -> Any:
+        with redis.Redis(port=primary.port, host="127.0.0.1", retry=None) as client:
+            return client.execute_command(*command)
+
+    other.pause()  # the failover waits for this node to confirm the write
+    with ThreadPoolExecutor(2) as pool:
+        write = pool.submit(call, "INCR", "{k}count")
+        wait_until(lambda: "keys=2" in fields(primary, "INFO", "keyspace")["db0"], "the write has run")
+        successor.call("CLUSTER", "FAILOVER")
+        wait_until(lambda: "Manual failover requested" in primary.log, "the primary is paused")
+        read = pool.submit(call, "GET", "another slot")
+        wait_until(lambda: read.done() or "cmd=get" in str(primary.call("CLIENT", "LIST")), "it has the read")
+        other.resume()
+        assert write.result() == 1
+        with pytest.raises(redis.exceptions.MovedError, match=successor.address):
+            read.result()
+
+
 # One failure stops no shard
 
 
