@@ -76,6 +76,12 @@ class ChangeContext:
         """A current snapshot of all nodes. Raises UnreachableError."""
         return await self.deployment.look(self.seeds, patience_s=patience_s)
 
+    def follow(self, snapshot: ClusterSnapshot) -> None:
+        """From now on looks for the members and the lock where `snapshot` found them. Restarted pods move."""
+        self.seeds = tuple(member.address for member in snapshot.members if member.address)
+        if self.lock is not None and (lockable := self.deployment.lockable(snapshot)):
+            self.lock.look_among(lockable)
+
     async def hold(self) -> None:
         """Takes the lock again, waiting as long as needed."""
         if self.lock is not None:

@@ -186,6 +186,10 @@ class Lock:
         await self.release()
         await self._key.fleet.disconnect()
 
+    def look_among(self, seeds: tuple[Address, ...]) -> None:
+        """Names the nodes to try when the key's last node does not answer."""
+        self._key.seeds = seeds
+
     async def log_in(self, password: str, former: str | None) -> None:
         """Switches the lock's connections to another password, as `Fleet.log_in` does."""
         await self._key.fleet.log_in(password, former)
@@ -301,7 +305,7 @@ class LockKey:
     def __init__(self, fleet: Fleet, seeds: tuple[Address, ...], lease_s: float, mark: str = MARK) -> None:
         self._mark = mark
         self.fleet = fleet
-        self._seeds = seeds
+        self.seeds = seeds
         self._at = seeds[0]
         self._lease_s = lease_s
         self._timeout_s = lease_s / 3
@@ -386,7 +390,7 @@ class LockKey:
             reply = answer[0]
             if not isinstance(reply, ReplyError):
                 return reply
-            if reply.code != "READONLY" or len(self._seeds) <= 1:
+            if reply.code != "READONLY" or len(self.seeds) <= 1:
                 raise reply
             self._at = self._next_seed()  # sentinels have made the node a replica
         raise ReplyError(f"ERR nodes redirect the slot of {KEY.decode()} to each other")
@@ -397,8 +401,8 @@ class LockKey:
         return self._at
 
     def _next_seed(self) -> Address:
-        number = self._seeds.index(self._at) if self._at in self._seeds else -1
-        return self._seeds[(number + 1) % len(self._seeds)]
+        number = self.seeds.index(self._at) if self._at in self.seeds else -1
+        return self.seeds[(number + 1) % len(self.seeds)]
 
 
 @asynccontextmanager

@@ -138,6 +138,7 @@ class PasswordRotator:
         """Makes the reachable nodes accept `wanted`. Once all members do, they also log in with one."""
         context, step = self._context, self._step
         snapshot = await context.look(patience_s=PATIENCE_S)
+        context.follow(snapshot)
         holdings = await holdings_of(context.deployment, snapshot, step.user, step.among)
         found = RoundResult(snapshot, holdings, step.among)
         for address, holding in found.nodes:

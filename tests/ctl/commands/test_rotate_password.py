@@ -7,7 +7,8 @@ import signal
 import subprocess
 import threading
 from collections.abc import Callable
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, ExitStack
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -91,6 +92,29 @@ def test_rotation_survives_a_stopped_node_and_a_failover(ctl: Any, free_run: Cal
     assert f"127.0.0.1:{ports[3]} does not answer" in said
     assert not any(takes(port, OLD) for port in ports)
     wait_until(lambda: "cluster ok" in ctl("status"), "all replicas follow")
+
+
+def test_rotation_follows_all_nodes_to_new_addresses(ctl: Any, free_run: Callable[[int], int]) -> None:
+    first = free_run(4)
+    ports = create(ctl, first, "--replicas", "0", nodes=2)
+    with ExitStack() as stack:
+        clients = [stack.enter_context(Redis(port=port, password=OLD)) for port in ports]
+        assert all(client.ping() for client in clients)
+        changing = stack.enter_context(begun(ctl))
+        read_until(changing, "use the old password: ")
+        for client, port in zip(clients, ports, strict=True):
+            client.config_set("port", port + 2)
+            client.client_kill_filter(_type="normal", skipme=True)
+            wait_until(partial(is_asked_at, client, port + 2), "ctl has found the node")
+        for client in clients:
+            client.close()
+        said, _ = changing.communicate(timeout=DEADLINE_S)
+        assert changing.returncode == 0, said
+    assert not any(takes(port + 2, OLD) for port in ports)
+
+
+def is_asked_at(client: Redis, port: int) -> bool:
+    return any(each["laddr"].endswith(f":{port}") for each in client.client_list("normal"))
 
 
 def role(port: int) -> str:
