@@ -113,7 +113,7 @@ class GossipSection:
         """Update a member's shard id.
 
         A primary decides its shard's id; a replica decides only if we do not know its primary. A recorded
-        shard keeps its id while it has slots: its primary may have been reset, and the record guards our data.
+        shard keeps its id while it has slots: its primary may have been reset, and we need the record.
         """
         if self._ctx.is_recorded and sender is self._ctx.me.primary and sender.slots:
             return
