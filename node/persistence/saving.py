@@ -19,6 +19,7 @@ from __future__ import annotations
 
 import math
 import os
+import secrets
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -43,7 +44,6 @@ from node.persistence.files import (
     write,
 )
 from node.persistence.snapshot import Snapshots, StreamPosition
-from node.replication.stream import new_replid
 
 SNAPSHOT_KIND = "rdb"
 _RDB_KINDS = (SNAPSHOT_KIND, "sync")
@@ -215,7 +215,7 @@ class SnapshotSaver:
         if running and self._config[directives.SAVE]:
             position = self.position()
             with suppress(SaveError):  # already logged
-                self._save(position and position._replace(replid=new_replid()))
+                self._save(position and position._replace(replid=secrets.token_hex(20).encode()))
 
     # Saving in the background
 
