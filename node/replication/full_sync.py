@@ -122,9 +122,9 @@ class FullSync:
     def _make_room(self) -> None:
         """Drops the old data as soon as that is allowed."""
         if self._loading.beside and self._way is not LoadMode.BESIDE and not self._needs_old_data():
-            self._log.notice("MASTER <-> REPLICA sync: Flushing old data")
             self._loading.stop_serving()
             self._give_up()
+            self._log.notice("MASTER <-> REPLICA sync: Flushing old data")
 
     def _counted(self, read: Callable[[], Awaitable[bytes]]) -> Callable[[], Awaitable[bytes]]:
         async def counted() -> bytes:
