@@ -25,7 +25,5 @@ def is_overridden(conf: NodesConf, everyone: Collection[NodesConf]) -> bool:
         old.next is None
         and conf.myself.node in unaware
         and len(unaware) >= majority_of(old.current)
-        and any(
-            each.voter_set.origin == old.origin and each.voter_set.version > old.version for each in everyone
-        )
+        and any(each.voter_set.version > old.version for each in everyone)
     )

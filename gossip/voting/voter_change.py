@@ -125,7 +125,8 @@ class VoterChange:
         for which, voters in (("current", present.current), ("new", ids)):
             if not self._is_reachable(voters):
                 raise ClusterError(f"A majority of the {which} voters must be reachable")
-        self._wanted = present._replace(origin=present.origin or random_node_id(ctx.rng), next=ids)
+        origin = present.origin if present.current else random_node_id(ctx.rng)
+        self._wanted = present._replace(origin=origin, next=ids)
         self._expires_ms = ctx.now_ms + max(2 * ctx.settings.node_timeout_ms, EXPIRY_MS_MIN)
         ctx.log(LogLevel.NOTICE, f"Proposing {format_voters(ids)} as the voters (user request).")
         self.proceed()

@@ -14,7 +14,7 @@ from gossip.core import Core
 from gossip.health import DownReason
 from gossip.settings import Settings
 from gossip.testing.checkers import InvariantError
-from gossip.testing.cluster import PORT
+from gossip.testing.cluster import BUS_PORT, PORT
 from gossip.testing.durable.cluster import SLOTS, DurableCluster
 from gossip.testing.durable.handover import Handover
 
@@ -437,3 +437,27 @@ def test_a_paused_primary_refuses_no_client_while_it_awaits_the_winners_claim(is
         assert cluster.advance_until(lambda: old.state.me.is_replica or not old.ok, 1_000, 1)
         assert old.ok
     cluster.recover()
+
+
+@pytest.mark.extended
+def test_a_forgotten_node_brings_back_no_record_from_before_redis_rule() -> None:
+    cluster = formed(2, 1, voters=(1, 2, 4))
+    for _ in range(4):  # its record gets a high version
+        cluster.crash(3)
+        assert cluster.advance_until(lambda: in_sync(cluster) == {1, 2}, LONG_MS)
+        cluster.start(3)
+        cluster.recover()
+    ip = cluster[3].ip
+    cluster.crash(3)
+    cluster.ledger.give_up_records()
+    assert cluster.try_set_voters(1, [])
+    cluster.advance(LONG_MS)
+    cluster.forget(3)
+    assert cluster.try_set_voters(1, [1, 2, 4])
+    cluster.advance(cluster[1].settings.forget_ttl_ms + LONG_MS)
+    record = cluster.core(1).record
+    cluster.start(3)
+    cluster.act(1, lambda core, now_ms: core.meet(ip, PORT, BUS_PORT, now_ms))
+    cluster.advance(LONG_MS)
+    assert cluster.core(1).record == record
+    assert cluster.writes_within(500)
