@@ -185,7 +185,9 @@ class VoterChange:
             return
         if state.registers and state.voter_set.next and not sender.keeps_records:
             return  # an older release would not pass them on
-        state.merge_registers(message.registers)
+        if message.registers:  # as a voter, we answer from them without saving again
+            state.merge_registers(message.registers)
+            self._ctx.save(fsync=True)
         if message.is_reply:
             self._count(sender, message)
             self._advance()

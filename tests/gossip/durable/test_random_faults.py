@@ -18,6 +18,11 @@ def test_nothing_is_lost_and_no_shard_is_stuck(seed: int) -> None:
 
 
 @pytest.mark.extended
+def test_a_voter_saves_the_promises_that_it_collects_from_others() -> None:
+    assert play(305523).ledger.written_ms
+
+
+@pytest.mark.extended
 def test_a_seed_finds_a_loss_without_records() -> None:
     with pytest.raises(InvariantError, match="confirmed writes"):
         play(7, Theme.RESTARTS, records=False)
