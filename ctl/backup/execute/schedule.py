@@ -75,19 +75,26 @@ class RestoreTest:
         write_record(folder / taken.name, record)
         return replace(taken, record=record), compared
 
+    async def check_stored(self, folder: Path, taken: SavedBackup) -> None:
+        """Raises CtlError unless the store returns the backup unchanged."""
+        with partial_directory(folder / taken.name) as directory:
+            await self._get(folder, taken, directory)
+
     async def _get(self, folder: Path, taken: SavedBackup, directory: Path) -> None:
         """Fetches a backup from the store.
 
-        Raises BackupError if the store returns files that differ from the originals. If the originals are
-        still here, marks them to be stored again and raises a plain CtlError instead.
+        Raises BackupError if the store returns files that differ from the originals, else CtlError. If the
+        originals are still here, any failure marks them to be stored again and is a plain CtlError.
         """
         try:
             await self.store.get(taken.name, directory)
             await trio.to_thread.run_sync(verify, directory, taken.manifest)
-        except BackupError as error:
+        except CtlError as error:
             if not is_here(folder, taken):
                 raise
             write_record(folder / taken.name, replace(taken.record, stored=False))
+            if not isinstance(error, BackupError):
+                raise
             raise CtlError(
                 f"the file fetched from the store differs from the one stored: {error.text}", LEFT
             ) from error
@@ -150,9 +157,7 @@ async def add_backup(
                     f"the restore test of {name} failed: {error.text}",
                     "Restore will use the previous backup. No older backup was removed.",
                 ) from error
-        for each in series:
-            if each.record.stored:  # and any restore test found it intact there
-                drop_files(folder, each)
+        added.notes += await _drop_stored(folder, series, schedule.test)
         added.notes += await _notify_nodes(ask, added.manifest, schedule.max_age_s)
         await _remove_old(series, schedule, added)
         return added
@@ -195,6 +200,23 @@ async def _store(
     stored = replace(taken, record=replace(taken.record, stored=True))
     write_record(folder / taken.name, stored.record)
     return stored
+
+
+async def _drop_stored(folder: Path, series: Sequence[SavedBackup], test: RestoreTest | None) -> list[str]:
+    """Deletes the local files of stored backups, and returns a note for each that keeps them.
+
+    `test` has just fetched the latest one. Those that earlier runs left here must come back unchanged too.
+    """
+    notes = []
+    for each in (each for each in series if each.record.stored):
+        if test is not None and each is not series[0] and not each.record.failure and is_here(folder, each):
+            try:
+                await test.check_stored(folder, each)
+            except CtlError as error:
+                notes.append(f"{each.name} stays here, and the next run stores it again: {error.text}")
+                continue
+        drop_files(folder, each)
+    return notes
 
 
 async def _remove_old(series: Sequence[SavedBackup], schedule: Schedule, added: ScheduleResult) -> None:

@@ -279,6 +279,18 @@ def test_a_store_that_fails_or_hangs_loses_nothing(
     assert len(backups(store)) == 5
 
 
+def test_local_files_stay_until_the_store_has_returned_them(source: Any, tmp_path: Path) -> None:
+    folder, store = tmp_path / "backups", tmp_path / "store"
+    options = ("backup", str(folder), "--keep-last", "9", "--test-restore", "--fetch-with", GET.format(store))
+    source(*options, "--store-with", PUT.format(tmp_path / "wrong bucket"), status=1)
+    [first] = backups(folder)
+    loses_first = f"case $BACKUP_NAME in {first}/*) ;; *) {PUT.format(store)};; esac"
+    assert f"{first} stays here" in source(*options, "--store-with", loses_first)
+    source(*options, "--store-with", PUT.format(store))
+    assert backups(folder / first) == ["manifest.json", "record.json"]
+    assert backups(store / first) == ["manifest.json", "shard-00.rdb", "shard-01.rdb"]
+
+
 def test_a_clock_that_jumped_delays_no_backup(
     source: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
