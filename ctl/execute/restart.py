@@ -65,10 +65,13 @@ class StopStartCommands:
 
 
 class RestartCommand:
-    """One shell command that stops a node and starts it, as `systemctl restart` does."""
+    """One shell command that stops a node and starts it, as `systemctl restart` does.
 
-    def __init__(self, command: str, fleet: Fleet) -> None:
-        self._command, self._fleet = command, fleet
+    It may wait while the node saves and loads its data, so `timeout_s` can extend its time.
+    """
+
+    def __init__(self, command: str, fleet: Fleet, timeout_s: float) -> None:
+        self._command, self._fleet, self._timeout_s = command, fleet, timeout_s
         self._run_before = ""
 
     def check(self, member: Member) -> None:
@@ -77,7 +80,7 @@ class RestartCommand:
     async def stop(self, member: Member) -> None:
         """Runs the command, which also starts the node again."""
         self._run_before = await self._run_id(member)
-        await run_command(self._command, member)
+        await run_command(self._command, member, self._timeout_s)
 
     async def start(self, member: Member) -> None:
         """Returns once a new process answers."""
@@ -124,7 +127,7 @@ async def start_again(cluster: LocalCluster, ports: Sequence[int], fleet: Fleet)
         raise CtlError(f"a node does not answer {READY_TIMEOUT_S:g} s after its start") from None
 
 
-async def run_command(command: str, member: Member) -> None:
+async def run_command(command: str, member: Member, min_timeout_s: float = 0.0) -> None:
     """Runs `command` in a shell, with the member in $NODE, $NODE_HOST, $NODE_PORT and $NODE_ID, and also in
     $DRILL_NODE, $DRILL_HOST, $DRILL_PORT and $DRILL_NODE_ID. Raises CtlError if it fails.
     """
@@ -141,4 +144,4 @@ async def run_command(command: str, member: Member) -> None:
         "DRILL_NODE_ID": member.node_id,
     }
     what = f"the command for {member.name}"
-    await run_shell(command, variables, what, timeout_s=COMMAND_TIMEOUT_S, asks=True)
+    await run_shell(command, variables, what, timeout_s=max(COMMAND_TIMEOUT_S, min_timeout_s), asks=True)

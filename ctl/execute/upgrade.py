@@ -269,7 +269,7 @@ class _NodeUpgrade:
 
     async def _by_command(self, member: Member) -> ClusterSnapshot:
         step = self._step
-        restarter = RestartCommand(step.command, self._context.fleet)
+        restarter = RestartCommand(step.command, self._context.fleet, self._context.timeout_s)
         self._context.say(f"restart {self._name}")
         await restarter.stop(member)
         await restarter.start(member)

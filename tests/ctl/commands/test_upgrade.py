@@ -314,6 +314,16 @@ def test_a_command_that_does_not_restart_the_node_stops_the_upgrade(
     assert f"`ctl cluster rollback --addr 127.0.0.1:{port}`" in said
 
 
+def test_timeout_extends_the_time_of_a_restart_command(
+    ctl: Any, free_run: Callable[[int], int], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """`systemctl restart` returns only after the node has saved and loaded its data."""
+    monkeypatch.setattr("ctl.execute.restart.COMMAND_TIMEOUT_S", 0.0)
+    ctl("create", "--nodes", "2", "--base-port", str(free_run(2)))
+    said = ctl("upgrade", "--restart-command", "exit 3", "--timeout", "600", "--yes", status=1)
+    assert "failed with status 3" in said
+
+
 def test_a_program_that_is_slow_to_print_its_version_is_not_missing(
     ctl: Any, free_run: Callable[[int], int], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
