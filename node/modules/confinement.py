@@ -16,13 +16,14 @@ from node.client.client import Client
 from node.dataset.database import Database
 from node.dispatch.checks import SlotMark
 from node.modules.access import ModuleCall, ModuleDatabase
-from node.registry.spec import CommandSpec
+from node.registry.command import Command
 
 _WITHOUT_DATA = frozenset(
     {"index", "key_slot", "only_slot", "is_unsharded", "is_even", "fields_ms"}
     | {"limits", "changes", "policy", "uses"}
 )
 _TABLES = frozenset(("slots", "expiries", "deadlines", "field_expiries", "field_deadlines", "at"))
+_NO_SLOT = -1
 
 UNKNOWN_COUNT = (
     b"ERR The message was published, but a module's command cannot count its subscribers on a proxy port. "
@@ -33,17 +34,20 @@ UNKNOWN_COUNT = (
 class ConfinedCall(ModuleCall):
     """A command with keys may use the slots that this node has.
 
-    One without keys may use none, because it runs at any node.
+    One without keys may use none, because it runs at any node. A request that omits a command's optional
+    keys is not sent to any owner, so nothing is its own.
     """
 
     is_confined = True
 
-    def __init__(self, call: Client, spec: CommandSpec) -> None:
+    def __init__(self, call: Client, command: Command, argv: list[bytes]) -> None:
         super().__init__(call)
-        self._spec = spec
-        self._whole = call.db if call.db.is_unsharded else None
-        self._slot = call.slot
-        self.has_keys = spec.derived.has_keys
+        self._spec, db = command.spec, call.db
+        self.has_keys = command.has_keys
+        is_at_owner = not self.has_keys or _names_a_key(command, argv)
+        is_whole = db.is_unsharded and (is_at_owner or call.served[db.only_slot] == SlotMark.SERVED)
+        self._whole = db if is_whole else None
+        self._slot = call.slot if is_at_owner else _NO_SLOT
 
     @property
     def refusal(self) -> bytes:
@@ -66,6 +70,13 @@ class ConfinedCall(ModuleCall):
         slot = self._slot if self.has_keys else None
         check = partial(_demand_slot, db, slot, self.client.served, self.refusal)
         return cast(ModuleDatabase, _BySlot(ModuleDatabase(db), check))
+
+
+def _names_a_key(command: Command, argv: list[bytes]) -> bool:
+    try:
+        return bool(command.keys_of(argv))
+    except ValueError:
+        return False
 
 
 def _demand_slot(db: Database, own: int | None, served: bytearray, refusal: bytes, what: object) -> None:

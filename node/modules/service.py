@@ -153,6 +153,7 @@ class Modules:
         may_wait = spec.waits or bool(spec.flags & Flag.BLOCKING)
         calls = any(isinstance(each, Commands) for each in given)
         name, may_be_confined = spec.name.decode(), spec.lacks_route or spec.derived.has_keys
+        declared = Command(spec, None)  # the one that runs this handler would form a cycle with it
 
         def failed(why: str) -> bytes:
             self._log.warning(f"Module '{module}' failed in {name}: {why}")
@@ -160,7 +161,7 @@ class Modules:
 
         def run(call: Any, argv: list[bytes]) -> bytes | Block:
             is_confined = may_be_confined and (call.proxy is not None or call.origin_id)
-            context = ConfinedCall(call, spec) if is_confined else ModuleCall(call)
+            context = ConfinedCall(call, declared, argv) if is_confined else ModuleCall(call)
             try:
                 with WRITES.during(spec, call.changes):
                     reply: object = handler(*given, context, argv)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 MODULE = """
-from node.modules.api import OK, RW, WRITE, Commands, Route, bulk, command, key, number
+from node.modules.api import OK, RW, WRITE, Commands, Route, bulk, command, counted_keys, key, number
 from node.registry.spec import ADMIN
 
 def declare(name, handler, arity=-1, **more):
@@ -24,6 +24,7 @@ def evaluate(commands, call, argv):
     return bulk(repr(eval(argv[-1], names)).encode())
 
 declare(b"KEYED", evaluate, 3, needs=Commands, flags=WRITE, keys=[key(1, RW)])
+declare(b"OPTIONAL", evaluate, -3, needs=Commands, keys=[counted_keys(1, RW)])
 declare(b"KEYLESS", evaluate, needs=Commands, flags=WRITE)
 """
 
@@ -33,6 +34,7 @@ def test_only_partial_answers_are_refused(start_cluster, tmp_path):
     cluster = start_cluster("--loadmodule", str(tmp_path / "probes.py"))
     check_commands_without_keys(cluster)
     check_commands_with_keys(cluster)
+    check_requests_that_omit_their_keys(cluster)
     check_messages(cluster)
 
 
@@ -90,6 +92,17 @@ def check_commands_with_keys(cluster):
         assert "one shard" in unsharded.ask(*way, "call.databases[0].count")
     assert "one shard" in client.ask("KEYLESS", "call.database.count")
     assert client.ask("DBSIZE") == 3
+
+
+def check_requests_that_omit_their_keys(cluster):
+    """They run at the client's node. Database 1 has one key, and k596 would be in slot 0 of database 0."""
+    for expression in ("db.count", "run('DBSIZE')", "int(call.read(b'n') is not None)"):
+        clients = [cluster.connect(at, ("SELECT", 1)) for at in range(3)]
+        assert [client.ask("OPTIONAL", 1, "n", expression) for client in clients] == [b"1"] * 3
+        replies = [client.ask("OPTIONAL", 0, expression) for client in clients]
+        assert all(reply == b"1" or "one shard" in str(reply) for reply in replies), replies
+        assert replies.count(b"1") == 1, "the database's owner"
+    assert "one shard" in str(cluster.connect(2).ask("OPTIONAL", 0, "call.read(b'k596')"))
 
 
 def check_messages(cluster):
