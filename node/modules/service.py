@@ -162,6 +162,7 @@ class Modules:
         def run(call: Any, argv: list[bytes]) -> bytes | Block:
             is_confined = may_be_confined and (call.proxy is not None or call.origin_id)
             context = ConfinedCall(call, declared, argv) if is_confined else ModuleCall(call)
+            selected = call.db
             try:
                 with WRITES.during(spec, call.changes):
                     reply: object = handler(*given, context, argv)
@@ -170,6 +171,11 @@ class Modules:
             except Exception as wrong:  # noqa: BLE001  the module's fault, whatever it is
                 self._log.notice("".join(traceback.format_exception(wrong)).rstrip())
                 return failed(described(wrong))
+            finally:
+                if is_astray := is_confined and call.db is not selected:  # only this node would know of it
+                    call.db = selected
+            if is_astray and not isinstance(reply, Block):
+                return failed("it must not leave another database selected on a proxy port")
             if type(reply) is bytes and reply:
                 return reply
             if isinstance(reply, Block):

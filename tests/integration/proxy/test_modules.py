@@ -35,6 +35,7 @@ def test_only_partial_answers_are_refused(start_cluster, tmp_path):
     check_commands_without_keys(cluster)
     check_commands_with_keys(cluster)
     check_requests_that_omit_their_keys(cluster)
+    check_that_the_database_stays_selected(cluster)
     check_messages(cluster)
 
 
@@ -103,6 +104,18 @@ def check_requests_that_omit_their_keys(cluster):
         assert all(reply == b"1" or "one shard" in str(reply) for reply in replies), replies
         assert replies.count(b"1") == 1, "the database's owner"
     assert "one shard" in str(cluster.connect(2).ask("OPTIONAL", 0, "call.read(b'k596')"))
+
+
+def check_that_the_database_stays_selected(cluster):
+    """Only the node that runs the command would know of another one."""
+    select = "setattr(call, 'db', call.databases[%d])"
+    for at in range(3):
+        client = cluster.connect(at)
+        assert client.ask("KEYED", "a", f"{select % 2}, {select % 0}") == b"(None, None)"
+        for expression, why in ((f"{select % 2}, call.db.count", "one shard"), (select % 2, "selected")):
+            reply = client.ask("KEYED", "a", expression)
+            assert client.ask("GET", "a") == b"x"
+            assert why in reply
 
 
 def check_messages(cluster):
