@@ -29,9 +29,11 @@ from ctl.execute.local.save_state import save_state
 from ctl.execute.local.versions import servers_of, version_of
 from ctl.execute.restart import RestartCommand
 from ctl.execute.rolling import lacking, out_of_service, unwell
+from ctl.execute.settings import current_settings
 from ctl.execute.users import give_users, save, users_of
 from ctl.plan.bus_contact import STEADY_S, BusContact
 from ctl.plan.change import Change, Restart
+from ctl.plan.rolling import without_replica
 from ctl.plan.users import Users, is_changed
 from ctl.plan.voters import SWITCH_BACK
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
@@ -39,6 +41,8 @@ from ctl.text import listed
 
 SYNCS_MAX = 3
 """How many full syncs a replica may start before it counts as failed."""
+
+_AOF_ONLY = {"appendonly": "yes", "save": ""}
 
 
 class OtherNodeExitedError(CtlError):
@@ -111,7 +115,7 @@ class _NodeUpgrade:
         async with out_of_service(
             context.fleet, snapshot, member.node_id, context.say, seen, context.timeout_s
         ):
-            after = await (self._by_ctl() if self._step.server else self._by_command(member))
+            after = await (self._by_ctl() if self._step.server else self._by_command(snapshot, member))
         await self._give_back(users, after)
         if self._step.server:
             cluster, _ = self._local()
@@ -267,15 +271,26 @@ class _NodeUpgrade:
 
     # Restart by the operator's command
 
-    async def _by_command(self, member: Member) -> ClusterSnapshot:
+    async def _by_command(self, snapshot: ClusterSnapshot, member: Member) -> ClusterSnapshot:
         step = self._step
         restarter = RestartCommand(step.command, self._context.fleet, self._context.timeout_s)
+        before = await self._persistence(snapshot) if without_replica(snapshot, [member]) else {}
         self._context.say(f"restart {self._name}")
         await restarter.stop(member)
         await restarter.start(member)
         after = await self._until_believed(BusContact(step.node))
+        if before == _AOF_ONLY and (await self._persistence(after)).get("appendonly") == "no":
+            raise CtlError(
+                f"{self._name} restarted without loading its AOF, which is the only copy of its data",
+                "Stop its clients, put `appendonly yes` into the files of all nodes, and resume. "
+                "CONFIG SET would now overwrite the AOF.",
+            )
         self._check_version(after, "after the command")
         return after
+
+    async def _persistence(self, snapshot: ClusterSnapshot) -> dict[str, str]:
+        settings = await current_settings(self._context.fleet, snapshot, tuple(_AOF_ONLY))
+        return settings.get(self._step.node, {})
 
     def _check_version(self, snapshot: ClusterSnapshot, when: str) -> None:
         step = self._step

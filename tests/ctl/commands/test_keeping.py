@@ -126,6 +126,23 @@ def test_a_new_node_gets_shared_state_and_differences_are_reported(
         assert new.config_get("maxmemory")["maxmemory"] == "104857600"
 
 
+def test_an_upgrade_stops_when_a_command_restarts_the_only_copy_without_its_aof(
+    ctl: Any, free_run: Callable[[int], int], node: Callable[..., Any], redis_server_path: str
+) -> None:
+    port = free_run(1)
+    ctl("create", "--nodes", "1", "--replicas", "0", "--base-port", str(port), "--server", redis_server_path)
+    node(port).config_set("save", "", "appendonly", "yes")
+    command = (
+        f"{program('redis-cli')} -p {port} SHUTDOWN NOSAVE; "
+        f"{redis_server_path} {ctl.directory}/{port}/node.conf --appendonly no --daemonize yes"
+    )
+    where = ("--addr", f"127.0.0.1:{port}", "--allow-outage", "--yes")
+    try:
+        assert "without loading its AOF" in ctl("upgrade", *where, "--restart-command", command, status=1)
+    finally:
+        subprocess.run([program("redis-cli"), "-p", str(port), "SHUTDOWN", "NOSAVE"], check=False)
+
+
 def test_nodes_that_a_command_restarts_get_their_users_back(
     ctl: Any, free_run: Callable[[int], int], node: Callable[..., Any], redis_server_path: str
 ) -> None:
