@@ -123,10 +123,13 @@ class _NodeUpgrade:
         self._context.former[self._step.node] = member.server or self._step.before
 
     def _has_it(self, member: Member) -> bool:
-        """Whether an interrupted run has already upgraded this node."""
+        """Whether an interrupted run has already upgraded this node.
+
+        The rollback of a command does not know `before`, which may be a rebuild of the same version.
+        """
         step = self._step
         return member.server == step.after != step.before and (
-            not step.server or step.server == self._server_now()
+            step.server == self._server_now() if step.server else bool(step.before)
         )
 
     def _server_now(self) -> tuple[str, ...]:

@@ -143,6 +143,29 @@ def test_an_upgrade_stops_when_a_command_restarts_the_only_copy_without_its_aof(
         subprocess.run([program("redis-cli"), "-p", str(port), "SHUTDOWN", "NOSAVE"], check=False)
 
 
+def test_a_rollback_runs_the_command_although_the_version_is_the_same(
+    ctl: Any, free_run: Callable[[int], int], node: Callable[..., Any], redis_server_path: str
+) -> None:
+    port = free_run(2)
+    ctl("create", *SHARD, "--base-port", str(port), "--server", redis_server_path)
+    where, stop = ("--addr", f"127.0.0.1:{port}", "--yes"), ctl.directory / "stop"
+    command = (
+        f"[ $NODE_PORT = {port + 1} ] || [ ! -e {stop} ] || exit 3; "
+        f"{program('redis-cli')} -p $NODE_PORT SHUTDOWN NOSAVE; "
+        f"{redis_server_path} {ctl.directory}/$NODE_PORT/node.conf --daemonize yes"
+    )
+    stop.touch()
+    try:
+        assert "1 of 2 nodes are upgraded" in ctl("upgrade", *where, "--restart-command", command, status=1)
+        stop.unlink()
+        upgraded = node(port + 1).info("server")["run_id"]
+        ctl("rollback", *where)
+        assert node(port + 1).info("server")["run_id"] != upgraded
+    finally:
+        for each in (port, port + 1):
+            subprocess.run([program("redis-cli"), "-p", str(each), "SHUTDOWN", "NOSAVE"], check=False)
+
+
 def test_nodes_that_a_command_restarts_get_their_users_back(
     ctl: Any, free_run: Callable[[int], int], node: Callable[..., Any], redis_server_path: str
 ) -> None:
