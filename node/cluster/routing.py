@@ -139,7 +139,8 @@ class Router:
         if owner.myself:
             target = state.migrating.get(slot)
             return None if target is None else self._migrating(client, command, argv, slot, keys, target)
-        if slot in state.importing and (asking or command.flags & Flag.ASKING):
+        may_import = state.me.is_primary or client.readonly  # ASK may have named a primary that is replaced
+        if slot in state.importing and may_import and (asking or command.flags & Flag.ASKING):
             several = len(set(keys)) > 1
             missing = several and self._count_keys(client, command, keys) < len(keys)
             return TRYAGAIN if missing or _spans(client, command, argv, keys) else None

@@ -267,3 +267,18 @@ def test_a_source_that_confirms_nothing_sends_no_key(cluster: Cluster) -> None:
     with pytest.raises(Error, match=r"TRYAGAIN|UNCONFIRMED|NOREPLICAS"):
         source.call("MIGRATE", target.host, target.port, "b", 0, 60_000)
     assert target.call("CLUSTER", "COUNTKEYSINSLOT", SLOT) == 0
+
+
+def move_key(source: Server, target: Server) -> None:
+    open_slot(source, target)
+    source.call("MIGRATE", target.host, target.port, "b", 0, 60_000)
+    assert follow(source, target, "INCR", "b") == 2
+
+
+def test_a_targets_replica_serves_asking_only_after_readonly(cluster: Cluster) -> None:
+    """A client that follows ASK does not know that the target has been replaced meanwhile."""
+    (replica,) = cluster.replicas_of("a")
+    move_key(cluster.primary_of("b"), cluster.primary_of("a"))
+    with Connection(replica.port, None, {}, TIMEOUT_S) as connection:
+        assert connection.exchange(("ASKING",), ("GET", "b"))[-1].startswith(b"-MOVED ")
+        assert parsed(connection.exchange(("READONLY",), ("ASKING",), ("GET", "b"))[-1]) == b"2"
