@@ -75,6 +75,8 @@ def setslot(
 
     def carry_out(core: Core, now_ms: int) -> None:
         concerns_shard = core.set_slot(slot, action, node_id, now_ms, told=from_primary, synced=order.waits)
+        if action is SlotAction.MIGRATING and not from_primary:
+            access.migrations.recorded.end_watches(SlotSet([slot]))
         if concerns_shard and informed is not None and not order.waits:
             propagate_to_replicas()  # before any consequence, such as this node becoming a replica
 

@@ -122,6 +122,19 @@ cdef class Watches:
                 watch = _touch(watch) if watch.mark == PRESENT else watch.next
         unpin_all(&pinned)
 
+    def touch_slots(self, slots):
+        """Touches all watched keys of these slots, because they may soon change on another node."""
+        cdef Buffer pinned = Buffer(NULL, 0, 0)
+        cdef Interest* watch
+        cdef size_t at
+        pin_all(&self.keys, &pinned)
+        for at in range(self.keys.count):
+            watch = (<Topic**> pinned.start)[at].interests.first
+            if watch != NULL and watched_slot(watch) in slots:
+                while watch != NULL:
+                    watch = _touch(watch)
+        unpin_all(&pinned)
+
     # INFO
 
     def count_keys(self):

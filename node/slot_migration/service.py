@@ -111,7 +111,7 @@ class Migrations:
             peers=peers,
             start=self.start,
         )
-        self.recorded = RecordedMoves(context, cluster, slot_pause, self.start)
+        self.recorded = RecordedMoves(context, cluster, slot_pause, watches, self.start)
         self.source = MigrationSource(
             context,
             cluster=cluster,

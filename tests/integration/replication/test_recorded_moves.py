@@ -282,3 +282,18 @@ def test_a_targets_replica_serves_asking_only_after_readonly(cluster: Cluster) -
     with Connection(replica.port, None, {}, TIMEOUT_S) as connection:
         assert connection.exchange(("ASKING",), ("GET", "b"))[-1].startswith(b"-MOVED ")
         assert parsed(connection.exchange(("READONLY",), ("ASKING",), ("GET", "b"))[-1]) == b"2"
+
+
+@pytest.mark.parametrize("is_atomic", [False, True], ids=["key by key", "atomic"])
+def test_a_watched_key_that_is_created_on_the_target_fails_exec(cluster: Cluster, is_atomic: bool) -> None:
+    source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    with Connection(source.port, None, {}, TIMEOUT_S) as watcher:
+        watcher.exchange(("WATCH", "{b}lock"))
+        if is_atomic:
+            export(source, target)
+            eventually(lambda: target.call("SET", "{b}lock", 1))
+        else:
+            open_slot(source, target)
+            follow(source, target, "SET", "{b}lock", 1)
+        key = "f" if is_atomic else "b"  # one that the source still serves
+        assert parsed(watcher.exchange(("MULTI",), ("INCR", key), ("EXEC",))[-1]) is None
