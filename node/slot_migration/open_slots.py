@@ -1,8 +1,8 @@
 """Keeps replicas informed of the slots that move key by key, so that a successor goes on redirecting.
 
 SETSLOT enters the replication stream as a change of its slot. In the durable mode, ASK therefore waits until
-every possible successor would answer the same. A snapshot does not say which slots are open, so they are
-repeated whenever a replica comes online.
+every possible successor would answer the same. The open slots are repeated whenever a replica comes online.
+With a record, a full sync's snapshot lists them too, since it also stands for the SETSLOTs that it skips.
 
 redis-server 7 rejects SETSLOT in the replication stream. So it is propagated only if all replicas report that
 they support it (REPLCONF version 8.0 or later, as Valkey's replicas and ours do).
@@ -10,11 +10,23 @@ they support it (REPLCONF version 8.0 or later, as Valkey's replicas and ours do
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import suppress
+
+from gossip.admin_options import SlotAction
+from gossip.core import Core
+from gossip.errors import ClusterError
 from node.cluster.service import Cluster
 from node.dispatch.effects import Effects
+from node.formats.rdb.file import RdbWriter
+from node.formats.rdb.foreign import BEFORE_KEYS
+from node.formats.rdb.primitives import RdbDialect
+from node.persistence.rdb_loader import RdbLoader
 from node.replication.replicas import Replica
 from node.replication.service import Replication
 from node.resp.encode import bulks
+
+_AUX_NAME = b"shoal-open-slots"
 
 
 class OpenSlots:
@@ -49,9 +61,47 @@ class OpenSlots:
     def repeat_if_due(self) -> None:
         if not self._is_due or self._replication.primary.offset_held:
             return
-        self._is_due, state = False, self._cluster.core.state
+        self._is_due = False
         if not self._replication.stream.is_produced or self.readers() is None:
             return
-        for action, slots in ((b"MIGRATING", state.migrating), (b"IMPORTING", state.importing)):
-            for slot, peer in slots.items():
-                self.propagate(slot, [action, peer.node_id.encode()], with_next=False)
+        for slot, action, peer in self._open():
+            self.propagate(slot, [action.encode(), peer.encode()], with_next=False)
+
+    def _open(self) -> list[tuple[int, str, str]]:
+        """The arguments of a SETSLOT for each open slot."""
+        state = self._cluster.core.state
+        return [
+            (slot, action, peer.node_id)
+            for action, slots in (("MIGRATING", state.migrating), ("IMPORTING", state.importing))
+            for slot, peer in slots.items()
+        ]
+
+    # Full syncs (node.persistence.snapshot.AuxData)
+
+    def saved_records(
+        self, writer: RdbWriter, when: int, _dialect: RdbDialect, is_sync: bool
+    ) -> Iterator[bytes]:
+        if not is_sync or when != BEFORE_KEYS or self._cluster.core.record is None:
+            return iter(())
+        text = "".join(f"{slot} {action} {peer}\n" for slot, action, peer in self._open())
+        return iter([writer.aux(_AUX_NAME, text.encode())])
+
+    def saved_commands(self) -> Iterator[bytes]:
+        return iter(())
+
+    def take_from(self, snapshot: RdbLoader) -> None:
+        """Replaces a replica's open slots with those that its primary's snapshot lists."""
+        if (text := snapshot.aux.get(_AUX_NAME)) is None:
+            return
+        listed = {
+            (int(slot), action, peer) for slot, action, peer in map(str.split, text.decode().splitlines())
+        }
+
+        def replace(core: Core, now_ms: int) -> None:
+            for slot, _, _ in set(self._open()) - listed:
+                core.set_slot(slot, SlotAction.STABLE, "", now_ms, told=True)
+            for slot, action, peer in listed:
+                with suppress(ClusterError):  # the stream repeats it, and reports the error
+                    core.set_slot(slot, SlotAction[action], peer, now_ms, told=True)
+
+        self._cluster.order(replace)

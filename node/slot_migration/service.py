@@ -168,6 +168,8 @@ class Migrations:
         replication.on_data_replaced.append(self.data_replaced)
         replication.primary.on_urgent_sync.append(self.target.yield_to_sync)
         replication.primary.on_online.append(self.open_slots.replica_online)
+        replication.follower.on_snapshot.append(self.open_slots.take_from)
+        snapshots.aux_data.append(self.open_slots)
         replication.on_link_client.append(self.tracking.follow)
         cluster.on_routes_changed.append(self.routes_changed)
         cluster.on_slots_lost.append(self.slots_lost)

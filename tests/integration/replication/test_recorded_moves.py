@@ -297,3 +297,17 @@ def test_a_watched_key_that_is_created_on_the_target_fails_exec(cluster: Cluster
             follow(source, target, "SET", "{b}lock", 1)
         key = "f" if is_atomic else "b"  # one that the source still serves
         assert parsed(watcher.exchange(("MULTI",), ("INCR", key), ("EXEC",))[-1]) is None
+
+
+def test_a_snapshot_tells_a_replica_that_a_slot_was_closed(cluster: Cluster) -> None:
+    source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    (replica,) = cluster.replicas_of("b")
+    open_slot(source, target)
+    source.call("INCR", "b")
+    replica.kill()
+    for node in (source, target):
+        node.call("CLUSTER", "SETSLOT", SLOT, "STABLE")
+    replica.restart()
+    eventually(lambda: source.call("INCR", "b"))
+    cluster.failover(replica)
+    assert eventually(lambda: [replica.call("GET", "{b}missing")]) == [None]
