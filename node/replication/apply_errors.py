@@ -5,9 +5,9 @@ replicas that die on an error). So an error means that this node does not unders
 data differs from the primary's. Later commands then assume data that is not here, and after a refused SELECT
 they are meant for another database. So the stream ends there; `node.replication.follower` describes recovery.
 
-Two kinds of error are logged and skipped. One is CLUSTER SETSLOT, whose information also arrives over the
-cluster bus. The other occurs on a writable replica (replica-read-only no), where clients may have changed the
-data that a command finds.
+Two kinds of error are logged and skipped. One is CLUSTER SETSLOT, since a slot's owner also arrives over the
+cluster bus. An open slot does not, so a shard with a record must not skip that. The other occurs on a
+writable replica (replica-read-only no), where clients may have changed the data that a command finds.
 
 With propagation-error-behavior panic or panic-on-replicas, an error exits the process, except on a writable
 replica, as in redis-server.
@@ -25,6 +25,8 @@ from node.registry.command import Command
 from node.registry.foreign import is_foreign
 from node.replication.handshake import shown
 
+_SLOT_NOT_OPENED = b"ERR I don't know about node"
+
 
 class StreamError(Exception):
     """The primary's stream cannot be applied; the one-line message says what failed and why. `is_half_done`
@@ -41,13 +43,19 @@ class ApplyErrorHandler:
     """
 
     def __init__(
-        self, context: NodeContext, *, is_read_only: Callable[[], bool], die: Callable[[str], None]
+        self,
+        context: NodeContext,
+        *,
+        is_read_only: Callable[[], bool],
+        die: Callable[[str], None],
+        has_record: Callable[[], bool] = bool,
     ) -> None:
         self._config = context.config
         self._log = context.log
         self._stats = context.stats
         self._is_read_only = is_read_only
         self._die = die
+        self._has_record = has_record
 
     def judge(self, command: Command | None, name: bytes, text: bytes) -> None:
         """Handles the error reply `text` to the primary's command `name`. Raises StreamError if the stream
@@ -65,7 +73,8 @@ class ApplyErrorHandler:
                 f"This replica is exiting because it could not apply the command '{title}' from its primary "
                 "(propagation-error-behavior)"
             )
-        if command is not None and command.name == b"CLUSTER|SETSLOT":
+        is_setslot = command is not None and command.name == b"CLUSTER|SETSLOT"
+        if is_setslot and not (self._has_record() and text.startswith(_SLOT_NOT_OPENED)):
             return
         if is_copy or is_foreign(command, text):
             called = title.upper().replace("|", " ")

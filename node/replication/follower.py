@@ -146,7 +146,10 @@ class Follower:
         self._db_index = 0  # the stream's selected database while there is no link, also across primaries
         self._data_ms: int | None = None  # when our data last matched the primary's
         self._refusals = ApplyErrorHandler(
-            context, is_read_only=lambda: self.is_read_only, die=context.log.die
+            context,
+            is_read_only=lambda: self.is_read_only,
+            die=context.log.die,
+            has_record=lambda: self.has_record,
         )
         self.gave_up_data = False  # the data was dropped for a snapshot that has not been loaded yet
         self._may_differ = False  # from the primary's data, by changes of our own since the last full sync

@@ -311,3 +311,17 @@ def test_a_snapshot_tells_a_replica_that_a_slot_was_closed(cluster: Cluster) -> 
     eventually(lambda: source.call("INCR", "b"))
     cluster.failover(replica)
     assert eventually(lambda: [replica.call("GET", "{b}missing")]) == [None]
+
+
+def test_a_replica_that_does_not_know_the_target_confirms_no_move(cluster: Cluster) -> None:
+    source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    (replica,) = cluster.replicas_of("b")
+    set_voters(cluster, [source, replica, *cluster.replicas_of("a")])
+    replica.call("DEBUG", "FAULT", "CUT-OFF", 600_000, target.node_id)
+    for node in cluster.nodes:
+        node.call("CONFIG", "SET", "cluster-blacklist-ttl", 0)
+    replica.call("CLUSTER", "FORGET", target.node_id)
+    open_slot(source, target)
+    with pytest.raises(Error, match=r"TRYAGAIN|UNCONFIRMED|NOREPLICAS"):
+        source.call("MIGRATE", target.host, target.port, "b", 0, 60_000)
+    assert target.call("CLUSTER", "COUNTKEYSINSLOT", SLOT) == 0
