@@ -214,11 +214,11 @@ class Admin:
             case SlotAction.MIGRATING:
                 if not mine and not told:
                     raise ClusterError(f"I'm not the owner of hash slot {slot}")
-                return self._slot_peer(node_id, "I don't know about node")
+                return self._slot_peer(node_id, "I don't know about node", any_role=told)
             case SlotAction.IMPORTING:
                 if mine:
                     raise ClusterError(f"I'm already the owner of hash slot {slot}")
-                return self._slot_peer(node_id, "I don't know about node")
+                return self._slot_peer(node_id, "I don't know about node", any_role=told)
             case SlotAction.NODE:
                 owner = self._slot_peer(node_id, "Unknown node")
                 if mine and owner is not ctx.me and ctx.host.count_keys_in_slot(slot):
@@ -228,11 +228,12 @@ class Admin:
                     )
                 return owner
 
-    def _slot_peer(self, node_id: NodeId, unknown: str) -> Member:
+    def _slot_peer(self, node_id: NodeId, unknown: str, *, any_role: bool = False) -> Member:
+        """`any_role`: our primary may have heard of a failover before us."""
         member = self._ctx.state.members.get(node_id)
         if member is None:
             raise ClusterError(f"{unknown} {node_id}")
-        if member.is_replica:
+        if member.is_replica and not any_role:
             raise ClusterError("Target node is not a master")
         return member
 

@@ -325,3 +325,17 @@ def test_a_replica_that_does_not_know_the_target_confirms_no_move(cluster: Clust
     with pytest.raises(Error, match=r"TRYAGAIN|UNCONFIRMED|NOREPLICAS"):
         source.call("MIGRATE", target.host, target.port, "b", 0, 60_000)
     assert target.call("CLUSTER", "COUNTKEYSINSLOT", SLOT) == 0
+
+
+def test_a_replica_that_has_missed_the_targets_failover_opens_the_slot(cluster: Cluster) -> None:
+    source, old = cluster.primary_of("b"), cluster.primary_of("a")
+    (replica,), (target,) = cluster.replicas_of("b"), cluster.replicas_of("a")
+    set_voters(cluster, [source, old, target])
+    replica.call("DEBUG", "FAULT", "CUT-OFF", 600_000, old.node_id, target.node_id)
+    target.call("CLUSTER", "FAILOVER")
+    eventually(lambda: target.call("SET", "a", 1))
+    eventually(lambda: source.call("CLUSTER", "REPLICAS", target.node_id))
+    move_key(source, target)
+    replica.call("DEBUG", "FAULT", "HEAL")
+    cluster.failover(replica)
+    assert eventually(lambda: [follow(replica, target, "GET", "b")]) == [b"2"]
