@@ -69,7 +69,8 @@ class RoleChanges:
         ctx.is_taking_over = False
         self._data_ms = self._data_time_ms() if ctx.me.shard_id == primary.shard_id else None
         # If the new primary is a former sibling, the open slots propagated within the shard still hold.
-        if ctx.me.is_primary or ctx.me.shard_id != primary.shard_id:
+        # So do a primary's if it has a record: it may be elected again before it gets the stream.
+        if (ctx.me.is_primary and ctx.record is None) or ctx.me.shard_id != primary.shard_id:
             ctx.state.close_slots()
         ctx.state.make_replica(ctx.me, primary)
         ctx.me.shard_id = primary.shard_id

@@ -339,3 +339,17 @@ def test_a_replica_that_has_missed_the_targets_failover_opens_the_slot(cluster: 
     replica.call("DEBUG", "FAULT", "HEAL")
     cluster.failover(replica)
     assert eventually(lambda: [follow(replica, target, "GET", "b")]) == [b"2"]
+
+
+def test_a_demoted_source_that_wins_again_still_redirects(cluster: Cluster) -> None:
+    source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    (replica,) = cluster.replicas_of("b")
+    set_voters(cluster, [source, target, *cluster.replicas_of("a")])
+    move_key(source, target)
+    source.call("DEBUG", "FAULT", "CUT-OFF", 600_000, replica.address)  # it gets no stream
+    replica.call("CLUSTER", "FAILOVER")
+    wait_until(lambda: source.call("ROLE")[0] == b"slave")
+    replica.kill()
+    wait_until(lambda: source.call("ROLE")[0] == b"master")
+    replica.restart()
+    assert eventually(lambda: [follow(source, target, "GET", "b")]) == [b"2"]
