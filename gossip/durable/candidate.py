@@ -150,7 +150,7 @@ class RecordCandidate:
         mine = self._ctx.state.my_primary
         return (
             mine is not None
-            and (mine.myself or bool(mine.slots or record.moves))
+            and (mine.myself or bool(mine.slots or record.moves or self._ctx.state.importing))
             and self._shard.has_lost_primary(record)
         )
 

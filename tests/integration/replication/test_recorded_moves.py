@@ -353,3 +353,20 @@ def test_a_demoted_source_that_wins_again_still_redirects(cluster: Cluster) -> N
     wait_until(lambda: source.call("ROLE")[0] == b"master")
     replica.restart()
     assert eventually(lambda: [follow(source, target, "GET", "b")]) == [b"2"]
+
+
+def own_line(node: Server) -> bytes:
+    return next(line for line in node.call("CLUSTER", "NODES").splitlines() if b"myself" in line)
+
+
+def test_a_target_without_slots_fails_over_with_its_first_keys(cluster: Cluster) -> None:
+    source, target = cluster.primary_of("b"), cluster.join(cluster.start_node())
+    replica = cluster.join(cluster.start_node(), replica_of=target)
+    eventually(lambda: b"shard_is_in_sync:1" in replica.call("CLUSTER", "INFO"))
+    move_key(source, target)
+    target.kill()
+    wait_until(lambda: replica.call("ROLE")[0] == b"master")
+    for node in (source, *cluster.replicas_of("b")):
+        wait_until(lambda node=node: replica.node_id.encode() in own_line(node))
+        node.call("CLUSTER", "FORGET", target.node_id)
+    assert eventually(lambda: [follow(source, replica, "GET", "b")]) == [b"2"]
