@@ -146,7 +146,10 @@ class Follower:
         self._db_index = 0  # the stream's selected database while there is no link, also across primaries
         self._data_ms: int | None = None  # when our data last matched the primary's
         self._refusals = ApplyErrorHandler(
-            context, is_read_only=lambda: self.is_read_only, die=context.log.die
+            context,
+            is_read_only=lambda: self.is_read_only,
+            die=context.log.die,
+            has_record=lambda: self.has_record,
         )
         self.gave_up_data = False  # the data was dropped for a snapshot that has not been loaded yet
         self._may_differ = False  # from the primary's data, by changes of our own since the last full sync
@@ -163,6 +166,7 @@ class Follower:
         self.failover: PendingFailover | None = None
         self._on_link = on_link
         self._on_replaced = on_replaced
+        self.on_snapshot: list[Callable[[RdbLoader], None]] = []  # the primary's, once it is our data
         self._on_new_history = on_new_history
         context.config.on_change_of((directives.MASTERAUTH, directives.MASTERUSER), self.hurry_up)
 
@@ -439,6 +443,8 @@ class Follower:
         self._db_index = loader.stream_db
         loader.file.log_skipped("the primary's snapshot", self._log)
         self._take_aux_data(loader.file)
+        for callback in self.on_snapshot:
+            callback(loader.file)
         self._on_replaced()
         self._log.notice(f"MASTER <-> REPLICA sync: Finished with success, {loader.keys_loaded} keys loaded")
         for database in old:

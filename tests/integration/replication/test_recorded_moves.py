@@ -267,3 +267,106 @@ def test_a_source_that_confirms_nothing_sends_no_key(cluster: Cluster) -> None:
     with pytest.raises(Error, match=r"TRYAGAIN|UNCONFIRMED|NOREPLICAS"):
         source.call("MIGRATE", target.host, target.port, "b", 0, 60_000)
     assert target.call("CLUSTER", "COUNTKEYSINSLOT", SLOT) == 0
+
+
+def move_key(source: Server, target: Server) -> None:
+    open_slot(source, target)
+    source.call("MIGRATE", target.host, target.port, "b", 0, 60_000)
+    assert follow(source, target, "INCR", "b") == 2
+
+
+def test_a_targets_replica_serves_asking_only_after_readonly(cluster: Cluster) -> None:
+    """A client that follows ASK does not know that the target has been replaced meanwhile."""
+    (replica,) = cluster.replicas_of("a")
+    move_key(cluster.primary_of("b"), cluster.primary_of("a"))
+    with Connection(replica.port, None, {}, TIMEOUT_S) as connection:
+        assert connection.exchange(("ASKING",), ("GET", "b"))[-1].startswith(b"-MOVED ")
+        assert parsed(connection.exchange(("READONLY",), ("ASKING",), ("GET", "b"))[-1]) == b"2"
+
+
+@pytest.mark.parametrize("is_atomic", [False, True], ids=["key by key", "atomic"])
+def test_a_watched_key_that_is_created_on_the_target_fails_exec(cluster: Cluster, is_atomic: bool) -> None:
+    source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    with Connection(source.port, None, {}, TIMEOUT_S) as watcher:
+        watcher.exchange(("WATCH", "{b}lock"))
+        if is_atomic:
+            export(source, target)
+            eventually(lambda: target.call("SET", "{b}lock", 1))
+        else:
+            open_slot(source, target)
+            follow(source, target, "SET", "{b}lock", 1)
+        key = "f" if is_atomic else "b"  # one that the source still serves
+        assert parsed(watcher.exchange(("MULTI",), ("INCR", key), ("EXEC",))[-1]) is None
+
+
+def test_a_snapshot_tells_a_replica_that_a_slot_was_closed(cluster: Cluster) -> None:
+    source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    (replica,) = cluster.replicas_of("b")
+    open_slot(source, target)
+    source.call("INCR", "b")
+    replica.kill()
+    for node in (source, target):
+        node.call("CLUSTER", "SETSLOT", SLOT, "STABLE")
+    replica.restart()
+    eventually(lambda: source.call("INCR", "b"))
+    cluster.failover(replica)
+    assert eventually(lambda: [replica.call("GET", "{b}missing")]) == [None]
+
+
+def test_a_replica_that_does_not_know_the_target_confirms_no_move(cluster: Cluster) -> None:
+    source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    (replica,) = cluster.replicas_of("b")
+    set_voters(cluster, [source, replica, *cluster.replicas_of("a")])
+    replica.call("DEBUG", "FAULT", "CUT-OFF", 600_000, target.node_id)
+    for node in cluster.nodes:
+        node.call("CONFIG", "SET", "cluster-blacklist-ttl", 0)
+    replica.call("CLUSTER", "FORGET", target.node_id)
+    open_slot(source, target)
+    with pytest.raises(Error, match=r"TRYAGAIN|UNCONFIRMED|NOREPLICAS"):
+        source.call("MIGRATE", target.host, target.port, "b", 0, 60_000)
+    assert target.call("CLUSTER", "COUNTKEYSINSLOT", SLOT) == 0
+
+
+def test_a_replica_that_has_missed_the_targets_failover_opens_the_slot(cluster: Cluster) -> None:
+    source, old = cluster.primary_of("b"), cluster.primary_of("a")
+    (replica,), (target,) = cluster.replicas_of("b"), cluster.replicas_of("a")
+    set_voters(cluster, [source, old, target])
+    replica.call("DEBUG", "FAULT", "CUT-OFF", 600_000, old.node_id, target.node_id)
+    target.call("CLUSTER", "FAILOVER")
+    eventually(lambda: target.call("SET", "a", 1))
+    eventually(lambda: source.call("CLUSTER", "REPLICAS", target.node_id))
+    move_key(source, target)
+    replica.call("DEBUG", "FAULT", "HEAL")
+    cluster.failover(replica)
+    assert eventually(lambda: [follow(replica, target, "GET", "b")]) == [b"2"]
+
+
+def test_a_demoted_source_that_wins_again_still_redirects(cluster: Cluster) -> None:
+    source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    (replica,) = cluster.replicas_of("b")
+    set_voters(cluster, [source, target, *cluster.replicas_of("a")])
+    move_key(source, target)
+    source.call("DEBUG", "FAULT", "CUT-OFF", 600_000, replica.address)  # it gets no stream
+    replica.call("CLUSTER", "FAILOVER")
+    wait_until(lambda: source.call("ROLE")[0] == b"slave")
+    replica.kill()
+    wait_until(lambda: source.call("ROLE")[0] == b"master")
+    replica.restart()
+    assert eventually(lambda: [follow(source, target, "GET", "b")]) == [b"2"]
+
+
+def own_line(node: Server) -> bytes:
+    return next(line for line in node.call("CLUSTER", "NODES").splitlines() if b"myself" in line)
+
+
+def test_a_target_without_slots_fails_over_with_its_first_keys(cluster: Cluster) -> None:
+    source, target = cluster.primary_of("b"), cluster.join(cluster.start_node())
+    replica = cluster.join(cluster.start_node(), replica_of=target)
+    eventually(lambda: b"shard_is_in_sync:1" in replica.call("CLUSTER", "INFO"))
+    move_key(source, target)
+    target.kill()
+    wait_until(lambda: replica.call("ROLE")[0] == b"master")
+    for node in (source, *cluster.replicas_of("b")):
+        wait_until(lambda node=node: replica.node_id.encode() in own_line(node))
+        node.call("CLUSTER", "FORGET", target.node_id)
+    assert eventually(lambda: [follow(source, replica, "GET", "b")]) == [b"2"]
