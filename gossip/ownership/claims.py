@@ -169,9 +169,7 @@ class SlotClaims:
         stands_for = sender if sender.is_primary else sender.primary
         if self._ctx.state.taken and sender.is_primary:
             self._settle_taken(sender, header.slots)
-        if (
-            self._ctx.state.migrating and sender.is_primary
-        ):  # a target without slots fails over without a claim
+        if self._ctx.state.migrating and sender.is_primary:  # a target without slots has no claim to make
             self._redirect_open_slots(sender, header.config_epoch, NO_SLOTS, NO_SLOTS)
         doubt = self._ctx.state.unclaimed
         if stands_for is None or (stands_for.slots == header.slots and not doubt):
