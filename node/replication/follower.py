@@ -166,7 +166,7 @@ class Follower:
         self.failover: PendingFailover | None = None
         self._on_link = on_link
         self._on_replaced = on_replaced
-        self.on_snapshot: list[Callable[[RdbLoader], None]] = []  # the primary's, once it is our data
+        self.on_snapshot: list[Callable[[RdbLoader], None]] = []  # may raise StreamError
         self._on_new_history = on_new_history
         context.config.on_change_of((directives.MASTERAUTH, directives.MASTERUSER), self.hurry_up)
 
@@ -434,6 +434,8 @@ class Follower:
         _check_not_cancelled()
         if self._is_data_loss(loader.keys_loaded, answer):
             raise PrimaryLostData(loader.keys_loaded, self.held_keys())
+        for callback in self.on_snapshot:
+            callback(loader.file)
         self._log.notice("MASTER <-> REPLICA sync: Swapping active DB with loaded DB")
         self._flush()
         self._on_new_history()
@@ -443,8 +445,6 @@ class Follower:
         self._db_index = loader.stream_db
         loader.file.log_skipped("the primary's snapshot", self._log)
         self._take_aux_data(loader.file)
-        for callback in self.on_snapshot:
-            callback(loader.file)
         self._on_replaced()
         self._log.notice(f"MASTER <-> REPLICA sync: Finished with success, {loader.keys_loaded} keys loaded")
         for database in old:

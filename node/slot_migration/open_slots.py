@@ -11,17 +11,17 @@ they support it (REPLCONF version 8.0 or later, as Valkey's replicas and ours do
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import suppress
 
 from gossip.admin_options import SlotAction
 from gossip.core import Core
-from gossip.errors import ClusterError
+from node.base.errors import CommandError
 from node.cluster.service import Cluster
 from node.dispatch.effects import Effects
 from node.formats.rdb.file import RdbWriter
 from node.formats.rdb.foreign import BEFORE_KEYS
 from node.formats.rdb.primitives import RdbDialect
 from node.persistence.rdb_loader import RdbLoader
+from node.replication.apply_errors import StreamError
 from node.replication.replicas import Replica
 from node.replication.service import Replication
 from node.resp.encode import bulks
@@ -90,7 +90,7 @@ class OpenSlots:
         return iter(())
 
     def take_from(self, snapshot: RdbLoader) -> None:
-        """Replaces a replica's open slots with those that its primary's snapshot lists."""
+        """Replaces a replica's open slots with those in its primary's snapshot. Raises StreamError."""
         if (text := snapshot.aux.get(_AUX_NAME)) is None:
             return
         listed = {
@@ -101,7 +101,9 @@ class OpenSlots:
             for slot, _, _ in set(self._open()) - listed:
                 core.set_slot(slot, SlotAction.STABLE, "", now_ms, told=True)
             for slot, action, peer in listed:
-                with suppress(ClusterError):  # the stream repeats it, and reports the error
-                    core.set_slot(slot, SlotAction[action], peer, now_ms, told=True)
+                core.set_slot(slot, SlotAction[action], peer, now_ms, told=True)
 
-        self._cluster.order(replace)
+        try:
+            self._cluster.order(replace)
+        except CommandError as refused:
+            raise StreamError(f"CLUSTER SETSLOT in the snapshot: {refused}") from None

@@ -316,12 +316,12 @@ def test_a_snapshot_tells_a_replica_that_a_slot_was_closed(cluster: Cluster) -> 
 def test_a_replica_that_does_not_know_the_target_confirms_no_move(cluster: Cluster) -> None:
     source, target = cluster.primary_of("b"), cluster.primary_of("a")
     (replica,) = cluster.replicas_of("b")
-    set_voters(cluster, [source, replica, *cluster.replicas_of("a")])
-    replica.call("DEBUG", "FAULT", "CUT-OFF", 600_000, target.node_id)
-    for node in cluster.nodes:
-        node.call("CONFIG", "SET", "cluster-blacklist-ttl", 0)
+    others = [source, target, *cluster.replicas_of("a")]
+    set_voters(cluster, [source, replica, others[-1]])
+    replica.call("DEBUG", "FAULT", "CUT-OFF", 600_000, *(node.node_id for node in others))  # only its bus
     replica.call("CLUSTER", "FORGET", target.node_id)
     open_slot(source, target)
+    wait_until(lambda: "SETSLOT in the snapshot" in replica.log)
     with pytest.raises(Error, match=r"TRYAGAIN|UNCONFIRMED|NOREPLICAS"):
         source.call("MIGRATE", target.host, target.port, "b", 0, 60_000)
     assert target.call("CLUSTER", "COUNTKEYSINSLOT", SLOT) == 0
