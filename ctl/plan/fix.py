@@ -30,6 +30,7 @@ from ctl.plan.failover import best_replica, find_one
 from ctl.plan.findings.finding import NO_SLOTS, count, names
 from ctl.plan.findings.nodes import moved, strangers
 from ctl.plan.findings.slots import colliding, differing, open_anywhere, strays
+from ctl.plan.records import promotion_advice, stranded_replica
 from ctl.plan.repairs import AssignSlots, BumpEpoch, Keep, Meet
 from ctl.plan.steps import PlanError
 from ctl.plan.voters import before_leaving, voter_risks
@@ -292,6 +293,14 @@ class _Planner:
         decided = SlotSet(slot for slot in open_anywhere(self._snapshot) if self._verdict(slot).owner)
         missing -= decided
         if not missing:
+            return []
+        if replica := stranded_replica(self._snapshot):
+            self._leave(
+                "uncovered-slots",
+                f"{slots_named(missing, 'has')} no owner, and replica {replica.name} may have the only copy",
+                f"Promote it first: {promotion_advice(replica)}",
+                missing,
+            )
             return []
         if not self._wishes.cover_uncovered:
             self._leave(

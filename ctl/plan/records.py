@@ -24,6 +24,22 @@ def lacking_records(snapshot: ClusterSnapshot) -> list[Member]:
     return [each for each in snapshot.slot_owners if each.view and each.view.record_state == "missing"]
 
 
+def stranded_replica(snapshot: ClusterSnapshot) -> Member | None:
+    """A replica with a record and keys, preferably in sync, whose primary has no slots, as after a reset."""
+    owners = {each.node_id for each in snapshot.slot_owners}
+    stranded = [
+        (not view.is_in_sync, member)
+        for member in snapshot.members
+        if (view := member.view) and view.record_state == "active" and view.key_count
+        if not member.is_primary and member.line.primary_id not in owners
+    ]
+    return min(stranded, key=lambda each: each[0])[1] if stranded else None
+
+
+def promotion_advice(replica: Member) -> str:
+    return f"ctl cluster call --node {replica.name} CLUSTER FAILOVER FORCE"
+
+
 def awaited_record(snapshot: ClusterSnapshot) -> str | None:
     """A message about a record that the nodes are about to create or to complete."""
     is_ready = support_records(snapshot.views) and all(member.healthy for member in snapshot.members)

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 from ctl.inspection import Inspection
 from ctl.plan.findings.finding import FIX, Finding, count, names
+from ctl.plan.records import promotion_advice, stranded_replica
 from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import shortened, slots_named
 from gossip.slots import SLOT_COUNT, SlotSet
@@ -19,13 +20,14 @@ def uncovered_slots(inspection: Inspection) -> Iterator[Finding]:
         counted = (inspection.facts_of(member).slot_keys or {} for member in inspection.snapshot.primaries)
         keys = sum(number for by_slot in counted for slot, number in by_slot.items() if slot in missing)
         have = "has" if len(missing) == 1 else "have"
+        replica = stranded_replica(inspection.snapshot)
         yield Finding(
             "error",
             "uncovered-slots",
             f"{len(missing)} of {SLOT_COUNT} slots {have} no owner: {shortened(missing)}",
             "Commands on their keys are refused; with cluster-require-full-coverage, commands on all keys "
             "are." + (f" Nodes still hold {count(keys, 'key')} in them." if keys else ""),
-            action=f"{FIX} --cover-uncovered",
+            action=promotion_advice(replica) if replica else f"{FIX} --cover-uncovered",
             slots=missing,
         )
 

@@ -3,7 +3,7 @@
 import pytest
 import redis
 
-from shoal.testing import Cluster
+from shoal.testing import Cluster, Error
 from waiting import TIMEOUT_S, wait_until
 
 pytestmark = pytest.mark.extended
@@ -81,3 +81,25 @@ def test_a_forced_promotion_says_at_once_that_writes_need_a_replica(ctl, free_ru
     output = " ".join(ctl("failover", str(port + 1), "--force", "--yes", status=1).split())
     assert "is a primary now, but refuses writes" in output
     assert "Writes need more replicas" in output
+
+
+def test_fix_gives_no_slots_away_whose_keys_only_a_replica_has(ctl):
+    config = {"min-replicas-to-acknowledge": 1, "cluster-replica-no-failover": "yes", "save": ""}
+    with Cluster(shards=2, replicas=1, voters=True, config=config) as cluster:
+        primary, (replica,) = cluster.primary_of("b"), cluster.replicas_of("b")
+        voters = sorted(node.node_id.encode() for node in cluster.nodes if node is not primary)
+        wait_until(lambda: b"shard_is_in_sync:1" in replica.call("CLUSTER", "INFO"))
+        if (before := replica.call("CLUSTER", "VOTERS"))[3] != voters:
+            replica.call("CLUSTER", "VOTERS", "SET", before[1], *voters)
+        wait_until(lambda: all(n.call("CLUSTER", "VOTERS")[3::2] == [voters, None] for n in cluster.nodes))
+        primary.call("SET", "b", 1)
+        replica.pause()
+        primary.kill()
+        primary.restart()
+        primary.call("CLUSTER", "RESET")
+        replica.resume()
+        where, advice = ("--addr", replica.address), f"--node {replica.address} CLUSTER FAILOVER FORCE"
+        wait_until(lambda: advice in " ".join(ctl("check", *where, status=None).split()))
+        assert advice in " ".join(ctl("fix", *where, "--cover-uncovered", "--yes", status=None).split())
+        ctl("call", *where, *advice.split())
+        assert wait_until(lambda: replica.call("GET", "b"), not_yet=Error) == b"1"
