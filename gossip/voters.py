@@ -30,8 +30,8 @@ _voter_set = re.compile(f"({_ID}|):([0-9]{{1,18}}):({_IDS})(?::({_IDS}))?").full
 class VoterSet(NamedTuple):
     """One stage. `next` is None unless it is joint.
 
-    `origin` is a random id, chosen whenever named voters replace Redis's rule. Shards' records start over then,
-    so a node with named voters of another origin is refused, like one of another cluster.
+    `origin` is a random id, chosen whenever named voters replace Redis's rule. Shards' records start over
+    then, so a node with named voters of another origin is refused, like one of another cluster.
     """
 
     origin: str = ""
