@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
+import trio
+
 from ctl.errors import CtlError, PausedError, RevertedError, UnreachableError
 from ctl.execute.context import ChangeContext, addresses
 from ctl.execute.durable import directives_for, write_alone
@@ -81,7 +83,8 @@ async def do(context: ChangeContext, step: Step) -> None:
             await run_trial(context, step)
         case Restart():
             await restart(context, step)
-            await _await_missing_records(context, await context.look())
+            with trio.CancelScope(shield=True):  # or Ctrl-C would leave a finished restart unrecorded
+                await _await_missing_records(context, await context.look())
         case AssignSlots() | BumpEpoch() | Meet():
             await run_repair(context, step)
         case AddPassword():
