@@ -16,6 +16,7 @@ engine's memory while the loop, which holds no GIL, is using the allocator.
 from __future__ import annotations
 
 import gc
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from types import FunctionType
@@ -26,6 +27,8 @@ YOUNG_OBJECTS = 5000
 YOUNG_ROUNDS = 5
 
 _ANNOTATIONS_UNUSED = ("node.", "gossip.", "trio.")  # a user's module may read its own
+# They cost little before 3.14. And 3.11 may collect while its C code converts them, and would then crash.
+_DROPS_ANNOTATIONS = sys.version_info >= (3, 14)
 
 
 @contextmanager
@@ -45,7 +48,7 @@ def compact_start() -> Iterator[None]:
 
 def _freeze_survivors(phase: str, _info: dict[str, int]) -> None:
     if phase == "stop":
-        for each in gc.get_objects():
+        for each in gc.get_objects() if _DROPS_ANNOTATIONS else ():
             if type(each) is FunctionType and str(each.__module__).startswith(_ANNOTATIONS_UNUSED):
                 del each.__annotations__
         gc.freeze()
