@@ -96,9 +96,11 @@ class TestStartNode:
         process = start(tmp_path, "start-node", *arguments.split())
         assert finished(process) == (0, f"node {process.pid} {arguments}\n", "")
 
+    @pytest.mark.parametrize("file", ["nodes.conf", "nodes-6379.conf", "7000/nodes.conf"])
     @pytest.mark.parametrize("line", [PRIMARY, PLAIN_PRIMARY])
-    def test_a_primary_that_comes_back_waits(self, tmp_path: Path, line: str) -> None:
-        (tmp_path / "nodes.conf").write_text(OTHER + line + VARS)
+    def test_a_primary_that_comes_back_waits(self, tmp_path: Path, line: str, file: str) -> None:
+        (tmp_path / file).parent.mkdir(exist_ok=True)
+        (tmp_path / file).write_text(OTHER + line + VARS)
         process = start(tmp_path, "start-node", SHOAL_RESTART_DELAY="10")
         status, output, errors = finished(process)
         assert (status, output) == (0, f"sleep 10\nnode {process.pid} --protected-mode no\n")
