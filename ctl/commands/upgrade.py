@@ -72,7 +72,7 @@ def command(
 
     async def plan(fleet: Fleet, snapshot: ClusterSnapshot) -> Change:
         program = await _program(opts.where, chosen, restart_command)
-        settings = await current_settings(fleet, snapshot, ("save", "appendonly"))
+        settings = await current_settings(fleet, snapshot, ("save", "appendonly", "shutdown-on-sigterm"))
         upgrade = plan_upgrade(snapshot, nodes, settings, allow_outage=allow_outage)
         check_mixed_versions(snapshot, program)
         to = program.name or " ".join(program.server) or "the version installed there"

@@ -24,7 +24,14 @@ from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.gather import gather_only, pause_after
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
-from ctl.execute.local.node_files import DataFiles, data_files, read_directives, translate, users_file
+from ctl.execute.local.node_files import (
+    DataFiles,
+    data_files,
+    read_directives,
+    save_data,
+    translate,
+    users_file,
+)
 from ctl.execute.local.save_state import save_state
 from ctl.execute.local.versions import servers_of, version_of
 from ctl.execute.restart import RestartCommand
@@ -278,18 +285,33 @@ class _NodeUpgrade:
         step = self._step
         restarter = RestartCommand(step.command, self._context.fleet, self._context.timeout_s)
         before = await self._persistence(snapshot) if without_replica(snapshot, [member]) else {}
+        if before.get("appendonly") == "no" and member.view is not None:
+            self._context.say(f"save {self._name}")  # the command may kill it before its final save ends
+            await save_data(self._context.fleet, member.view.address)
         self._context.say(f"restart {self._name}")
         await restarter.stop(member)
         await restarter.start(member)
         after = await self._until_believed(BusContact(step.node))
-        if before == _AOF_ONLY and (await self._persistence(after)).get("appendonly") == "no":
+        if before:
+            self._check_loaded(before, await self._persistence(after))
+        self._check_version(after, "after the command")
+        return after
+
+    def _check_loaded(self, before: dict[str, str], after: dict[str, str]) -> None:
+        """Raises CtlError if a shard's only node may have loaded another file than the one it was writing."""
+        if before == _AOF_ONLY and after.get("appendonly") == "no":
             raise CtlError(
                 f"{self._name} restarted without loading its AOF, which is the only copy of its data",
                 "Stop its clients, put `appendonly yes` into the files of all nodes, and resume. "
                 "CONFIG SET would now overwrite the AOF.",
             )
-        self._check_version(after, "after the command")
-        return after
+        if before.get("appendonly") == "no" and after.get("appendonly") == "yes":
+            raise CtlError(
+                f"{self._name} restarted with appendonly on, and may have loaded an old AOF instead of its "
+                "snapshot",
+                "Copy its RDB file now: the next save overwrites it. If data is missing, start the node "
+                "from that copy with `appendonly no`. Then make the files of all nodes match, and resume.",
+            )
 
     async def _persistence(self, snapshot: ClusterSnapshot) -> dict[str, str]:
         settings = await current_settings(self._context.fleet, snapshot, tuple(_AOF_ONLY))

@@ -87,7 +87,10 @@ def plan_upgrade(
     *,
     allow_outage: bool,
 ) -> Upgrade:
-    """Plans an upgrade. `settings` are `save` and `appendonly` by node id. Raises PlanError."""
+    """Plans an upgrade. Raises PlanError.
+
+    `settings` are `save`, `appendonly` and `shutdown-on-sigterm` by node id.
+    """
     require_health(snapshot, "An upgrade needs a healthy cluster")
     named = [find_one(snapshot, name) for name in nodes]
     if twice := next((member for member in named if named.count(member) > 1), None):
@@ -100,6 +103,12 @@ def plan_upgrade(
             raise PlanError(
                 f"{member.name} has no replica and writes nothing to disk: a restart would lose its data",
                 f"Give it a replica (`ctl cluster add-node --replica-of {member.name}`), or set save.",
+            )
+        if own.get("appendonly") != "yes" and "nosave" in own.get("shutdown-on-sigterm", ""):
+            raise PlanError(
+                f"{member.name} has no replica and exits without saving: "
+                "a restart would lose its latest writes",
+                "Run `ctl cluster call CONFIG SET shutdown-on-sigterm default` first.",
             )
     if alone and not allow_outage:
         raise PlanError(outage(alone[0]), "Give it a replica, or accept the outage with --allow-outage.")

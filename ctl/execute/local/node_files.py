@@ -89,6 +89,13 @@ def data_files(directives: Sequence[Directive]) -> list[str]:
 
 async def copy_data(fleet: Fleet, node: Address, source: Path, target: Path, names: Sequence[str]) -> None:
     """Saves and copies the data files that the running node would load if it started now. Raises CtlError."""
+    await save_data(fleet, node)
+    for name in names:
+        await trio.to_thread.run_sync(_copy, source / name, target / name)
+
+
+async def save_data(fleet: Fleet, node: Address) -> None:
+    """Returns once the node has saved a new snapshot. Raises CtlError."""
     try:
         while not await _try_bgsave(fleet, node):
             await trio.sleep(LOOK_EVERY_S)
@@ -100,8 +107,6 @@ async def copy_data(fleet: Fleet, node: Address, source: Path, target: Path, nam
         raise refused(node, "BGSAVE", error) from error
     if b"rdb_last_bgsave_status:ok" not in info:
         raise CtlError(f"{node} cannot save its data", "`ctl cluster doctor` says more.")
-    for name in names:
-        await trio.to_thread.run_sync(_copy, source / name, target / name)
 
 
 async def _try_bgsave(fleet: Fleet, node: Address) -> bool:

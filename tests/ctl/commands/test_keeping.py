@@ -143,6 +143,26 @@ def test_an_upgrade_stops_when_a_command_restarts_the_only_copy_without_its_aof(
         subprocess.run([program("redis-cli"), "-p", str(port), "SHUTDOWN", "NOSAVE"], check=False)
 
 
+def test_a_command_does_not_silently_set_the_only_copy_back(
+    ctl: Any, free_run: Callable[[int], int], node: Callable[..., Any], redis_server_path: str
+) -> None:
+    port = free_run(1)
+    ctl("create", "--nodes", "1", "--replicas", "0", "--base-port", str(port), "--server", redis_server_path)
+    node(port).config_set("save", "3600 1", "appendonly", "no")
+    node(port).set("key", "unsaved")
+    command = (
+        f"{program('redis-cli')} -p {port} SHUTDOWN NOSAVE; "
+        f"{redis_server_path} {ctl.directory}/{port}/node.conf --daemonize yes --save 3600 1 --appendonly"
+    )
+    upgrade = ("upgrade", "--addr", f"127.0.0.1:{port}", "--allow-outage", "--yes", "--restart-command")
+    try:
+        ctl(*upgrade, f"{command} no")
+        assert node(port).get("key") == b"unsaved"
+        assert "instead of its snapshot" in ctl(*upgrade, f"{command} yes", status=1)
+    finally:
+        subprocess.run([program("redis-cli"), "-p", str(port), "SHUTDOWN", "NOSAVE"], check=False)
+
+
 def test_a_rollback_runs_the_command_although_the_version_is_the_same(
     ctl: Any, free_run: Callable[[int], int], node: Callable[..., Any], redis_server_path: str
 ) -> None:

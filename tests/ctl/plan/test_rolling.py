@@ -43,6 +43,13 @@ def test_a_node_with_the_only_copy_of_data_is_not_restarted(clusters: Any) -> No
         planned(clusters, saves=False, allow_outage=True)
 
 
+def test_save_points_do_not_count_if_the_node_exits_without_saving(clusters: Any) -> None:
+    snapshot = clusters.build(*clusters.three_shards()[:3])
+    settings = {m.node_id: SAVED | {"shutdown-on-sigterm": "nosave now"} for m in snapshot.members}
+    with pytest.raises(PlanError, match="a restart would lose its latest writes"):
+        plan_upgrade(snapshot, (), settings, allow_outage=True)
+
+
 def test_an_unhealthy_cluster_is_not_upgraded(clusters: Any) -> None:
     with pytest.raises(PlanError, match="not all slots are served"):
         plan_upgrade(clusters.build(*clusters.three_shards()[1:3]), (), {}, allow_outage=True)
