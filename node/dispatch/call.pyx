@@ -22,7 +22,7 @@ from node.engine.core.spliced cimport Splice, add_splice, append_run, run_among,
 from node.engine.core.table cimport hash_of
 from node.engine.keyspace.database cimport Keyspace
 from node.engine.request cimport BULK_FRAME_BYTES, borrow_db, borrow_permissions, prefetch_records
-from node.registry.command cimport ANYWHERE, BLOCKING, find_key_range
+from node.registry.command cimport ANYWHERE, BLOCKING, WRITE, find_key_range
 from node.resp.request cimport COMPLETE, Parser, parse
 
 from node.base.parallel import with_node_lock
@@ -278,5 +278,5 @@ cdef void append_bulk(Buffer* into, const char* data, size_t size) noexcept nogi
 
 
 cdef inline bint _follows_database(Call call) noexcept nogil:
-    """A module's command without keys goes to an unsharded database's owner only from a proxy port."""
-    return call.command.route != ANYWHERE or call.client.proxy is not None or call.client.origin_id
+    """A module's command without keys goes to an unsharded database's owner if it writes, or from a proxy port."""
+    return call.command.route != ANYWHERE or call.command.flags & WRITE or call.client.proxy is not None or call.client.origin_id

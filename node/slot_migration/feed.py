@@ -1,8 +1,9 @@
 """Filters the changes to migrating slots out of everything that is propagated to replicas.
 
 The feed is a sink of node.dispatch.propagation only while a migration runs. A command belongs to the slot of
-its first key (all its keys share one slot). MULTI and EXEC are left out: an import becomes visible all at
-once, and a hand-over never splits a transaction, whose commands run in one turn.
+its first key (all its keys share one slot), or else to that of its unsharded database: see `slots_of`. MULTI
+and EXEC are left out: an import becomes visible all at once, and a hand-over never splits a transaction,
+whose commands run in one turn.
 
 A Redis target skips a command that it lacks, such as a module's, and takes the slots all the same. So its
 commands are known here, and any other command ends the migration.
@@ -23,9 +24,12 @@ from node.dispatch.propagation import Sink
 from node.formats.rdb.primitives import RdbDialect
 from node.registry.command import Command
 from node.registry.registry import CommandTable
+from node.registry.spec import Route
 from node.slot_migration.runs import by_receiver
 
 Take = Callable[[bytes], None]
+
+_AT_ONE_NODE = (Route.HERE, Route.AT_ONCE, Route.ANYWHERE)
 
 # Twice as fast as node.resp.encode.command. (Its type stub declares only one argument.)
 encode: Callable[[tuple[bytes, ...]], bytes] = pack_command  # type: ignore[assignment]
@@ -34,6 +38,21 @@ encode: Callable[[tuple[bytes, ...]], bytes] = pack_command  # type: ignore[assi
 def select(db_index: int) -> bytes:
     """An encoded SELECT command."""
     return encode((b"SELECT", b"%d" % db_index))
+
+
+def slots_of(db: Database, command: Command | None, argv: list[bytes]) -> list[int]:
+    """The slots of a propagated command's keys. A module's command may change an unsharded database without
+    naming any. Built-in writes without keys, such as FLUSHDB, have other routes, and belong to no slot.
+    """
+    if command is None:
+        return []
+    try:
+        keys = command.keys_of(argv) if command.has_keys else []
+    except ValueError:
+        keys = []
+    if not keys and db.is_unsharded and command.is_write and command.route in _AT_ONE_NODE:
+        return [db.only_slot]
+    return [db.key_slot(argv[at]) for at, _ in keys]
 
 
 class SupportedCommands(NamedTuple):
@@ -113,21 +132,8 @@ class ChangeFeed:
                 receiver.take(encoded_for_older(taken) if receiver.is_older else taken)
 
     def _take_one(self, db_index: int, args: list[bytes]) -> None:
-        table = self._table()
-        if args[0] in table.of_one_key and len(args) > 1:
-            key = args[1]
-        else:
-            command = table.resolve(args, declared=True)
-            if command is None or not command.has_keys:
-                return
-            try:
-                keys = command.keys_of(args)
-            except ValueError:
-                return
-            if not keys:
-                return
-            key = args[keys[0][0]]
-        receiver = self._receivers.get(self._databases[db_index].key_slot(key))
+        slots = slots_of(self._databases[db_index], self._table().resolve(args, declared=True), args)
+        receiver = self._receivers.get(slots[0]) if slots else None
         if receiver is None:
             return
         sent = known_to_older(args) if receiver.is_older else args

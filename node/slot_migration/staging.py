@@ -21,6 +21,7 @@ from node.dataset.changes import Changes
 from node.dataset.database import Database, Policy
 from node.registry.command import Command
 from node.registry.registry import CommandTable
+from node.slot_migration.feed import slots_of
 from node.slot_migration.runs import run_ordinary
 
 Propagate = Callable[[int, list[bytes]], None]
@@ -71,8 +72,8 @@ class Staging:
         command = self._fast.get(argv[0])
         if command is not None and len(argv) > 1 and command.has_one_key:
             return bool(self._served[db.key_slot(argv[1])])
-        keys = self._keys(self._table.resolve(argv, declared=True), argv)
-        return bool(keys) and bool(self._served[db.key_slot(keys[0])])
+        slots = slots_of(db, self._table.resolve(argv, declared=True), argv)
+        return bool(slots) and slots[0] in self
 
     @property
     def count(self) -> int:
@@ -122,22 +123,13 @@ class Staging:
             raise StagingError(f"unknown command or wrong number of arguments: {shown}")
         return command
 
-    def _keys(self, command: Command | None, argv: list[bytes]) -> list[bytes]:
-        if command is None or not command.has_keys:
-            return []
-        try:
-            return [argv[at] for at, _ in command.keys_of(argv)]
-        except ValueError:
-            return []
-
     def _slot_of(self, db: Database, command: Command, argv: list[bytes]) -> int:
-        keys = self._keys(command, argv)
-        if not keys:
+        slots = set(slots_of(db, command, argv))
+        if not slots:
             raise StagingError(f"a command without keys: {command.name.decode()}")
-        slot = db.key_slot(keys[0])
-        if any(db.key_slot(key) != slot for key in keys[1:]):
+        if len(slots) > 1:
             raise StagingError(f"keys of several slots in {command.name.decode()}")
-        return slot
+        return slots.pop()
 
     def _run(self, client: Client, command: Command, argv: list[bytes], slot: int) -> None:
         changes = self._changes
