@@ -188,6 +188,9 @@ class Services:
     def _is_moving_slot(self) -> bool:
         return self.migrations is not None and self.migrations.is_holding
 
+    def _is_exporting(self, slot: int) -> bool:
+        return self.migrations is not None and self.migrations.source.moves(slot)
+
     def _may_change_in_pause(self) -> bool:
         is_handing_over = self.migrations is not None and self.migrations.source.is_handing_over
         return is_handing_over or self.reservations.has_writes()
@@ -541,7 +544,9 @@ class Services:
             as_sentinel=self.as_sentinel,
         )
         load_packages("node.modules.api")  # for a later MODULE LOAD
-        self.modules = Modules(self.context, acl=self.acl, units=lambda: self.dispatcher)
+        self.modules = Modules(
+            self.context, acl=self.acl, units=lambda: self.dispatcher, is_exporting=self._is_exporting
+        )
         self.sentinels = self._make_sentinels(lines.get("sentinel", ())) if self.as_sentinel else None
         services = self._for_handlers()
         if self.sentinels is not None:

@@ -25,6 +25,7 @@ _WITHOUT_DATA = frozenset(
 _TABLES = frozenset(("slots", "expiries", "deadlines", "field_expiries", "field_deadlines", "at"))
 _NO_SLOT = -1
 
+SLOT_MOVES = b"TRYAGAIN A module's command uses an undeclared key while a slot is being moved"
 UNKNOWN_COUNT = (
     b"ERR The message was published, but a module's command cannot count its subscribers on a proxy port. "
     b"Ignore the result of PUBLISH in the module."
@@ -32,29 +33,20 @@ UNKNOWN_COUNT = (
 
 
 class ConfinedCall(ModuleCall):
-    """A command with keys may use the slots that this node has.
-
-    One without keys may use none, because it runs at any node. A request that omits a command's optional
-    keys is not sent to any owner, so nothing is its own.
-    """
+    """The call for one request; `is_exporting` says whether a slot is in an atomic migration from here."""
 
     is_confined = True
 
-    def __init__(self, call: Client, command: Command, argv: list[bytes]) -> None:
+    def __init__(
+        self, call: Client, command: Command, argv: list[bytes], is_exporting: Callable[[int], bool]
+    ) -> None:
         super().__init__(call)
-        self._spec, db = command.spec, call.db
-        self.has_keys = command.has_keys
-        is_at_owner = not self.has_keys or _names_a_key(command, argv)
-        is_whole = db.is_unsharded and (is_at_owner or call.served[db.only_slot] == SlotMark.SERVED)
-        self._whole = db if is_whole else None
-        self._slot = call.slot if is_at_owner else _NO_SLOT
-
-    @property
-    def refusal(self) -> bytes:
-        return (
-            b"ERR On a proxy port, '%b' would see only one shard. Declare all its keys or its route in the "
-            b"module, or use an unsharded database (SELECT 1)." % self._spec.name.lower()
+        self.reach = reach = Reach(call, command, argv, is_exporting)
+        db = call.db
+        is_whole = db.is_unsharded and (
+            reach.slot != _NO_SLOT or call.served[db.only_slot] == SlotMark.SERVED
         )
+        self._whole = db if is_whole else None
 
     @property
     def has_whole_database(self) -> bool:
@@ -66,26 +58,73 @@ class ConfinedCall(ModuleCall):
 
     def _wrap(self, db: Database) -> ModuleDatabase:
         if db is self._whole:
-            return ModuleDatabase(db)
-        slot = self._slot if self.has_keys else None
-        check = partial(_demand_slot, db, slot, self.client.served, self.refusal)
-        return cast(ModuleDatabase, _BySlot(ModuleDatabase(db), check))
+            return _WholeDatabase(db, self.reach)
+        return cast(ModuleDatabase, _BySlot(ModuleDatabase(db), partial(self.reach.demand, db)))
 
 
-def _names_a_key(command: Command, argv: list[bytes]) -> bool:
+class Reach:
+    """What a request may use of a sharded database. A command with keys may use the slots that this node has.
+
+    One without keys may use none, because it runs at any node. A request that omits a command's optional
+    keys is not sent to any owner, so no `slot` is its own.
+    """
+
+    def __init__(
+        self, call: Client, command: Command, argv: list[bytes], is_exporting: Callable[[int], bool]
+    ) -> None:
+        self._command, self._served, self._is_exporting = command, call.served, is_exporting
+        self.has_keys = command.has_keys
+        self._keys = _keys_of(command, argv) if self.has_keys else []
+        self.slot = call.slot if self._keys or not self.has_keys else _NO_SLOT
+
+    @property
+    def refusal(self) -> bytes:
+        return (
+            b"ERR On a proxy port, '%b' would see only one shard. Declare all its keys or its route in the "
+            b"module, or use an unsharded database (SELECT 1)." % self._command.spec.name.lower()
+        )
+
+    def demand(self, db: Database, what: object) -> None:
+        """Raises CommandError unless `what` is a slot, a key or a sequence of keys within reach."""
+        for each in what if isinstance(what, list | tuple) else (what,):
+            slot = db.key_slot(each) if isinstance(each, bytes) else each
+            if not (self.has_keys and isinstance(slot, int) and 0 <= slot < SLOT_COUNT):
+                raise CommandError(self.refusal)
+            if self._served[slot] == SlotMark.SERVED:
+                if self.spans_export(slot):
+                    raise CommandError(SLOT_MOVES)
+            elif slot != self.slot:
+                raise CommandError(self.refusal)
+            elif not (isinstance(each, bytes) and (each in self._keys or each in (db.slots[slot] or ()))):
+                raise CommandError(SLOT_MOVES)  # the move's other end may have it
+
+    def spans_export(self, slot: int) -> bool:
+        """Whether a write joins its own slot with another while one of them leaves. A migration forwards and
+        pauses a request only by its own slot, and its target has no other.
+        """
+        slots = {slot, self.slot} - {_NO_SLOT}
+        return self._command.is_write and slot != self.slot and any(map(self._is_exporting, slots))
+
+
+def _keys_of(command: Command, argv: list[bytes]) -> list[bytes]:
     try:
-        return bool(command.keys_of(argv))
+        return [argv[at] for at, _ in command.keys_of(argv)]
     except ValueError:
-        return False
+        return []
 
 
-def _demand_slot(db: Database, own: int | None, served: bytearray, refusal: bytes, what: object) -> None:
-    """Raises CommandError unless `what` is a slot, a key or a sequence of keys that the command may use."""
-    for each in what if isinstance(what, list | tuple) else (what,):
-        slot = db.key_slot(each) if isinstance(each, bytes) else each
-        is_slot = isinstance(slot, int) and 0 <= slot < SLOT_COUNT
-        if own is None or not is_slot or (slot != own and served[cast(int, slot)] != SlotMark.SERVED):
-            raise CommandError(refusal)
+class _WholeDatabase(ModuleDatabase):
+    """The selected unsharded database, without its way to the node's parts of the others."""
+
+    __slots__ = ("_reach",)
+
+    def __init__(self, db: Database, reach: Reach) -> None:
+        super().__init__(db)
+        self._reach = reach
+
+    @property
+    def databases(self) -> NoReturn:
+        raise CommandError(self._reach.refusal)
 
 
 class _BySlot:

@@ -18,7 +18,7 @@ from node.dispatch.checks import SlotMark
 from node.dispatch.dispatcher import Dispatcher
 from node.engine.core.crc16 import key_slot
 from node.modules.access import ModuleCall
-from node.modules.confinement import UNKNOWN_COUNT, ConfinedCall, UnknownCount
+from node.modules.confinement import SLOT_MOVES, UNKNOWN_COUNT, ConfinedCall, UnknownCount
 from node.modules.writes import WRITES, MisuseError
 from node.registry.command import Command
 from node.registry.registry import CommandTable
@@ -63,11 +63,15 @@ class Commands:
         command = self._found(argv)
         if not isinstance(call, ConfinedCall):
             return self._run(call.client, command, argv)
-        is_whole = call.has_whole_database
-        if needs_other_nodes(command, is_whole):
+        is_whole, reach = call.has_whole_database, call.reach
+        if needs_other_nodes(command, argv, is_whole, reach.slot, call.served):
             return error(_ONE_SHARD % (self._title.lower().encode(), command.title))
-        if command.has_keys and not (call.has_keys or is_whole):
-            return error(call.refusal)
+        if command.has_keys and not (reach.has_keys or is_whole):
+            return error(reach.refusal)
+        if command.is_write and command.has_keys and not is_whole:
+            slots = (call.client.db.key_slot(argv[position]) for position, _ in command.keys_of(argv))
+            if any(map(reach.spans_export, slots)):
+                return error(SLOT_MOVES)
         reply = self._run(call.client, command, argv)
         if command.name == b"PUBLISH" and reply.startswith(b":"):
             return _UNKNOWN_COUNT

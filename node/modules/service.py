@@ -78,7 +78,14 @@ class Modules:
     `bind` must be called first. `units` returns the dispatcher, which is created later.
     """
 
-    def __init__(self, context: NodeContext, *, acl: Acl, units: Callable[[], Dispatcher]) -> None:
+    def __init__(
+        self,
+        context: NodeContext,
+        *,
+        acl: Acl,
+        units: Callable[[], Dispatcher],
+        is_exporting: Callable[[int], bool],
+    ) -> None:
         self._config = context.config
         self._log = context.log
         self._clients = context.clients
@@ -87,6 +94,7 @@ class Modules:
         self.by_name: dict[bytes, LoadedModule] = {}
         self._acl = acl
         self._units = units
+        self._is_exporting = is_exporting
         context.config.contribute("loadmodule", self._config_lines)
 
     def bind(self, table: CommandTable, services: Mapping[type, object]) -> None:
@@ -161,7 +169,9 @@ class Modules:
 
         def run(call: Any, argv: list[bytes]) -> bytes | Block:
             is_confined = may_be_confined and (call.proxy is not None or call.origin_id)
-            context = ConfinedCall(call, declared, argv) if is_confined else ModuleCall(call)
+            context = (
+                ConfinedCall(call, declared, argv, self._is_exporting) if is_confined else ModuleCall(call)
+            )
             selected = call.db
             try:
                 with WRITES.during(spec, call.changes):

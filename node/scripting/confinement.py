@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 
+from node.dispatch.checks import SlotMark
 from node.registry.command import Command
 from node.registry.spec import Route
 from node.resp.encode import RESP2, RESP3, error
@@ -17,6 +18,7 @@ _WHOLE_AT_ONE_NODE = frozenset(
     CLUSTER|HELP CLUSTER|INFO CLUSTER|KEYSLOT CLUSTER|MYID CLUSTER|MYSHARDID CLUSTER|NODES CLUSTER|REPLICAS
     CLUSTER|SHARDS CLUSTER|SLAVES CLUSTER|SLOTS""".split()
 )
+_OF_ONE_SLOT = (b"CLUSTER|COUNTKEYSINSLOT", b"CLUSTER|GETKEYSINSLOT")
 _WHOLE_SECTIONS = (b"# Server\r", b"# Modules\r", b"# Cluster\r")
 _WHOLE_FIELDS = (b"role:", b"maxmemory_policy:")
 # The source of a Lua pattern that begins with a field's name and cannot reach another line.
@@ -29,8 +31,15 @@ _PARTIAL_INFO = (
 )
 
 
-def needs_other_nodes(command: Command, is_unsharded: bool) -> bool:
-    """Whether a call is refused. INFO is not, but its reply must pass `whole_info`."""
+def needs_other_nodes(
+    command: Command, argv: list[bytes], is_unsharded: bool, own_slot: int, served: bytearray
+) -> bool:
+    """Whether a call is refused. INFO is not, but its reply must pass `whole_info`.
+
+    `own_slot` is that of the request that makes the call, and negative if it has none.
+    """
+    if command.name in _OF_ONE_SLOT:
+        return not (own_slot >= 0 and argv[2] == b"%d" % own_slot and served[own_slot] == SlotMark.SERVED)
     if command.spec.names_keys or (command.uses_database and is_unsharded):
         return False
     if command.name in _WHOLE_AT_ONE_NODE or command.name == b"INFO":

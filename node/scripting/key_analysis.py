@@ -23,6 +23,7 @@ _TOKEN = rb"""(?xs) \s+ | --\[(?P<a>=*)\[.*?\](?P=a)\] | --[^\n\r]* | \A\#![^\n]
 _TEXT_BYTES_MAX = 65536
 _APIS = (b"redis", b"server")
 _CALLS = (b"call", b"pcall")
+_MATCHERS = (b"match", b"gmatch", b"find")
 _REFLECTION = frozenset((b"_G", b"getfenv", b"setfenv", b"loadstring", b"load", b"debug"))
 _SHARED_JSON = frozenset(
     (b"encode", b"decode", b"null", b"new")
@@ -57,8 +58,8 @@ def may_use_result(text: bytes, command: bytes) -> bool:
 def patterns_for_result(text: bytes, command: bytes) -> frozenset[bytes | None]:
     """The patterns that a script matches a command's reply against, with None if it may do anything else.
 
-    A pattern is the source of a literal for `match` or `find`, between its quotes. The reply may pass through
-    one local variable. `text` has compiled, and `command` is in lower case.
+    A pattern is the source of a literal for `match`, `gmatch` or `find`, between its quotes. The reply may
+    pass through one local variable. `text` has compiled, and `command` is in lower case.
     """
     return frozenset(_Tokens(text).patterns_for_result(command))
 
@@ -261,7 +262,7 @@ class _Tokens:
             return None
         is_last = tokens[at + 1 : at + 2] == [b")"] or tokens[at + 1 : at + 6] == b", 1 , true )".split()
         is_literal = tokens[at][:1] in (b"'", b'"')
-        return tokens[at][1:-1] if function in (b"match", b"find") and is_literal and is_last else None
+        return tokens[at][1:-1] if function in _MATCHERS and is_literal and is_last else None
 
     def _is_of_string_library(self, at: int) -> bool:
         places = self._places_of(b"string")

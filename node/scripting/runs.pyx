@@ -281,7 +281,7 @@ cdef int _confine(Run run, Call call) except -1 nogil:
     cdef int route = call.command.route
     if route == FANOUT or route >= SESSION:
         with gil:
-            if needs_other_nodes(call.command, call.db.only_slot >= 0):
+            if needs_other_nodes(call.command, call.arguments(), call.db.only_slot >= 0, run.slot, run.client.served):
                 return call.fail(
                     b"ERR A script runs on one shard, so it cannot call '%b' on a proxy port. %b"
                     % (call.command.title, _remedy(call.command))

@@ -2,6 +2,11 @@
 
 from __future__ import annotations
 
+from contextlib import contextmanager
+
+from gossip.slots import key_slot
+from waiting import wait_until
+
 MODULE = """
 from node.modules.api import OK, RW, WRITE, Commands, Route, bulk, command, counted_keys, key, number
 from node.registry.spec import ADMIN
@@ -17,6 +22,13 @@ declare(b"COUNTHERE", lambda call, argv: number(call.db.count), route=Route.HERE
 declare(b"HAS", lambda call, argv: number(int(call.read(argv[1]) is not None)))
 declare(b"RUN", lambda commands, call, argv: commands.reply(call, *argv[1:]), needs=Commands, flags=WRITE)
 declare(b"MANAGE", lambda call, argv: OK, flags=ADMIN)
+
+def store(call, argv):
+    call.db.put(argv[-2], call.db.key_slot(argv[-2]), argv[-1])
+    return OK
+
+declare(b"STORE", store, flags=WRITE)
+declare(b"STOREBESIDE", store, 4, flags=WRITE, keys=[key(1, RW)])
 
 def evaluate(commands, call, argv):
     names = {"call": call, "db": call.db, "k": argv[1], "number": number}
@@ -37,6 +49,9 @@ def test_only_partial_answers_are_refused(start_cluster, tmp_path):
     check_requests_that_omit_their_keys(cluster)
     check_that_the_database_stays_selected(cluster)
     check_messages(cluster)
+    check_writes_without_keys_while_their_database_moves(cluster)
+    check_undeclared_keys_while_a_slot_moves(cluster)
+    check_undeclared_keys_while_keys_move_one_by_one(cluster)
 
 
 def check_commands_without_keys(cluster):
@@ -74,6 +89,7 @@ def check_commands_with_keys(cluster):
         "db.slot_count(call.slot), len(db.slots[call.slot]), db.index": (2, 2, 0),
         "db.put_all([], []), db is call.databases[0], bool(db)": (None, True, True),
         "b'redis_version' in run('INFO server')": True,
+        "run('CLUSTER COUNTKEYSINSLOT 15495')": 2,
     }
     partial = """
         run('DBSIZE'); run('KEYS *'); run('SCAN 0'); run('RANDOMKEY'); run('FLUSHDB'); db.count;
@@ -82,7 +98,8 @@ def check_commands_with_keys(cluster):
     """
     elsewhere = """
         run('FLUSHALL'); run('PUBSUB NUMPAT'); run('INFO'); call.databases[0].read(b'b', 3300, 0);
-        call.databases[0].deadline(b'b'); call.databases[0].put(b'b', 3300, b''); call.databases[2].count
+        call.databases[0].deadline(b'b'); call.databases[0].put(b'b', 3300, b''); call.databases[2].count;
+        run('CLUSTER COUNTKEYSINSLOT 3300'); db.databases[0].count
     """
     for way in (("KEYED", "a"), ("EVAL", "return redis.call('KEYED', KEYS[1], ARGV[1])", 1, "a")):
         for expression, value in whole.items():
@@ -92,6 +109,7 @@ def check_commands_with_keys(cluster):
         assert unsharded.ask(*way, "run('DBSIZE'), call.database.count, call.read(b'n')") == b"(1, 1, 4)"
         assert "one shard" in unsharded.ask(*way, "call.databases[0].count")
     assert "one shard" in client.ask("KEYLESS", "call.database.count")
+    assert "one shard" in str(unsharded.ask("KEYLESS", "db.databases[0].count"))
     assert client.ask("DBSIZE") == 3
 
 
@@ -129,3 +147,51 @@ def check_messages(cluster):
         assert "subscribers" in str(client.ask("RUN", "PUBLISH", "other", "hi"))
         replies = [client.ask("KEYED", "a", f"run('SPUBLISH {channel} hi')") for channel in "abc"]
         assert [isinstance(reply, bytes) for reply in replies].count(True) == 1, "one owner for each"
+
+
+@contextmanager
+def moving(cluster, key, source, target):
+    """The block runs between the snapshot of the key's slot and the hand-over."""
+    admin, slot = cluster.admins[source], key_slot(key)
+    assert admin.ask("DEBUG", "SLOTMIGRATION", "PREVENT-PAUSE", 1) == b"OK"
+    request = ("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", slot, slot, "NODE", cluster.ids[target])
+    wait_until(lambda: admin.ask(*request) == b"OK", "the move begins")
+    wait_until(lambda: b"waiting-to-pause" in admin.raw("CLUSTER", "GETSLOTMIGRATIONS"), "the snapshot")
+    yield
+    assert admin.ask("DEBUG", "SLOTMIGRATION", "PREVENT-PAUSE", 0) == b"OK"
+    wait_until(lambda: "MOVED" in str(admin.ask("TYPE", key)), "the slot has moved")
+
+
+def check_writes_without_keys_while_their_database_moves(cluster):
+    client, old_owner, replica = cluster.connect(2, ("SELECT", 3)), cluster.direct(0), cluster.direct(3)
+    assert old_owner.ask("SELECT", 3) == b"OK"
+    with moving(cluster, b"3", 0, 1):
+        assert client.ask("STORE", "x", "1") == old_owner.ask("STORE", "y", "2") == b"OK"
+    assert client.ask("MGET", "x", "y") == [b"1", b"2"]
+    replica.pipeline(("READONLY",), ("SELECT", 3))
+    wait_until(lambda: replica.ask("MGET", "x", "y") == [b"1", b"2"], "the new owner's replica has them")
+    assert "MOVED" in str(old_owner.ask("STORE", "z", "3"))
+
+
+def check_undeclared_keys_while_a_slot_moves(cluster):
+    """The keys b and f are in two slots of one shard."""
+    client = cluster.connect(2)
+    assert client.ask("STOREBESIDE", "b", "f", "before") == b"OK"
+    with moving(cluster, b"f", 0, 2):
+        for request in (("STOREBESIDE", "b", "f", "1"), ("STOREBESIDE", "f", "b", "1")):
+            assert "TRYAGAIN" in str(client.ask(*request))
+        assert "TRYAGAIN" in str(client.ask("KEYED", "b", "run('SET f 1')"))
+        assert client.ask("STOREBESIDE", "f", "{f}2", "during") == b"OK"
+    assert client.ask("MGET", "f", "{f}2") == [b"before", b"during"]
+
+
+def check_undeclared_keys_while_keys_move_one_by_one(cluster):
+    client, source, target = cluster.connect(1), cluster.admins[2], cluster.admins[0]
+    assert target.ask("CLUSTER", "SETSLOT", 15495, "IMPORTING", cluster.ids[2]) == b"OK"
+    assert source.ask("CLUSTER", "SETSLOT", 15495, "MIGRATING", cluster.ids[0]) == b"OK"
+    assert source.ask("MIGRATE", "127.0.0.1", cluster.nodes[0].port, "{a}2", 0, 50_000) == b"OK"
+    for here, there, value in (("a", "{a}2", b"b'x'"), ("{a}2", "a", b"b'y'")):
+        assert client.ask("KEYED", here, "call.read(k)") == value
+        for expression in (f"call.read(b'{there}')", "db.slot_count(call.slot)"):
+            assert "TRYAGAIN" in str(client.ask("KEYED", here, expression)), expression
+        assert "one shard" in str(client.ask("KEYED", here, "run('CLUSTER COUNTKEYSINSLOT 15495')"))

@@ -146,6 +146,9 @@ def test_a_script_keeps_to_its_slot(cluster, at, run):
             assert "A script runs on one shard" in each.ask(*run, 1, "c", *line.split())
         assert each.ask(*run, 1, "c", "INCR", "{c}undeclared") == 1
         assert each.ask(*run, 1, "c", "PUBLISH", "news", "") == 0
+    for each, slot in ((client, 7365), (unsharded, 9842)):
+        assert each.ask(*run, 1, "c", "CLUSTER", "COUNTKEYSINSLOT", slot) == 1
+        assert each.ask(*run, 1, "c", "CLUSTER", "GETKEYSINSLOT", slot, 9) == [b"{c}undeclared"]
     assert cluster.admins[1].ask(*run, 0, "GET", "g") is None, "the ordinary port is as in Redis"
 
 
@@ -161,6 +164,8 @@ def test_a_script_reads_what_one_node_knows_in_full(cluster, at):
             "local _, _, v = string.find(redis.pcall('INFO'), 'redis_version:(%d+.%d+%.[0-9]+)') return v",
             r"local i = redis.call('INFO') if not i:find('other_version') and i:find('\r\nrole:master\r\n', "
             "1, true) then return i:match('redis_version:%s*([%d%.]+)') end",
+            "for v in string.gmatch(redis.call('INFO'), 'redis_version:(%S+)') do return v end",
+            "local i = redis.call('INFO') for v in i:gmatch('redis_version:(%S+)') do return v end",
             "redis.setresp(3) return redis.call('INFO').verbatim_string.string:match('redis_version:(%S+)')",
         ):
             assert client.ask("EVAL", text, 0) == client.ask("EVAL", text, 1, "c") == version, text
