@@ -162,6 +162,12 @@ class Context:
         return (record := self.record) is not None and record.is_active
 
     @property
+    def has_slots_at_stake(self) -> bool:
+        """Whether our shard has slots, or may have the keys of slots that are moving."""
+        mine, record = self.state.my_primary, self.record
+        return bool((mine and mine.slots) or (record and record.moves) or self.state.importing)
+
+    @property
     def recorded_slots(self) -> SlotSet:
         """The slots whose keys here are kept or deleted as the record says (`gossip.durable.moves`)."""
         record = self.record

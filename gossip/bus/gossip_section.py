@@ -115,7 +115,7 @@ class GossipSection:
         A primary decides its shard's id; a replica decides only if we do not know its primary. A recorded
         shard keeps its id while it has slots: its primary may have been reset, and we need the record.
         """
-        if self._ctx.is_recorded and sender is self._ctx.me.primary and sender.slots:
+        if self._ctx.is_recorded and sender is self._ctx.me.primary and self._ctx.has_slots_at_stake:
             return
         if sender.primary is None and self._ctx.state.set_shard(sender, shard_id):
             self._ctx.save_news(sender)

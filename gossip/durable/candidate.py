@@ -5,7 +5,7 @@ in-sync nodes as they are. So a winner that nobody hears confirms nothing, and t
 
 When to stand is a matter of availability only. A node stands when the recorded primary
 
-- says that it does not lead, or asks to be replaced;
+- says that it does not lead, asks to be replaced, or was reset;
 - is lost to this node and to a majority of the voters; or
 - is lost to so many replicas that they can write without it, and it cannot write without them.
 
@@ -150,7 +150,7 @@ class RecordCandidate:
         mine = self._ctx.state.my_primary
         return (
             mine is not None
-            and (mine.myself or bool(mine.slots or record.moves or self._ctx.state.importing))
+            and (mine.myself or self._ctx.has_slots_at_stake)
             and self._shard.has_lost_primary(record)
         )
 
@@ -158,12 +158,20 @@ class RecordCandidate:
         ctx, primary = self._ctx, self._ctx.state.members.get(record.primary)
         if primary is None or primary.myself or primary.keeps_records is False:
             return primary is not None
+        if self._was_reset(primary, record):
+            return True
         status = self._shard.statuses(record).get(record.primary)
         if status is None:
             return False
         if not status.copy_id:  # it has left the shard; if we are its replica, we will too
             return primary is not ctx.me.primary
         return not status.is_leader or (status.is_yielding and not self._host.has_bad_disk())
+
+    def _was_reset(self, primary: Member, record: ShardRecord) -> bool:
+        """Whether it runs as an empty primary of another shard. It then answers strangers' PINGs only."""
+        shard = primary.said and primary.said.shard_id
+        has_left = primary.is_primary and not primary.pfail and shard not in (None, record.shard)
+        return has_left and not primary.slots - self._ctx.state.unclaimed
 
     def _statuses(self, record: ShardRecord) -> dict[NodeId, NodeStatus]:
         """The reports and our own status. A node that was forgotten has no data."""

@@ -9,7 +9,7 @@ from collections.abc import Callable
 
 import pytest
 
-from gossip.admin import FailoverMode
+from gossip.admin import FailoverMode, SlotAction
 from gossip.core import Core
 from gossip.health import DownReason
 from gossip.settings import Settings
@@ -17,6 +17,7 @@ from gossip.testing.checkers import InvariantError
 from gossip.testing.cluster import BUS_PORT, PORT
 from gossip.testing.durable.cluster import SLOTS, DurableCluster
 from gossip.testing.durable.handover import Handover
+from gossip.testing.durable.storage import FileVersion
 
 TIMEOUT_MS = 1_000
 LONG_MS = 3_000
@@ -344,6 +345,46 @@ def test_a_primary_with_synced_files_restarts_without_its_partner() -> None:
     cluster.power_off(2)
     cluster.start(1)
     assert cluster.writes_within(2 * TIMEOUT_MS + 1_000)
+
+
+def empty_and_reset(cluster: DurableCluster, number: int, *, hard: bool = False) -> None:
+    """Nobody has the time to miss the node."""
+    cluster.crash(number)
+    cluster.machine(number).versions = [FileVersion()]
+    cluster.start(number)
+    assert cluster.order(number, "reset", lambda core, now_ms: core.reset(now_ms, hard=hard))
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("way", ["soft", "hard", "met again"])
+@pytest.mark.parametrize("copies", [3, 2])
+def test_writes_resume_if_the_primary_is_reset(copies: int, way: str) -> None:
+    cluster = formed(copies - 1, 4 - copies, (2, 3, 4), may_shrink=copies == 2)
+    empty_and_reset(cluster, 1, hard=way == "hard")
+    if way == "met again":
+        cluster.act(1, lambda core, now_ms: core.meet(cluster[4].ip, PORT, BUS_PORT, now_ms))
+    assert cluster.writes_within(TIMEOUT_MS + 1_000)
+    assert in_sync(cluster) == set(range(2, copies + 1))
+
+
+@pytest.mark.extended
+def test_an_outdated_replica_does_not_replace_a_reset_primary() -> None:
+    cluster = formed(1, 2, (2, 3, 4), may_shrink=True)
+    fall_behind(cluster, 2)
+    empty_and_reset(cluster, 1)
+    assert not cluster.writes_within(2 * TIMEOUT_MS)
+    assert cluster.core(2).election_wait[0] == "not-in-sync"
+
+
+@pytest.mark.extended
+def test_a_reset_primary_is_replaced_while_it_imports_its_first_slot() -> None:
+    cluster, source = formed(1, 3, (1, 2, 5)), 1
+    assert cluster.replicate(4, 3)
+    assert cluster.advance_until(lambda: cluster.core(4).is_in_sync, LONG_MS)
+    slot = SLOTS[0], SlotAction.IMPORTING, cluster.name_of(source)
+    cluster.act(4, lambda core, now_ms: core.set_slot(*slot, now_ms, told=True))
+    empty_and_reset(cluster, 3)
+    assert cluster.advance_until(lambda: cluster.core(4).state.me.is_primary, TIMEOUT_MS)
 
 
 FAULTS: dict[str, tuple[Callable[[DurableCluster, int], None], int]] = {

@@ -301,7 +301,7 @@ def test_files_do_not_pass_for_those_of_a_later_copy(new_shard: NewShard, tmp_pa
     shard.write(*shard.nodes)
 
 
-def test_a_reset_primary_does_not_take_its_replica_along(new_shard: NewShard) -> None:
+def test_a_replica_keeps_its_data_and_replaces_a_reset_primary(new_shard: NewShard) -> None:
     shard = new_shard(replicas=1, witness=True)
     cluster, (primary, replica) = shard.cluster, shard.nodes
     cluster.join(cluster.start_node())
@@ -315,7 +315,6 @@ def test_a_reset_primary_does_not_take_its_replica_along(new_shard: NewShard) ->
     replica.restart()
     wait_until(lambda: replica.log.count("Full resync from master") > 3 or not replica.call("DBSIZE"))
     assert replica.call("DBSIZE") == 1
-    primary.kill()
     replica.call("CONFIG", "SET", "cluster-node-timeout", 1000)
     assert eventually(lambda: replica.call("EXISTS", *shard.confirmed)) == 1
 
