@@ -14,7 +14,8 @@ Config epochs decide between claims, but nothing shows which of two reports abou
 keep a report that differs from our own beside it (`ClusterState.enrolled`), until the replica itself speaks.
 
 Redis, Valkey and older releases would go on counting primaries, so they are refused while voters are named.
-So are the nodes of another cluster that has slots or voters of its own.
+So are the nodes of another cluster that has slots or voters of its own, and nodes with voters that this
+cluster had under an earlier origin.
 """
 
 from __future__ import annotations
@@ -95,7 +96,8 @@ class VoterSync:
         if theirs.origin == state.voter_set.origin:
             return False
         if theirs.named:
-            return bool(state.voter_set.named or (sender is None and state.assigned))
+            may_be_next = sender is not None and theirs.version >= state.voter_set.version
+            return bool(state.voter_set.named or (state.assigned and not may_be_next))
         return bool(state.voter_set.named and sender is None and is_joining and header.slots)
 
     def _refuse(self, link: Link, header: Header, reason: str) -> None:

@@ -502,3 +502,31 @@ def test_a_forgotten_node_brings_back_no_record_from_before_redis_rule() -> None
     cluster.advance(LONG_MS)
     assert cluster.core(1).record == record
     assert cluster.writes_within(500)
+
+
+@pytest.mark.extended
+def test_a_forgotten_voter_brings_back_no_record_after_two_returns_to_redis_rule() -> None:
+    cluster = formed(2, 2, voters=(1, 3, 4))
+    cluster.configure(range(1, 6), forget_ttl_ms=TIMEOUT_MS)
+
+    def set_voters(*voters: int) -> None:
+        assert cluster.try_set_voters(1, list(voters))
+        assert cluster.advance_until(lambda: all(c.next_voters is None for c in cluster.cores()), 2 * LONG_MS)
+        cluster.advance(500)
+
+    cluster.crash(3)
+    cluster.ledger.give_up_records()
+    set_voters()
+    cluster.crash(5)  # it still knows 3
+    cluster.forget(3)
+    cluster.forget(5)
+    set_voters(1, 2, 4)
+    set_voters()
+    voter_set = cluster.core(1).state.voter_set
+    cluster.start(5)
+    cluster.act(1, lambda core, now_ms: core.meet(cluster[5].ip, PORT, BUS_PORT, now_ms))
+    cluster.advance(TIMEOUT_MS)
+    cluster.start(3)
+    cluster.advance(LONG_MS)
+    assert [cluster.core(number).state.voter_set for number in (1, 2, 4, 5)] == [voter_set] * 4
+    assert cluster.writes_within(500)
