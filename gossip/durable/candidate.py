@@ -268,6 +268,7 @@ class RecordCandidate:
         if not ctx.epoch_held:
             ctx.me.config_epoch = record.epoch if record.epoch > mine.config_epoch else self._epochs.next()
             ctx.log(LogLevel.NOTICE, f"configEpoch set to {ctx.me.config_epoch} after successful failover")
+        ctx.decisions["stand-in elected"] += bool(self._hand_back.owed_to)
         self._on_elected(leases_end_ms)
         if ctx.settings.minimum_copies < record.minimum:
             ctx.decisions["minimum inherited"] += 1

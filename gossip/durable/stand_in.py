@@ -4,7 +4,8 @@ A restarted primary is often behind its replicas, if only by a PING. It can catc
 leader, so one of them must lead for a moment, or the shard would wait with all its nodes up. Once the
 primary is in sync again, the stand-in asks it to take the shard back by a planned failover.
 
-All this is a matter of availability. Both elections follow the usual rules.
+All this is a matter of availability. Both elections follow the usual rules. So nothing is saved, and a
+stand-in that restarts is a primary like any other.
 """
 
 from __future__ import annotations
@@ -68,4 +69,5 @@ class HandBack:
         ctx = self._ctx
         if sender is ctx.me.primary and ctx.record and not (ctx.is_learner or ctx.manual.active):
             ctx.log(LogLevel.NOTICE, f"Taking the shard back from {sender.label}, which has stood in.")
+            ctx.decisions["shard taken back"] += 1
             self._manual.start(may_ask=False)

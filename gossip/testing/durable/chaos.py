@@ -21,6 +21,8 @@ from gossip.testing.durable.handover import Handover
 
 NODE_TIMEOUT_MS = 1_000
 ROUNDS = 2
+NO_FAILOVER_SHARE = 0.25
+"""Of the seeds, in which some or all nodes have cluster-replica-no-failover."""
 
 
 class Theme(Enum):
@@ -62,6 +64,8 @@ def play(seed: int, theme: Theme | None = None, *, records: bool = True) -> Dura
     cluster.client_pause_ms, cluster.has_readers = rng.choice((60, 200, 400)), rng.random() < 0.7
     for machine in cluster.machines:
         machine.keeps_records, machine.resumes_stream = records, rng.random() < 0.3
+    if records:
+        cluster.configure(_without_failover(seed, len(cluster.nodes)), replica_no_failover=True)
     try:
         chaos = DurableChaos(cluster, rng, theme, replicas)
         cluster.form(replicas, witnesses=witnesses, voters=chaos.voters)
@@ -74,6 +78,13 @@ def play(seed: int, theme: Theme | None = None, *, records: bool = True) -> Dura
         error.add_note(f"again with gossip.testing.durable.chaos.play({seed}, {theme}, records={records})")
         raise
     return cluster
+
+
+def _without_failover(seed: int, node_count: int) -> list[int]:
+    """Drawn from a stream of its own, so that it changes no other choice of the seed."""
+    rng = Random(f"no-failover {seed}")
+    share = rng.choice((0.5, 1)) if rng.random() < NO_FAILOVER_SHARE else 0
+    return [number for number in range(1, node_count + 1) if rng.random() < share]
 
 
 class DurableChaos(Chaos):
@@ -210,7 +221,7 @@ class DurableChaos(Chaos):
         if self._replicas > self._wanted and self._rng.random() < 0.4:
             for number in set(self._numbers) - {victim}:
                 cluster.start(number)
-            if not cluster.writes_within(5 * NODE_TIMEOUT_MS):
+            if not (cluster.writes_within(5 * NODE_TIMEOUT_MS) or victim in self._awaited().values()):
                 raise InvariantError(f"stuck while only {victim} is off")
         else:
             cluster.truncate(victim)
@@ -218,6 +229,15 @@ class DurableChaos(Chaos):
                 cluster.start(number)
                 cluster.advance(self._rng.randint(0, 50))
         cluster.recover()
+
+    def _awaited(self) -> dict[int, int]:
+        """The nodes that only cluster-replica-no-failover keeps from standing, each with its primary."""
+        cluster = self._cluster
+        return {
+            number: int(cluster.number_of(record.primary))
+            for number, life in cluster.lives.items()
+            if (record := life.core.record) and (why := life.core.election_wait) and why[0] == "no-failover"
+        }
 
     # the operator
 
@@ -280,8 +300,15 @@ class DurableChaos(Chaos):
             cluster.order(number, "replicate no one", Core.replicate_no_one)
 
     def _restore_members(self) -> None:
-        """Meet the forgotten nodes again, and give a shard that cannot write a replica that is free."""
+        """Meet the forgotten nodes again, and give a shard that cannot write a replica that is free.
+
+        Let a replica fail over if the primary that it waits for has left the shard.
+        """
         cluster = self._cluster
+        for number, primary in self._awaited().items():
+            shards = {cluster.core(at).state.me.shard_id for at in (number, primary) if at in cluster.lives}
+            if len(shards) > 1:
+                cluster.configure([number], replica_no_failover=False)
         selves = {life.node.number: life.core.state.me for life in cluster.running()}
         for number, me in selves.items():
             views = [core.state.members.get(me.node_id, me) for core in cluster.cores()]

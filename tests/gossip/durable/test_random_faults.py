@@ -23,6 +23,13 @@ def test_a_voter_saves_the_promises_that_it_collects_from_others() -> None:
 
 
 @pytest.mark.extended
+def test_a_seed_has_a_replica_stand_in_and_hand_back() -> None:
+    decisions = play(400033).decisions()
+    assert decisions["stand-in elected"]
+    assert decisions["shard taken back"]
+
+
+@pytest.mark.extended
 def test_a_seed_finds_a_loss_without_records() -> None:
     with pytest.raises(InvariantError, match="confirmed writes"):
         play(7, Theme.RESTARTS, records=False)
