@@ -22,6 +22,7 @@ cpdef enum StateFlag:
     REPLICA_BEHIND = 0x8000  # so writes do not run in parallel
     SLOTS_RESERVED = 0x10000  # see node.dispatch.reservations
     SNAPSHOTTING = 0x20000  # writes may have to wait: see node.dispatch.snapshot_waits
+    READS_PAUSED = 0x40000  # with PAUSED: also commands that read data
 
 cdef enum:
     RESERVED_FOR_WRITING = -1

@@ -126,6 +126,7 @@ class Clients(ClientTable):
             self._timer = self._timers.at(next_ms, self._pauses_changed)
         self._server_state.set(StateFlag.PAUSED, bool(self._pauses))
         self._server_state.set(StateFlag.ALL_PAUSED, any(each.all_commands for each in self._pauses.values()))
+        self._server_state.set(StateFlag.READS_PAUSED, any(each.reads for each in self._pauses.values()))
         for hear in self.on_pause:
             hear()
         for client in list(self._postponed):

@@ -16,7 +16,8 @@ from node.base.borrowed cimport bytearray_data, bytes_data, bytes_len, list_item
 from node.base.parallel cimport ensure_node_lock, is_parallel
 from node.base.state cimport (
     ALL_PAUSED, AOF_FAILED, ASYNC_LOADING, BUSY, DURABLE, FEW_REPLICAS, IMPORT_MODE, LOADING as IS_LOADING, MAXMEMORY,
-    OUT_OF_MEMORY, PAUSED, REPLICA, REPLICA_BEHIND, SAVE_FAILED, SLOTS_HELD, SLOTS_RESERVED, SNAPSHOTTING, STALE as IS_STALE,
+    OUT_OF_MEMORY, PAUSED, READS_PAUSED, REPLICA, REPLICA_BEHIND, SAVE_FAILED, SLOTS_HELD, SLOTS_RESERVED, SNAPSHOTTING,
+    STALE as IS_STALE,
 )
 from node.client.client cimport Client
 from node.client.modes cimport NO_SLOT, Transaction
@@ -142,8 +143,8 @@ cdef class Checks:
             with gil:
                 return _reject_with(call, self.deps.busy_text())
 
-        if (state & ALL_PAUSED or state & PAUSED and flags & (MAY_WRITE | READONLY)) and not call.client.is_replica:
-            if self._pause(call, flags) == BLOCKED:
+        if state & PAUSED and (state & ALL_PAUSED or flags & MAY_WRITE or state & READS_PAUSED and flags & READONLY):
+            if not call.client.is_replica and self._pause(call, flags) == BLOCKED:
                 return BLOCKED
         if state & SLOTS_HELD and self._may_be_held(call) and self._hold(call) == BLOCKED:
             return BLOCKED
