@@ -42,7 +42,7 @@ cdef class ReplyGuard:
         cdef int64_t* offsets = <int64_t*> allocate((ALL_SLOTS + 1) * sizeof(int64_t))
         memset(offsets, 0, ALL_SLOTS * sizeof(int64_t))
         free(self.changed_at)
-        offsets[<int> ALL_SLOTS] = self.data_offset[0]
+        offsets[<int> ALL_SLOTS] = self.last_change = self.data_offset[0]
         self.changed_at, self.visible_offset, self.is_on = offsets, NO_OFFSET, True
 
     def turn_off(self):

@@ -17,7 +17,7 @@ from cpython.object cimport PyObject
 from libc.stdint cimport uint32_t, uint64_t
 from libc.string cimport strcmp
 
-from node.base.atomics cimport poke_int64
+from node.base.atomics cimport add_int, poke_int64
 from node.base.borrowed cimport bytes_data, bytes_len, list_item, list_len, set_len
 from node.base.parallel cimport add_count, ensure_node_lock
 from node.client.guard cimport ALL_SLOTS, LATEST
@@ -108,6 +108,8 @@ cdef class Effects:
 
     cdef void mark(self, int slot) noexcept nogil:
         poke_int64(&self.guard.changed_at[slot], LATEST)
+        if not self._marked.size:
+            add_int(&self.guard.marking_threads, 1)
         if not self._marked.size or (<int*> (self._marked.start + self._marked.size) - 1)[0] != slot:
             append(&self._marked, &slot, sizeof(int))
 
@@ -126,6 +128,8 @@ cdef class Effects:
         self.log.drain()
         for at in range(self._marked.size // sizeof(int)):
             poke_int64(&self.guard.changed_at[(<int*> self._marked.start)[at]], self.guard.data_offset[0])
+        poke_int64(&self.guard.last_change, self.guard.data_offset[0])
+        add_int(&self.guard.marking_threads, -1)
         clear(&self._marked)
         return 0
 
