@@ -407,6 +407,7 @@ class Cluster:
 
     def carry_out(self) -> None:
         """Runs the pending effects in order, and arms the next deadline."""
+        self._replication.follower.recheck()
         if self._busy or not self._running:
             return  # the outer call, or the start, does what is left
         self._busy = True
@@ -562,7 +563,7 @@ class Cluster:
         return knows
 
     def may_confirm(self) -> bool:
-        """Whether this replica may acknowledge its data now."""
+        """Whether this replica may acknowledge its data, until the next `carry_out`."""
         self.core.keep_whole()
         self.carry_out()
         return self.core.may_confirm

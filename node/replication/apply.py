@@ -34,8 +34,6 @@ from node.tls.socket import TlsSocket, take_over
 
 SLICE_NS = 2_000_000
 ACK_AGAIN_S = 0.1  # after an acknowledgement that could not be sent
-_ACK = b"*3\r\n$8\r\nREPLCONF\r\n$3\r\nACK\r\n$%d\r\n%b\r\n"
-_ACK_SYNCED = b"*5" + _ACK[2:] + b"$4\r\nFACK\r\n$%d\r\n%b\r\n"
 
 
 class Membership(Protocol):
@@ -69,7 +67,7 @@ class Applier(StreamReader):
         cluster: Membership | None,
         on_refusal: Callable[[StreamError], None],
     ) -> None:
-        super().__init__(client, stream, context.policy, dispatcher)
+        super().__init__(client, stream, aof.writer, context.policy, dispatcher)
         self.slice_ns = SLICE_NS
         self._stream = stream
         self._policy = context.policy
@@ -87,9 +85,6 @@ class Applier(StreamReader):
         self._failure: Exception | None = None
         self._ack_due = trio.Event()
         self._silent_s = self._offset_before = 0
-        self._unsent_ack = b""
-        self._awaits_sync = False  # the primary has asked, and not all is on disk yet
-        self.awaits_files = False
 
     async def follow(self, connection: BufferedStream, rest: bytes) -> None:
         """Applies `rest` and all that arrives, until cancelled. Raises LinkError or StreamError."""
@@ -112,6 +107,7 @@ class Applier(StreamReader):
     def end(self) -> None:
         """Applies nothing more."""
         self.client.closing = True
+        self.watch_syncs()
         self._stop_polling()
 
     def fail(self, failure: Exception) -> None:
@@ -178,6 +174,7 @@ class Applier(StreamReader):
         if self._silent_s >= timeout_s:
             self.fail(TimedOut(self._peer, f"MASTER timeout: no data nor PING received for {timeout_s} s"))
         else:
+            self.recheck()
             self.acknowledge()
 
     async def _restore(self, request: list[bytes]) -> bool:
@@ -206,52 +203,35 @@ class Applier(StreamReader):
 
     # Acknowledging
 
-    def acknowledge(self) -> None:
-        """Sends our offset; if that is not possible now, a task tries again."""
-        if self.wants_sync:
-            self.wants_sync = False
-            self._aof.writer.hurry()
-        if not self._send_ack():
-            self._ack_due.set()
+    def may_acknowledge(self) -> bool:
+        """The answer holds until `recheck`."""
+        aof = self._aof
+        self.is_cleared = self._cluster is None or self._cluster.may_confirm()
+        self.has_file, self.has_base = aof.is_on, aof.holds_all
+        self.awaits_files &= aof.is_starting
+        return self.is_cleared
 
-    def more_is_synced(self) -> None:
-        """Called when more of the append-only file is synced."""
-        if self._awaits_sync or self.awaits_files:
-            self._ack_due.set()
+    def recheck(self) -> None:
+        """Call when the cluster or the append-only file may have changed."""
+        self.is_cleared = False
+        if self.awaits_files and not self._aof.is_starting:
+            self.acknowledge_soon()
+
+    def watch_syncs(self) -> None:
+        """Acknowledges again after each sync, as long as the primary waits for one."""
+        callbacks = self._aof.writer.on_synced
+        if self.acknowledge_soon in callbacks:
+            callbacks.remove(self.acknowledge_soon)
+        if self.awaits_sync and not self.client.closing:
+            callbacks.append(self.acknowledge_soon)
+
+    def acknowledge_soon(self) -> None:
+        self._ack_due.set()
 
     async def _acknowledge_when_due(self) -> None:
         while True:
             self._ack_due = trio.Event()
-            if self._send_ack():
+            if self.send_ack():
                 await self._ack_due.wait()
             else:
                 await trio.sleep(ACK_AGAIN_S)
-
-    def _send_ack(self) -> bool:
-        aof, cluster = self._aof, self._cluster
-        if cluster is not None and not cluster.may_confirm():
-            return False  # a replica with less data may replace the primary
-        if self.client.closing or (self._unsent_ack and not self._send()):
-            return False
-        if self.is_awaited or aof.writer.position_epoch:  # postponed writes would be left out
-            aof.writer.write_out()
-        self.awaits_files &= aof.is_starting
-        offset = b"%d" % (-1 if self.awaits_files else aof.writer.offset_to_acknowledge)
-        synced_offset = aof.synced_offset()
-        if synced_offset is None:
-            self._unsent_ack = _ACK % (len(offset), offset)
-        else:
-            synced = b"%d" % synced_offset
-            self._unsent_ack = _ACK_SYNCED % (len(offset), offset, len(synced), synced)
-            self._awaits_sync = (self._awaits_sync or self.is_awaited) and synced_offset < self._stream.offset
-        self.is_awaited = False
-        return self._send()
-
-    def _send(self) -> bool:
-        try:
-            self._unsent_ack = self._unsent_ack[self.socket.send(self._unsent_ack) :]
-        except BlockingIOError:
-            return False
-        except OSError:  # reading will find the reason, after all that has arrived
-            self._unsent_ack = b""
-        return not self._unsent_ack

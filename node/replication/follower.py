@@ -237,10 +237,10 @@ class Follower:
         data_ms = self._data_ms if self.applier is None else self.applier.last_io_ms
         return None if data_ms is None else max(0, now_ms - data_ms)
 
-    def more_is_synced(self) -> None:
-        """Called when more of the append-only file is synced; sends an ACK if the primary has asked."""
+    def recheck(self) -> None:
+        """Call when the cluster or the append-only file may have changed, before any further ACK."""
         if self.applier is not None:
-            self.applier.more_is_synced()
+            self.applier.recheck()
 
     def hurry_up(self) -> None:
         """Ends the pause before the next connection attempt."""

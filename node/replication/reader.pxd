@@ -10,6 +10,7 @@ from node.engine.core.buffer cimport Buffer
 from node.engine.core.spliced cimport Spliced
 from node.engine.keyspace.database cimport Policy
 from node.net.source cimport CompiledSource
+from node.persistence.aof.buffer cimport AofBuffer
 from node.replication.stream cimport Stream
 
 
@@ -19,10 +20,13 @@ cdef class StreamReader(CompiledSource):
     cdef public int plain_fd  # its descriptor; -1 with TLS
     cdef readonly int64_t last_io_ms  # steady time
     cdef public int64_t slice_ns
-    cdef public bint is_awaited, wants_sync
+    cdef public bint is_awaited, wants_sync, is_cleared, awaits_files, has_file, has_base
+    cdef readonly bint awaits_sync  # the primary has asked, and not all is on disk yet
     cdef public list long_restore
     cdef public object key_saved
     cdef Stream _stream
+    cdef AofBuffer _file
+    cdef bytes _unsent_ack
     cdef Policy _policy
     cdef Dispatcher _dispatcher
     cdef tuple _refused  # the name and the reply of the request that ended a run
@@ -30,6 +34,9 @@ cdef class StreamReader(CompiledSource):
     cdef size_t _run_bytes  # of them: the queued commands of an open transaction
     cdef Spliced _set_aside  # earlier commands of that transaction, up to its last long one
 
+    cpdef acknowledge(self)
+    cpdef bint send_ack(self) except -1
+    cdef bint _send(self) except -1
     cdef int _read(self) except -1 nogil
     cdef ssize_t _receive(self) except -1 nogil
     cdef ssize_t _receive_by_python(self) except -1 with gil

@@ -7,14 +7,16 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 from cpython.object cimport PyObject
 from libc.errno cimport errno
 from libc.stdint cimport int64_t
+from libc.stdio cimport snprintf
 from libc.string cimport strerror
 
-from node.base.borrowed cimport raise_pending
+from node.base.borrowed cimport bytes_len, raise_pending
 from node.base.clock cimport now_ns
 from node.base.state cimport SNAPSHOTTING
 from node.dispatch.snapshot_waits cimport AwaitedKey, find_awaited_key
 from node.engine.core.blob cimport consume, expect_bytes, lend_buffer
 from node.engine.core.buffer cimport append, close, reserve
+from node.engine.core.numbers cimport write_integer
 from node.engine.core.spliced cimport append_run, clear_spliced, close_spliced, is_empty, run_at, run_count, spliced_bytes
 from node.net.system cimport receive_bytes
 from node.registry.command cimport Command
@@ -35,11 +37,12 @@ cdef class StreamReader(CompiledSource):
 
     `is_awaited`: the primary has asked for our offset, and with `wants_sync` to fsync first. `long_restore` is a
     request that has not run yet, because it can be prepared in slices. `key_saved` is None, or the event that the next
-    request waits for (`node.dispatch.snapshot_waits`).
+    request waits for (`node.dispatch.snapshot_waits`). `is_cleared`: nothing has changed since `may_acknowledge` agreed.
     """
 
-    def __init__(self, Client client not None, Stream stream not None, Policy policy not None, Dispatcher dispatcher not None):
+    def __init__(self, Client client not None, Stream stream not None, AofBuffer file not None, Policy policy not None, Dispatcher dispatcher not None):
         self.client, self._stream, self._policy, self._dispatcher = client, stream, policy, dispatcher
+        self._file, self._unsent_ack = file, b""
         self.last_io_ms, self.plain_fd = dispatcher.clients.clock.steady(), -1
 
     def __dealloc__(self):
@@ -206,3 +209,50 @@ cdef class StreamReader(CompiledSource):
             append_run(&self._set_aside, self._received.start + size, self._run_bytes, blob)
             size, self._run_bytes = size + self._run_bytes, 0
         consume(&self._received, size, blob)
+
+    # Acknowledging
+
+    cpdef acknowledge(self):
+        """Sends our offset; if that is not possible now, a task tries again."""
+        if self.wants_sync:
+            self.wants_sync = False
+            self._file.hurry()
+        if not self.send_ack():
+            self.acknowledge_soon()
+
+    cpdef bint send_ack(self) except -1:
+        cdef char[128] request
+        cdef int size
+        cdef int64_t synced_offset
+        if not (self.is_cleared or self.may_acknowledge()):
+            return False
+        if self.client.closing or (self._unsent_ack and not self._send()):
+            return False
+        if self.is_awaited or bytes_len(self._file.position_prefix):  # postponed writes would be left out
+            self._file.write_all()
+        size = snprintf(request, sizeof(request), b"*%d\r\n$8\r\nREPLCONF\r\n", <int> (5 if self.has_file else 3))
+        size += _put_offset(request + size, b"$3\r\nACK", -1 if self.awaits_files else self._file.offset_to_acknowledge())
+        if self.has_file:
+            synced_offset = self._file.synced_offset() if self.has_base else 0
+            size += _put_offset(request + size, b"$4\r\nFACK", synced_offset)
+            if self.awaits_sync != ((self.awaits_sync or self.is_awaited) and synced_offset < self._stream.offset):
+                self.awaits_sync = not self.awaits_sync
+                self.watch_syncs()
+        self._unsent_ack, self.is_awaited = request[:size], False
+        return self._send()
+
+    cdef bint _send(self) except -1:
+        try:
+            self._unsent_ack = self._unsent_ack[self.socket.send(self._unsent_ack):]
+        except BlockingIOError:
+            return False
+        except OSError:  # reading will find the reason, after all that has arrived
+            self._unsent_ack = b""
+        return not self._unsent_ack
+
+
+cdef int _put_offset(char* out, const char* name, int64_t offset) noexcept:
+    """Writes two arguments of REPLCONF, in at most 40 bytes; returns how many."""
+    cdef char[24] digits
+    cdef int size = write_integer(digits, offset)
+    return snprintf(out, 40, b"%s\r\n$%d\r\n%.*s\r\n", name, size, size, digits)

@@ -135,7 +135,7 @@ class Replication:
         self.primary.confirmation.file = aof.writer
         self.on_data_replaced.append(aof.start_anew)
         stream.on_new_id.append(aof.writer.stop_positions)
-        aof.writer.on_synced.append(self.follower.more_is_synced)
+        aof.on_change.append(self.follower.recheck)
         context.loop.writers.append(self.primary)
         context.clients.on_removed.append(self.primary.closed)
         context.config.on_change_of(

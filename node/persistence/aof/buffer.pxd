@@ -17,11 +17,16 @@ cdef class AofBuffer(Sink):
     cdef bint _has_news  # something was fed since the last attempt to write
     cdef int64_t _stamped_s
     cdef readonly int64_t fed
-    cdef public int64_t written_fed, written_offset, size_bytes
+    cdef public int64_t written_fed, written_offset, synced_fed, size_bytes
+    cdef int64_t _synced_offset
     cdef public Appender appender
     cdef public str write_error, sync_error
-    cdef public bint stamps, postpones
-    cdef public double sync_due_s  # monotonic time
+    cdef readonly list retired  # earlier appenders, to be synced and closed
+    cdef readonly list on_synced
+    cdef object _faults
+    cdef public bint stamps, postpones, syncs_each_write, ignores_errors
+    cdef public double last_sync_s, sync_due_s  # monotonic time
+    cdef readonly int slow_syncs  # in a row
     cdef public bytes position_prefix  # unless empty, each write ends with this and the stream's offset
     cdef readonly int64_t position_offset  # the last of those offsets
     cdef public bint is_position_due  # even without a change
@@ -29,6 +34,10 @@ cdef class AofBuffer(Sink):
     cdef int _write(self, bint force) except -1 nogil
     cdef int _append(self, size_t* written_bytes) noexcept nogil
     cdef bint write_all(self) except -1 nogil
+    cpdef sync_now(self)
+    cpdef synced_up_to(self, int64_t fed, int64_t offset)
+    cpdef int64_t synced_offset(self)
+    cpdef int64_t offset_to_acknowledge(self)
 
     cdef inline bint is_behind(self) noexcept nogil:
         return self.appender is not None and self.written_fed != self.fed

@@ -1,4 +1,7 @@
+from collections.abc import Callable
+
 from node.base.clock import Clock
+from node.base.faults import Faults
 from node.dataset.database import Policy
 from node.dispatch.propagation import Sink
 from node.persistence.aof.appender import Appender
@@ -7,22 +10,34 @@ class AofBuffer(Sink):
     fed: int
     written_fed: int
     written_offset: int
+    synced_fed: int
     size_bytes: int
     appender: Appender | None
+    retired: list[Appender]
+    on_synced: list[Callable[[], None]]
     write_error: str
     sync_error: str
     stamps: bool
     postpones: bool
+    syncs_each_write: bool
+    ignores_errors: bool
+    last_sync_s: float
     sync_due_s: float
+    slow_syncs: int
     position_prefix: bytes
     position_offset: int
     is_position_due: bool
     buffer_bytes: int
     shared_bytes: int
-    def __init__(self, clock: Clock, stream: Sink, policy: Policy) -> None: ...
+    def __init__(self, clock: Clock, stream: Sink, policy: Policy, faults: Faults) -> None: ...
     def annotate(self, line: bytes) -> None: ...
     def flush(self) -> None: ...
     def write(self) -> None: ...
     def write_out(self) -> str: ...
+    def sync_now(self) -> None: ...
+    def synced_up_to(self, fed: int, offset: int) -> None: ...
+    def notify_synced(self) -> None: ...
+    def synced_offset(self) -> int: ...
+    def offset_to_acknowledge(self) -> int: ...
     def drop_pending(self) -> None: ...
     def begin_file(self) -> None: ...

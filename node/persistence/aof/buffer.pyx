@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""What `node.persistence.aof.writer.AofWriter` does in every turn: it buffers the changes, and appends them."""
+"""What `node.persistence.aof.writer.AofWriter` does in every turn: it buffers the changes, appends them, and may sync."""
 
 from libc.stdio cimport snprintf
 from libc.string cimport memset
@@ -15,6 +15,8 @@ from node.engine.core.spliced cimport Spliced
 cdef extern from "<pthread.h>" nogil:
     int pthread_mutex_trylock(Mutex* mutex)
 
+
+cdef double SLOW_SYNC_S = 1.0
 
 cdef Mutex _writer  # held by the worker that appends to the file, which gives up the node's lock meanwhile
 cdef bint _is_appending
@@ -34,13 +36,14 @@ cdef class AofBuffer(Sink):
     """Buffers commands for the append-only file.
 
     A position in the log is a number of runs of commands that were `fed`. `written_fed` is the one up to which they are in the
-    file, and `written_offset` the matching offset of the replication `stream`. The writer keeps the other public attributes up to
-    date, and has the methods for all that is unusual.
+    file, and `written_offset` the matching offset of the replication `stream`. Up to `synced_fed` they would survive a power
+    failure. The writer keeps the other public attributes up to date, and has the methods for all that is unusual.
     """
 
-    def __init__(self, Clock clock not None, Sink stream not None, Policy policy not None):
+    def __init__(self, Clock clock not None, Sink stream not None, Policy policy not None, faults):
         self._clock, self._stream, self._policy, self.is_file, self.position_prefix = clock, stream, policy, True, b""
         self.write_error = self.sync_error = ""
+        self._faults, self.retired, self.on_synced = faults, [], []
 
     def __dealloc__(self):
         move_output(&self._unwritten, NULL, self._unwritten.size)
@@ -107,7 +110,10 @@ cdef class AofBuffer(Sink):
         if has_text(self.write_error):
             with gil:
                 self.write_recovered()
-        if now_ns() >= self.sync_due_s * 1e9:
+        if self.syncs_each_write:
+            with gil:
+                self.sync_now()
+        elif now_ns() >= self.sync_due_s * 1e9:
             with gil:
                 self.sync_if_due()
         return 0
@@ -145,6 +151,41 @@ cdef class AofBuffer(Sink):
         if self._unwritten.size or (self.is_position_due and self.appender is not None):
             self._write(True)
         return not self._unwritten.size or not has_text(self.write_error)
+
+    cpdef sync_now(self):
+        """Syncs the written data in this thread."""
+        cdef double started_s = now_ns() / 1e9
+        if self._faults.sync_delay_ms:
+            self._faults.before_sync()
+        try:
+            for appender in self.retired:
+                appender.sync()
+            self.appender.sync()
+        except OSError as failed:
+            self.sync_failed(failed)
+        self.last_sync_s = now_ns() / 1e9
+        self.slow_syncs = self.slow_syncs + 1 if self.last_sync_s - started_s >= SLOW_SYNC_S else 0
+        self.synced_up_to(self.written_fed, self.written_offset)
+        if self.on_synced:
+            self.notify_synced()
+
+    cpdef synced_up_to(self, int64_t fed, int64_t offset):
+        if fed >= self.synced_fed:
+            self.synced_fed, self._synced_offset = fed, offset
+
+    def notify_synced(self):
+        for callback in tuple(self.on_synced):
+            callback()
+
+    cpdef int64_t synced_offset(self):
+        """The replication offset up to which all changes would survive a power failure."""
+        return self._stream.offset if self.synced_fed == self.fed else self._synced_offset
+
+    cpdef int64_t offset_to_acknowledge(self):
+        """The one up to which they would survive a crash of this process, unless it `ignores_errors`."""
+        if not (self._unwritten.size or _appended_bytes) or (self.ignores_errors and has_text(self.write_error)):
+            return self._stream.offset
+        return self.written_offset
 
     def drop_pending(self):
         move_output(&self._unwritten, NULL, self._unwritten.size)

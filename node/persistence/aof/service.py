@@ -70,6 +70,7 @@ class Aof:
             notes_size=context.config[directives.CLUSTER_ENABLED],
         )
         self.state = AofState.OFF
+        self.on_change: list[Callable[[], None]] = []  # of the state, or of what it promises
         self._bases = FileWriter()
         self._nursery: trio.Nursery | None = None
         self.rewrites = RewriteFigures()
@@ -77,10 +78,17 @@ class Aof:
         self.scheduled = False
         self.base_bytes = 0
         context.config.on_change(directives.APPENDONLY, self._switch)
+        promises = (directives.APPENDFSYNC, directives.NO_APPENDFSYNC_ON_REWRITE)
+        context.config.on_change_of(promises, self._changed)
 
     def _pass(self, event: AofEvent) -> None:
         """Moves to the next state according to the transition table."""
         self.state = NEXT[self.state][event]
+        self._changed()
+
+    def _changed(self) -> None:
+        for callback in self.on_change:
+            callback()
 
     def _in_unit(self) -> bool:
         """Whether a transaction, a script or an import is half done."""
@@ -131,15 +139,7 @@ class Aof:
 
     def is_safe(self, fed: int) -> bool:
         """Whether the changes up to `fed`, an earlier `writer.fed`, would survive a power failure now."""
-        return self.state is AofState.ON and self.writer.synced.fed >= fed
-
-    def synced_offset(self) -> int | None:
-        """The replication offset that is synced to disk; None without an AOF, 0 until the first base."""
-        if self.state is AofState.OFF:
-            return None
-        if self.state is AofState.STARTING:
-            return 0
-        return self.writer.synced.offset
+        return self.state is AofState.ON and self.writer.synced_fed >= fed
 
     def write_all(self) -> None:
         """Writes out all that was fed. Raises AofError if there are no files yet, or the write fails."""

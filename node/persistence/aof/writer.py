@@ -24,7 +24,6 @@ import math
 import os
 import time
 from collections.abc import Callable
-from typing import NamedTuple
 
 import trio
 
@@ -41,16 +40,8 @@ from node.persistence.snapshot import Snapshots
 SYNC_PERIOD_S = 1.0
 POSTPONED_MAX_S = 2.0
 ERROR_LOG_PERIOD_S = 30.0
-SLOW_SYNC_S = 1.0
 SLOW_SYNCS = 2  # in a row, since one may be a hiccup
 SLOW_DISK_KEPT_S = 30.0
-
-
-class AofPosition(NamedTuple):
-    """A position in the log: commands fed since startup, and the matching replication offset."""
-
-    fed: int
-    offset: int
 
 
 class AofWriter(AofBuffer):
@@ -71,7 +62,7 @@ class AofWriter(AofBuffer):
         stream: Sink,
         is_replica: Callable[[], bool],
     ) -> None:
-        super().__init__(context.clock, stream, context.policy)
+        super().__init__(context.clock, stream, context.policy, faults)
         self._config = context.config
         self._log = context.log
         self._server_state = context.server_state
@@ -81,18 +72,14 @@ class AofWriter(AofBuffer):
         self._faults = faults
         self._stream = stream
         self._is_replica = is_replica
-        self.on_synced: list[Callable[[], None]] = []
-        self._synced = AofPosition(0, 0)
-        self._retired: list[Appender] = []  # to be synced and closed
         self._fsync = "everysec"
-        self._is_durable = self._may_postpone = False
+        self._may_postpone = False
         self.position_epoch = 0  # of the positions that are being written; 0: none are
         self.last_position: ShardPosition | None = None  # its offset is outdated meanwhile
-        self._slow_syncs = 0
         # fsync in the thread
         self._syncing = False
         self._sync_wanted = trio.Event()
-        self._last_sync_s = -SYNC_PERIOD_S
+        self.last_sync_s = -SYNC_PERIOD_S
         self._wanted_fed = 0  # a caller waits for a sync up to this position
         self._postponed_since_s: float | None = None
         self.delayed_fsync = 0
@@ -100,6 +87,8 @@ class AofWriter(AofBuffer):
         self._error_logged_s = self._reminded_s = -ERROR_LOG_PERIOD_S
         followed = (
             directives.APPENDFSYNC,
+            directives.NO_APPENDFSYNC_ON_REWRITE,
+            directives.REPLICA_IGNORE_DISK_WRITE_ERRORS,
             directives.AOF_TIMESTAMP_ENABLED,
             directives.MIN_REPLICAS_TO_ACKNOWLEDGE,
         )
@@ -109,20 +98,19 @@ class AofWriter(AofBuffer):
     def _follow(self) -> None:
         self._fsync = self._config[directives.APPENDFSYNC]
         self.stamps = self._config[directives.AOF_TIMESTAMP_ENABLED]
-        self._is_durable = self._config[directives.MIN_REPLICAS_TO_ACKNOWLEDGE] > 0 or self.position_epoch > 0
-        self._may_postpone = self._fsync == "everysec" and not self._is_durable
+        is_durable = self._config[directives.MIN_REPLICAS_TO_ACKNOWLEDGE] > 0 or self.position_epoch > 0
+        self._may_postpone = self._fsync == "everysec" and not is_durable
+        self.ignores_errors = self._config[directives.REPLICA_IGNORE_DISK_WRITE_ERRORS] and not is_durable
+        may_be_spared = self._config[directives.NO_APPENDFSYNC_ON_REWRITE]
+        self.syncs_each_write = self._fsync == "always" and not may_be_spared
         self._schedule()
 
     def _schedule(self) -> None:
         """Tells the buffer when it has to ask `postpone` and `sync_if_due`."""
         self.postpones = self._syncing and self._may_postpone
-        self.sync_due_s = {"always": 0.0, "everysec": self._last_sync_s + SYNC_PERIOD_S}.get(
+        self.sync_due_s = {"always": 0.0, "everysec": self.last_sync_s + SYNC_PERIOD_S}.get(
             self._fsync, math.inf
         )
-
-    @property
-    def _written(self) -> AofPosition:
-        return AofPosition(self.written_fed, self.written_offset)
 
     # Writing
 
@@ -226,35 +214,25 @@ class AofWriter(AofBuffer):
         if self._is_spared():
             return
         if self._fsync == "always":
-            self._sync_now()
-        elif self._fsync == "everysec" and time.monotonic() - self._last_sync_s >= SYNC_PERIOD_S:
+            self.sync_now()
+        elif self._fsync == "everysec" and time.monotonic() - self.last_sync_s >= SYNC_PERIOD_S:
             self._sync_soon()
 
     def _is_spared(self) -> bool:
         """Whether no-appendfsync-on-rewrite suspends syncs because a snapshot is running."""
         return self._config[directives.NO_APPENDFSYNC_ON_REWRITE] and bool(self._snapshots.kind)
 
-    def _sync_now(self) -> None:
-        assert self.appender is not None
-        started_s = time.monotonic()
-        self._faults.before_sync()
-        try:
-            for appender in (*self._retired, self.appender):
-                appender.sync()
-        except OSError as failed:
-            self._log.die(
-                "Can't persist AOF for fsync error when the AOF fsync policy is 'always': "
-                f"{failed.strerror}. Exiting..."
-            )
-        self._last_sync_s = time.monotonic()
-        self._slow_syncs = self._slow_syncs + 1 if self._last_sync_s - started_s >= SLOW_SYNC_S else 0
-        self._synced_up_to(self._written)
+    def sync_failed(self, failed: OSError) -> None:
+        self._log.die(
+            "Can't persist AOF for fsync error when the AOF fsync policy is 'always': "
+            f"{failed.strerror}. Exiting..."
+        )
 
     def _sync_soon(self) -> None:
         """Asks the thread to sync the written data, unless a sync is already in progress."""
         if not self._syncing:
             self._syncing = True
-            self._last_sync_s = time.monotonic()
+            self.last_sync_s = time.monotonic()
             self._schedule()
             self._sync_wanted.set()
 
@@ -263,12 +241,13 @@ class AofWriter(AofBuffer):
         while True:
             await self._sync_wanted.wait()
             self._sync_wanted = trio.Event()
-            retired, self._retired = self._retired, []
-            written = self._written
+            retired, written = self.retired.copy(), (self.written_fed, self.written_offset)
+            self.retired.clear()
             try:
                 await trio.to_thread.run_sync(_sync_all, self._faults.before_sync, self.appender, retired)
                 self.sync_error = ""
-                self._synced_up_to(written)
+                self.synced_up_to(*written)
+                self.notify_synced()
             except OSError as failed:
                 self._log.warning(f"Fail to fsync the AOF file: {failed.strerror}")
                 self.sync_error = failed.strerror or str(failed)
@@ -276,38 +255,28 @@ class AofWriter(AofBuffer):
             self._schedule()
             self._update_state()
             self.flush()
-            if self._synced.fed < self._wanted_fed and not self.error:
+            if self.synced_fed < self._wanted_fed and not self.error:
                 self._sync_soon()
-
-    def _synced_up_to(self, position: AofPosition) -> None:
-        if position.fed >= self._synced.fed:
-            self._synced = position
-        self.notify_synced()
-
-    def notify_synced(self) -> None:
-        """Calls `on_synced`."""
-        for callback in tuple(self.on_synced):
-            callback()
 
     def tick(self) -> None:
         """Called by the cron."""
         if self.appender is not None:
             if self.buffer_bytes:
                 self.write()
-            elif self._synced.fed < self.written_fed:
+            elif self.synced_fed < self.written_fed:
                 self.sync_if_due()
-        if self._retired:
+        if self.retired:
             self._sync_soon()
 
     def due_in_s(self) -> float:
         """Seconds until `tick` next has work to do."""
-        if self._retired:
+        if self.retired:
             return 0
         if self.appender is not None:
             if self.buffer_bytes:
                 return 0
-            if self._fsync == "everysec" and self._synced.fed < self.written_fed:
-                return self._last_sync_s + SYNC_PERIOD_S - time.monotonic()
+            if self._fsync == "everysec" and self.synced_fed < self.written_fed:
+                return self.last_sync_s + SYNC_PERIOD_S - time.monotonic()
         return math.inf
 
     # Queries
@@ -315,26 +284,8 @@ class AofWriter(AofBuffer):
     @property
     def has_slow_disk(self) -> bool:
         """Whether the last writes have each waited long for their sync."""
-        is_recent = self._fsync == "always" and time.monotonic() < self._last_sync_s + SLOW_DISK_KEPT_S
-        return is_recent and self._slow_syncs >= SLOW_SYNCS
-
-    @property
-    def synced(self) -> AofPosition:
-        """The position up to which all changes would survive a power failure."""
-        if self._synced.fed == self.fed:
-            return AofPosition(self.fed, self._stream.offset)  # the stream since then changed no data
-        return self._synced
-
-    @property
-    def offset_to_acknowledge(self) -> int:
-        """The replication offset up to which all changes would survive a crash of this process.
-
-        Outside the durable mode, replica-ignore-disk-write-errors also counts changes that cannot be written.
-        """
-        ignores_errors = self._config[directives.REPLICA_IGNORE_DISK_WRITE_ERRORS] and not self._is_durable
-        if not self.buffer_bytes or (self.write_error and ignores_errors):
-            return self._stream.offset
-        return self.written_offset
+        is_recent = self._fsync == "always" and time.monotonic() < self.last_sync_s + SLOW_DISK_KEPT_S
+        return is_recent and self.slow_syncs >= SLOW_SYNCS
 
     @property
     def increment_bytes(self) -> int:
@@ -348,7 +299,7 @@ class AofWriter(AofBuffer):
 
     def hurry(self) -> None:
         """Syncs all fed changes as soon as possible, regardless of appendfsync: a caller is waiting."""
-        if self.appender is None or self._synced.fed >= self.fed or self._fsync == "always":
+        if self.appender is None or self.synced_fed >= self.fed or self._fsync == "always":
             return
         self._wanted_fed = self.fed
         self.flush()
@@ -360,8 +311,8 @@ class AofWriter(AofBuffer):
         """Starts writing changes to this file; all earlier changes are safe in other files."""
         self.appender = appender
         self.begin_file()
-        self._synced = AofPosition(self.fed, self._stream.offset)
-        self.written_fed, self.written_offset = self._synced
+        self.written_fed, self.written_offset = self.fed, self._stream.offset
+        self.synced_up_to(self.written_fed, self.written_offset)
         if self not in self._propagation.sinks:
             self._propagation.sinks.append(self)
             self._loop.writers.append(self)
@@ -375,14 +326,14 @@ class AofWriter(AofBuffer):
         self.drop_pending()
         self._update_state()
         if self.appender is not None:
-            self._retired.append(self.appender)
+            self.retired.append(self.appender)
             self.appender = None
             self._sync_soon()
 
     def go_on_in(self, appender: Appender) -> None:
         """Switches to this file for everything fed from now on."""
         if self.appender is not None:
-            self._retired.append(self.appender)
+            self.retired.append(self.appender)
             if self.last_position is not None:
                 self.annotate(b"#%b%d\r\n" % (PREVIOUS_TAG, self.appender.size))
         self.appender = appender
@@ -397,12 +348,12 @@ class AofWriter(AofBuffer):
         self.is_position_due = bool(self.position_epoch) and not self._is_replica()
         self.write_out()
         try:
-            _sync_all(self._faults.before_sync, self.appender, self._retired)
+            _sync_all(self._faults.before_sync, self.appender, self.retired)
         except OSError as failed:
             self._log.warning(f"Fail to fsync the AOF file: {failed.strerror}")
         self.appender.close()
         self.appender = None
-        self._retired = []
+        self.retired.clear()
 
 
 def _sync_all(before: Callable[[], None], current: Appender | None, retired: list[Appender]) -> None:

@@ -6,6 +6,7 @@ import random
 from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import trio
@@ -160,6 +161,23 @@ async def test_a_primary_that_counts_as_failed_hears_of_nothing(
     is_well = True
     await linked.acknowledged()
     assert trio.current_time() - start < 10.5
+
+
+@pytest.mark.parametrize("change", [("appendfsync", "always"), ("appendonly", "yes"), None])
+async def test_the_cluster_is_asked_again_only_after_a_change(
+    autojump_clock: trio.testing.MockClock, node: Node, client: Any, linked: Any, change: Any
+) -> None:
+    """It records what our files promise before it agrees to an acknowledgement."""
+    may_confirm, getack = Mock(return_value=True), encode_command(["REPLCONF", "GETACK", "*"])
+    node.replication.follower.applier._cluster = SimpleNamespace(may_confirm=may_confirm)
+    await linked.acknowledged()
+    may_confirm.reset_mock()
+    if change:
+        client.call("CONFIG", "SET", *change)
+    await linked.say(getack)
+    _, _, _, *synced = await linked.request()
+    assert may_confirm.called == bool(change)
+    assert synced == ([b"FACK", b"0"] if change == ("appendonly", "yes") else [])
 
 
 async def test_bare_newlines_are_counted(node: Node, linked: Any) -> None:

@@ -36,6 +36,6 @@ def test_the_service_goes_by_the_table(client: Any) -> None:
     assert aof.state is AofState.OFF
     assert client.call("CONFIG", "SET", "appendonly", "yes") == b"OK"
     assert aof.state is AofState.STARTING
-    assert aof.synced_offset() == 0
+    assert not aof.holds_all
     assert aof.scheduled
     node.snapshots.current.close()
