@@ -109,8 +109,13 @@ class ClusterState:
         self._set_vote(member)
 
     def remove(self, member: Member) -> None:
-        """Remove a member with its slots, open slots, replica relations and failure reports."""
+        """Remove a member with its slots, open slots, replica relations and failure reports.
+
+        In a shard with a record, a slot stays open towards the rest of its shard, which has the moved keys.
+        """
         assert not member.myself
+        rest = [each for each in self.others() if each is not member and same_shard(each, member)]
+        successor = min(rest, key=lambda each: each.is_replica, default=None)
         self.assign(member.slots, None)
         self.follow(member, None)
         for replica in member.replicas:
@@ -119,7 +124,10 @@ class ClusterState:
         member.replicas.clear()
         for open_slots in (self.migrating, self.importing):
             for slot in [slot for slot, peer in open_slots.items() if peer is member]:
-                del open_slots[slot]
+                if successor is not None and self.me.shard_id in self.records:
+                    open_slots[slot] = successor
+                else:
+                    del open_slots[slot]
         self.leaving.pop(member, None)
         self.taken.pop(member, None)
         self.drop_enrolled(member)
