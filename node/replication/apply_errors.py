@@ -6,7 +6,7 @@ data differs from the primary's. Later commands then assume data that is not her
 they are meant for another database. So the stream ends there; `node.replication.follower` describes recovery.
 
 Two kinds of error are logged and skipped. One is CLUSTER SETSLOT, since a slot's owner also arrives over the
-cluster bus. An open slot does not, so a shard with a record must not skip that. The other occurs on a
+cluster bus. An open slot does not, so a shard with a record skips nothing. The other occurs on a
 writable replica (replica-read-only no), where clients may have changed the data that a command finds.
 
 With propagation-error-behavior panic or panic-on-replicas, an error exits the process, except on a writable
@@ -24,8 +24,6 @@ from node.context import NodeContext
 from node.registry.command import Command
 from node.registry.foreign import is_foreign
 from node.replication.handshake import shown
-
-_SLOT_NOT_OPENED = b"ERR I don't know about node"
 
 
 class StreamError(Exception):
@@ -48,7 +46,7 @@ class ApplyErrorHandler:
         *,
         is_read_only: Callable[[], bool],
         die: Callable[[str], None],
-        has_record: Callable[[], bool] = bool,
+        has_record: Callable[[], bool],
     ) -> None:
         self._config = context.config
         self._log = context.log
@@ -74,7 +72,7 @@ class ApplyErrorHandler:
                 "(propagation-error-behavior)"
             )
         is_setslot = command is not None and command.name == b"CLUSTER|SETSLOT"
-        if is_setslot and not (self._has_record() and text.startswith(_SLOT_NOT_OPENED)):
+        if is_setslot and not self._has_record():
             return
         if is_copy or is_foreign(command, text):
             called = title.upper().replace("|", " ")

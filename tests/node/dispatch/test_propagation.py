@@ -209,7 +209,9 @@ async def test_a_replica_applies_a_stream_as_it_would_each_command(
         if watched:
             node.effects.watchers.append(changes.extend)
         stream = Stream()
-        refusals = ApplyErrorHandler(node.context, is_read_only=lambda: True, die=pytest.fail)
+        refusals = ApplyErrorHandler(
+            node.context, is_read_only=lambda: True, die=pytest.fail, has_record=lambda: False
+        )
         applier = Applier(
             node.context,
             client=client,

@@ -196,7 +196,9 @@ async def test_the_stream_of_a_primary_waits(snapshot, node, client, new_client,
         node.context,
         client=client.server_side,
         stream=stream,
-        refusals=ApplyErrorHandler(node.context, is_read_only=lambda: True, die=pytest.fail),
+        refusals=ApplyErrorHandler(
+            node.context, is_read_only=lambda: True, die=pytest.fail, has_record=lambda: False
+        ),
         dispatcher=node.dispatcher,
         aof=node.aof,
         loads=node.loads,

@@ -201,7 +201,9 @@ def test_propagation_error_behavior(node: Node, client: Any, behaviour: str, rea
         raise DeathError(why)
 
     client.call("CONFIG", "SET", "propagation-error-behavior", behaviour)
-    refusals = ApplyErrorHandler(node.context, is_read_only=lambda: read_only == "yes", die=die)
+    refusals = ApplyErrorHandler(
+        node.context, is_read_only=lambda: read_only == "yes", die=die, has_record=lambda: False
+    )
     dies = behaviour != "ignore" and read_only == "yes"
     with pytest.raises(DeathError if dies else StreamError, match="NOSUCH"):
         refusals.judge(None, b"NOSUCH", b"ERR unknown command 'NOSUCH', with args beginning with: 'a'")
@@ -211,6 +213,8 @@ def test_an_order_about_slots_ends_no_stream(node: Node) -> None:
     """The nodes of the cluster tell each other the same."""
     setslot = node.table.find(b"CLUSTER|SETSLOT")
     assert setslot is not None
-    refusals = ApplyErrorHandler(node.context, is_read_only=lambda: True, die=pytest.fail)
+    refusals = ApplyErrorHandler(
+        node.context, is_read_only=lambda: True, die=pytest.fail, has_record=lambda: False
+    )
     refusals.judge(setslot, b"CLUSTER", b"ERR I don't know about node abc")
     assert node.stats.unexpected_error_replies == 1
