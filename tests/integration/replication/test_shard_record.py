@@ -440,37 +440,27 @@ def test_a_replica_that_changed_its_data_before_the_record_gets_a_new_copy(
     shard.write(primary)
 
 
-def test_a_replica_with_a_record_skips_no_failed_command(new_shard: NewShard) -> None:
-    shard = new_shard({"replica-read-only": "no"})
-    primary, replica, _ = shard.nodes
-    replica.call("DEBUG", "POPULATE", 1, "list")
-    primary.call("LPUSH", "list:0", "element")
-    eventually(lambda: "for a full sync" in replica.log)
-    shard.write(primary)
-
-
-MODULE = """
-from node.modules.api import RW, WRITE, CommandError, command, key, number
-
-@command(b"MARK", arity=2, group="module", since="1.0.0", flags=WRITE, keys=[key(1, RW)])
-def mark(call, argv):
-    "Sets a key to 1."
-    %s
-    return number(1)
-"""
-
-
-def test_a_replica_with_a_record_skips_no_write(new_shard: NewShard, tmp_path: Path) -> None:
-    shard = new_shard({"replica-read-only": "no", "enable-module-command": "yes"}, replicas=1, witness=True)
-    bodies = 'call.db.put(argv[1], call.slot, b"1")', 'raise CommandError(b"ERR not here")'
-    for node, body in zip(shard.nodes, bodies, strict=True):
-        (path := tmp_path / f"mark{node.port}.py").write_text(MODULE % body)
-        node.call("MODULE", "LOAD", str(path))
+def test_a_replica_that_changed_its_data_does_not_forget_that_in_a_restart(new_shard: NewShard) -> None:
+    shard = new_shard({"appendonly": "no", "min-replicas-to-acknowledge": 0}, replicas=1, witness=True)
     primary, replica = shard.nodes
-    primary.call("CONFIG", "SET", "min-replicas-acknowledge-timeout", 60_000)
-    assert primary.call("MARK", "n") == 1
+    eventually(lambda: replica.call("DBSIZE") == 1)
+    replica.call("CONFIG", "SET", "replica-read-only", "no")
+    replica.call("FLUSHALL")
+    replica.call("SAVE")
+    replica.kill()
+    replica.restart()
+    shard.configure("min-replicas-to-acknowledge", 1)
+    wait_in_sync(primary, replica)
+    assert replica.call("DBSIZE") == 1
+
+
+def test_a_replica_with_a_record_skips_no_failed_write(new_shard: NewShard) -> None:
+    config = {"replica-read-only": "no", "min-replicas-acknowledge-timeout": 60_000}
+    primary, replica = new_shard(config, replicas=1, witness=True).nodes
+    replica.call("DEBUG", "POPULATE", 1, "list")
+    assert primary.call("LPUSH", "list:0", "element") == 1
     primary.kill()
-    assert eventually(lambda: replica.call("MGET", "n")) == [b"1"]
+    assert eventually(lambda: replica.call("TYPE", "list:0")) == b"list"
 
 
 # No reply is stale or unconfirmed
