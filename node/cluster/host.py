@@ -144,12 +144,12 @@ class DataHost:
         return self._aof.writer.has_slow_disk or bool(self._aof.writer.error)
 
 
-def count_keys(client: Client, command: Command, keys: list[bytes]) -> int:
+def count_keys(client: Client, command: Command, keys: list[bytes], now_ms: int) -> int:
     """How many of a request's keys exist, for routing in a migrating or importing slot."""
     databases = [client.database] * len(keys)
     if isinstance(command, CombinedCommand):  # a transaction may SELECT other databases
         databases = command.databases
     return sum(
-        database.peek(key, database.key_slot(key), client.now_ms) is not None
+        database.peek(key, database.key_slot(key), now_ms) is not None
         for database, key in zip(databases, keys, strict=True)
     )

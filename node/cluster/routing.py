@@ -37,8 +37,8 @@ _ENDPOINT_DIRECTIVES = (
     directives.TLS_CLUSTER,
 )
 
-CountKeys = Callable[[Client, Command, list[bytes]], int]
-"""How many of the keys of a request exist here."""
+CountKeys = Callable[[Client, Command, list[bytes], int], int]
+"""How many of the keys of a request exist here, at the given Unix time in milliseconds."""
 
 
 def copy_error(core: Core) -> bytes:
@@ -142,7 +142,7 @@ class Router:
         may_import = state.me.is_primary or client.readonly  # ASK may have named a primary that is replaced
         if slot in state.importing and may_import and (asking or command.flags & Flag.ASKING):
             several = len(set(keys)) > 1
-            missing = several and self._count_keys(client, command, keys) < len(keys)
+            missing = several and self._count_keys(client, command, keys, client.now_ms) < len(keys)
             return TRYAGAIN if missing or _spans(client, command, argv, keys) else None
         if client.readonly and command.flags & Flag.READONLY and owner is state.me.primary:
             return None
@@ -201,12 +201,13 @@ class Router:
     ) -> bytes | None:
         if _spans(client, command, argv, keys):
             return TRYAGAIN
-        here = self._count_keys(client, command, keys)
-        if here == len(keys):
-            return None
-        if here or slot in self.in_doubt or any((client.db.index, key) in self.in_flight for key in keys):
-            return TRYAGAIN
-        return self._redirect(b"ASK", client, slot, target)
+        # With a record, an expired key gets no ASK before it is deleted: a successor would still have it.
+        here = self._count_keys(client, command, keys, client.now_ms if self._core.record is None else 0)
+        db = client.db
+        sent = [key for key in keys if slot in self.in_doubt or (db.index, key) in self.in_flight]
+        if here == len(keys):  # the copy of an expired key may outlive it
+            return TRYAGAIN if any(0 < (db.expiry(key) or 0) <= client.now_ms for key in sent) else None
+        return TRYAGAIN if here or sent else self._redirect(b"ASK", client, slot, target)
 
     def _redirect(self, kind: bytes, client: Client, slot: int, owner: Member) -> bytes:
         """Encodes a redirect. An empty host means the one that the client already used."""

@@ -260,6 +260,10 @@ class Cluster:
         self._turn_is_open = True
         return self._ask(what)
 
+    def sync_with_turn(self) -> None:
+        """For `order_slot`: syncs nodes.conf before the turn's replies or the next acknowledgement."""
+        self._save = Persist(fsync=True)
+
     def publish_slots(self) -> None:
         """Announces pending slot changes before a client reads the slot map, as it may ask peers next."""
         if not self.core.slots_concluded:

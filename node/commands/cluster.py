@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from gossip.slots import SLOT_COUNT
 from node.base.errors import CommandError
+from node.client.blocks import Block
 from node.client.client import Client
 from node.commands.cluster_access import ClusterAccess
 from node.engine.core.crc16 import key_slot
@@ -166,15 +167,16 @@ def countkeysinslot(access: ClusterAccess, client: Client, argv: list[bytes]) ->
 @command(
     b"CLUSTER|GETKEYSINSLOT", arity=4, group="cluster", since="3.0.0", flags=STALE,
     complexity="O(N), N: keys returned",
-    tips=["nondeterministic_output"], needs=ClusterAccess, route=Route.CLUSTER_ONLY, traits=Trait.QUIET,
+    tips=["nondeterministic_output"], needs=ClusterAccess, route=Route.CLUSTER_ONLY,
 )  # fmt: skip
-def getkeysinslot(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes:
+def getkeysinslot(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes | Block:
     """Returns the key names in a hash slot, of the selected database."""
     access.require()
     slot, limit = integer(argv[2]), integer(argv[3])
     if not 0 <= slot < SLOT_COUNT or limit < 0:
         raise CommandError(b"ERR Invalid slot or number of keys")
-    return bulks(client.db.slot_keys(slot, limit))
+    keys = client.db.slot_keys(slot, limit)
+    return bulks(keys) if keys else access.migrations.key_moves.report_empty(client, slot)
 
 
 def _replicas(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes:

@@ -11,6 +11,10 @@ change is in nodes.conf and on its way to the replicas, and it survives a proces
 more: the change is applied, synced to disk and answered once all replicas have acknowledged it, and refused
 if they do not do so in time. Such a change also survives the loss of the machine.
 
+In a shard with a record, confirmed writes depend on its open slots. So every node of the shard syncs each
+change. A slot is opened or closed at the moment that the command enters the stream, also in a transaction,
+and TIMEOUT then only delays the reply.
+
 Source: https://valkey.io/commands/cluster-setslot/; error texts are those of Redis 7.2 and Valkey 8.
 """
 
@@ -40,6 +44,7 @@ _ACTIONS = {action.value.encode(): action for action in SlotAction}
 _BAD_ACTION = b"ERR Invalid CLUSTER SETSLOT action or number of arguments. Try CLUSTER HELP"
 _FAILING_OVER = b"TRYAGAIN A fail-over is in progress"
 _NO_REPLICAS = b"-NOREPLICAS Not enough good replicas to write.\r\n"
+_UNCONFIRMED = b"-UNCONFIRMED The slot's state was changed, but not all replicas have acknowledged it\r\n"
 
 
 @command(
@@ -64,7 +69,10 @@ def setslot(
     if action is SlotAction.IMPORTING:
         access.migrations.check_may_import(slot)
     from_primary, open_slots = client.from_primary, access.migrations.open_slots
-    informed = None if from_primary or client.in_unit else open_slots.readers()
+    has_record = cluster.core.record is not None
+    informed = None if from_primary or (client.in_unit and not has_record) else open_slots.readers()
+    waits = order.waits and not client.in_unit
+    waits_first = waits and (action is SlotAction.NODE or not has_record)
     if informed is not None and replication.primary.offset_held:
         raise CommandError(_FAILING_OVER)
 
@@ -77,22 +85,28 @@ def setslot(
         concerns_shard = core.set_slot(slot, action, node_id, now_ms, told=from_primary, synced=order.waits)
         if action is SlotAction.MIGRATING and not from_primary:
             access.migrations.recorded.end_watches(SlotSet([slot]))
-        if concerns_shard and informed is not None and not order.waits:
+        if concerns_shard and has_record:
+            cluster.sync_with_turn()
+        if concerns_shard and informed is not None and not waits_first:
             propagate_to_replicas()  # before any consequence, such as this node becoming a replica
 
-    if informed is None or not order.waits:
+    if informed is None or not waits:
         cluster.order_slot(slot, carry_out)
         return OK
 
     def go_on() -> None:
-        access.migrations.check_not_moving(slot)
-        cluster.order_slot(slot, carry_out)
+        if waits_first:
+            access.migrations.check_not_moving(slot)
+            cluster.order_slot(slot, carry_out)
 
-    cluster.order(lambda core, _now_ms: core.check_set_slot(slot, action, node_id))
-    propagate_to_replicas()
+    if waits_first:
+        cluster.order(lambda core, _now_ms: core.check_set_slot(slot, action, node_id))
+        propagate_to_replicas()
+    else:
+        cluster.order_slot(slot, carry_out)
     then = partial(_answer, clients, client, go_on)
     forget = replication.when_confirmed(replication.stream.offset, then, count=len(informed))
-    return Block(b"wait", order.deadline_ms, lambda: _NO_REPLICAS, forget)
+    return Block(b"wait", order.deadline_ms, lambda: _NO_REPLICAS if waits_first else _UNCONFIRMED, forget)
 
 
 class _SetSlotRequest(NamedTuple):

@@ -6,6 +6,7 @@ or applied twice. Only requests for the slots of these keys are checked (`Server
 
 Some changes pass no check: a key expires, a database is flushed, or a client that was blocked on another key
 moves an element to this one. Such changes are recorded (`changed`), and the key is sent again.
+In a shard with a record a flush waits too, since a successor removes only the copies of keys that it has.
 """
 
 from __future__ import annotations
@@ -68,10 +69,11 @@ class KeysInFlight:
     ) -> Block | None:
         """A Block if the request would write or reserve a key in flight: it waits, and is then run again."""
         reads_now = command.flags & Flag.READONLY and command.name != b"_RESERVE"
-        if not self._waiting or not command.has_keys or reads_now:
+        if not self._waiting or reads_now or (client.in_transaction and command.is_queued):
             return None
-        if client.in_transaction and command.is_queued:
-            return None
+        if not command.has_keys:
+            may_flush = command.flags & Flag.WRITE and self._clients.guard.is_on
+            return _wait(client, next(iter(self._waiting.values()))) if may_flush else None
         try:
             keys = command.keys_of(argv)
         except ValueError:

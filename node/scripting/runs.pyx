@@ -238,14 +238,16 @@ cdef class ScriptCalls(Commands):
                 )
         if call.slot == NO_SLOT:
             return 0
-        if self._state.holds != NULL and self._state.holds[call.slot] and run.slot not in (NO_SLOT, call.slot):
-            if call.command.flags & WRITE:  # the script could not wait for a slot that it did not name
+        cdef bint is_served = bytearray_data(run.client.served)[call.slot] == SERVED
+        # With a record, a key that the script has not declared may be in flight, or on the other side of an open slot.
+        cdef bint is_unchecked = not is_served and self._dispatcher.effects.guard.is_on and not _declares_keys(run, call)
+        if self._state.holds != NULL and self._state.holds[call.slot] and (is_unchecked or run.slot not in (NO_SLOT, call.slot)):
+            if call.command.flags & WRITE:  # the script could not wait for what it did not name
                 with gil:
                     return call.fail(_in_script(b"TRYAGAIN", call.command))
         if self._state.is_reserved(call.slot, call.command.flags & WRITE):
             return call.reply_error(b"ERR Script attempted to access an undeclared key that a transaction across shards has reserved")
-        cdef bint is_served = bytearray_data(run.client.served)[call.slot] == SERVED
-        if not is_served and self._dispatcher.checks.route(call, call.slot, call.slot == run.slot):
+        if not is_served and self._dispatcher.checks.route(call, call.slot, call.slot == run.slot and not is_unchecked):
             with gil:
                 return call.fail(_in_script(call.error.start[:call.error.size], call.command))
         if run.flags != UNDECLARED and not run.flags & ALLOW_CROSS_SLOT_KEYS:
@@ -253,6 +255,16 @@ cdef class ScriptCalls(Commands):
                 return call.reply_error(b"ERR Script attempted to access keys that do not hash to the same slot")
             run.slot = call.slot
         return 0
+
+
+cdef bint _declares_keys(Run run, Call call) except -1 with gil:
+    cdef list request = run.argv, arguments = call.arguments()
+    cdef list declared = request[3:3 + int(request[2])]
+    cdef int number
+    for number in range(call.key_count):
+        if arguments[call.keys()[number]] not in declared:
+            return False
+    return True
 
 
 cdef inline bint _is_publish(Call call) noexcept nogil:

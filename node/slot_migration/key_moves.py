@@ -9,6 +9,8 @@ has closed the slot's earlier connections on the target, and deleted the doubtfu
 
 Each sender names its connection, and then has its shard confirm a change before it sends anything. So either
 a successor finds that connection, or the sender finds that it has been replaced. No clock is involved.
+
+A successor knows only the keys that it has. So no client may delete a key that is in flight or in doubt.
 """
 
 from __future__ import annotations
@@ -18,14 +20,20 @@ from functools import partial
 
 import trio
 
+from gossip.node_lines import parse_slots, split_reply
 from gossip.slots import SlotSet
+from node.base.errors import CommandError
+from node.client.blocks import Block
+from node.client.client import Client
 from node.cluster.service import Cluster
 from node.config import table as directives
 from node.context import NodeContext
 from node.dataset.database import Database
 from node.key_migration.service import Ticket, naming
 from node.replication.service import Replication
-from node.resp.client import Client, ReplyError
+from node.resp.client import Client as Connection
+from node.resp.client import ReplyError
+from node.resp.encode import bulks
 from node.resp.stream import LinkError
 from node.slot_migration.open_slots import OpenSlots
 from node.slot_migration.peers import Peers
@@ -36,6 +44,7 @@ WARN_AFTER_S = 10
 BATCH_KEYS = 1000
 _NAME = b"shoal-migrate:"
 _HOLDER = b"doubt"
+_NOT_EMPTY_YET = b"-TRYAGAIN The shard has not confirmed that the slot's keys have left\r\n"
 
 _Keys = tuple[int, list[bytes]]  # a database's index, and keys in it
 
@@ -107,6 +116,24 @@ class KeyMoves:
     def doubt(self, ticket: Ticket, db: Database, keys: list[bytes]) -> None:
         if self._is_valid(ticket):
             self._doubt(ticket.slot, [(db.index, keys)])
+
+    # For other commands
+
+    def report_empty(self, client: Client, slot: int) -> bytes | Block:
+        """The reply of GETKEYSINSLOT without keys. A tool ends the move on it, so no key may come back."""
+        replication, offset = self._replication, self._replication.stream.data_offset
+        if not self._is_leaving(slot) or replication.is_confirmed(offset):
+            return bulks([])
+        if not client.may_block or replication.primary.offset_held:
+            return _NOT_EMPTY_YET
+        cancel = replication.when_confirmed(offset, lambda: self._clients.unblock(client, bulks([])))
+        deadline_ms = client.now_ms + self._config[directives.MIN_REPLICAS_ACKNOWLEDGE_TIMEOUT]
+        return Block(b"wait", deadline_ms, lambda: _NOT_EMPTY_YET, cancel)
+
+    def check_flush(self) -> None:
+        """Raises CommandError for a flush that could not wait: it is part of a request for another slot."""
+        if self._clients.guard.is_on and (self._doubts or self._cluster.router.in_flight):
+            raise CommandError(b"TRYAGAIN Keys are being migrated to another node")
 
     # Events
 
@@ -183,7 +210,7 @@ class KeyMoves:
                     await _call_all(client, requests)
 
 
-async def _call_all(client: Client, requests: list[list[bytes]]) -> list[object]:
+async def _call_all(client: Connection, requests: list[list[bytes]]) -> list[object]:
     """Raises LinkError, or the first ReplyError."""
     replies = await client.pipeline(requests)
     for reply in replies:
@@ -193,4 +220,10 @@ async def _call_all(client: Client, requests: list[list[bytes]]) -> list[object]
 
 
 def _is_importing(nodes: bytes, slot: int) -> bool:
-    return any(b"myself,master" in line and b"[%d-<-" % slot in line for line in nodes.splitlines())
+    """Whether the reply of CLUSTER NODES is that of a primary which imports the slot."""
+    try:
+        lines = split_reply(nodes.decode("utf-8", "replace"))
+        own = [line for line in lines if {"myself", "master"} <= set(line.flags.split(","))]
+        return any(slot in parse_slots(line.slots)[2] for line in own)
+    except ValueError:
+        return False

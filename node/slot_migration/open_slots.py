@@ -4,8 +4,8 @@ SETSLOT enters the replication stream as a change of its slot. In the durable mo
 every possible successor would answer the same. The open slots are repeated whenever a replica comes online.
 With a record, a full sync's snapshot lists them too, since it also stands for the SETSLOTs that it skips.
 
-redis-server 7 rejects SETSLOT in the replication stream. So it is propagated only if all replicas report that
-they support it (REPLCONF version 8.0 or later, as Valkey's replicas and ours do).
+redis-server 7 rejects SETSLOT in the replication stream. So without a record, it is propagated only if all
+replicas report that they support it (REPLCONF version 8.0 or later, as Valkey's replicas and ours do).
 """
 
 from __future__ import annotations
@@ -41,10 +41,9 @@ class OpenSlots:
 
         With a record, a replica that is not connected may still be in sync.
         """
-        primary = self._replication.primary
-        online = primary.replicas.online()
-        has_readers = online or primary.confirmation.has_record
-        return online if has_readers and all(replica.knows_setslot for replica in online) else None
+        online = self._replication.primary.replicas.online()
+        readers = [replica for replica in online if replica.knows_setslot]
+        return readers if self._cluster.core.record is not None or (online and readers == online) else None
 
     def propagate(self, slot: int, args: list[bytes], *, with_next: bool) -> None:
         """`args` follow the slot. With `with_next`, the command may wait to be sent with others."""

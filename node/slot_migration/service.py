@@ -160,7 +160,7 @@ class Migrations:
             timers=context.timers,
         )
         self.old_keys = OldKeys(context, cluster=cluster, peers=peers, cleanup=cleanup, propagate=propagate)
-        context.changes.on_flush.append(flushes.expect)
+        context.changes.on_flush.extend([self.key_moves.check_flush, flushes.expect])
         context.clients.on_removed.extend([self.source.client_closed, self.target.client_closed])
         faults.on_cut.append(self.cut_off)
         acl.node_secrets = peers.secrets

@@ -269,10 +269,13 @@ class KeyMover:
                 await trio.sleep(RETRY_PAUSE_S * 2 ** min(fruitless, 6))
 
     async def _listed(self, source: Address, slots: Sequence[int]) -> Listed:
-        """Some keys of each slot that has any, in each database."""
+        """Some keys of each slot that has any, in each database.
+
+        Even an empty source is asked: a durable one answers only once the keys' deletion is confirmed.
+        """
         self._check_lock()
         listed: Listed = {}
-        for db in await filled_databases(self._fleet, source):
+        for db in await filled_databases(self._fleet, source) or [0]:
             replies = await self._fleet.pipeline(
                 source, [("CLUSTER", "GETKEYSINSLOT", slot, LIST_KEYS) for slot in slots], db=db
             )

@@ -8,6 +8,7 @@ from functools import partial
 from select import select
 from socket import create_connection, create_server
 from threading import Event, Thread
+from time import monotonic
 
 import pytest
 
@@ -232,10 +233,10 @@ def test_a_migrate_without_an_answer_leaves_no_copy(
         assert follow(leader, target, "GET", "b") == b"7"
 
 
-def test_a_key_that_vanishes_in_flight_is_not_written_on_the_target_meanwhile(
-    cluster: Cluster, free_port
-) -> None:
+def test_a_key_that_expires_in_flight_is_served_on_neither_side(cluster: Cluster, free_port) -> None:
     source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    source.call("DEBUG", "SET-ACTIVE-EXPIRE", 0)
+    source.call("EXPIRE", "b", 100)
     open_slot(source, target)
     with (
         late_link(port := free_port(), target) as (is_held, _),
@@ -243,9 +244,33 @@ def test_a_key_that_vanishes_in_flight_is_not_written_on_the_target_meanwhile(
     ):
         mover.send(("MIGRATE", "127.0.0.1", port, "b", 0, 60_000, "REPLACE"))
         assert is_held.wait(TIMEOUT_S)
-        source.call("FLUSHALL")
+        source.call("DEBUG", "CLOCK-OFFSET", 200_000)
+        with pytest.raises(Error, match="TRYAGAIN"):
+            source.call("GET", "b")
+        source.call("DEBUG", "SET-ACTIVE-EXPIRE", 1)
+        wait_until(lambda: not source.call("CLUSTER", "COUNTKEYSINSLOT", SLOT))
         with pytest.raises(Error, match="TRYAGAIN"):
             source.call("SET", "b", 2)
+
+
+def test_a_flush_runs_once_the_keys_have_landed(cluster: Cluster) -> None:
+    source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    source.call("SET", "f", 1)
+    open_slot(source, target)
+    target.call("CLIENT", "PAUSE", 600_000, "WRITE")
+    with (
+        Connection(source.port, None, {}, TIMEOUT_S) as mover,
+        Connection(source.port, None, {}, TIMEOUT_S) as flusher,
+    ):
+        for connection, request in (
+            (mover, ("MIGRATE", target.host, target.port, "b", 0, 60_000)),
+            (flusher, ("FLUSHALL",)),
+        ):
+            connection.send(request)
+            wait_until(lambda name=request[0]: f"cmd={name.lower()}" in str(source.call("CLIENT", "LIST")))
+        target.call("CLIENT", "UNPAUSE")
+        assert mover.replies() == flusher.replies() == [b"+OK\r\n"]
+    assert (source.call("DBSIZE"), target.call("DBSIZE")) == (0, 1)
 
 
 def test_a_refused_key_stays_on_both_sides(cluster: Cluster) -> None:
@@ -370,3 +395,142 @@ def test_a_target_without_slots_fails_over_with_its_first_keys(cluster: Cluster)
         wait_until(lambda node=node: replica.node_id.encode() in own_line(node))
         node.call("CLUSTER", "FORGET", target.node_id)
     assert eventually(lambda: [follow(source, replica, "GET", "b")]) == [b"2"]
+
+
+@pytest.mark.parametrize("way", ["in a transaction", "beside an old server", "closed too late"])
+def test_a_successor_knows_each_slot_for_which_ask_was_sent(cluster: Cluster, way: str) -> None:
+    source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    (replica,) = cluster.replicas_of("b")
+    set_voters(cluster, [replica, target, *cluster.replicas_of("a")])
+    with Connection(source.port, None, {}, TIMEOUT_S) as connection:
+        if way == "in a transaction":
+            target.call("CLUSTER", "SETSLOT", SLOT, "IMPORTING", source.node_id)
+            connection.exchange(
+                ("MULTI",), ("CLUSTER", "SETSLOT", SLOT, "MIGRATING", target.node_id), ("EXEC",)
+            )
+        elif way == "beside an old server":
+            connection.send(("SYNC",))
+            wait_until(lambda: source.call("INFO", "replication").count(b"state=online") == 2)
+            open_slot(source, target)
+        else:
+            open_slot(source, target)
+            replica.pause()
+            with pytest.raises(Error, match=r"NOREPLICAS|UNCONFIRMED"):
+                source.call("CLUSTER", "SETSLOT", SLOT, "STABLE", "TIMEOUT", 1)
+            replica.resume()
+    eventually(lambda: follow(source, target, "SET", "{b}new", 1))
+    source.kill()
+    wait_until(lambda: replica.call("ROLE")[0] == b"master")
+    source.restart()
+    assert eventually(lambda: [follow(replica, target, "GET", "{b}new")]) == [b"1"]
+
+
+def test_a_key_has_not_left_until_its_deletion_is_confirmed(cluster: Cluster) -> None:
+    """A successor that still had it would delete the key on the target, or keep it after the move."""
+    source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    (replica,) = cluster.replicas_of("b")
+    open_slot(source, target)
+    source.call("DEBUG", "SET-ACTIVE-EXPIRE", 0)
+    source.call("EXPIRE", "b", 100)
+    source.call("DEBUG", "CLOCK-OFFSET", 200_000)
+    source.call("CLIENT", "PAUSE", 600_000, "WRITE")
+    assert source.call("GET", "b") is None  # no ASK
+    replica.call("DEBUG", "FAULT", "CUT-OFF", 600_000, source.address)
+    source.call("CLIENT", "UNPAUSE")
+    with suppress(Error):
+        source.call("GET", "b")
+    source.call("CONFIG", "SET", "min-replicas-acknowledge-timeout", 50)
+    with pytest.raises(Error, match="TRYAGAIN"):
+        source.call("CLUSTER", "GETKEYSINSLOT", SLOT, 1)
+    source.call("CONFIG", "SET", "min-replicas-acknowledge-timeout", 60_000)
+    with Connection(source.port, None, {}, TIMEOUT_S) as tool:
+        tool.send(("CLUSTER", "GETKEYSINSLOT", SLOT, 1))
+        replica.call("DEBUG", "FAULT", "HEAL")
+        assert tool.replies() == [b"*0\r\n"]
+    assert replica.call("DBSIZE") == 0
+
+
+@pytest.mark.parametrize(
+    "requests",
+    [
+        [("FLUSHALL",)],
+        [("MULTI",), ("GET", "f"), ("FLUSHALL",), ("EXEC",)],
+        [("EVAL", "return redis.call('DEL', 'b')", 1, "{b}other")],
+    ],
+    ids=["flush", "transaction", "script"],
+)
+def test_a_key_in_flight_is_not_deleted(cluster: Cluster, free_port, requests) -> None:
+    """A successor would not know of its copy on the target."""
+    source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    (replica,) = cluster.replicas_of("b")
+    set_voters(cluster, [replica, target, *cluster.replicas_of("a")])
+    source.call("SET", "{b}other", 1)
+    open_slot(source, target)
+    with (
+        late_link(port := free_port(), target) as (is_held, deliver),
+        Connection(source.port, None, {}, TIMEOUT_S) as mover,
+        Connection(source.port, None, {}, TIMEOUT_S) as deleter,
+    ):
+        mover.send(("MIGRATE", "127.0.0.1", port, "b", 0, 60_000))
+        assert is_held.wait(TIMEOUT_S)
+        deliver()
+        deleter.send(*requests)
+        last = b"cmd=" + requests[-1][0].lower().encode()
+        wait_until(lambda: last in source.call("CLIENT", "LIST"))
+        source.call("SET", "f", 1)
+        is_deleted = not source.call("KEYS", "b")
+        source.kill()
+        wait_until(lambda: replica.call("ROLE")[0] == b"master")
+        source.restart()
+        eventually(lambda: follow(replica, target, "SET", "{b}other", 2))
+        assert follow(replica, target, "GET", "b") == (None if is_deleted else b"1")
+
+
+def test_a_script_on_the_target_uses_only_the_keys_that_ask_was_for(cluster: Cluster) -> None:
+    source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    open_slot(source, target)
+    assert follow(source, target, "EVAL", "return redis.call('INCR', KEYS[1])", 1, "{b}new") == 1
+    with Connection(target.port, None, {}, TIMEOUT_S) as connection:
+        _, reply = connection.exchange(("ASKING",), ("EVAL", "return redis.call('GET', 'b')", 1, "{b}new"))
+    assert reply.startswith(b"-ERR Script attempted to access a non local key")
+
+
+def test_a_slot_stays_open_when_its_target_is_forgotten_before_a_failover(cluster: Cluster) -> None:
+    source, old = cluster.primary_of("b"), cluster.primary_of("a")
+    (replica,), (target,) = cluster.replicas_of("b"), cluster.replicas_of("a")
+    set_voters(cluster, [source, replica, target])
+    move_key(source, old)
+    target.pause()
+    old.kill()
+    source.call("CLUSTER", "FORGET", old.node_id)
+    target.resume()
+    assert eventually(lambda: [follow(source, target, "GET", "b")]) == [b"2"]
+
+
+def test_an_open_slot_is_synced_before_a_write_depends_on_it(cluster: Cluster) -> None:
+    source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    (replica,) = cluster.replicas_of("a")
+    for node in (target, replica):
+        node.call("CONFIG", "SET", "appendfsync", "no", "min-replicas-acknowledge-timeout", 60_000)
+    for slot, node in enumerate((target, replica)):
+        target.call("SET", "a", 1)
+        node.call("DEBUG", "FAULT", "SLOW-SYNC", 150, 600_000)
+        started_s = monotonic()
+        target.call("CLUSTER", "SETSLOT", slot, "IMPORTING", source.node_id)
+        target.call("SET", "a", 1)
+        assert monotonic() - started_s >= 0.15
+        node.call("DEBUG", "FAULT", "HEAL")
+
+
+def test_a_restricted_masteruser_removes_copies(cluster: Cluster) -> None:
+    source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    (replica,) = cluster.replicas_of("b")
+    rules = "on >secret ~* +psync +replconf +ping +cluster|nodes +client|kill +select +asking +del"
+    for node in cluster.nodes:
+        node.call("ACL", "SETUSER", "nodes", *rules.split())
+    replica.call("CONFIG", "SET", "masteruser", "nodes", "masterauth", "secret")
+    open_slot(source, target)
+    source.call("MIGRATE", target.host, target.port, "b", 0, 60_000, "COPY")
+    cluster.failover(replica)
+    assert eventually(lambda: replica.call("INCR", "b")) == 2
+    assert target.call("DBSIZE") == 0
