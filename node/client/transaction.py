@@ -31,6 +31,11 @@ class CombinedCommand(Command):
         return self.positions
 
 
+def key_databases(client: Client, command: Command, count: int) -> list[Database]:
+    """The database of each of a request's `count` keys. A transaction may SELECT several."""
+    return command.databases if isinstance(command, CombinedCommand) else [client.database] * count
+
+
 def as_one(client: Client, execute: Command, flags: int) -> tuple[Command, list[bytes]]:
     """The client's open transaction as a command with these flags, and its request."""
     combined, argv, database = CombinedCommand(execute, flags), [execute.name], client.db

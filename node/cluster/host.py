@@ -10,7 +10,7 @@ from gossip.records import SavedPosition
 from gossip.settings import StreamState
 from node.base.platform import boot_id
 from node.client.client import Client
-from node.client.transaction import CombinedCommand
+from node.client.transaction import key_databases
 from node.context import NodeContext
 from node.dataset.database import count_in_slots
 from node.persistence.aof.positions import ShardPosition
@@ -146,10 +146,7 @@ class DataHost:
 
 def count_keys(client: Client, command: Command, keys: list[bytes], now_ms: int) -> int:
     """How many of a request's keys exist, for routing in a migrating or importing slot."""
-    databases = [client.database] * len(keys)
-    if isinstance(command, CombinedCommand):  # a transaction may SELECT other databases
-        databases = command.databases
     return sum(
         database.peek(key, database.key_slot(key), now_ms) is not None
-        for database, key in zip(databases, keys, strict=True)
+        for database, key in zip(key_databases(client, command, len(keys)), keys, strict=True)
     )

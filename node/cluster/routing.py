@@ -18,7 +18,7 @@ from gossip.member import Member
 from gossip.slots import SLOT_COUNT, SlotSet
 from gossip.state import slots_of
 from node.client.client import Client
-from node.client.transaction import spans_databases
+from node.client.transaction import key_databases, spans_databases
 from node.cluster.endpoints import audience
 from node.config import table as directives
 from node.config.config import Config
@@ -203,10 +203,13 @@ class Router:
             return TRYAGAIN
         # With a record, an expired key gets no ASK before it is deleted: a successor would still have it.
         here = self._count_keys(client, command, keys, client.now_ms if self._core.record is None else 0)
-        db = client.db
-        sent = [key for key in keys if slot in self.in_doubt or (db.index, key) in self.in_flight]
+        sent = [
+            (db, key)
+            for db, key in zip(key_databases(client, command, len(keys)), keys, strict=True)
+            if slot in self.in_doubt or (db.index, key) in self.in_flight
+        ]
         if here == len(keys):  # the copy of an expired key may outlive it
-            return TRYAGAIN if any(0 < (db.expiry(key) or 0) <= client.now_ms for key in sent) else None
+            return TRYAGAIN if any(0 < (db.expiry(key) or 0) <= client.now_ms for db, key in sent) else None
         return TRYAGAIN if here or sent else self._redirect(b"ASK", client, slot, target)
 
     def _redirect(self, kind: bytes, client: Client, slot: int, owner: Member) -> bytes:

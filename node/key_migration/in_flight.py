@@ -16,6 +16,7 @@ from collections.abc import Iterable
 from node.client.blocks import Block
 from node.client.client import Client
 from node.client.registry import POSTPONED
+from node.client.transaction import key_databases
 from node.context import NodeContext
 from node.dataset.changes import Change, EventClass, Watcher
 from node.dataset.database import Database
@@ -78,9 +79,8 @@ class KeysInFlight:
             keys = command.keys_of(argv)
         except ValueError:
             return None  # the handler reports what is wrong with the request
-        index = client.db.index
-        for position, flags in keys:
-            waiting = self._waiting.get((index, argv[position]))
+        for db, (position, flags) in zip(key_databases(client, command, len(keys)), keys, strict=True):
+            waiting = self._waiting.get((db.index, argv[position]))
             if waiting is not None and not flags & KeyFlag.RO:
                 return _wait(client, waiting)
         return None

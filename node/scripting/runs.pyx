@@ -258,13 +258,14 @@ cdef class ScriptCalls(Commands):
 
 
 cdef bint _declares_keys(Run run, Call call) except -1 with gil:
+    """Whether the script has declared the call's keys. After a SELECT, the same names are other keys."""
     cdef list request = run.argv, arguments = call.arguments()
     cdef list declared = request[3:3 + int(request[2])]
     cdef int number
     for number in range(call.key_count):
         if arguments[call.keys()[number]] not in declared:
             return False
-    return True
+    return run.client.db is run.db
 
 
 cdef inline bint _is_publish(Call call) noexcept nogil:

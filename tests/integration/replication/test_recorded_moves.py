@@ -26,6 +26,7 @@ CONFIG = {
     "appendfsync": "always",
     "min-replicas-to-acknowledge": 1,
     "cluster-node-timeout": 60_000,
+    "cluster-databases": 2,
     "enable-debug-command": "yes",
 }
 eventually = partial(wait_until, not_yet=Error)
@@ -456,8 +457,10 @@ def test_a_key_has_not_left_until_its_deletion_is_confirmed(cluster: Cluster) ->
         [("FLUSHALL",)],
         [("MULTI",), ("GET", "f"), ("FLUSHALL",), ("EXEC",)],
         [("EVAL", "return redis.call('DEL', 'b')", 1, "{b}other")],
+        [("SELECT", 1), ("MULTI",), ("SELECT", 0), ("DEL", "b"), ("EXEC",)],
+        [("SELECT", 1), ("EVAL", "redis.call('SELECT', 0) return redis.call('DEL', 'b')", 1, "b")],
     ],
-    ids=["flush", "transaction", "script"],
+    ids=["flush", "transaction", "script", "transaction with SELECT", "script with SELECT"],
 )
 def test_a_key_in_flight_is_not_deleted(cluster: Cluster, free_port, requests) -> None:
     """A successor would not know of its copy on the target."""
@@ -465,6 +468,7 @@ def test_a_key_in_flight_is_not_deleted(cluster: Cluster, free_port, requests) -
     (replica,) = cluster.replicas_of("b")
     set_voters(cluster, [replica, target, *cluster.replicas_of("a")])
     source.call("SET", "{b}other", 1)
+    source.call("COPY", "b", "b", "DB", 1)
     open_slot(source, target)
     with (
         late_link(port := free_port(), target) as (is_held, deliver),
