@@ -152,7 +152,7 @@ class Follower:
             has_record=lambda: self.has_record,
         )
         self.gave_up_data = False  # the data was dropped for a snapshot that has not been loaded yet
-        self.may_differ = False  # from the primary's data, by changes of our own since the last full sync
+        self._may_differ = False  # from the primary's data, by changes of our own since the last full sync
         self.stuck = ""  # why writes are missing here; cleared by the next full sync
         self._data_of: tuple[str, int] | None = None  # the primary we have synced with since `follow`
         self._connected_at_s: float | None = None
@@ -195,8 +195,10 @@ class Follower:
         """Replaces data that may have had changes of its own before the record. Call when the link, the
         record or those directives change.
         """
-        self.may_differ |= self.is_up and (self.may_evict or not self.is_read_only)
-        if self.may_differ and self.has_record and not self.stuck:
+        self._may_differ |= self.is_up and (self.may_evict or not self.is_read_only)
+        # After a restart or a failover, a later record would take a partial resync for a true copy.
+        self._stream.is_torn |= self._may_differ and self.cluster is not None
+        if self._may_differ and self.has_record and not self.stuck:
             self.stuck = "this replica could write or evict before its shard had a record"
             self._log.notice(f"Asking for a full sync, because {self.stuck}.")
             self.drop()
@@ -211,7 +213,7 @@ class Follower:
         self._data_ms = None if data_age_ms is None else self._clock.update_steady() - data_age_ms
         self._data_of = None
         if primary is None:
-            self.stuck, self.may_differ = "", False
+            self.stuck, self._may_differ = "", False
         self.down_since_ms = None
         self.trouble = ""
         self._set_state(LinkState.NONE if primary is None else LinkState.CONNECT)
@@ -441,7 +443,7 @@ class Follower:
         self._on_new_history()
         old = loader.swap_in()
         self._stream.adopt(answer.replid, answer.offset, self._config[directives.REPL_BACKLOG_SIZE])
-        self.stuck, self.may_differ = "", False
+        self.stuck, self._may_differ = "", False
         self._db_index = loader.stream_db
         loader.file.log_skipped("the primary's snapshot", self._log)
         self._take_aux_data(loader.file)
@@ -533,7 +535,7 @@ class Follower:
 
     def _get_stuck(self, bad: StreamError) -> None:
         self.stuck = str(bad)
-        self._stream.is_torn = bad.is_half_done
+        self._stream.is_torn |= bad.is_half_done
 
     async def _read(self, connection: BufferedStream) -> bytes:
         """The next bytes of a snapshot. Raises LinkError, also after repl-timeout without any."""

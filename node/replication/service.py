@@ -187,8 +187,6 @@ class Replication:
         stream = self.stream
         if stream.backlog is None or stream.is_torn:
             return None
-        if self.follower.may_differ and self.follower.cluster is not None:
-            return None  # after a restart, a shard's record would take this data for a true copy
         db = stream.selected_db if self.is_primary else self.follower.selected_db
         return StreamPosition(db, stream.replid, stream.offset, self.primary.shard_position())
 

@@ -39,8 +39,8 @@ cdef class Stream(Sink):
 
     `offset` is the last byte fed; `data_offset` is the end of this node's last change (PINGs and the like may follow it).
     `second_offset` is the first offset for which `replid2` is not valid. `is_torn` means that the data includes part of a
-    transaction after `offset`, so no partial resync can start here. `is_produced`: this node feeds it. `is_for_older`: a replica
-    is an older server, see node.dataset.downgrade.
+    transaction after `offset`, or a replica's own changes, so no partial resync can start here. `is_produced`: this node feeds
+    it. `is_for_older`: a replica is an older server, see node.dataset.downgrade.
     """
 
     def __init__(self):

@@ -439,18 +439,22 @@ def test_a_replica_that_changed_its_data_before_the_record_gets_a_new_copy(
     shard.write(primary)
 
 
-def test_a_replica_that_changed_its_data_does_not_forget_that_in_a_restart(new_shard: NewShard) -> None:
+@pytest.mark.parametrize("event", ["restart", "failover"])
+def test_no_partial_resync_hides_a_replicas_own_changes(new_shard: NewShard, event: str) -> None:
     shard = new_shard({"appendonly": "no", "min-replicas-to-acknowledge": 0}, replicas=1, witness=True)
     primary, replica = shard.nodes
     eventually(lambda: replica.call("DBSIZE") == 1)
     replica.call("CONFIG", "SET", "replica-read-only", "no")
     replica.call("FLUSHALL")
-    replica.call("SAVE")
-    replica.kill()
-    replica.restart()
+    if event == "restart":
+        replica.call("SAVE")
+        replica.kill()
+        replica.restart()
+    else:
+        shard.cluster.failover(replica)
     shard.configure("min-replicas-to-acknowledge", 1)
     wait_in_sync(primary, replica)
-    assert replica.call("DBSIZE") == 1
+    assert replica.call("DBSIZE") == primary.call("DBSIZE")
 
 
 def test_a_replica_with_a_record_skips_no_failed_write(new_shard: NewShard) -> None:
