@@ -18,6 +18,7 @@ from node.engine.hashes.common import expire_fields
 from node.engine.permissions import PermissionCache
 from node.modules.collection import Collection, OwningKey
 from node.modules.legacy import LegacyDatabase, Transport
+from node.modules.slot_guard import SlotGuard
 from node.modules.strings import as_bytes
 from node.modules.values import BY_TYPE_NAME, Hash, Opaque
 from node.modules.writes import WRITES
@@ -58,10 +59,12 @@ class ModuleDatabase(LegacyDatabase):
         return self._shown(key, self._db.peek(key, self._own(slot), now_ms))
 
     def deadline(self, key: bytes) -> int | None:
+        WRITES.demand_access(self._db, key)
         home = self._empty_home(key)
         return self._db.expiry(key) if home is None else home.deadline_ms
 
     def _shown(self, key: bytes, stored: Value | None) -> Value | None:
+        WRITES.demand_access(self._db, key)
         if isinstance(stored, bytes | int):
             return stored
         if (known := self._known(key)) is not None:
@@ -106,7 +109,7 @@ class ModuleDatabase(LegacyDatabase):
         slot = self._own(slot)
         if slot != self._db.key_slot(key):  # a key in another slot's table could never be found again
             raise ValueError(f"the key is in slot {self._db.key_slot(key)}, not {slot}")
-        WRITES.demand_permission()
+        WRITES.demand_permission(self._db, key)
         if (known := self._known(key)) is not None and known is not value:
             self._let_go(key, known)
         if isinstance(value, Collection):
@@ -125,7 +128,7 @@ class ModuleDatabase(LegacyDatabase):
 
     def remove(self, key: bytes, slot: int) -> Value | None:
         """Removes a key and returns its value; None if there was none."""
-        WRITES.demand_permission()
+        WRITES.demand_permission(self._db, key)
         known = self._known(key)
         if known is not None:
             self._let_go(key, known)
@@ -154,7 +157,7 @@ class ModuleDatabase(LegacyDatabase):
         return True
 
     def _set_deadline(self, key: bytes, deadline_ms: int | None) -> None:
-        WRITES.demand_permission()
+        WRITES.demand_permission(self._db, key)
         slot = self._db.key_slot(key)
         if (home := self._empty_home(key)) is not None:
             home.deadline_ms = deadline_ms
@@ -188,8 +191,8 @@ class ModuleCall:
 
     is_confined = False  # see `node.modules.confinement`
 
-    def __init__(self, call: Client) -> None:
-        self.client = call
+    def __init__(self, call: Client, guard: SlotGuard) -> None:
+        self.client, self.slot_guard = call, guard
         self._databases: dict[Database, ModuleDatabase] = {}
 
     def __getattr__(self, name: str) -> Any:

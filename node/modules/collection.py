@@ -175,7 +175,7 @@ class Collection:
         """Like `_ask`, for a command that writes. Without `limits`, those of the database apply."""
         value, home = self.value, self.home
         if home is not None:
-            WRITES.demand_permission()
+            WRITES.demand_permission(home.db, home.key)
             home.db.partition(home.slot).preserve(home.key)  # a big value changes in place
         limits = limits or (DEFAULT if home is None else home.db.limits)
         reply, self._value, changed = _workbench().run(value, name, arguments, limits, 0)

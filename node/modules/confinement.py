@@ -16,6 +16,8 @@ from node.client.client import Client
 from node.dataset.database import Database
 from node.dispatch.checks import SlotMark
 from node.modules.access import ModuleCall, ModuleDatabase
+from node.modules.slot_guard import SLOT_MOVES, SlotGuard
+from node.modules.writes import WRITES
 from node.registry.command import Command
 
 _WITHOUT_DATA = frozenset(
@@ -25,7 +27,6 @@ _WITHOUT_DATA = frozenset(
 _TABLES = frozenset(("slots", "expiries", "deadlines", "field_expiries", "field_deadlines", "at"))
 _NO_SLOT = -1
 
-SLOT_MOVES = b"TRYAGAIN A module's command uses an undeclared key while a slot is being moved"
 UNKNOWN_COUNT = (
     b"ERR The message was published, but a module's command cannot count its subscribers on a proxy port. "
     b"Ignore the result of PUBLISH in the module."
@@ -33,15 +34,13 @@ UNKNOWN_COUNT = (
 
 
 class ConfinedCall(ModuleCall):
-    """The call for one request; `is_exporting` says whether a slot is in an atomic migration from here."""
+    """The call for one request."""
 
     is_confined = True
 
-    def __init__(
-        self, call: Client, command: Command, argv: list[bytes], is_exporting: Callable[[int], bool]
-    ) -> None:
-        super().__init__(call)
-        self.reach = reach = Reach(call, command, argv, is_exporting)
+    def __init__(self, call: Client, command: Command, guard: SlotGuard) -> None:
+        super().__init__(call, guard)
+        self.reach = reach = Reach(call, command, guard)
         db = call.db
         is_whole = db.is_unsharded and (
             reach.slot != _NO_SLOT or call.served[db.only_slot] == SlotMark.SERVED
@@ -69,12 +68,10 @@ class Reach:
     keys is not sent to any owner, so no `slot` is its own.
     """
 
-    def __init__(
-        self, call: Client, command: Command, argv: list[bytes], is_exporting: Callable[[int], bool]
-    ) -> None:
-        self._command, self._served, self._is_exporting = command, call.served, is_exporting
+    def __init__(self, call: Client, command: Command, guard: SlotGuard) -> None:
+        self._command, self._served, self._guard = command, call.served, guard
         self.has_keys = command.has_keys
-        self._keys = _keys_of(command, argv) if self.has_keys else []
+        self._keys = guard.keys
         self.slot = call.slot if self._keys or not self.has_keys else _NO_SLOT
 
     @property
@@ -91,26 +88,12 @@ class Reach:
             if not (self.has_keys and isinstance(slot, int) and 0 <= slot < SLOT_COUNT):
                 raise CommandError(self.refusal)
             if self._served[slot] == SlotMark.SERVED:
-                if self.spans_export(slot):
-                    raise CommandError(SLOT_MOVES)
+                if self._guard.spans_export(slot):
+                    raise CommandError(WRITES.worded(SLOT_MOVES))
             elif slot != self.slot:
                 raise CommandError(self.refusal)
             elif not (isinstance(each, bytes) and (each in self._keys or each in (db.slots[slot] or ()))):
-                raise CommandError(SLOT_MOVES)  # the move's other end may have it
-
-    def spans_export(self, slot: int) -> bool:
-        """Whether a write joins its own slot with another while one of them leaves. A migration forwards and
-        pauses a request only by its own slot, and its target has no other.
-        """
-        slots = {slot, self.slot} - {_NO_SLOT}
-        return self._command.is_write and slot != self.slot and any(map(self._is_exporting, slots))
-
-
-def _keys_of(command: Command, argv: list[bytes]) -> list[bytes]:
-    try:
-        return [argv[at] for at, _ in command.keys_of(argv)]
-    except ValueError:
-        return []
+                raise CommandError(WRITES.worded(SLOT_MOVES))  # the move's other end may have it
 
 
 class _WholeDatabase(ModuleDatabase):

@@ -71,7 +71,7 @@ class Deadlines:
 
     def set(self, key: bytes, deadline_ms: int) -> None:
         """Sets a key's expiry time. Raises KeyError if the key is missing."""
-        WRITES.demand_permission()
+        WRITES.demand_permission(self._db, key)
         if key not in (self._db.slots[self._db.key_slot(key)] or ()):
             raise KeyError(key)
         self._expiries.set(key, deadline_ms)

@@ -18,7 +18,8 @@ from node.dispatch.checks import SlotMark
 from node.dispatch.dispatcher import Dispatcher
 from node.engine.core.crc16 import key_slot
 from node.modules.access import ModuleCall
-from node.modules.confinement import SLOT_MOVES, UNKNOWN_COUNT, ConfinedCall, UnknownCount
+from node.modules.confinement import UNKNOWN_COUNT, ConfinedCall, UnknownCount
+from node.modules.slot_guard import SLOT_MOVES
 from node.modules.writes import WRITES, MisuseError
 from node.registry.command import Command
 from node.registry.registry import CommandTable
@@ -62,31 +63,33 @@ class Commands:
             raise MisuseError(f"{self._title} calls commands after changing a key directly")
         command = self._found(argv)
         if not isinstance(call, ConfinedCall):
-            return self._run(call.client, command, argv)
+            return self._run(call, command, argv)
         is_whole, reach = call.has_whole_database, call.reach
         if needs_other_nodes(command, argv, is_whole, reach.slot, call.served):
             return error(_ONE_SHARD % (self._title.lower().encode(), command.title))
         if command.has_keys and not (reach.has_keys or is_whole):
             return error(reach.refusal)
-        if command.is_write and command.has_keys and not is_whole:
-            slots = (call.client.db.key_slot(argv[position]) for position, _ in command.keys_of(argv))
-            if any(map(reach.spans_export, slots)):
-                return error(SLOT_MOVES)
-        reply = self._run(call.client, command, argv)
+        reply = self._run(call, command, argv)
         if command.name == b"PUBLISH" and reply.startswith(b":"):
             return _UNKNOWN_COUNT
         return whole_info(reply, b"") if command.name == b"INFO" else reply
 
-    def _run(self, call: Client, command: Command, argv: list[bytes]) -> bytes:
-        client, before = call, (call.db, call.slot, call.reply)
+    def _run(self, call: ModuleCall, command: Command, argv: list[bytes]) -> bytes:
+        client, guard = call.client, call.slot_guard
+        before = client.db, client.slot, client.reply
         keys = [argv[position] for position, _ in command.keys_of(argv)] if command.has_keys else []
         if not client.from_primary and not all(_is_served(client, command, key) for key in keys):
             return error(b"ERR %b: a key is in a slot that this node does not serve" % argv[0])
-        call.reply = RESP2
+        may_miss_pause = command.is_write and not guard.waits_for_any_pause
+        if may_miss_pause and any(guard.spans_export(client.db.key_slot(key)) for key in keys):
+            return error(WRITES.worded(SLOT_MOVES))
+        client.reply = RESP2
         try:
             return self._units().run_within(client, command, argv)
         finally:
-            call.db, call.slot, call.reply = before
+            client.db, client.slot, client.reply = before
+            if command.is_write:
+                WRITES.mark_written()
 
     def _found(self, argv: list[bytes]) -> Command:
         if not argv or not all(type(arg) is bytes for arg in argv):

@@ -33,6 +33,7 @@ from node.modules.access import ModuleCall
 from node.modules.confinement import ConfinedCall
 from node.modules.loader import ModuleError, ModuleFile, check, described, hung_together, others_code, read
 from node.modules.native import Commands
+from node.modules.slot_guard import SlotGuard
 from node.modules.writes import WRITES
 from node.observe.info import Fields, If, Provider, Size
 from node.registry.built_in_modules import BUILT_IN_MODULES, BuiltInModule
@@ -167,14 +168,12 @@ class Modules:
             self._log.warning(f"Module '{module}' failed in {name}: {why}")
             return error(f"ERR module '{module}' failed in {name}: {why}".encode("utf-8", "replace"))
 
-        def run(call: Any, argv: list[bytes]) -> bytes | Block:
+        def run_handler(call: Any, argv: list[bytes], guard: SlotGuard) -> bytes | Block:
             is_confined = may_be_confined and (call.proxy is not None or call.origin_id)
-            context = (
-                ConfinedCall(call, declared, argv, self._is_exporting) if is_confined else ModuleCall(call)
-            )
+            context = ConfinedCall(call, declared, guard) if is_confined else ModuleCall(call, guard)
             selected = call.db
             try:
-                with WRITES.during(spec, call.changes):
+                with WRITES.during(spec, guard, call.changes):
                     reply: object = handler(*given, context, argv)
             except CommandError:
                 raise
@@ -195,10 +194,13 @@ class Modules:
                 return failed("it must not block here")
             return failed(f"it returned {type(reply).__name__} instead of a reply")
 
-        def run_as_unit(call: Any, argv: list[bytes]) -> bytes | Block:
+        def run(call: Any, argv: list[bytes]) -> bytes | Block:
+            guard = SlotGuard(call, declared, argv, self._is_exporting)
+            if not calls:
+                return run_handler(call, argv, guard)
             with self._units().unit(call):
                 try:
-                    reply = run(call, argv)
+                    reply = run_handler(call, argv, guard)
                 finally:
                     mixed = bool(call.changes.log)
                     if mixed:
@@ -207,7 +209,7 @@ class Modules:
                     return failed("it also changed a key directly; that change is not replicated")
                 return reply
 
-        return run_as_unit if calls else run
+        return run
 
     def _register(self, module: LoadedModule) -> None:
         assert self._table is not None, "bind comes first"

@@ -30,6 +30,17 @@ def store(call, argv):
 declare(b"STORE", store, flags=WRITE)
 declare(b"STOREBESIDE", store, 4, flags=WRITE, keys=[key(1, RW)])
 
+def store_both(call, argv):
+    call.db.put(argv[1], call.slot, argv[-1])
+    return store(call, argv)
+
+def fetch(call, argv):
+    call.db.put(argv[1], call.slot, call.read(argv[2]) or b"missing")
+    return OK
+
+declare(b"STOREBOTH", store_both, 4, flags=WRITE, keys=[key(1, RW)])
+declare(b"FETCH", fetch, 3, flags=WRITE, keys=[key(1, RW)])
+
 def evaluate(commands, call, argv):
     names = {"call": call, "db": call.db, "k": argv[1], "number": number}
     names["run"] = lambda line: commands.call(call, *line.encode().split())
@@ -50,6 +61,7 @@ def test_only_partial_answers_are_refused(start_cluster, tmp_path):
     check_that_the_database_stays_selected(cluster)
     check_messages(cluster)
     check_writes_without_keys_while_their_database_moves(cluster)
+    check_a_refusal_after_a_change(cluster)
     check_undeclared_keys_while_a_slot_moves(cluster)
     check_undeclared_keys_while_keys_move_one_by_one(cluster)
 
@@ -173,16 +185,38 @@ def check_writes_without_keys_while_their_database_moves(cluster):
     assert "MOVED" in str(old_owner.ask("STORE", "z", "3"))
 
 
+def check_a_refusal_after_a_change(cluster):
+    """The replica gets the change that was made, and not the command, which would succeed there."""
+    replica = cluster.direct(3)
+    assert replica.ask("READONLY") == b"OK"
+    for value, client in ((b"proxied", cluster.connect(1)), (b"direct", cluster.direct(1))):
+        assert str(client.ask("STOREBOTH", "{c}1", "{b}1", value)).startswith("-ERR")
+        wait_until(lambda value=value: replica.ask("GET", "{c}1") == value, "the replica has the change")
+        assert replica.ask("KEYS", "{b}*") == cluster.admins[1].ask("KEYS", "{b}*") == []
+
+
 def check_undeclared_keys_while_a_slot_moves(cluster):
     """The keys b and f are in two slots of one shard."""
-    client = cluster.connect(2)
-    assert client.ask("STOREBESIDE", "b", "f", "before") == b"OK"
+    proxied, direct = cluster.connect(2), cluster.direct(0)
+    assert proxied.ask("STOREBESIDE", "b", "f", "before") == direct.ask("STORE", "{f}3", "1") == b"OK"
     with moving(cluster, b"f", 0, 2):
-        for request in (("STOREBESIDE", "b", "f", "1"), ("STOREBESIDE", "f", "b", "1")):
-            assert "TRYAGAIN" in str(client.ask(*request))
-        assert "TRYAGAIN" in str(client.ask("KEYED", "b", "run('SET f 1')"))
-        assert client.ask("STOREBESIDE", "f", "{f}2", "during") == b"OK"
-    assert client.ask("MGET", "f", "{f}2") == [b"before", b"during"]
+        for client in (proxied, direct):
+            for request in (
+                ("STOREBESIDE", "b", "f", "1"),
+                ("STOREBESIDE", "f", "b", "1"),
+                ("FETCH", "f", "b"),
+                ("KEYED", "b", "run('SET f 1')"),
+            ):
+                assert str(client.ask(*request)).startswith("-TRYAGAIN"), request
+            for request in (("STOREBOTH", "{f}4", "b", "1"), ("KEYED", "b", "run('SET b 1'), run('DEL f')")):
+                assert str(client.ask(*request)).startswith("-ERR"), "a retry would repeat the first change"
+            assert client.ask("STOREBESIDE", "f", "{f}2", "during") == b"OK"
+        assert "TRYAGAIN" in str(direct.ask("STORE", "f", "1"))
+        assert direct.ask("KEYLESS", "run('INCR {f}3')") == b"2"
+        assert "TRYAGAIN" in str(direct.ask("EVAL", "redis.call('KEYLESS', ARGV[1])", 1, "b", "run('DEL f')"))
+    assert proxied.ask("MGET", "f", "{f}2", "{f}3", "{f}4") == [b"before", b"during", b"2", b"1"]
+    for request in (("STORE", "f", "1"), ("STOREBESIDE", "b", "f", "1")):
+        assert "does not serve" in str(direct.ask(*request))
 
 
 def check_undeclared_keys_while_keys_move_one_by_one(cluster):
@@ -195,3 +229,4 @@ def check_undeclared_keys_while_keys_move_one_by_one(cluster):
         for expression in (f"call.read(b'{there}')", "db.slot_count(call.slot)"):
             assert "TRYAGAIN" in str(client.ask("KEYED", here, expression)), expression
         assert "one shard" in str(client.ask("KEYED", here, "run('CLUSTER COUNTKEYSINSLOT 15495')"))
+    assert "TRYAGAIN" in str(source.ask("STOREBESIDE", "a", "{a}2", "a second copy"))
