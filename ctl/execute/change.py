@@ -215,7 +215,11 @@ async def locked_context(
         snapshot = await deployment.look(where.seeds)
         seeds = tuple(addresses(snapshot))
         lockable = deployment.lockable(snapshot)
-        async with locked(where.credentials, lockable, change.verb, say, node_count=len(seeds)) as lock:
+        # After an interrupted restart, a shard's only node counts as failed for twice the node timeout.
+        outage_s = where.timeout_s if change.restarts else 0.0
+        async with locked(
+            where.credentials, lockable, change.verb, say, node_count=len(seeds), outage_s=outage_s
+        ) as lock:
             yield ChangeContext(
                 deployment=deployment,
                 seeds=seeds,

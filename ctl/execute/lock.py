@@ -413,9 +413,11 @@ async def locked(
     on_wait: Callable[[str], None] = lambda _: None,
     *,
     node_count: int,
+    outage_s: float = 0.0,
 ) -> AsyncIterator[Lock]:
     """Holds the lock. Raises LockedError if another ctl is running, CtlError if it cannot be taken.
 
+    A cluster that is down gets a lease or `outage_s` to return, whichever is longer.
     A shielded task renews the lock until the block ends, so work that finishes under a shield after a
     cancellation still holds the lock.
     """
@@ -423,7 +425,8 @@ async def locked(
         raise UnreachableError("no primary answers", "Start one or promote a replica, and try again.")
     lease_s = LEASE_S * max(1, node_count / LEASE_NODES)
     async with Fleet(credentials) as fleet, trio.open_nursery() as nursery:
-        lock = await _acquire(LockKey(fleet, seeds, lease_s), LockOwner.me(verb), on_wait, lease_s)
+        key = LockKey(fleet, seeds, lease_s)
+        lock = await _acquire(key, LockOwner.me(verb), on_wait, lease_s, outage_s)
         keeping = trio.CancelScope(shield=True)
 
         async def keep() -> None:
@@ -476,7 +479,10 @@ def _held_by(holder: LockOwner) -> LockedError:
     return error
 
 
-async def _acquire(key: LockKey, owner: LockOwner, on_wait: Callable[[str], None], lease_s: float) -> Lock:
+async def _acquire(
+    key: LockKey, owner: LockOwner, on_wait: Callable[[str], None], lease_s: float, outage_s: float
+) -> Lock:
+    outage_end = trio.current_time() + outage_s
     deadline = trio.current_time() + lease_s + 2 * LOOK_EVERY_S
     left_ms = -1
     while True:
@@ -490,7 +496,7 @@ async def _acquire(key: LockKey, owner: LockOwner, on_wait: Callable[[str], None
                 continue
             raise CtlError(f"ctl cannot take its lock: {error}") from error
         except ReplyError as error:
-            if error.code not in PASSING_ERRORS or is_last:
+            if error.code not in PASSING_ERRORS or (is_last and trio.current_time() > outage_end):
                 raise refused(key.address, "to store ctl's lock", error) from error
             on_wait(f"the cluster refuses writes: {error.text}")
             await trio.sleep(LOOK_EVERY_S)

@@ -16,12 +16,13 @@ from typing import Any
 
 import psutil
 import pytest
+from redis import Redis
 from redis.cluster import RedisCluster
 from redis.exceptions import RedisClusterException, RedisError
 
 from ctl.execute.local import versions
 from programs import program
-from waiting import PACE_S
+from waiting import PACE_S, wait_until
 
 pytestmark = pytest.mark.extended
 
@@ -224,6 +225,20 @@ def test_a_ctl_that_is_killed_with_a_node_down(
     assert len(done["upgraded"]) >= 2
 
 
+def test_resume_waits_until_a_shards_only_node_is_trusted_again(
+    ctl: Any, free_run: Callable[[int], int]
+) -> None:
+    """The others consider it failed for twice the node timeout, which outlasts the lease of ctl's lock."""
+    port = free_run(3)
+    shape = ("--nodes", "3", "--replicas", "0", "--base-port", str(port))
+    ctl("create", *shape, "--", "--cluster-node-timeout", "6000")
+    killed = signalled_upgrade(ctl, signal.SIGKILL, f"127.0.0.1:{port + 2}", "--allow-outage", upgraded=0)
+    assert killed.returncode == -signal.SIGKILL, killed.stderr
+    with Redis(port=port) as client:
+        wait_until(lambda: client.cluster("INFO")["cluster_state"] == "fail", "the node has failed")
+    assert ctl.json("resume", "--yes")["upgraded"]
+
+
 def test_ctrl_c_waits_for_the_node_being_restarted(
     ctl: Any, free_run: Callable[[int], int], redis_server_path: str
 ) -> None:
@@ -241,7 +256,7 @@ SIGNALLED_UPGRADE = """
 import itertools, os, pathlib, signal, sys
 from ctl.cli import cli
 
-number, upgraded = map(int, sys.argv[1:])
+number, upgraded = map(int, sys.argv[1:3])
 starts, directory = itertools.count(), pathlib.Path(os.environ["SHOAL_DIR"])
 
 def signal_before_start(event, details):
@@ -250,16 +265,18 @@ def signal_before_start(event, details):
             signal.raise_signal(number)
 
 sys.addaudithook(signal_before_start)
-cli(["cluster", "upgrade", "--yes", "--server", "shoal"])
+cli(["cluster", "upgrade", "--yes", "--server", "shoal", *sys.argv[3:]])
 """
 
 
-def signalled_upgrade(ctl: Any, number: int, *, upgraded: int) -> subprocess.CompletedProcess[str]:
+def signalled_upgrade(
+    ctl: Any, number: int, *options: str, upgraded: int
+) -> subprocess.CompletedProcess[str]:
     """Runs a ctl that gets a signal after `upgraded` nodes, between the stop and the start of the next.
 
     It signals itself, since a node is down too briefly for another process to see that.
     """
-    command = [sys.executable, "-c", SIGNALLED_UPGRADE, str(number), str(upgraded)]
+    command = [sys.executable, "-c", SIGNALLED_UPGRADE, str(number), str(upgraded), *options]
     return subprocess.run(
         command, env=os.environ | ctl.environment, capture_output=True, text=True, check=False
     )
