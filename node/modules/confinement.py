@@ -64,15 +64,15 @@ class ConfinedCall(ModuleCall):
 class Reach:
     """What a request may use of a sharded database. A command with keys may use the slots that this node has.
 
-    One without keys may use none, because it runs at any node. A request that omits a command's optional
-    keys is not sent to any owner, so no `slot` is its own.
+    One without keys may use none, because it runs at any node. A request that names no key has no `slot`
+    of its own: the client's is then that of an earlier request.
     """
 
     def __init__(self, call: Client, command: Command, guard: SlotGuard) -> None:
         self._command, self._served, self._guard = command, call.served, guard
         self.has_keys = command.has_keys
         self._keys = guard.keys
-        self.slot = call.slot if self._keys or not self.has_keys else _NO_SLOT
+        self.slot = call.slot if self._keys else _NO_SLOT
 
     @property
     def refusal(self) -> bytes:

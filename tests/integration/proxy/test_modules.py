@@ -122,6 +122,8 @@ def check_commands_with_keys(cluster):
         assert "one shard" in unsharded.ask(*way, "call.databases[0].count")
     assert "one shard" in client.ask("KEYLESS", "call.database.count")
     assert "one shard" in str(unsharded.ask("KEYLESS", "db.databases[0].count"))
+    count_elsewhere = "setattr(call, 'db', call.databases[3]), run('COUNT'), setattr(call, 'db', db)"
+    assert "one shard" in str(unsharded.ask("KEYLESS", count_elsewhere))
     assert client.ask("DBSIZE") == 3
 
 
