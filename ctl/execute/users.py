@@ -80,14 +80,26 @@ async def save(fleet: Fleet, node: Address) -> None:
         if _value(aclfile):
             await fleet.call(node, "ACL", "SAVE")
         text = info.decode(errors="replace") if isinstance(info, bytes) else ""
-        if parse_info(text).get("config_file"):
-            await fleet.call(node, "CONFIG", "REWRITE")
+        if (fields := parse_info(text)).get("config_file"):
+            await _rewrite(fleet, node, is_valkey=fields.get("server_name") == "valkey")
         elif not _value(aclfile):
             raise CtlError(f"{node} was started without a config file, so it cannot save users and settings")
     except ReplyError as error:
         raise refused(node, "to save its users and settings", error) from error
     except LinkError as error:
         raise UnreachableError(str(error)) from error
+
+
+async def _rewrite(fleet: Fleet, node: Address, *, is_valkey: bool) -> None:
+    """Valkey would save import-mode, a temporary state, so a transaction hides it. Raises ReplyError."""
+    if not is_valkey or _value(await fleet.call(node, "CONFIG", "GET", "import-mode")) != "yes":
+        await fleet.call(node, "CONFIG", "REWRITE")
+        return
+    off, on = (("CONFIG", "SET", "import-mode", value) for value in ("no", "yes"))
+    *queued, results = await fleet.pipeline(node, [("MULTI",), off, ("CONFIG", "REWRITE"), on, ("EXEC",)])
+    for reply in (*queued, *(results if isinstance(results, list) else [results])):
+        if isinstance(reply, ReplyError):
+            raise reply
 
 
 def _value(reply: Reply) -> str:

@@ -49,7 +49,7 @@ from node.dispatch.watches import Watches
 from node.fanout.scheduler import QueryScheduler
 from node.fanout.service import FanoutQueries
 from node.housekeeping.cron import Cron
-from node.housekeeping.import_mode import follow_import_mode
+from node.housekeeping.import_mode import ImportMode
 from node.housekeeping.shutdown import ShutdownManager
 from node.key_migration.in_flight import KeysInFlight
 from node.key_migration.restore_jobs import RestoreJobs
@@ -551,7 +551,8 @@ class Services:
         self.dispatcher = self.make_dispatcher()
         self.loop.connect_to(self.dispatcher)
         self.containment = Containment(self.context, propagation=self.propagation, dispatcher=self.dispatcher)
-        follow_import_mode(config, self.server_state, self.policy, self.replication.choose_expiry)
+        import_mode = ImportMode(self.context, self.pubsub, self.replication.choose_expiry)
+        self.cron.every_second.append(import_mode.every_second)
         self.admission = Admission(self.loop, self.databases, self.changes, self.served)
         self.acceptor.admission = self.admission
         self.server = Server(self.context, admission=self.admission, acl=self.acl, tls=self.tls)

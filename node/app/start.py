@@ -14,7 +14,7 @@ from node.app.process import CannotStartError, PidFile, daemonize
 from node.app.wire_workers import worker_count
 from node.base.garbage_collection import compact_start
 from node.base.version import REDIS_VERSION, SHOAL_VERSION
-from node.config.file import ConfigFileError, StartupConfig, load, parse_arguments
+from node.config.file import ConfigFileError, StartupConfig, load, parse_arguments, remove_left_over
 from node.config.table import DAEMONIZE
 from node.net.idleness import check_trio
 from node.net.listen import ListenError
@@ -99,6 +99,7 @@ def serve(startup: StartupConfig, given: bool) -> int:
     report_crashes(config, log)
     banner.say_starting(log, given)
     banner.say_without_effect(log, config)
+    remove_left_over(startup, log.warning)
     pid_file = PidFile(config, log)
     try:
         with compact_start():

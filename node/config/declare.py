@@ -32,6 +32,7 @@ class DirectiveOptions(TypedDict, total=False):
     sensitive: bool
     deny_loading: bool
     volatile: bool
+    temporary: bool
     ignored: str
     later: str
 

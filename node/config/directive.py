@@ -68,7 +68,8 @@ class Directive(Generic[T]):
     names the feature that is not implemented yet. Setting either kind logs that text. `protected`
     directives need enable-protected-configs, and `hidden` ones are shown only when named in full. Values of
     `sensitive` ones must not reach logs, and `deny_loading` ones cannot change while data is loading. A
-    `volatile` one depends on a file that may have changed, so setting the same value again takes effect.
+    `volatile` one depends on a file that may have changed, so setting the same value again takes effect. A
+    `temporary` one is never saved.
     """
 
     name: str
@@ -82,6 +83,7 @@ class Directive(Generic[T]):
     sensitive: bool = False
     deny_loading: bool = False
     volatile: bool = False
+    temporary: bool = False
     ignored: str = ""
     later: str = ""
     check: Callable[[T], None] | None = None  # raises ConfigError
@@ -109,4 +111,4 @@ class Directive(Generic[T]):
 
     def lines(self, value: T) -> list[FileLine]:
         """The lines CONFIG REWRITE writes for it."""
-        return self.kind.lines(self.name.encode(), value, self.default)
+        return [] if self.temporary else self.kind.lines(self.name.encode(), value, self.default)

@@ -21,6 +21,7 @@ from node.config import redis_modules
 from node.config.config import Config
 from node.config.directive import ConfigError, Directive
 from node.config.lines import FILE_ONLY, split_line
+from node.config.rewrite import SIGNATURE, read_text, replace_file
 from node.config.table import (
     BUS_PORT_OFFSET,
     BY_NAME,
@@ -90,13 +91,14 @@ class CommandLine(NamedTuple):
 class StartupConfig:
     """A loaded configuration. `others` holds the lines that other parts of the node handle, by first
     argument: user, loadmodule, rename-command, sentinel, and module.name. `given` has the directives
-    that were set.
+    that were set. `left_over` has the lines that were ignored: temporary directives in a rewritten file.
     """
 
     config: Config
     others: dict[str, list[ConfigLine]] = field(default_factory=dict)
     as_sentinel: bool = False
     given: frozenset[Directive[Any]] = frozenset()
+    left_over: list[ConfigLine] = field(default_factory=list)
 
 
 def parse_arguments(argv: Sequence[str]) -> CommandLine:
@@ -188,6 +190,7 @@ class _Reader:
         self.open_files.pop()
 
     def read_text(self, text: bytes, source: str) -> None:
+        was_rewritten = bool(self.open_files) and SIGNATURE in text
         for number, raw in enumerate(text.split(b"\n"), 1):
             stripped = raw.strip(b" \t\r\n")
             if not stripped or stripped.startswith(b"#"):
@@ -196,8 +199,13 @@ class _Reader:
                 args, _ = split_line(stripped)
             except ConfigError as wrong:
                 raise ConfigFileError(wrong.reason, ConfigLine(source, number, stripped)) from wrong
-            if args:
-                self.take(ConfigLine(source, number, stripped, (args[0].lower(), *args[1:])))
+            if not args:
+                continue
+            line = ConfigLine(source, number, stripped, (args[0].lower(), *args[1:]))
+            if was_rewritten and _is_temporary(line):
+                self.startup.left_over.append(line)
+            else:
+                self.take(line)
 
     def take(self, line: ConfigLine) -> None:
         name, arguments = line.args[0], line.args[1:]
@@ -283,6 +291,25 @@ class _Reader:
                 ) from error
         self.startup.given = frozenset(self.at)
         return self.startup
+
+
+def _is_temporary(line: ConfigLine) -> bool:
+    """Whether the line turns on a temporary state, which Valkey and Shoal before 0.11 save."""
+    directive = BY_NAME.get(line.args[0])
+    if directive is None or not directive.temporary:
+        return False
+    return b" ".join(line.args[1:]).lower() != directive.format(directive.default)
+
+
+def remove_left_over(startup: StartupConfig, warn: Callable[[str], None]) -> None:
+    """Removes the ignored lines from their files."""
+    for line in startup.left_over:
+        warn(f"Ignoring '{_text(line.text)}' in {line.source}: a temporary state that CONFIG REWRITE saved")
+        try:
+            lines = read_text(line.source).split(b"\n")
+            replace_file(line.source, b"\n".join(each for each in lines if each.strip() != line.text))
+        except OSError as error:
+            warn(f"Cannot remove that line: {error.strerror}")
 
 
 def _decoded(data: bytes, source: str) -> bytes:

@@ -267,7 +267,9 @@ ACTIVE_DEFRAG_CYCLE_MAX = integer(
 ACTIVE_DEFRAG_CYCLE_US = integer(
     "active-defrag-cycle-us", 500, "Microseconds per slice of defragmentation.", high=100_000
 )
-IMPORT_MODE = yes_no("import-mode", False, "Keys neither expire nor are evicted while they are imported.")
+IMPORT_MODE = yes_no(
+    "import-mode", False, "Keys neither expire nor are evicted during an import. Never saved.", temporary=True
+)
 NOTIFY_KEYSPACE_EVENTS = special("notify-keyspace-events", KeyspaceEvents(), 0, "Events that are published.")
 HASH_MAX_LISTPACK_ENTRIES = integer(
     "hash-max-listpack-entries",

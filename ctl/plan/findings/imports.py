@@ -1,4 +1,4 @@
-"""Nodes on which a live import has switched expiry off. A killed ctl cannot switch it on again."""
+"""Nodes on which a live import has switched expiry off. On Valkey that outlasts a killed ctl."""
 
 from __future__ import annotations
 

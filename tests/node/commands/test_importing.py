@@ -99,3 +99,19 @@ def test_nothing_is_evicted(client, source):
     client.call("CONFIG", "SET", "maxmemory", 1)
     assert client.raw("SET", "k", "v") == source.raw("SET", "k", "v") == OOM
     assert client.call("DBSIZE") == 100
+
+
+@pytest.mark.parametrize("is_announced", [True, False])
+def test_the_mode_ends_with_the_announcement_that_preceded_it(client, new_client, node, is_announced):
+    def mode_after(seconds: int) -> bytes:
+        for work in node.cron.every_second * seconds:
+            work()
+        return client.call("CONFIG", "GET", "import-mode")[1]
+
+    ctl = new_client()
+    ctl.call("SUBSCRIBE", "shoal-ctl-import" if is_announced else "news")
+    client.call("CONFIG", "SET", "import-mode", "yes")
+    assert mode_after(10) == b"yes"
+    ctl.call("UNSUBSCRIBE")
+    assert mode_after(2) == b"yes"
+    assert mode_after(2) == (b"no" if is_announced else b"yes")

@@ -174,3 +174,9 @@ def test_comments_behind_directives_stay_and_so_does_a_symbolic_link(tmp_path: P
     config.rewrite()
     assert path.is_symlink()
     assert real.read_bytes().startswith(b"maxclients 300  # don't ask\ntimeout 5\n")
+
+
+@pytest.mark.parametrize("old", [b"timeout 1\n", b"import-mode no\n", b"import-mode yes\n"])
+def test_import_mode_is_never_saved(tmp_path: Path, old: bytes) -> None:
+    config, text = changed(tmp_path, old, (b"import-mode", b"yes"))
+    assert b"import-mode" not in text + config.rewritten(old, everything=True)
