@@ -90,7 +90,8 @@ class Fleet:
         where = (address, lane, db)
         self._addresses.add(address)
         async with self._locks.setdefault(where, trio.Lock()):
-            known = self._clients.get(where)
+            if (known := self._clients.get(where)) is not None:
+                await known.close_if_hung_up()
             if known is None or known.closed:
                 known = await self.connect(address)
                 if db:

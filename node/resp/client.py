@@ -189,6 +189,11 @@ class Client:
                 raise TimedOut(self.peer, f"sent nothing for {wait_s:g} s") from None
         return reply
 
+    async def close_if_hung_up(self) -> None:
+        """Closes an idle connection that the server has closed, as it does after `timeout`."""
+        if not self._closed and not self._lock.locked() and self._stream.has_hung_up():
+            await self.aclose()
+
     def cut(self) -> None:
         """Breaks the connection from another task: its user gets ConnectionLost."""
         self._stream.cut()

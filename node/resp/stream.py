@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import errno
 import os
+import select
 import socket
 import ssl
 import sys
@@ -122,10 +123,21 @@ class BufferedStream:
 
     def cut(self) -> None:
         """Cuts the connection from outside: all current and later reads and sends get ConnectionLost."""
-        under = self._stream.transport_stream if isinstance(self._stream, trio.SSLStream) else self._stream
-        if isinstance(under, trio.SocketStream):
+        if isinstance(under := self._transport, trio.SocketStream):
             with suppress(OSError):
                 under.socket.shutdown(socket.SHUT_RDWR)
+
+    def has_hung_up(self) -> bool:
+        """Whether the peer has closed the connection, as far as the system can tell without a read."""
+        if not isinstance(under := self._transport, trio.SocketStream) or under.socket.fileno() < 0:
+            return False
+        poll = select.poll()
+        poll.register(under.socket, getattr(select, "POLLRDHUP", select.POLLHUP))
+        return bool(poll.poll(0))
+
+    @property
+    def _transport(self) -> trio.abc.Stream:
+        return self._stream.transport_stream if isinstance(self._stream, trio.SSLStream) else self._stream
 
     async def aclose(self) -> None:
         await trio.aclose_forcefully(self._stream)
