@@ -27,6 +27,7 @@ from ctl.backup.plan.selection import EVERYTHING, KeySelection
 from ctl.errors import CtlError
 from ctl.execute.lock import KEY as LOCK_KEY
 from ctl.snapshot import keys_by_database
+from ctl.sources.execute.clocks import AGREEING_MS, shifted_payload, shifted_time
 from ctl.verify.execute.content import content_of
 from ctl.verify.execute.reading import BATCH_BYTES, State, ask_keys, in_batches, read_definitions, read_states
 from ctl.verify.execute.side import ServerReader
@@ -74,6 +75,7 @@ class Comparison:
     `caught_up` returns once the copy has applied every write that the source had taken when it was called.
     `ignores` takes a source's database and a key, and excludes keys beyond what `selection` does. With
     `allows_extra`, the copy may have keys and definitions of its own. `node` names the copy in differences.
+    `shift_of` says for a key by how many milliseconds the copy's clock is ahead of the source's.
     """
 
     source: ServerReader
@@ -84,6 +86,7 @@ class Comparison:
     ttl_tolerance_ms: int = 0
     ignores: Callable[[int, bytes], bool] | None = None
     node: str = ""
+    shift_of: Callable[[int, bytes], int] | None = None
     report: VerifyReport = field(default_factory=VerifyReport)
     _is_idle: bool = field(default=True, init=False)
     _chunk: list[Location] = field(default_factory=list, init=False)
@@ -235,12 +238,13 @@ class Comparison:
         suspects = {}
         for at, (original, copy) in enumerate(zip(originals, copies, strict=True)):
             is_stable = first_read is None or first_read[at] == self._fingerprint(original)
-            if is_stable and original[1] == copy[1] and _same_bytes(original[0], copy[0]):
+            shift_ms = self.shift_of(db, keys[at]) if self.shift_of else 0
+            if is_stable and not shift_ms and original[1] == copy[1] and _same_bytes(original[0], copy[0]):
                 continue
             before = self._suspects.get((db, keys[at])) or _SuspectKey()
             suspect = _SuspectKey(before.rounds + 1, is_huge=len(original[0] or b"") > BATCH_BYTES)
             if is_stable:
-                suspect.mismatch = await self._mismatch(original, copy, tolerated)
+                suspect.mismatch = await self._mismatch(original, copy, shift_ms, tolerated)
                 if suspect.mismatch is None:
                     continue
                 suspect.seen = self._fingerprint(original), self._fingerprint(copy)
@@ -248,9 +252,14 @@ class Comparison:
             suspects[db, keys[at]] = suspect
         return suspects
 
-    async def _mismatch(self, original: State, copy: State, tolerated: list[str]) -> Mismatch | None:
+    async def _mismatch(
+        self, original: State, copy: State, shift_ms: int, tolerated: list[str]
+    ) -> Mismatch | None:
         """What has expired by the clock of either side counts as absent on both."""
-        now_ms = max(self.source.now_ms, self.copy.now_ms)
+        if self.shift_of is None:
+            now_ms = max(self.source.now_ms, self.copy.now_ms)
+        else:
+            now_ms, original = self.copy.now_ms + AGREEING_MS, _shifted(original, shift_ms)
         expected, found = await _content(original, now_ms), await _content(copy, now_ms)
         mismatch = compare(expected, found, exact=self._is_exact)
         if mismatch or expected is None or found is None:
@@ -323,6 +332,14 @@ def _same_bytes(one: object, other: object) -> bool:
         return is_single and Reader(one, 1).read_string() == Reader(other, 1).read_string()
     except RdbError:
         return False
+
+
+def _shifted(state: State, by_ms: int) -> State:
+    value, expiry_ms = state
+    return (
+        shifted_payload(value, by_ms) if isinstance(value, bytes) else value,
+        expiry_ms if expiry_ms < 0 else shifted_time(expiry_ms, by_ms),
+    )
 
 
 async def _content(state: State, now_ms: int) -> ValueSummary | None:

@@ -15,7 +15,9 @@ from ctl.errors import CtlError, UsageError
 from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.gather import gather, some_are_silent
 from ctl.snapshot import Address
+from ctl.sources.execute.clocks import AGREEING_MS, read_clocks
 from ctl.sources.execute.hints import at_source
+from ctl.sources.plan.origin import DataSource
 from ctl.text import listed
 from ctl.verify.execute.comparison import Comparison
 from ctl.verify.execute.side import ClusterReader, Info, ServerReader, open_cluster, open_server, open_source
@@ -74,6 +76,19 @@ async def comparing(
         yield job.comparison(source, cluster, caught_up)
 
 
+async def _allow_for_clocks(comparison: Comparison, job: VerifyOptions, credentials: Credentials) -> None:
+    """Compares the remaining TTLs if the two sides disagree on the time."""
+    source = comparison.source
+    snapshot = source.snapshot if isinstance(source, ClusterReader) else None
+    origin = DataSource("", source.nodes[0], source.nodes, snapshot=snapshot)
+    async with Fleet(credentials) as theirs, Fleet(job.credentials) as ours:
+        clocks = await read_clocks(theirs, source.nodes, ours, comparison.copy.nodes)
+    comparison.report.notes += clocks.notes(source.nodes)
+    comparison.shift_of = clocks.by_key(origin)
+    if comparison.shift_of is not None:  # an import may have rounded the difference the other way
+        comparison.ttl_tolerance_ms += AGREEING_MS
+
+
 async def verify_server(
     job: VerifyOptions,
     node: Address,
@@ -82,6 +97,7 @@ async def verify_server(
 ) -> VerifyReport:
     """Compares the cluster with a server or another cluster. Raises CtlError."""
     async with comparing(job, node, credentials) as comparison:
+        await _allow_for_clocks(comparison, job, credentials)
         await comparison.run(on_progress)
         await _settle(comparison, job.pause_s)
         return comparison.report
