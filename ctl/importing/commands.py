@@ -33,7 +33,8 @@ from ctl.importing.execute.cutover import reopen
 from ctl.importing.execute.dry_run import predict
 from ctl.importing.execute.files import import_files
 from ctl.importing.execute.live import LiveImport
-from ctl.importing.execute.run import ImportOptions, inspect_server, inspect_target, run_import
+from ctl.importing.execute.preconditions import inspect_target
+from ctl.importing.execute.run import ImportOptions, inspect_server, run_import
 from ctl.importing.plan import Mode, plan_reopening
 from ctl.plan.capacity import REMEDY
 from ctl.render import json_output
@@ -77,7 +78,9 @@ COPYING = ("live", "cutover", "scan", "db", "match", "exclude", "users", "replac
 )
 @click.option("--reopen", is_flag=True, help="Let a source accept writes again after --cutover.")
 @click.option(
-    "--scan", is_flag=True, help="Copy with SCAN and DUMP, for a server that does not allow replication."
+    "--scan",
+    is_flag=True,
+    help="Use SCAN, DUMP and keyspace notifications, for a server that does not allow replication.",
 )
 @click.option(
     "--timeout", default=60.0, type=SECONDS, show_default=True, help="Seconds to wait for a silent source."
@@ -172,16 +175,14 @@ def _order(options: dict[str, Any]) -> ImportOptions:
     """Reads the import's options. Raises UsageError for options that do not go together."""
     existing = existing_of(replace=options["replace"], skip=options["skip_existing"])
     live = options["live"] or options["cutover"]
-    if options["scan"] and live:
-        raise UsageError("--scan cannot follow writes", "Leave it out, or leave --live and --cutover out.")
     if live and existing == "skip":
         raise UsageError(
             "--skip-existing cannot follow writes: they would change the keys that were skipped",
             "Give --replace instead, or leave the option out.",
         )
-    mode: Mode = (
-        "cutover" if options["cutover"] else "live" if live else "scan" if options["scan"] else "copy"
-    )
+    mode: Mode = "cutover" if options["cutover"] else "live" if live else "copy"
+    if options["scan"]:
+        mode = "scan cutover" if options["cutover"] else "scan live" if live else "scan"
     cluster = target(options["addr"], options["directory"], options["user"], options["password"])
     return ImportOptions(
         RestoreTarget(cluster.seeds, cluster.credentials, existing, options["ignore_maxmemory"]),

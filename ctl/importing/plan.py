@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
-from typing import Literal
+from typing import Literal, NamedTuple
 
 from ctl.backup.plan.restore import CHOOSE_DATABASE, DatabaseMap, Existing, RestorePlan, at_risk, check_target
 from ctl.plan.findings.finding import count
@@ -12,9 +12,55 @@ from ctl.plan.steps import PlanError
 from ctl.snapshot import ClusterSnapshot
 from ctl.sources.plan.origin import DataSource
 
-Mode = Literal["copy", "scan", "live", "cutover"]
+Mode = Literal["copy", "scan", "live", "cutover", "scan live", "scan cutover"]
 RESUME = "To resume, run the import again with --replace."
 # MULTI and EXEC are ignored: a transaction's commands run one by one, since their keys may be on any node.
+
+
+class History(NamedTuple):
+    """Where a source's primary stands, from its INFO: enough to tell later whether it has lost its data.
+
+    Up to `former_offset` its stream had `former_id`. `flushes` counts the calls of FLUSHALL and the like, and
+    `keys` those in the selected databases. `replicas` are the nodes that may take over.
+    """
+
+    node: str
+    run_id: str
+    replication_id: str
+    offset: int
+    former_id: str = ""
+    former_offset: int = -1
+    flushes: int = 0
+    keys: int = 0
+    is_replica: bool = False
+    replicas: Sequence[str] = ()
+
+    def continues(self, old: History) -> bool:
+        """A replica that has taken over does, even if it lacks the last writes. A restart must lack none."""
+        if self.replication_id == old.replication_id:
+            return self.offset >= old.offset or self.run_id == old.run_id
+        if self.former_id == old.replication_id:
+            return self.former_offset > old.offset or self.node in old.replicas
+        # A primary changes its replication ID when it creates or frees its backlog.
+        return self.run_id == old.run_id and not (self.is_replica or old.is_replica)
+
+
+def lost_data(before: Sequence[History], now: Sequence[History], running: Collection[str] = ()) -> str | None:
+    """Why the source may lack keys that no client has deleted one by one; None if it cannot.
+
+    Only then may the import remove the keys that a new copy lacks. `running` has the run IDs of all nodes of
+    a source cluster, in which a primary may have handed its slots to the others.
+    """
+    if not before:
+        return "the source's earlier state is unknown"
+    has_stranger = not all(any(map(new.continues, before)) for new in now)
+    for old in before:
+        new = next((each for each in now if each.continues(old)), None)
+        if new is None and (has_stranger or old.run_id not in running):
+            return f"{old.node} has restarted or been replaced"
+        if new is not None and new.flushes > old.flushes:
+            return f"{new.node} has been flushed"
+    return None
 
 
 def plan_import(
@@ -26,17 +72,19 @@ def plan_import(
     table: Collection[bytes],
     *,
     resumes: bool = False,
+    loss: str | None = None,
     keeps_expired: bool = True,
 ) -> RestorePlan:
     """The plan of an import. `table` has the commands that the cluster knows, if they are needed. It
-    `resumes` if an earlier live import has left a journal. Raises PlanError if it is not possible.
+    `resumes` if an earlier live import has left a journal, and `loss` is what `lost_data` says since then.
+    Raises PlanError if it is not possible.
     """
     databases.check()
     others = sorted(db for db in origin.databases if databases.goal(db) is None)
     if not databases.selection.databases and others:
         text = f"{origin.title} has keys in database {others[0]}, {databases.limit}"
         raise PlanError(text, CHOOSE_DATABASE)
-    if origin.closed and mode == "cutover":
+    if origin.closed and mode.endswith("cutover"):
         raise PlanError(
             f"{origin.title} already refuses writes, because of a cut-over",
             f"Import it without --cutover, or make it accept writes again first: `{origin.reopening}`.",
@@ -51,9 +99,18 @@ def plan_import(
     risks = [*_risks(origin, existing, there, others, mode), *left_out(origin.rare, table)]
     if resumes and there:
         risks.append(
-            "This resumes an earlier import. All keys that it wrote are removed and copied again, "
-            "even if clients of the cluster have changed them since."
+            "This resumes an earlier import. Its keys are overwritten, even if clients of the cluster have "
+            "changed them since. Those that the source no longer has are "
+            + (f"kept, because {loss}." if loss else "then removed.")
         )
+    if mode.startswith("scan "):
+        risks += [
+            "Notifications are weaker than replication: each write costs a DUMP of its key, and some writes, "
+            "such as XACK, send none. Only the last verification finds those.",
+            "That verification reads all keys while writes are paused, so it must fit into --pause."
+            if mode == "scan cutover"
+            else "That verification follows Ctrl-C. Stop the clients first, and wait for its result.",
+        ]
     if not keeps_expired:
         risks.append("The cluster cannot use import-mode, so each key whose TTL changes is copied again.")
     return RestorePlan(f"import from {origin.title}", tuple(lines), tuple(risks))
@@ -72,6 +129,8 @@ def _what(origin: DataSource, mode: Mode) -> str:
         "scan": "by SCAN and DUMP; writes made meanwhile may be missing; the source keeps the keys",
         "live": "from a snapshot, then every write that follows, until Ctrl-C",
         "cutover": "from a snapshot, then every write that follows; once verified, the source refuses writes",
+        "scan live": "by SCAN and DUMP, then each key that a keyspace notification names, until Ctrl-C",
+        "scan cutover": "by SCAN, DUMP and keyspace notifications; once verified, the source refuses writes",
     }[mode]
     return f"{keys}, {how}"
 
@@ -93,7 +152,7 @@ def _risks(
         yield from (f"Left out: {what}: {why}." for what, why in origin.contents.skipped.items())
     if origin.closed:
         yield (f"{origin.title} refuses writes after a cut-over. `{origin.reopening}` makes it accept them.")
-    if origin.watched and mode == "cutover":
+    if origin.watched and mode.endswith("cutover"):
         yield (
             "Sentinels watch the source, and promote a replica when its writes wait for longer than their "
             "down-after-milliseconds. Give a shorter --pause."

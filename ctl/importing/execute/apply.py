@@ -5,7 +5,8 @@ move between two slots becomes a removal and an insertion.
 
 One rule covers all the rest. If the cluster cannot repeat a command, the keys that it writes become *stale*.
 That is so if its keys are in several slots or databases, if it uses a key that is filtered out or stale, or
-if it fails. `ctl.importing.execute.follower` then copies those keys from the source.
+if it fails. `ctl.importing.execute.follower` then copies those keys from the source. Nor can the cluster
+repeat a relative TTL, as Redis before 7.0 sends it, once that is late.
 """
 
 from __future__ import annotations
@@ -23,10 +24,16 @@ from ctl.backup.plan.stream import Argv, CommandInfo, title_of
 from ctl.errors import CtlError
 from ctl.execute.lock import KEY
 from ctl.importing.execute.journal import ImportJournal
-from ctl.importing.execute.target import DatabaseReplacedError, LiveTarget, ResyncError
+from ctl.importing.execute.target import LiveTarget, ResyncError, SourceLostDataError
+from ctl.sources.execute.clocks import shifted_time
 from node.resp.client import Reply, ReplyError
 
 _FATAL_ERRORS = ("OOM", "NOPERM", "NOREPLICAS", "MISCONF")
+_RELATIVE = frozenset({b"expire", b"pexpire", b"setex", b"psetex"})
+_TIMED = _RELATIVE.union(
+    b"set pexpireat expireat restore restore-asking msetex hsetex hpexpireat hexpireat hgetex getex".split()
+)
+"""The commands that may carry an expiry time."""
 
 
 @dataclass(slots=True)
@@ -84,8 +91,12 @@ class StreamApplier:
     """Applies the stream of one source. `databases` has the stale keys, by the source's numbers."""
 
     def __init__(
-        self, into: ApplyContext, find_keys: Callable[[Sequence[Argv]], Awaitable[list[KeyFinder]]]
+        self,
+        into: ApplyContext,
+        find_keys: Callable[[Sequence[Argv]], Awaitable[list[KeyFinder]]],
+        shift_ms: int,
     ) -> None:
+        self._shift_ms = shift_ms
         self.databases: dict[int, SourceDatabase] = {}
         self._into = into
         self._target = into.target
@@ -111,7 +122,7 @@ class StreamApplier:
         if (database := self._database_of(db)) is not None:
             database.stale.update(filter(self._is_wanted, keys))
 
-    async def feed(self, data: bytes) -> None:
+    async def feed(self, data: bytes, *, is_late: bool) -> None:
         """Applies all commands that `data` completes. Raises CtlError, LinkError."""
         commands = self._parse(data)
         names = [argv[0].lower() for argv in commands]
@@ -119,6 +130,12 @@ class StreamApplier:
         unknown = [at for at, name in enumerate(names) if name not in plain and not rules.is_special(name)]
         keys = dict(zip(unknown, await self._find_keys([commands[at] for at in unknown]), strict=True))
         for at, (name, argv) in enumerate(zip(names, commands, strict=True)):
+            if (is_late or self._shift_ms) and name in _TIMED and self._database is not None:
+                if (fitting := _on_time(name, argv, self._shift_ms, is_late=is_late)) is None:
+                    self._into.outcome.commands += 1
+                    self.mark_stale(self._selected, keys[at].written if at in keys else argv[1:2])
+                    continue
+                argv = fitting
             if name in plain and self._database is not None:
                 self._into.outcome.commands += self._add(self._database, argv)
             elif name not in rules.IGNORED:
@@ -186,8 +203,11 @@ class StreamApplier:
         return True
 
     async def _write(self, name: bytes, argv: Argv, keys: KeyFinder | None) -> None:
-        if name in rules.FLUSHING or name == b"swapdb":  # the command would hit the cluster's own keys too
-            raise DatabaseReplacedError(f"the source received {title_of(name)}")
+        if name in rules.FLUSHING:
+            await self._flush_all()
+            raise SourceLostDataError(f"the source received {title_of(name)}")
+        if name == b"swapdb":  # the command would hit the cluster's own keys too
+            raise ResyncError("the source received SWAPDB")
         if name in (b"move", b"copy"):
             for db in rules.databases(argv, self._selected):
                 self.mark_stale(db, [argv[1 if name == b"move" else 2]])
@@ -299,3 +319,28 @@ class StreamApplier:
                 if isinstance(added, int) and number > added:
                     database.stale.update([queue.keys[at]], derived)
         return replies
+
+
+def _on_time(name: bytes, argv: Argv, shift_ms: int, *, is_late: bool) -> Argv | None:
+    """One of `_TIMED` in a form that gives the key its remaining TTL; None if there is none."""
+    if name == b"set":
+        options = [arg.lower() for arg in argv[3:]]
+        if shift_ms and b"pxat" in options[:-1]:
+            at = 4 + options.index(b"pxat")
+            return _shifted(argv, at, shift_ms)
+        is_relative = b"px" in options or b"ex" in options
+        return None if (is_late and is_relative) or (shift_ms and b"exat" in options) else argv
+    if name == b"pexpireat":
+        return _shifted(argv, 2, shift_ms) if shift_ms else argv
+    if name in _RELATIVE:
+        return None if is_late else argv
+    is_relative = (
+        name.startswith(b"restore") and argv[2] != b"0" and b"ABSTTL" not in map(bytes.upper, argv[4:])
+    )
+    return None if shift_ms or is_relative else argv
+
+
+def _shifted(argv: Argv, at: int, by_ms: int) -> Argv | None:
+    if not argv[at].isdigit():
+        return None
+    return [*argv[:at], b"%d" % shifted_time(int(argv[at]), by_ms), *argv[at + 1 :]]

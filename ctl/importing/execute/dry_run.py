@@ -22,12 +22,16 @@ from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.backup import TransferProgress
 from ctl.backup.plan.restore import Existing, RestoreResult, check_target
 from ctl.execute.call import call_each
+from ctl.execute.context import primary_addresses
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather
+from ctl.execute.lock import require_unlocked
 from ctl.execute.rdb import Entry
 from ctl.execute.routes import CALL_TIMEOUT_S, RoutedReply, SlotRouter
+from ctl.importing.execute.files import cluster_offset_ms
 from ctl.importing.execute.footprint import MemoryEstimate
-from ctl.importing.execute.run import ImportOptions, read_servers, require_commands
+from ctl.importing.execute.preconditions import require_commands
+from ctl.importing.execute.run import ImportOptions, read_servers, unmoved
 from ctl.importing.execute.users import copy_users, give_user
 from ctl.plan.optional_types import command_for
 from ctl.snapshot import Address
@@ -95,6 +99,7 @@ async def predict(
     outcome, existing = prediction.outcome, order.into.existing
     async with Fleet(order.into.credentials) as fleet, AsyncExitStack() as stack:
         snapshot = await gather(fleet, order.into.seeds)
+        await require_unlocked(fleet, tuple(primary_addresses(snapshot)))
         routes = SlotRouter(fleet, snapshot, lambda: None)
         target = _DryRunTarget(
             routes,
@@ -114,11 +119,13 @@ async def predict(
         if (contents := origin.contents) is None:
             source = await stack.enter_async_context(Fleet(order.credentials))
             await read_servers(source, order, origin, loader, functions, databases, meter)
+            await unmoved(source, origin)
             await copy_users(
                 order.users, source, origin, routes, existing, outcome, _DryRunUsers(target).refusal
             )
         else:
             if contents.snapshot:
+                loader.clock_offset_ms = await cluster_offset_ms(routes)
                 reading = RdbFeeder(loader, functions, databases)
                 await loader.run(partial(reading.feed, pieces_of(contents.snapshot, meter)))
             outcome.torn = contents.torn
@@ -140,10 +147,11 @@ class _DryRunLoader(KeyLoader):
 
     async def _send(self, slots: Sequence[int], entries: Sequence[Entry], db: int) -> list[RoutedReply]:
         found = [RoutedReply(0, again=False)] * len(entries)
-        if self._target.has_keys and self._existing != "replace":
+        may_be_restricted = self.routes.fleet.credentials.user is not None
+        if may_be_restricted or (self._target.has_keys and self._existing != "replace"):
             found = await self.routes.send(slots, [("EXISTS", entry.key) for entry in entries], db=db)
         answers = [
-            RoutedReply(None if exists.reply == 1 else exists.reply or self._reply_to(entry), again=False)
+            RoutedReply(self._reply_to(entry, exists.reply), again=False)
             for entry, exists in zip(entries, found, strict=True)
         ]
         for slot, entry, answer in zip(slots, entries, answers, strict=True):
@@ -151,7 +159,12 @@ class _DryRunLoader(KeyLoader):
                 self._target.footprint.add(self.routes.owner(slot), entry)
         return answers
 
-    def _reply_to(self, entry: Entry) -> Reply:
+    def _reply_to(self, entry: Entry, exists: Reply) -> Reply:
+        needs_answer = self._target.has_keys and self._existing != "replace"
+        if isinstance(exists, ReplyError) and (needs_answer or "to run" not in exists.text):
+            return exists
+        if exists == 1 and self._existing != "replace":
+            return None
         if not entry.kind:
             return b"OK"
         if (command := command_for(entry.kind)) and command not in self._target.commands:

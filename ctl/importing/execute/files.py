@@ -12,7 +12,9 @@ from ctl.backup.execute.restore.run import databases_of, pieces_of, stoppable, t
 from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.backup import TransferProgress
 from ctl.backup.plan.restore import RestoreResult
+from ctl.execute.routes import SlotRouter
 from ctl.importing.execute.run import GO_ON, ImportOptions
+from ctl.sources.execute.clocks import read_clocks
 from ctl.sources.plan.origin import DataSource
 
 
@@ -28,6 +30,7 @@ async def import_files(
             on_progress, origin.title, contents.snapshot.stat().st_size if contents.snapshot else 0
         )
         loader = KeyLoader(routes, order.into.existing, outcome, lambda _, keys: meter.add(0, keys))
+        loader.clock_offset_ms = await cluster_offset_ms(routes)
         reading = RdbFeeder(loader, FunctionLoader(routes, order.into.existing, outcome), databases)
 
         async def work() -> None:
@@ -39,3 +42,8 @@ async def import_files(
         outcome.skipped |= contents.skipped
         outcome.took_ms = round((trio.current_time() - meter.started) * 1000)
     return outcome
+
+
+async def cluster_offset_ms(routes: SlotRouter) -> int:
+    """How far the cluster's clock is ahead of ours. It decides which keys of a file have expired."""
+    return (await read_clocks(routes.fleet, (), routes.fleet, routes.primaries)).offset_ms

@@ -1,8 +1,8 @@
-"""Replicates from one source: its snapshot, then its stream.
+"""Follows one shard of the source. `SourceFollower` is its replica: it gets a snapshot, then the stream.
 
 One task reads the link as fast as the source sends, the snapshot into a temporary file and the stream into
-memory, so that the source never waits for us. A broken link is continued by a partial resync. Another task
-applies the stream.
+memory, so that the source never waits for us. After a broken link or a failover it asks the shard's primary
+for a partial resync, as any replica does. Another task applies the stream.
 
 A stale key (see `ctl.importing.execute.apply`) is read from the source in one transaction with the source's
 replication offset. The stream is applied up to exactly that offset, still skipping the key's commands, and
@@ -11,8 +11,9 @@ then the value is stored. So the value has every earlier write, and gets every l
 
 from __future__ import annotations
 
+import math
 import tempfile
-import time
+from abc import abstractmethod
 from collections import defaultdict, deque
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack
@@ -20,13 +21,13 @@ from functools import partial
 
 import trio
 
-from ctl.backup.execute.keys import find_keys
+from ctl.backup.execute.keys import KeyFinder, find_keys
 from ctl.backup.execute.restore.compaction_rules import is_series
 from ctl.backup.execute.restore.load import BATCH_KEYS, KeyLoader, RdbFeeder
 from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.restore import RestoreResult
+from ctl.backup.plan.stream import Argv
 from ctl.errors import CtlError
-from ctl.execute.fleet import Fleet
 from ctl.execute.gather import refused
 from ctl.execute.rdb import READ_BYTES, Entry
 from ctl.execute.replication_link import (
@@ -39,10 +40,13 @@ from ctl.execute.replication_link import (
 )
 from ctl.execute.slots.slot_move import Command
 from ctl.importing.execute.apply import ApplyContext, SourceDatabase, StreamApplier
-from ctl.importing.execute.run import ImportOptions, knows_deadlines
-from ctl.importing.execute.target import CHANGING, LiveLoader, ResyncError, delete_keys
+from ctl.importing.execute.run import ImportOptions, ShiftingCutter, entries_of, knows_deadlines, reads_of
+from ctl.importing.execute.source import RETRY_S, LiveSource
+from ctl.importing.execute.target import CHANGING, LiveLoader, ResyncError
+from ctl.importing.plan import History
 from ctl.plan.engines import SHOAL_AS_REPLICA
 from ctl.snapshot import Address, parse_info
+from ctl.sources.execute.clocks import Shift
 from ctl.text import name_of
 from gossip.slots import key_slot
 from node.resp.client import BufferedStream, LinkError, Reply, ReplyError, TimedOut
@@ -51,110 +55,76 @@ STREAM_BYTES_MAX = 1 << 30
 CHUNK_BYTES = 256 * 1024
 GATHER_S = 0.01
 """How long commands collect once all are applied. Longer pipelines cost much less per command."""
+POLL_S = 0.005
+LATE_S = 1.0
+"""A relative TTL that may be older than this is not repeated."""
+OBSERVATIONS_MAX = 1000
+
+Fetched = dict[int, tuple[list[bytes], list[Entry]]]
+"""By the offset at which they were read: keys, and the entries of those that exist."""
 
 
-class SourceFollower(AsyncExitStack):
-    """Replicates from one source.
+class Follower(AsyncExitStack):
+    """Follows one shard: `read` runs throughout, `load` once it `is_ready`, and then `apply`.
 
-    `received` and `settled` are offsets in the stream: the cluster has all writes up to `settled`.
+    `history` is the latest state of the source that the cluster has reached. All methods raise CtlError.
     """
 
     def __init__(
-        self, fleet: Fleet, node: Address, order: ImportOptions, into: ApplyContext, *, is_clustered: bool
+        self,
+        source: LiveSource,
+        shard: int,
+        history: History,
+        shift: Shift,
+        order: ImportOptions,
+        into: ApplyContext,
     ) -> None:
         super().__init__()
-        self.node = node
-        target = (into.target.fleet, into.target.owner(0))
-        self.applier = StreamApplier(into, partial(find_keys, target=target, source=(fleet, node)))
-        self.has_snapshot = trio.Event()
-        self.may_reconnect = True
-        self.received = self.settled = self._applied = 0
-        self._fleet = fleet
+        self.history = history
+        self.is_ready = trio.Event()
+        self._source = source
+        self._fleet = source.fleet
+        self._shard = shard
+        self._shift = shift
         self._order = order
         self._into = into
-        self._is_clustered = is_clustered
-        self._replication_id = ""
         self._knows_deadlines: bool | None = None
-        self._spool = self.enter_context(tempfile.TemporaryFile(prefix="shoal-import-"))  # noqa: SIM115
-        self._waiting: deque[bytes] = deque()
         self._passing = trio.Semaphore(1)
-        self._more = trio.Event()
 
-    # Reading
+    @property
+    def node(self) -> Address:
+        return self._source.origin.nodes[self._shard]
 
-    async def read(self, meter: TransferMeter) -> None:
-        """Reads until cancelled. Raises CtlError."""
-        with link_errors(self.node, ""):
-            timeout_s = self._order.timeout_s
-            link = await open_link(
-                self._fleet, self.node, timeout_s=timeout_s, snapshot_only=False, version=SHOAL_AS_REPLICA
-            )
-            self.push_async_callback(link.aclose)
-            self._replication_id = link.position.replication_id
-            self.received = self.settled = self._applied = link.position.offset
-            await link.begin()
-            async for piece in link.snapshot():
-                await trio.to_thread.run_sync(self._spool.write, piece)
-                meter.add(len(piece))
-            self.has_snapshot.set()
-            stream = link.stream
-            while True:
-                try:
-                    await read_stream(
-                        stream,
-                        self._receive,
-                        lambda: self.settled,
-                        timeout_s=timeout_s,
-                        gather_s=GATHER_S / 5,
-                    )
-                except LinkError:
-                    if not self.may_reconnect:
-                        raise
-                await stream.aclose()
-                await trio.sleep(GATHER_S)
-                stream = await self._reconnect()
+    @property
+    @abstractmethod
+    def behind(self) -> int:
+        """How much waits to be applied: bytes, or keys with --scan."""
 
-    async def _receive(self, data: bytes) -> None:
-        self.received += len(data)
-        self._waiting.append(data)
-        self._more.set()
-        if self.received - self._applied > STREAM_BYTES_MAX:
-            raise CtlError(
-                f"{self.node} receives writes faster than the cluster can apply them",
-                "Try again when the source is less busy.",
-            )
+    @abstractmethod
+    async def read(self, meter: TransferMeter, /) -> None:
+        """Receives the source's changes until cancelled."""
 
-    async def _reconnect(self) -> BufferedStream:
-        position = ReplicationPosition(self._replication_id, self.received)
-        try:
-            link = await continue_link(
-                self._fleet, self.node, position, timeout_s=self._order.timeout_s, version=SHOAL_AS_REPLICA
-            )
-        except (SyncRefusedError, TimedOut) as error:
-            raise ResyncError(
-                f"lost the connection to {self.node}, and its backlog lacks the writes since then"
-            ) from error
-        self.push_async_callback(link.aclose)
-        self._replication_id = link.position.replication_id
-        return link.stream
+    @abstractmethod
+    async def load(self, loader: KeyLoader, meter: TransferMeter, /) -> None:
+        """Copies all keys into the cluster."""
 
-    # Applying
+    @abstractmethod
+    def observe(self, history: History, asked_at: float, /) -> bool:
+        """Takes the result of a look that began at `asked_at`. False until it follows that history."""
 
-    async def load(self, loader: KeyLoader) -> None:
-        """Loads the snapshot into the cluster."""
-        reading = RdbFeeder(loader, self._into.functions, self._into.databases)
-        with link_errors(self.node, ""):
-            await reading.feed(self._spool_pieces())
-        self._spool.close()
-        self.applier.select(reading.cutter.stream_db)
+    @abstractmethod
+    async def reach(self, offset: int, /) -> None:
+        """Returns once the cluster has the writes of a source that has just been at `offset`."""
 
-    async def _spool_pieces(self) -> AsyncIterator[bytes]:
-        self._spool.seek(0)
-        while piece := await trio.to_thread.run_sync(self._spool.read, READ_BYTES):
-            yield piece
+    @abstractmethod
+    def mark_stale(self, db: int, key: bytes) -> None:
+        """Has the next pass copy a key again."""
+
+    @abstractmethod
+    async def _run_pass(self) -> None: ...
 
     async def apply(self) -> None:
-        """Applies the stream in passes, until cancelled. Raises CtlError, LinkError."""
+        """Applies the changes in passes, until cancelled. Also raises LinkError."""
         while True:
             await self.next_pass()
             await trio.sleep(GATHER_S)
@@ -168,14 +138,180 @@ class SourceFollower(AsyncExitStack):
         """Waits for the current pass, and prevents further ones."""
         await self._passing.acquire()
 
+    async def _has_deadlines(self) -> bool:
+        if self._knows_deadlines is None:
+            self._knows_deadlines = await knows_deadlines(await self._fleet.client(self.node))
+        return self._knows_deadlines
+
+    async def _store(self, goal: int, keys: Sequence[bytes], entries: Sequence[Entry]) -> None:
+        """Replaces `keys` by `entries`, which lack the keys that the source no longer has."""
+        into, outcome = self._into, self._into.outcome
+        for key in keys:
+            outcome.forget_refusal(goal, key)
+        result = RestoreResult(refused=outcome.refused, refused_in=outcome.refused_in)
+        old = {goal: set(keys) - into.target.own_keys[goal]}
+        loader = LiveLoader(into.target, into.journal, self._order.into.existing, result, old)
+        await loader.run(partial(loader.add, entries))
+        for key in set(result.conflicts).difference(outcome.conflicts):
+            outcome.conflict(key)
+
+    async def _require_no_rules(self, db: int, entries: Sequence[Entry]) -> None:
+        """A compaction rule writes to a key that no command names, and Redis's DUMP leaves rules out."""
+        series = [entry.key for entry in entries if is_series(entry.payload)]
+        for key in series if b"ts.info" in self._into.table else ():
+            [info] = await self._fleet.pipeline(self.node, [("TS.INFO", key)], db=db)
+            pairs = zip(info[::2], info[1::2], strict=True) if isinstance(info, list) else ()
+            if any(value for name, value in pairs if name in (b"rules", b"sourceKey")):
+                raise ResyncError(f"{name_of(key)!r} has a compaction rule, so it cannot be copied by itself")
+
+
+class SourceFollower(Follower):
+    """Replicates from one shard.
+
+    `_received` and `_settled` are offsets in the stream: the cluster has all writes up to `_settled`.
+    """
+
+    def __init__(
+        self,
+        source: LiveSource,
+        shard: int,
+        history: History,
+        shift: Shift,
+        order: ImportOptions,
+        into: ApplyContext,
+    ) -> None:
+        super().__init__(source, shard, history, shift, order, into)
+        self._applier = StreamApplier(into, self._find_keys, shift.by_ms)
+        self._received = self._settled = self._applied = 0
+        self._replication_id = ""
+        self._link: tuple[Address, BufferedStream] | None = None
+        self._observed: deque[tuple[History, float]] = deque(maxlen=OBSERVATIONS_MAX)
+        self._unapplied_since = -math.inf  # all that is not applied yet was written after this
+        self._spool = self.enter_context(tempfile.TemporaryFile(prefix="shoal-import-"))  # noqa: SIM115
+        self._waiting: deque[bytes] = deque()
+        self._more = trio.Event()
+
+    @property
+    def behind(self) -> int:
+        return self._received - self._settled
+
+    def observe(self, history: History, asked_at: float) -> bool:
+        if self._link is not None and self._link[0] != self.node:
+            self._link[1].cut()
+        if history.replication_id != self._replication_id:
+            return False
+        self._observed.append((history, asked_at))
+        return True
+
+    async def reach(self, offset: int) -> None:
+        while self._settled < offset:
+            await trio.sleep(POLL_S)
+
+    def mark_stale(self, db: int, key: bytes) -> None:
+        self._applier.mark_stale(db, [key])
+
+    # Reading
+
+    async def read(self, meter: TransferMeter) -> None:
+        node, timeout_s = self.node, self._order.timeout_s
+        with link_errors(node, ""):
+            link = await open_link(
+                self._fleet, node, timeout_s=timeout_s, snapshot_only=False, version=SHOAL_AS_REPLICA
+            )
+            self.push_async_callback(link.aclose)
+            self._replication_id = link.position.replication_id
+            self._received = self._settled = self._applied = link.position.offset
+            await link.begin()
+            async for piece in link.snapshot():
+                await trio.to_thread.run_sync(self._spool.write, piece)
+                meter.add(len(piece))
+        self.is_ready.set()
+        stream = link.stream
+        while True:
+            self._link = node, stream
+            with link_errors(node, ""):
+                try:
+                    await read_stream(
+                        stream,
+                        self._receive,
+                        lambda: self._settled,
+                        timeout_s=timeout_s,
+                        gather_s=GATHER_S / 5,
+                    )
+                except LinkError:
+                    if not self._source.is_patient:
+                        raise
+                self._link = None
+                await stream.aclose()
+                node, stream = await self._reconnect()
+
+    async def _receive(self, data: bytes) -> None:
+        self._received += len(data)
+        self._waiting.append(data)
+        self._more.set()
+        if self._received - self._applied > STREAM_BYTES_MAX:
+            raise CtlError(
+                f"{self.node} receives writes faster than the cluster can apply them",
+                "Try again when the source is less busy.",
+            )
+
+    async def _reconnect(self) -> tuple[Address, BufferedStream]:
+        position, timeout_s = ReplicationPosition(self._replication_id, self._received), self._order.timeout_s
+        deadline = trio.current_time() + timeout_s
+        await trio.sleep(GATHER_S)
+        while True:
+            await self._source.look()
+            node = self.node
+            try:
+                link = await continue_link(
+                    self._fleet, node, position, timeout_s=timeout_s, version=SHOAL_AS_REPLICA
+                )
+            except (SyncRefusedError, LinkError) as error:
+                is_final = isinstance(error, SyncRefusedError) and (
+                    not error.passing or "backlog" in error.text
+                )
+                if is_final or isinstance(error, TimedOut) or trio.current_time() > deadline:
+                    raise ResyncError(
+                        f"lost the connection to {node}, and its backlog lacks the writes since then"
+                    ) from error
+                await trio.sleep(RETRY_S)
+                continue
+            self.push_async_callback(link.aclose)
+            self._replication_id = link.position.replication_id
+            return node, link.stream
+
+    # Applying
+
+    async def load(self, loader: KeyLoader, _meter: TransferMeter, /) -> None:
+        reading = RdbFeeder(loader, self._into.functions, self._into.databases)
+        reading.cutter = ShiftingCutter(self._shift)
+        with link_errors(self.node, ""):
+            await reading.feed(self._spool_pieces())
+        self._spool.close()
+        self._applier.select(reading.cutter.stream_db)
+
+    async def _spool_pieces(self) -> AsyncIterator[bytes]:
+        self._spool.seek(0)
+        while piece := await trio.to_thread.run_sync(self._spool.read, READ_BYTES):
+            yield piece
+
     async def _run_pass(self) -> None:
-        goal = self.received
+        goal = self._received
         await self._apply_until(goal)
-        for db, database in list(self.applier.databases.items()):
+        for db, database in list(self._applier.databases.items()):
             keys = list(database.stale)
             for at in range(0, len(keys), BATCH_KEYS):
                 await self._refresh(db, database, keys[at : at + BATCH_KEYS])
-        self.settled = goal
+        self._settled = goal
+        self._pass_observations()
+
+    def _pass_observations(self) -> None:
+        while self._observed and self._observed[0][0].offset <= self._applied:
+            self.history, self._unapplied_since = self._observed.popleft()
+
+    async def _find_keys(self, commands: Sequence[Argv]) -> list[KeyFinder]:
+        target = self._into.target
+        return await find_keys(commands, (target.fleet, target.owner(0)), (self._fleet, self.node))
 
     async def _apply_until(self, offset: int) -> None:
         while self._applied < offset:
@@ -190,60 +326,53 @@ class SourceFollower(AsyncExitStack):
                 pieces.append(piece[:left])
                 left -= len(pieces[-1])
             data = b"".join(pieces)
-            await self.applier.feed(data)
+            self._pass_observations()
+            await self._applier.feed(data, is_late=trio.current_time() - self._unapplied_since > LATE_S)
             self._applied += len(data)
 
     # Stale keys
 
     async def _refresh(self, db: int, database: SourceDatabase, keys: Sequence[bytes]) -> None:
-        into, outcome = self._into, self._into.outcome
-        for offset, entries in sorted((await self._fetch(db, database.goal, keys)).items()):
+        for offset, (names, entries) in sorted((await self._fetch(db, database.goal, keys)).items()):
             if offset < self._applied:
                 raise ResyncError(f"the replication offset of {self.node} has gone back")
-            await self._require_no_rules(db, [entry.key for entry in entries if is_series(entry.payload)])
+            await self._require_no_rules(db, entries)
             await self._apply_until(offset)
-            names = [entry.key for entry in entries]
-            for key in names:
-                outcome.forget_refusal(database.goal, key)
-            await delete_keys(into.target, database.goal, [k for k in names if k not in database.own_keys])
-            result = RestoreResult(refused=outcome.refused, refused_in=outcome.refused_in)
-            loader = LiveLoader(into.target, into.journal, self._order.into.existing, result)
-            await loader.run(partial(loader.add, [entry for entry in entries if entry.payload]))
-            for key in set(result.conflicts).difference(outcome.conflicts):
-                outcome.conflict(key)
+            await self._store(database.goal, names, entries)
             database.stale.difference_update(names)
 
-    async def _require_no_rules(self, db: int, series: Sequence[bytes]) -> None:
-        """A compaction rule writes to a key that no command names, and Redis's DUMP leaves rules out."""
-        for key in series if b"ts.info" in self._into.table else ():
-            [info] = await self._fleet.pipeline(self.node, [("TS.INFO", key)], db=db)
-            pairs = zip(info[::2], info[1::2], strict=True) if isinstance(info, list) else ()
-            if any(value for name, value in pairs if name in (b"rules", b"sourceKey")):
-                raise ResyncError(f"{name_of(key)!r} has a compaction rule, so it cannot be copied by itself")
+    async def _fetch(self, db: int, goal: int, keys: Sequence[bytes]) -> Fetched:
+        """Reads keys from the node whose stream we follow, which may take until a failover has ended."""
+        deadline = None
+        while True:
+            try:
+                return await self._fetch_once(db, goal, keys)
+            except (LinkError, ResyncError):
+                deadline = deadline or trio.current_time() + self._order.timeout_s
+                if not self._source.is_patient or trio.current_time() > deadline:
+                    raise
+            await trio.sleep(RETRY_S)
+            await self._source.look()
 
-    async def _fetch(self, db: int, goal: int, keys: Sequence[bytes]) -> dict[int, list[Entry]]:
-        """The keys' values, by the offset at which they were read. A missing key has no payload."""
-        if self._knows_deadlines is None:
-            self._knows_deadlines = await knows_deadlines(await self._fleet.client(self.node))
-        reads = ("DUMP", "PEXPIRETIME" if self._knows_deadlines else "PTTL")
+    async def _fetch_once(self, db: int, goal: int, keys: Sequence[bytes]) -> Fetched:
+        absolute = await self._has_deadlines()
         groups: dict[int, list[bytes]] = defaultdict(list)
         for key in keys:
-            groups[key_slot(key) if self._is_clustered else 0].append(key)
+            groups[0 if self._source.origin.snapshot is None else key_slot(key)].append(key)
         commands: list[Command] = []
         for group in groups.values():
-            commands += [("MULTI",), *((name, key) for key in group for name in reads)]
-            commands += [("INFO", "replication"), ("EXEC",)]
+            commands += [("MULTI",), *reads_of(group, absolute=absolute), ("INFO", "replication"), ("EXEC",)]
         replies = await self._fleet.pipeline(self.node, commands, db=db, timeout_s=self._order.timeout_s)
-        now_ms = 0 if self._knows_deadlines else round(time.time() * 1000)
         results = [self._checked(reply) for reply in self._checked(replies) if isinstance(reply, list)]
-        found: dict[int, list[Entry]] = defaultdict(list)
-        for group, (*values, info) in zip(groups.values(), results, strict=True):
-            assert isinstance(info, bytes), info
-            entries = found[int(parse_info(info.decode())["master_repl_offset"])]
-            for key, payload, time_ms in zip(group, values[::2], values[1::2], strict=True):
-                assert isinstance(time_ms, int), time_ms
-                body = payload if isinstance(payload, bytes) and time_ms >= -1 else b""
-                entries.append(Entry(key, body, now_ms + time_ms if time_ms >= 0 else None, None, None, goal))
+        found: Fetched = defaultdict(lambda: ([], []))
+        for group, (*values, text) in zip(groups.values(), results, strict=True):
+            assert isinstance(text, bytes), text
+            info = parse_info(text.decode())
+            if info["master_replid"] != self._replication_id:
+                raise ResyncError(f"{self.node} has another replication ID now")
+            names, entries = found[int(info["master_repl_offset"])]
+            names += group
+            entries += entries_of(group, values, goal, self._shift, absolute=absolute)
         return found
 
     def _checked(self, replies: list[Reply]) -> list[Reply]:

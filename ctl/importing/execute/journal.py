@@ -1,4 +1,4 @@
-"""The journal of a live import: all that it has put into the cluster, so that a resume can remove it first.
+"""The journal of a live import: all that it has put into the cluster, so that a new copy can replace it.
 
 The file is a sequence of MessagePack records, in ctl's state directory:
 
@@ -6,7 +6,8 @@ The file is a sequence of MessagePack records, in ctl's state directory:
     [database, keys]                                          written before the keys are sent
     [None, command]                                           removes a library or a search definition
 
-A record that a kill has truncated is ignored, since its keys were not sent. A cut-over removes the file.
+A record that a kill has truncated is ignored, since its keys were not sent. A second file beside it
+has the latest `History` of each source that the cluster has reached. A cut-over removes both.
 """
 
 from __future__ import annotations
@@ -14,8 +15,9 @@ from __future__ import annotations
 import os
 import secrets
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from itertools import chain, islice
 from pathlib import Path
 from typing import Any
 
@@ -24,6 +26,7 @@ import msgpack
 from ctl.backup.plan.selection import KeySelection
 from ctl.errors import CtlError
 from ctl.execute.journal import state_directory
+from ctl.importing.plan import History
 from ctl.snapshot import ClusterSnapshot
 from ctl.sources.plan.origin import DataSource
 
@@ -45,6 +48,7 @@ class ImportJournal:
         earlier = next(filter(self._is_ours, sorted(self._directory.glob(f"*{SUFFIX}"))), None)
         self.exists = earlier is not None
         self.path = earlier or self._directory / f"{secrets.token_hex(8)}{SUFFIX}"
+        self._histories_path = self.path.with_suffix(".sources")
 
     def _is_ours(self, path: Path) -> bool:
         """One common node on each side is enough, since either may have changed its members."""
@@ -57,12 +61,26 @@ class ImportJournal:
         if self.exists:
             yield from (record for record in self._read(self.path) if len(record) == 2)
 
-    def begin(self) -> None:
-        """Starts an empty journal. It is private, because the name of a key may be a secret."""
+    def histories(self) -> list[History]:
+        """Empty for the journal of an earlier version."""
+        if not self._histories_path.exists():
+            return []
+        return [History(*record) for record in self._read(self._histories_path)]
+
+    def record_histories(self, histories: Iterable[History]) -> None:
+        self._replace(self._histories_path, histories)
+
+    def require_writable(self) -> None:
+        """Writes nothing."""
+        folder = next(each for each in (self._directory, *self._directory.parents) if os.path.exists(each))
         with self._accessing():
-            self._directory.mkdir(parents=True, exist_ok=True)
-            os.close(os.open(self.path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600))
-        self._append(FORMAT, sorted(self._sources), sorted(self._targets), self._selection)
+            if not folder.is_dir() or not os.access(folder, os.W_OK | os.X_OK):
+                raise OSError(0, f"{folder} is not a writable folder")
+
+    def begin(self, imported: Mapping[int, Iterable[bytes]]) -> None:
+        """Starts the journal anew, with only the keys that the cluster still has from an earlier copy."""
+        header = (FORMAT, sorted(self._sources), sorted(self._targets), self._selection)
+        self._replace(self.path, chain([header], _in_records(imported)))
 
     def record_keys(self, db: int, keys: Iterable[bytes]) -> None:
         recorded = self._recorded[db]
@@ -78,6 +96,16 @@ class ImportJournal:
     def remove(self) -> None:
         with self._accessing():
             self.path.unlink(missing_ok=True)
+            self._histories_path.unlink(missing_ok=True)
+
+    def _replace(self, path: Path, records: Iterable[object]) -> None:
+        """The file is private, because the name of a key may be a secret."""
+        draft = path.with_suffix(".draft")
+        with self._accessing():
+            self._directory.mkdir(parents=True, exist_ok=True)
+            with open(os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
+                file.writelines(map(msgpack.packb, records))
+            draft.replace(path)
 
     def _append(self, *record: object) -> None:
         with self._accessing(), self.path.open("ab") as file:
@@ -102,3 +130,10 @@ class ImportJournal:
                 f"cannot keep the import's journal in {self._directory}: {error.strerror}",
                 "XDG_STATE_HOME names another place.",
             ) from error
+
+
+def _in_records(imported: Mapping[int, Iterable[bytes]]) -> Iterator[tuple[int, list[bytes]]]:
+    for db, keys in imported.items():
+        left = iter(keys)
+        while some := list(islice(left, REMEMBERED_KEYS)):
+            yield db, some

@@ -1,10 +1,13 @@
-"""Imports from sources that keep serving, as their replica, until Ctrl-C or a cut-over.
+"""Imports from sources that keep serving, until Ctrl-C or a cut-over.
 
-A *sync* receives a snapshot of each source, removes all that the journal lists from the cluster, loads the
-snapshots and then applies the streams. It needs both sides to keep their primaries and slots: a failover may
-lose writes, and the streams of two shards have no common order for a key that moves. After such a change, or
-after ctl was killed, a new sync starts. It relies on nothing that an earlier one wrote, so no command counts
-twice and no deleted key survives.
+A *sync* copies all keys of each source and then follows its writes, as a replica or by notifications. Like a
+replica, it outlasts a broken link, a stall and a failover of the source, as long as the source's backlog
+suffices. Otherwise a new sync starts: after slots have moved, after the cluster has failed over, or after ctl
+was killed. It relies on nothing that an earlier one wrote, so no command counts twice.
+
+The new copy overwrites the old one. Keys that it lacks are removed last, and only if the source has not lost
+its data meanwhile (`ctl.importing.plan.lost_data`). If it has, a running import stops, and a resumed one
+keeps those keys as the cluster's own.
 
 A cut-over verifies the cluster while the sources still serve. Then it pauses their writes, applies the last
 ones and makes the sources refuse writes: see `ctl.importing.execute.cutover`.
@@ -12,8 +15,10 @@ ones and makes the sources refuse writes: see `ctl.importing.execute.cutover`.
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from contextlib import AsyncExitStack, suppress
+import math
+from collections import defaultdict
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 
@@ -26,28 +31,33 @@ from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.backup import TransferProgress, changed, opened
 from ctl.backup.plan.restore import RestoreResult, check_target
 from ctl.errors import CtlError, UnreachableError
+from ctl.execute.announcements import announcing
 from ctl.execute.context import primary_addresses
 from ctl.execute.fleet import Fleet, as_ctl_errors, concurrently
 from ctl.execute.gather import gather
-from ctl.execute.lock import LockLostError, locked
+from ctl.execute.lock import Lock, LockLostError, locked
 from ctl.importing.execute.apply import ApplyContext
 from ctl.importing.execute.cutover import SourceWrites
-from ctl.importing.execute.follower import SourceFollower
+from ctl.importing.execute.follower import POLL_S, Follower, SourceFollower
 from ctl.importing.execute.journal import ImportJournal
-from ctl.importing.execute.run import ImportOptions, inspect_server, offsets_of
-from ctl.importing.execute.target import DatabaseReplacedError, LiveLoader, LiveTarget, ResyncError
+from ctl.importing.execute.notifications import NotifiedFollower
+from ctl.importing.execute.run import ImportOptions
+from ctl.importing.execute.source import LiveSource, find_source
+from ctl.importing.execute.target import CLIENT_NAME, LiveLoader, LiveTarget, ResyncError, SourceLostDataError
 from ctl.importing.execute.users import copy_users
-from ctl.importing.plan import RESUME
+from ctl.importing.plan import RESUME, History
 from ctl.plan.findings.imports import EXPIRY_ON
 from ctl.snapshot import Address, ClusterSnapshot
+from ctl.sources.execute.clocks import Clocks, read_clocks
 from ctl.sources.plan.origin import DataSource
 from ctl.text import count, listed, name_of
 from ctl.verify.execute.comparison import Comparison
 from ctl.verify.execute.run import VerifyOptions, comparing
-from ctl.verify.plan import Difference, VerifyReport
+from ctl.verify.execute.side import NodeLostError
+from ctl.verify.plan import LISTED_MAX, Difference, VerifyReport
+from node.resp.client import LinkError
 
-LOOK_EVERY_S = 1.0
-POLL_S = 0.005
+LOOK_EVERY_S = 0.5
 DRAIN_S = 30.0
 SYNCS_MAX = 5
 """In a row, each ending within `HEALTHY_S` of its load."""
@@ -62,7 +72,9 @@ SETTLE_S = 0.4
 
 @dataclass
 class LiveImport:
-    """What outlasts a sync. It `is_stopped` once the cluster has caught up after Ctrl-C."""
+    """What outlasts a sync. It `has_copied` from its first key on, and `is_stopped` once the cluster has
+    caught up after Ctrl-C.
+    """
 
     order: ImportOptions
     origin: DataSource
@@ -71,6 +83,7 @@ class LiveImport:
     outcome: RestoreResult = field(default_factory=RestoreResult)
     uninterruptible: trio.CancelScope = field(default_factory=trio.CancelScope)
     writes: SourceWrites | None = None
+    has_copied: bool = False
     is_stopped: bool = False
     resynced_for: set[Difference] = field(default_factory=set)
 
@@ -81,7 +94,7 @@ class LiveImport:
             try:
                 await stoppable(self._until_stopped, outcome, RESUME)
             except CtlError as error:
-                if self.order.mode == "cutover":
+                if self.order.cuts_over:
                     raise self._no_cutover(error) from error
                 raise
         outcome.took_ms = round((trio.current_time() - started) * 1000)
@@ -103,6 +116,7 @@ class LiveImport:
                 await sync.run()
                 return
             except CtlError as error:
+                self.origin = sync.origin
                 if self.outcome.closed:  # the cluster had everything by then
                     return
                 if not isinstance(error, UnreachableError | LockLostError):
@@ -118,34 +132,17 @@ class LiveImport:
         before: list[ClusterSnapshot] = []
         deadline = trio.current_time() + self.order.timeout_s
         while trio.current_time() < deadline:
-            origin, target = await self._find_source(), await self._usable_target()
+            origin, target = await find_source(self.order, self.origin), await self._usable_target()
             if origin is None and self.origin.snapshot is None and not self.origin.replicas:
                 return False  # nothing can take over
             if origin is not None and target is not None:
                 now = [each for each in (origin.snapshot, target) if each is not None]
                 if before and not any(map(changed, before, now)):
-                    self._follow(origin, cause)
+                    self.origin = origin
                     return True
                 before, deadline = now, trio.current_time() + self.order.timeout_s
             await trio.sleep(STABLE_S)
         return False
-
-    def _follow(self, origin: DataSource, cause: CtlError) -> None:
-        has_written = self.outcome.restored or self.outcome.commands
-        if has_written and not origin.databases and not isinstance(cause, DatabaseReplacedError):
-            raise CtlError(
-                f"{origin.title} is empty now, so the cluster may have the only copy of its data",
-                "Resuming removes that copy.",
-            )
-        self.origin = origin
-
-    async def _find_source(self) -> DataSource | None:
-        for node in (*self.origin.nodes, *self.origin.replicas):
-            with suppress(CtlError):
-                found = await inspect_server(self.order, node)
-                if self.origin.is_replica or not found.is_replica:
-                    return found
-        return None
 
     async def _usable_target(self) -> ClusterSnapshot | None:
         async with Fleet(self.order.into.credentials) as fleet:
@@ -166,9 +163,9 @@ class LiveImport:
 
     def _last_notes(self) -> list[str]:
         origin = self.origin
-        if self.writes is None:
+        if not self.order.cuts_over:
             return ["Replication from the source has ended. The cluster does not get its later writes."]
-        if not self.outcome.closed:
+        if self.writes is None or not self.outcome.closed:
             return [f"The cut-over did not happen: {origin.title} still accepts writes."]
         return [
             f"Send clients to the cluster: {origin.title} refuses writes from now on (NOREPLICAS). "
@@ -181,29 +178,36 @@ class LiveImport:
 
 
 class SyncSession:
-    """One full sync, and the replication after it. Once it `is_ending`, a failure ends the import."""
+    """One full copy, and the writes after it. Once it `is_ending`, a failure ends the import."""
 
     def __init__(self, job: LiveImport) -> None:
         self.is_ending = False
         self.followed_s = 0.0
         self._job = job
-        self._order, self._origin, self._outcome = job.order, job.origin, job.outcome
-        self._source = Fleet(job.order.credentials)
+        self._order, self._outcome = job.order, job.outcome
+        self._source = LiveSource(Fleet(job.order.credentials), job.order, job.origin, job.on_notice)
         self._meter = TransferMeter(job.on_progress, job.origin.title)
-        self._followers: list[SourceFollower] = []
+        self._followers: list[Follower] = []
+        self._loaded_at: float | None = None
+        self._recorded: list[History] = []
         self._is_verifying = False
         self._background = trio.CancelScope(shield=True)
 
+    @property
+    def origin(self) -> DataSource:
+        return self._source.origin
+
     async def run(self) -> None:
-        """Loads the snapshots and follows the streams. Raises CtlError."""
+        """Copies the keys and follows the writes. Raises CtlError."""
         with as_ctl_errors():
             async with AsyncExitStack() as stack:
-                await self._open(stack)
+                await stack.enter_async_context(self._source.fleet)
+                await self._open_target(stack)
+                await self._open_source(stack)
                 await self._replicate()
 
-    async def _open(self, stack: AsyncExitStack) -> None:
-        order, origin, into = self._order, self._origin, self._order.into
-        await stack.enter_async_context(self._source)
+    async def _open_target(self, stack: AsyncExitStack) -> None:
+        order, into = self._order, self._order.into
         fleet = await stack.enter_async_context(Fleet(into.credentials))
         first = await gather(fleet, into.seeds)
         seeds = tuple(view.address for view in first.views)  # the given ones may fail
@@ -213,26 +217,53 @@ class SyncSession:
             locked(into.credentials, primaries, "import", node_count=len(seeds))
         )
         self._snapshot = await gather(fleet, seeds)
-        self._target = target = LiveTarget(fleet, self._snapshot, lock.check, may_evict=into.ignore_maxmemory)
+        self._journal = ImportJournal(self.origin, self._snapshot, order.selection)
+        self._require_journal()
+        hold = partial(self._hold, lock)
+        self._target = target = LiveTarget(fleet, self._snapshot, hold, may_evict=into.ignore_maxmemory)
+        announcer = await stack.enter_async_context(announcing(into.credentials, CLIENT_NAME))
         stack.push_async_callback(self._close_target)
-        await target.open(stop_expiry=not into.ignore_maxmemory)  # import-mode would stop eviction too
-        self._journal = journal = ImportJournal(origin, self._snapshot, order.selection)
+        await target.open()
+        # This saves the nodes' settings, and Shoal before 0.11 would save import-mode with them.
+        await copy_users(order.users, self._source.fleet, self.origin, target, into.existing, self._outcome)
+        if order.stops_expiry:
+            await target.stop_expiry(announcer)
+
+    async def _open_source(self, stack: AsyncExitStack) -> None:
+        order, target, journal = self._order, self._target, self._journal
+        histories = await self._source.look()
+        self._clocks = await self._read_clocks()
+        target.clock_offset_ms = self._clocks.offset_ms
         destination = ApplyContext(
             target,
-            await commands_of(fleet, target.owner(0)),
-            await databases_of(fleet, self._snapshot, order.selection),
+            await commands_of(target.fleet, target.owner(0)),
+            await databases_of(target.fleet, self._snapshot, order.selection),
             journal,
-            FunctionLoader(target, into.existing, self._outcome, journal.record_removal),
+            FunctionLoader(target, order.into.existing, self._outcome, journal.record_removal),
             self._outcome,
         )
-        for node in origin.nodes:
-            follower = SourceFollower(
-                self._source, node, order, destination, is_clustered=origin.snapshot is not None
-            )
+        kind: type[NotifiedFollower | SourceFollower] = NotifiedFollower if order.scans else SourceFollower
+        for shard, history in enumerate(histories):
+            follower = kind(self._source, shard, history, self._clocks.shift(shard), order, destination)
             self._followers.append(await stack.enter_async_context(follower))
-        if order.mode == "cutover":
-            control = await stack.enter_async_context(Fleet(order.credentials))
-            self._job.writes = SourceWrites(control, origin.nodes, origin.replicas)
+        self._control = await stack.enter_async_context(Fleet(order.credentials))
+
+    async def _read_clocks(self) -> Clocks:
+        return await read_clocks(
+            self._source.fleet, self.origin.nodes, self._target.fleet, self._target.primaries
+        )
+
+    async def _hold(self, lock: Lock) -> None:
+        """The lock's lease may have expired while ctl stalled."""
+        try:
+            lock.check()
+        except LockLostError:
+            await lock.regain()
+            self._require_journal()
+
+    def _require_journal(self) -> None:
+        if self._job.has_copied and not self._journal.path.exists():
+            raise CtlError("the import's journal is gone, so another import may have cut over meanwhile")
 
     async def _close_target(self) -> None:
         with trio.CancelScope(shield=True):
@@ -249,14 +280,16 @@ class SyncSession:
 
         async def follow() -> None:
             await is_loaded.wait()
-            await concurrently([self._watch, *(each.apply for each in self._followers)])
+            await concurrently(each.apply for each in self._followers)
 
         async def in_background() -> None:
             try:
                 with self._background:
-                    await concurrently(
-                        [follow, *(partial(each.read, self._meter) for each in self._followers)]
-                    )
+                    reads = [partial(each.read, self._meter) for each in self._followers]
+                    watches = [
+                        partial(self._watch, each) for each in (self._look_at_source, self._look_at_target)
+                    ]
+                    await concurrently([follow, *reads, *watches])
             finally:
                 draining.cancel()
 
@@ -265,69 +298,127 @@ class SyncSession:
             try:
                 await self._load()
                 is_loaded.set()
-                if self._job.writes is None:
+                if not self._order.cuts_over:
                     await self._follow_until_stopped(draining)
                 elif self._outcome.is_complete:
-                    await self.cut_over(self._job.writes)
+                    await self.cut_over()
             finally:
                 self._background.cancel()
 
     async def _load(self) -> None:
-        """Loads the sources' snapshots. Nothing is removed before all snapshots are here."""
+        """Copies all keys. Nothing is changed before all snapshots are here."""
         for follower in self._followers:
-            await follower.has_snapshot.wait()
-        await self._target.remove_imported(self._journal)
-        self._journal.begin()
-        await self._target.find_own_keys(self._order.selection)
+            await follower.is_ready.wait()
+        old = await self._old_copy()
+        self._journal.begin(old)
+        self._record_histories()
+        self._job.has_copied = True
         existing, meter = self._order.into.existing, self._meter
         loader = LiveLoader(
-            self._target, self._journal, existing, self._outcome, lambda _, n: meter.add(0, n)
+            self._target, self._journal, existing, self._outcome, old, lambda _, n: meter.add(0, n)
         )
-        await loader.run(partial(concurrently, [partial(each.load, loader) for each in self._followers]))
-        await copy_users(self._order.users, self._source, self._origin, self._target, existing, self._outcome)
+        await loader.run(
+            partial(concurrently, [partial(each.load, loader, meter) for each in self._followers])
+        )
+        self._loaded_at = trio.current_time()
         if own := [keys for keys in self._target.own_keys.values() if keys and existing == "replace"]:
             self._outcome.notes.append(
                 f"The cluster keeps {count(sum(map(len, own)), 'key')} that the source does not have, "
                 f"such as {name_of(min(own[0]))!r}."
             )
 
-    async def _watch(self) -> None:
-        started = trio.current_time()
+    async def _old_copy(self) -> dict[int, set[bytes]]:
+        """Tells the cluster's own keys from those that the new copy replaces, and removes old definitions."""
+        target = self._target
+        await target.find_own_keys(self._order.selection)
+        old: dict[int, set[bytes]] = defaultdict(set)
+        removals = []
+        for db, arguments in self._journal.records():
+            if db is None:
+                removals.append(arguments)
+            else:
+                old[db] |= target.own_keys[db].intersection(arguments)
+        has_old = removals or any(old.values())
+        if has_old and (loss := await self._source.loss_since(self._journal.histories())):
+            if self._job.has_copied:
+                raise SourceLostDataError(loss)
+            self._outcome.notes.append(f"No key of the earlier import was removed, because {loss}.")
+            return {}
+        for db, keys in old.items():
+            target.own_keys[db] -= keys
+        for command in removals:
+            await target.remove_definition(command)
+        return old
+
+    def _record_histories(self) -> None:
+        if (histories := [follower.history for follower in self._followers]) != self._recorded:
+            self._journal.record_histories(histories)
+            self._recorded = histories
+
+    async def _watch(self, look: Callable[[], Awaitable[None]]) -> None:
         while True:
             if not self.is_ending:
-                await self._require_unchanged()
-            self.followed_s = trio.current_time() - started
-            if not self._is_verifying:
-                behind = sum(follower.received - follower.settled for follower in self._followers)
-                self._meter.title = f"{self._origin.title} · following, {behind:,} bytes behind"
-                self._meter.add(0)
+                await look()
+            if self._loaded_at is not None:
+                self.followed_s = trio.current_time() - self._loaded_at
+                self._record_histories()
+                self._show_lag()
             await trio.sleep(LOOK_EVERY_S)
 
+    def _show_lag(self) -> None:
+        if not self._is_verifying:
+            behind = sum(follower.behind for follower in self._followers)
+            unit = "keys" if self._order.scans else "bytes"
+            self._meter.title = f"{self.origin.title} · following, {behind:,} {unit} behind"
+            self._meter.add(0)
+
     async def _require_unchanged(self) -> None:
-        """Raises ResyncError if either side has failed over or moved slots."""
+        """Raises ResyncError if slots have moved, a clock was set, or the cluster has failed over."""
+        await concurrently([self._look_at_source, self._look_at_target])
 
-        async def source() -> None:
-            if self._origin.snapshot is None:
-                await offsets_of(self._source, self._origin)
-            elif why := changed(self._origin.snapshot, await gather(self._source, self._origin.nodes)):
-                raise ResyncError(f"the source's slot map changed: {why}")
+    async def _look_at_source(self) -> None:
 
-        async def target() -> None:
-            if why := changed(self._snapshot, await gather(self._target.fleet, self._target.primaries)):
-                raise ResyncError(f"the cluster's slot map changed: {why}")
+        async def look() -> Clocks:
+            await self._observe()
+            return await self._read_clocks()
 
-        await concurrently([source, target, self._target.ping])
+        try:
+            clocks = await look()
+        except LinkError:  # ctl has stalled, or the source was lost just now
+            clocks = await look()
+        if self._clocks.has_stepped(clocks):
+            raise ResyncError("the clock of the source or the cluster was set")
+
+    async def _look_at_target(self) -> None:
+        try:
+            now = await gather(self._target.fleet, self._target.primaries)
+        except UnreachableError:  # all questions time out if ctl itself stalls
+            now = await gather(self._target.fleet, self._target.primaries)
+        if why := changed(self._snapshot, now):
+            raise ResyncError(f"the cluster's slot map changed: {why}")
+        await self._target.ping()
+
+    async def _observe(self) -> dict[Address, int] | None:
+        """The offset of each source; None while a follower is not yet on its primary's history."""
+        asked_at = trio.current_time()
+        pairs = list(zip(self._followers, await self._source.look(), strict=True))
+        followed = [follower.observe(history, asked_at) for follower, history in pairs]
+        return {follower.node: history.offset for follower, history in pairs} if all(followed) else None
 
     async def _catch_up(self) -> None:
         """Returns once the cluster has all that the sources have now."""
-        await self._reach(await offsets_of(self._source, self._origin))
+        while (offsets := await self._observe()) is None:
+            await trio.sleep(POLL_S)
+        await self._reach(offsets)
 
     async def _reach(self, offsets: dict[Address, int]) -> None:
-        while any(follower.settled < offsets[follower.node] for follower in self._followers):
-            await trio.sleep(POLL_S)
+        await concurrently([partial(each.reach, offsets[each.node]) for each in self._followers])
 
     async def _follow_until_stopped(self, draining: trio.CancelScope) -> None:
         try:
+            if self._order.scans and self._outcome.is_complete:
+                await self._try_notifications()
+                self._job.on_notice("the copy is complete; stop the clients, then press Ctrl-C to verify it")
             while not self._outcome.conflict_count:
                 await trio.sleep(LOOK_EVERY_S)
         except trio.Cancelled:
@@ -335,39 +426,73 @@ class SyncSession:
                 self.is_ending, draining.deadline = True, trio.current_time() + DRAIN_S
                 with draining:
                     await self._catch_up()
+                    if self._order.scans and self._outcome.is_complete:
+                        draining.deadline = math.inf
+                        await self._verify(self._settle)
                     await self._require_unchanged()
                     await concurrently(follower.finish for follower in self._followers)
+                    self._record_histories()
                     self._job.is_stopped = True
             raise
 
-    # The cut-over
+    # Verifying
 
-    async def cut_over(self, writes: SourceWrites) -> None:
-        """Returns once the sources refuse writes, or early if something was left out. On failure, lets the
-        sources accept writes again and raises CtlError.
-        """
-        order, node = self._job.order, self._origin.nodes[0]
-        is_shared = any(self._target.own_keys.values())
+    @asynccontextmanager
+    async def _comparing(self) -> AsyncIterator[Comparison]:
+        order, own_keys = self._job.order, self._target.own_keys
+        is_shared = any(own_keys.values())
         job = VerifyOptions(
             order.into.seeds, order.into.credentials, order.selection, is_shared, order.timeout_s
         )
-        self._is_verifying = True
-        for attempt in range(1, VERIFICATIONS_MAX + 1):
-            async with comparing(job, node, order.credentials, self._catch_up) as comparison:
-                differences = _differences(await comparison.run(self._job.on_progress))
-                await self._require_unchanged()
-                if not differences and self._outcome.is_complete:
-                    differences = await self._close_source(writes, comparison)
-            if self._outcome.closed or not self._outcome.is_complete:
-                return
-            if attempt == VERIFICATIONS_MAX or any(each.kind == "extra" for each in differences):
-                raise CtlError(
-                    f"the cluster differs from the source: {listed(map(str, differences), limit=3)}",
-                    "Check that no client writes to the cluster. `ctl cluster verify` lists all differences.",
-                )
-            await self._repair(differences)
+        async with comparing(job, self.origin.nodes[0], order.credentials, self._catch_up) as comparison:
+            comparison.shift_of = self._clocks.by_key(self.origin)
+            if order.scans and is_shared:  # a deletion may have been missed, so look for extra keys anyway
+                comparison.allows_extra = False
+                comparison.ignores = lambda db, key: key in own_keys[order.selection.target_db(db) or 0]
+            self._is_verifying = True
+            yield comparison
+            self._is_verifying = False
 
-    async def _repair(self, differences: list[Difference]) -> None:
+    async def _verify(
+        self, conclude: Callable[[Comparison], Awaitable[list[Difference]]]
+    ) -> list[Difference]:
+        """Compares and repairs until `conclude` finds no difference either, or something was left out.
+
+        So it returns none. Raises CtlError if they persist.
+        """
+        for attempt in range(1, VERIFICATIONS_MAX + 1):
+            try:
+                async with self._comparing() as comparison:
+                    differences = _differences(await comparison.run(self._job.on_progress))
+                    await self._require_unchanged()
+                    if not differences and self._outcome.is_complete:
+                        differences = await conclude(comparison)
+            except NodeLostError:
+                if self.is_ending or attempt == VERIFICATIONS_MAX:
+                    raise
+                await self._catch_up()  # the source may be failing over
+                continue
+            if not differences or not self._outcome.is_complete:
+                break
+            await self._repair(differences, is_final=attempt == VERIFICATIONS_MAX)
+        return []
+
+    async def _try_notifications(self) -> None:
+        """Verifies while the source still serves, so that missing notifications show before clients stop."""
+        async with self._comparing() as comparison:
+            differences = _differences(await comparison.run(self._job.on_progress))
+        await self._require_unchanged()
+        if differences and self._outcome.is_complete:
+            await self._repair(differences, is_final=len(differences) >= LISTED_MAX)
+
+    async def _repair(self, differences: list[Difference], *, is_final: bool) -> None:
+        if is_final or any(each.kind == "extra" for each in differences):
+            notified = ", and that the source sends all keyspace notifications" * self._order.scans
+            raise CtlError(
+                f"the cluster differs from the source: {listed(map(str, differences), limit=3)}",
+                f"Check that no client writes to the cluster{notified}. "
+                "`ctl cluster verify` lists all differences.",
+            )
         if definition := next((each for each in differences if each.subject != "key"), None):
             text = f"the cluster differs from the source: {definition}"
             if definition in self._job.resynced_for:
@@ -377,24 +502,38 @@ class SyncSession:
             self._job.resynced_for.add(definition)
             raise ResyncError(text)
         for each in differences:
-            owner = self._origin.owner_of(each.db, each.name)
+            owner = self.origin.owner_of(each.db, each.name)
             follower = next(follower for follower in self._followers if follower.node == owner)
-            follower.applier.mark_stale(each.db, [each.name])
+            follower.mark_stale(each.db, each.name)
         self._outcome.notes.append(
             f"{count(len(differences), 'key')} differed and had to be copied again, such as {differences[0]}."
         )
         await concurrently(follower.next_pass for follower in self._followers)
 
-    async def _close_source(self, writes: SourceWrites, comparison: Comparison) -> list[Difference]:
-        """Returns the differences that show only during the pause. With any, the sources stay open."""
+    # The cut-over
+
+    async def cut_over(self) -> None:
+        """Returns once the sources refuse writes, or early if something was left out. On failure, lets the
+        sources accept writes again and raises CtlError.
+        """
+        if not self._order.scans:
+            await self._verify(lambda comparison: self._close_source(partial(self._settle, comparison)))
+            return
+        await self._try_notifications()
+        if self._outcome.is_complete:  # some writes send no notification, so all is compared again
+            await self._close_source(partial(self._verify, self._settle))
+
+    async def _close_source(self, settle: Callable[[], Awaitable[list[Difference]]]) -> list[Difference]:
+        """Returns the differences that `settle` finds during the pause. With any, the sources stay open."""
         await self._wait_for_short_lag()
         started = trio.current_time()
         self._set_ending(True)
+        self._job.writes = writes = SourceWrites(self._control, self.origin.nodes, self.origin.replicas)
         try:
             await writes.pause(self._order.pause_s)
             with trio.fail_at(started + 0.9 * self._order.pause_s):
                 await self._reach(await writes.offsets())
-                differences = await self._settle(comparison)
+                differences = await settle()
                 if differences or not self._outcome.is_complete:
                     await writes.take_back()
                     self._set_ending(False)
@@ -407,13 +546,14 @@ class SyncSession:
             await writes.take_back()
             if isinstance(error, trio.TooSlowError):
                 raise CtlError(
-                    "the source's write pause is nearly over, and the cluster still lacks some of its writes",
+                    "the source's write pause is nearly over, and the cluster is not verified yet",
                     "Give a longer --pause.",
                 ) from None
             raise
         self._job.uninterruptible.shield = True
         self._background.cancel()
-        self._outcome.closed = self._origin.nodes
+        self._job.origin = self.origin
+        self._outcome.closed = self.origin.nodes
         with trio.CancelScope(shield=True):
             await writes.unpause()
         self._outcome.paused_ms = round((trio.current_time() - started) * 1000)
@@ -423,8 +563,7 @@ class SyncSession:
     def _set_ending(self, is_ending: bool) -> None:
         """While clients wait, a failure ends the cut-over at once."""
         self.is_ending = is_ending
-        for follower in self._followers:
-            follower.may_reconnect = not is_ending
+        self._source.is_patient = not is_ending
 
     async def _wait_for_short_lag(self) -> None:
         """Gives up after --timeout: a pause lets the cluster catch up in any case."""
@@ -437,7 +576,7 @@ class SyncSession:
     async def _settle(self, comparison: Comparison) -> list[Difference]:
         """Compares the keys that kept changing, and definitions, which a Shoal cluster does not stream."""
         report = comparison.report
-        for difference in await comparison.different_definitions() if self._origin.snapshot else ():
+        for difference in await comparison.different_definitions() if self.origin.snapshot else ():
             report.add(difference)
         with trio.move_on_after(min(SETTLE_S, self._order.pause_s / 3)):
             await comparison.settle()

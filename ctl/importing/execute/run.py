@@ -10,41 +10,34 @@ Nothing is ever written to a source, or deleted there.
 
 from __future__ import annotations
 
-import re
-import time
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 
 import trio
 
-from ctl.backup.execute.keys import commands_of
 from ctl.backup.execute.restore.load import FunctionLoader, KeyLoader, RdbFeeder, libraries_in
 from ctl.backup.execute.restore.run import RestoreTarget, databases_of, stoppable, target_of
 from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.backup import TransferProgress, changed, choose_sources
-from ctl.backup.plan.restore import DatabaseMap, RestorePlan, RestoreResult
+from ctl.backup.plan.restore import DatabaseMap, RestoreResult
 from ctl.backup.plan.selection import KeySelection
-from ctl.backup.plan.stream import CommandInfo
 from ctl.errors import CtlError, UnreachableError
-from ctl.execute.call import call_each
-from ctl.execute.context import primary_addresses
 from ctl.execute.fleet import Credentials, Fleet, concurrently
 from ctl.execute.gather import gather, hint_for, refused
-from ctl.execute.rdb import Entry, Library, kind_in
+from ctl.execute.rdb import Cutter, Entry, Item, Library, kind_in
 from ctl.execute.redirects import REDIRECTS
 from ctl.execute.replication_link import link_errors, open_link
-from ctl.importing.execute.cutover import SourceWrites, refusing, replicas_of
-from ctl.importing.execute.journal import ImportJournal
-from ctl.importing.execute.optional_types import count_rare, rare_at
-from ctl.importing.execute.users import copy_users, source_users
-from ctl.importing.plan import Mode, plan_import
+from ctl.execute.slots.slot_move import Command
+from ctl.importing.execute.cutover import refusing, replicas_of
+from ctl.importing.execute.optional_types import rare_at
+from ctl.importing.execute.users import copy_users
+from ctl.importing.plan import Mode
 from ctl.plan.engines import SHOAL_AS_REPLICA
-from ctl.plan.optional_types import command_for
 from ctl.plan.steps import PlanError
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info
-from ctl.sources.execute.defaults import check_defaults
+from ctl.sources.execute.clocks import Shift, read_clocks
 from ctl.sources.plan.origin import DataSource
 from ctl.text import count, name_of
 from node.resp.client import Client, LinkError, Reply, ReplyError
@@ -53,22 +46,6 @@ SCAN_KEYS = 500
 SENTINEL_CHANNEL = "__sentinel__:hello"
 NO_INDEXES = "--scan does not copy search indexes: create them again with FT.CREATE"
 GO_ON = "To continue, import again with --skip-existing or --replace."
-_REPLICATING = ("REPLCONF capa eof", "PSYNC ? -1")
-_READING = ("SCAN 0", "DUMP key")
-_NEEDED_AT_SOURCE = {
-    "copy": _REPLICATING,
-    "scan": _READING,
-    "live": (*_REPLICATING, "DUMP key"),
-    "cutover": (*_REPLICATING, *_READING, "CLIENT PAUSE 0 WRITE"),
-}
-_WRITING = ("SET key value", "RESTORE key 0 value")
-_NEEDED_AT_TARGET = {
-    "copy": _WRITING,
-    "scan": _WRITING,
-    "live": (*_WRITING, "SCAN 0", "UNLINK key", "COMMAND"),
-    "cutover": (*_WRITING, *_READING, "UNLINK key", "COMMAND"),
-}
-_REFUSAL = re.compile("unknown command|no permissions to run").search
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +62,20 @@ class ImportOptions:
 
     @property
     def follows(self) -> bool:
-        return self.mode in ("live", "cutover")
+        return self.mode not in ("copy", "scan")
+
+    @property
+    def scans(self) -> bool:
+        return self.mode.startswith("scan")
+
+    @property
+    def cuts_over(self) -> bool:
+        return self.mode.endswith("cutover")
+
+    @property
+    def stops_expiry(self) -> bool:
+        """Whether it wants import mode. That stops eviction too, and only repeated commands need it."""
+        return self.follows and not self.scans and not self.into.ignore_maxmemory
 
     @property
     def first_db(self) -> int:
@@ -111,7 +101,7 @@ async def inspect_server(order: ImportOptions, node: Address) -> DataSource:
             raise UnreachableError(str(error), hint_for(error.reason)) from error
         except ReplyError as error:
             raise refused(node, "INFO", error) from error
-    if order.mode == "cutover" and info.get("role") == "slave":
+    if order.cuts_over and info.get("role") == "slave":
         primary = Address(info["master_host"], int(info["master_port"]))
         raise PlanError(
             f"{node} is a replica, but a cut-over must stop writes on the primary", f"Import from {primary}."
@@ -160,103 +150,6 @@ async def _refuses(fleet: Fleet, node: Address) -> bool:
         return False
 
 
-async def inspect_target(order: ImportOptions, origin: DataSource) -> RestorePlan:
-    """Plans the import. Raises CtlError if it is not possible."""
-    async with Fleet(order.into.credentials) as fleet:
-        snapshot = await gather(fleet, order.into.seeds)
-        if origin.snapshot is not None:
-            ours = {member.node_id for member in snapshot.members}
-            if ours & {member.node_id for member in origin.snapshot.members}:
-                raise PlanError(
-                    "source and target are the same cluster",
-                    "The argument is the source. Name the target with --addr or --dir.",
-                )
-        table: dict[bytes, CommandInfo] = {}
-        if origin.rare:
-            table = await commands_of(fleet, snapshot.views[0].address)
-        if origin.contents is None:
-            origin = await _counted(order, origin, table)
-        databases = await databases_of(fleet, snapshot, order.selection)
-        resumes, keeps_expired = False, True
-        if order.follows:
-            await check_defaults(order.credentials, origin.nodes, fleet, primary_addresses(snapshot))
-            resumes = ImportJournal(origin, snapshot, order.selection).exists
-            modes = await call_each(fleet, primary_addresses(snapshot), ("CONFIG", "GET", "import-mode"))
-            keeps_expired = not order.into.ignore_maxmemory and all(m.reply and not m.failed for m in modes)
-        plan = plan_import(
-            snapshot, origin, order.into.existing, databases, order.mode, table,
-            resumes=resumes, keeps_expired=keeps_expired,
-        )  # fmt: skip
-        await require_commands(fleet, snapshot.views[0].address, _NEEDED_AT_TARGET[order.mode])
-    await _check_source(order, origin)
-    return plan
-
-
-async def _check_source(order: ImportOptions, origin: DataSource) -> None:
-    """Raises CtlError for what the source would refuse later."""
-    async with Fleet(order.credentials) as fleet:
-        for node in origin.nodes:
-            await require_commands(fleet, node, _NEEDED_AT_SOURCE[order.mode])
-        if order.users:
-            await source_users(fleet, origin, are_wanted=True)
-        if order.mode == "cutover":
-            await SourceWrites(fleet, origin.nodes, origin.replicas).prepare()
-
-
-async def require_commands(fleet: Fleet, node: Address, lines: Sequence[str]) -> None:
-    """Raises CtlError if a command is unknown or forbidden. None of them runs: each is queued in a
-    transaction, which is discarded. ACL DRYRUN answers for those that a transaction cannot have.
-    """
-    try:
-        async with await fleet.connect(node) as client:
-            for argv in map(str.split, lines):
-                user = fleet.credentials.user or "default"
-                verdict, begun = await client.pipeline([("ACL", "DRYRUN", user, *argv), ("MULTI",)])
-                if begun == b"OK":
-                    queued, _ = await client.pipeline([argv, ("DISCARD",)])
-                    verdict = (
-                        queued.text.encode()
-                        if _REFUSAL(str(queued)) and isinstance(queued, ReplyError)
-                        else verdict
-                    )
-                if isinstance(verdict, bytes) and _REFUSAL(why := verdict.decode(errors="replace")):
-                    hint = "--scan needs no replication." if argv[0] in ("PSYNC", "REPLCONF") else ""
-                    why = why.partition(", with args")[0]
-                    raise CtlError(f"the import needs {argv[0]}, which {node} refuses: {why}", hint)
-    except LinkError as error:
-        raise UnreachableError(str(error), hint_for(error.reason)) from error
-
-
-async def offsets_of(fleet: Fleet, origin: DataSource) -> dict[Address, int]:
-    """The replication offset of each source. Raises UnreachableError if one is lost, or has failed over."""
-    offsets = {}
-    for answer in await call_each(fleet, origin.nodes, ("INFO", "replication")):
-        if not isinstance(answer.reply, bytes):
-            raise UnreachableError(
-                f"lost the connection to {answer.node} before all data was read: {answer.reply}"
-            )
-        info = parse_info(answer.reply.decode(errors="replace"))
-        if info["role"] != "master" and not origin.is_replica:
-            raise UnreachableError(f"{answer.node} has become a replica")
-        offsets[answer.node] = int(info["master_repl_offset"])
-    return offsets
-
-
-async def _counted(
-    order: ImportOptions, origin: DataSource, table: Mapping[bytes, CommandInfo]
-) -> DataSource:
-    """Returns `origin` with counts of its values of types that the cluster lacks. Raises CtlError."""
-    kinds = [kind for kind, rare in origin.rare.items() if not rare.number and command_for(kind) not in table]
-    if not kinds:
-        return origin
-    async with Fleet(order.credentials) as fleet:
-        try:
-            counted = await count_rare(fleet, origin.nodes, kinds, order.first_db)
-        except LinkError as error:
-            raise UnreachableError(str(error), hint_for(error.reason)) from error
-    return replace(origin, rare={**origin.rare, **counted})
-
-
 async def run_import(
     order: ImportOptions, origin: DataSource, on_progress: Callable[[TransferProgress], None]
 ) -> RestoreResult:
@@ -289,19 +182,43 @@ async def read_servers(
 ) -> None:
     """Passes the data of all sources to `loader` and `functions`. Raises CtlError."""
 
-    async def one(node: Address) -> None:
-        if order.mode == "scan":
-            await _scan(fleet, node, loader, functions, order, databases, meter)
+    clocks = await read_clocks(fleet, origin.nodes, loader.routes.fleet, loader.routes.primaries)
+    loader.clock_offset_ms = clocks.offset_ms
+
+    async def one(shard: int, node: Address) -> None:
+        if order.scans:
+            await copy_by_scan(fleet, node, loader, functions, order, databases, meter, clocks.shift(shard))
             return
         with link_errors(node, ""):
             link = await open_link(fleet, node, timeout_s=order.timeout_s, version=SHOAL_AS_REPLICA)
             try:
                 await link.begin()
-                await RdbFeeder(loader, functions, databases).feed(_metered(link.snapshot(), meter))
+                reading = RdbFeeder(loader, functions, databases)
+                reading.cutter = ShiftingCutter(clocks.shift(shard))
+                await reading.feed(_metered(link.snapshot(), meter))
             finally:
                 await link.aclose()
 
-    await loader.run(partial(concurrently, [partial(one, node) for node in origin.nodes]))
+    await loader.run(partial(concurrently, [partial(one, *each) for each in enumerate(origin.nodes)]))
+
+
+class ShiftingCutter(Cutter):
+    """Gives the keys of a snapshot their expiry times on the cluster's clock."""
+
+    def __init__(self, shift: Shift) -> None:
+        super().__init__()
+        self._shift = shift
+
+    def feed(self, data: bytes) -> Iterator[Item]:
+        return self._shifted(super().feed(data))
+
+    def close(self) -> Iterator[Item]:
+        return self._shifted(super().close())
+
+    def _shifted(self, items: Iterator[Item]) -> Iterator[Item]:
+        if not self._shift.by_ms:
+            return items
+        return (self._shift.entry(item) if isinstance(item, Entry) else item for item in items)
 
 
 async def unmoved(fleet: Fleet, origin: DataSource) -> None:
@@ -321,7 +238,7 @@ async def _metered(pieces: AsyncIterator[bytes], meter: TransferMeter) -> AsyncI
         yield piece
 
 
-async def _scan(
+async def copy_by_scan(
     fleet: Fleet,
     node: Address,
     loader: KeyLoader,
@@ -329,13 +246,14 @@ async def _scan(
     order: ImportOptions,
     databases: DatabaseMap,
     meter: TransferMeter,
+    shift: Shift,
 ) -> None:
     """Copies the functions, and exactly once each key that exists throughout the scan."""
     with link_errors(node, ""):
         keyspace = parse_info(_bulk(await fleet.call(node, "INFO", "keyspace")).decode())
         for db, keys in keys_by_database(keyspace).items():
             if (goal := databases.goal(db)) is not None:
-                await _scan_database(await fleet.client(node, db=db), loader, order, goal, meter)
+                await _scan_database(await fleet.client(node, db=db), loader, order, goal, meter, shift)
             else:
                 loader.outcome.others[db, "key"] += keys
         for library in await _libraries(await fleet.client(node)):
@@ -353,7 +271,7 @@ async def _scan(
 
 
 async def _scan_database(
-    client: Client, loader: KeyLoader, order: ImportOptions, goal: int, meter: TransferMeter
+    client: Client, loader: KeyLoader, order: ImportOptions, goal: int, meter: TransferMeter, shift: Shift
 ) -> None:
     """Copies the database that `client` has selected."""
     absolute = await knows_deadlines(client)
@@ -368,7 +286,7 @@ async def _scan_database(
         seen.update(names)
         wanted = list(filter(order.selection.matches, names))
         loader.outcome.filtered += len(names) - len(wanted)
-        entries = await _dumped(client, wanted, order, goal, absolute=absolute)
+        entries = await dumped(client, wanted, order, goal, shift, absolute=absolute)
         meter.add(sum(len(entry.payload) for entry in entries))
         await loader.add(entries)
         if cursor == b"0":
@@ -401,16 +319,26 @@ async def knows_deadlines(client: Client) -> bool:
     return True
 
 
-async def _dumped(
-    client: Client, keys: list[bytes], order: ImportOptions, goal: int, *, absolute: bool
+async def dumped(
+    client: Client, keys: Sequence[bytes], order: ImportOptions, goal: int, shift: Shift, *, absolute: bool
 ) -> list[Entry]:
-    """The keys with their values; keys that no longer exist are left out. Raises ReplyError."""
+    """The keys with their values; keys that no longer exist are left out. Raises ReplyError, LinkError."""
     if not keys:
         return []
-    names = ("DUMP", "PEXPIRETIME" if absolute else "PTTL")
-    commands = [(name, key) for key in keys for name in names]
-    replies = await client.pipeline(commands, timeout_s=order.timeout_s)
-    now_ms = 0 if absolute else round(time.time() * 1000)
+    replies = await client.pipeline(reads_of(keys, absolute=absolute), timeout_s=order.timeout_s)
+    return entries_of(keys, replies, goal, shift, absolute=absolute)
+
+
+def reads_of(keys: Sequence[bytes], *, absolute: bool) -> list[Command]:
+    """The commands whose replies `entries_of` takes. With `absolute`, the server `knows_deadlines`."""
+    return [(name, key) for key in keys for name in ("DUMP", "PEXPIRETIME" if absolute else "PTTL")]
+
+
+def entries_of(
+    keys: Sequence[bytes], replies: Sequence[Reply], goal: int, shift: Shift, *, absolute: bool
+) -> list[Entry]:
+    """The keys that exist, for the cluster's database `goal`. Raises ReplyError."""
+    now_ms = 0 if absolute else shift.now_ms()
     entries = []
     for key, payload, time_ms in zip(keys, replies[::2], replies[1::2], strict=True):
         for reply in (payload, time_ms):
@@ -418,5 +346,5 @@ async def _dumped(
                 raise reply
         if isinstance(payload, bytes) and isinstance(time_ms, int) and time_ms >= -1:
             at_ms = now_ms + time_ms if time_ms >= 0 else None
-            entries.append(Entry(key, payload, at_ms, None, None, goal, kind=kind_in(payload)))
+            entries.append(shift.entry(Entry(key, payload, at_ms, None, None, goal, kind=kind_in(payload))))
     return entries

@@ -1,17 +1,17 @@
 """The cluster as the target of a live import: fixed connections, no expiry, and a record of what is written.
 
-Each command is sent once. A lost connection or a redirection means that the cluster may lack writes, even
-acknowledged ones, so either raises ResyncError.
+Each command is sent once. A missing reply, a restart or a redirection means that the cluster may lack writes,
+even acknowledged ones, so each raises ResyncError. A connection that ends between two pipelines is replaced.
 
 Only the source may expire keys, since it may have renewed one that looks expired here. Shoal and Valkey have
-`import-mode` for that.
+`import-mode` for that. Shoal ends the mode when the import's announcement ends.
 """
 
 from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 
@@ -20,7 +20,8 @@ import trio
 from ctl.backup.execute.restore.load import BATCH_KEYS, KeyLoader, refused_key
 from ctl.backup.plan.restore import Existing, RestoreResult
 from ctl.backup.plan.selection import KeySelection
-from ctl.errors import UnreachableError
+from ctl.errors import CtlError, UnreachableError
+from ctl.execute.announcements import Announcer
 from ctl.execute.call import call_each
 from ctl.execute.databases import filled_databases
 from ctl.execute.fleet import PASSING_ERRORS, Fleet, concurrently
@@ -30,10 +31,11 @@ from ctl.execute.redirects import REDIRECTS
 from ctl.execute.routes import CALL_TIMEOUT_S, RoutedReply, SlotRouter
 from ctl.execute.slots.slot_move import Command
 from ctl.importing.execute.journal import ImportJournal
-from ctl.snapshot import Address, ClusterSnapshot
+from ctl.snapshot import Address, ClusterSnapshot, parse_info
 from node.resp.client import Client, LinkError, Reply, ReplyError
 
 CLIENT_NAME = "shoal-ctl-import"
+"""Also the topic of the announcement, which node/housekeeping/import_mode.py looks for."""
 CHANGING = (*REDIRECTS, "READONLY", "UNCONFIRMED", *PASSING_ERRORS)
 """The errors of a cluster that is resharding or failing over."""
 SCAN_KEYS = 5000
@@ -44,8 +46,14 @@ class ResyncError(UnreachableError):
     """The import cannot continue exactly where it is, and needs a full sync."""
 
 
-class DatabaseReplacedError(ResyncError):
-    """The source was told to flush or swap a database, so it may be empty on purpose."""
+class SourceLostDataError(CtlError):
+    """The import stops, because following the source could destroy the only copy."""
+
+    def __init__(self, why: str) -> None:
+        super().__init__(
+            f"{why}, so the cluster may have the only copy of its data",
+            "The imported keys stay. Resuming overwrites those that the source has, and keeps the rest.",
+        )
 
 
 class LiveTarget(SlotRouter):
@@ -55,27 +63,37 @@ class LiveTarget(SlotRouter):
     """
 
     def __init__(
-        self, fleet: Fleet, snapshot: ClusterSnapshot, check_lock: Callable[[], None], *, may_evict: bool
+        self,
+        fleet: Fleet,
+        snapshot: ClusterSnapshot,
+        hold_lock: Callable[[], Awaitable[None]],
+        *,
+        may_evict: bool,
     ) -> None:
-        super().__init__(fleet, snapshot, check_lock, may_evict=may_evict)
+        super().__init__(fleet, snapshot, lambda: None, may_evict=may_evict)
         self.own_keys: dict[int, set[bytes]] = defaultdict(set)
         self.keeps_expired = False
+        self.clock_offset_ms = 0
+        self._hold_lock = hold_lock
+        self._run_ids = {view.address: view.info.get("run_id") for view in snapshot.views}
         self._clients: dict[tuple[Address, int], Client] = {}
         self._connecting = trio.Lock()
         self._in_import_mode: set[Address] = set()
 
-    async def open(self, *, stop_expiry: bool) -> None:
-        """Closes the connections of an earlier run, whose last commands may still be waiting."""
+    async def open(self) -> None:
+        """Ends the mode and the connections of an earlier run, whose last commands may still be waiting."""
         for answer in await call_each(self.fleet, self.primaries, ("CLIENT", "LIST")):
             found = _IMPORTING_CLIENT.findall(answer.reply) if isinstance(answer.reply, bytes) else []
             await self.fleet.pipeline(answer.node, [("CLIENT", "KILL", "ID", each) for each in found])
         await call_each(self.fleet, self._seeds, ("CONFIG", "SET", "import-mode", "no"))
-        if stop_expiry:
-            self._in_import_mode = set(self.primaries)
-            answers = await call_each(self.fleet, self.primaries, ("CONFIG", "SET", "import-mode", "yes"))
-            self._in_import_mode -= {each.node for each in answers if isinstance(each.reply, ReplyError)}
-            self.keeps_expired = all(each.reply == b"OK" for each in answers)
-        await self.ping()
+
+    async def stop_expiry(self, announcer: Announcer) -> None:
+        """Turns import mode on, where that is possible. It must precede the first pipeline."""
+        await announcer.announce(self.primaries, "live")
+        self._in_import_mode = set(self.primaries)
+        answers = await call_each(self.fleet, self.primaries, ("CONFIG", "SET", "import-mode", "yes"))
+        self._in_import_mode -= {each.node for each in answers if isinstance(each.reply, ReplyError)}
+        self.keeps_expired = all(each.reply == b"OK" for each in answers)
 
     async def close(self) -> list[Address]:
         """Lets keys expire again. Returns the nodes on which that failed."""
@@ -92,29 +110,48 @@ class LiveTarget(SlotRouter):
         return sorted(self._in_import_mode)
 
     async def ping(self) -> None:
-        """Raises ResyncError if a primary has restarted, or has been told to expire keys again."""
+        """Uses all connections. Raises ResyncError if a primary has restarted, or expires keys again."""
 
-        async def one(node: Address) -> None:
-            [reply] = await self.pipeline(node, 0, [("CONFIG", "GET", "import-mode")])
+        async def one(node: Address, db: int) -> None:
+            [reply] = await self.pipeline(node, db, [("CONFIG", "GET", "import-mode")])
             if self.keeps_expired and reply == [b"import-mode", b"no"]:
                 raise ResyncError(f"import-mode was turned off on {node}")
 
-        await concurrently(partial(one, node) for node in self.primaries)
+        await concurrently(
+            partial(one, *each) for each in {*self._clients, *((node, 0) for node in self.primaries)}
+        )
 
     async def _client(self, node: Address, db: int) -> Client:
         async with self._connecting:
-            if (node, db) not in self._clients:
+            if (client := self._clients.get((node, db))) is not None:
+                await client.close_if_hung_up()
+            if client is None or client.closed:
                 client = self._clients[node, db] = await self.fleet.connect(node)
-                await client.pipeline([("CLIENT", "SETNAME", CLIENT_NAME)])
-                if db:
-                    await client.call("SELECT", db)
-                if node in self._in_import_mode:
-                    await client.call("CLIENT", "IMPORT-SOURCE", "ON")
-        return self._clients[node, db]
+                try:
+                    await self._prepare(client, node, db)
+                except BaseException:
+                    await client.aclose()
+                    raise
+            return client
+
+    async def _prepare(self, client: Client, node: Address, db: int) -> None:
+        _, info = await client.pipeline([("CLIENT", "SETNAME", CLIENT_NAME), ("INFO", "server")])
+        run_id = parse_info(info.decode(errors="replace")).get("run_id") if isinstance(info, bytes) else None
+        if run_id != self._run_ids.get(node, run_id):
+            raise ResyncError(f"{node} has restarted")
+        if db:
+            await client.call("SELECT", db)
+        if node in self._in_import_mode:
+            try:
+                await client.call("CLIENT", "IMPORT-SOURCE", "ON")
+            except ReplyError as error:
+                if error.code != "ERR":
+                    raise
+                raise ResyncError(f"import-mode was turned off on {node}") from error
 
     async def pipeline(self, node: Address, db: int, commands: Sequence[Command]) -> list[Reply]:
         """Sends commands to one node. Raises CtlError, ReplyError."""
-        self._check_lock()
+        await self._hold_lock()
         if self._watch is not None:
             await self._watch.check(node, commands)
         try:
@@ -147,14 +184,10 @@ class LiveTarget(SlotRouter):
     ) -> list[RoutedReply]:
         return [RoutedReply(reply, again=False) for reply in await self.run(db, slots, commands)]
 
-    async def remove_imported(self, journal: ImportJournal) -> None:
-        """Removes all that the journal lists. What is gone already does not matter."""
-        for db, arguments in journal.records():
-            if db is not None:
-                await delete_keys(self, db, arguments)
-                continue
-            for node in self.primaries if arguments[0] == b"FUNCTION" else (self.owner(0),):
-                await self.pipeline(node, 0, [tuple(arguments)])
+    async def remove_definition(self, command: Sequence[bytes]) -> None:
+        """Runs a journal's command that removes a library or a search definition, which may be gone."""
+        for node in self.primaries if command[0] == b"FUNCTION" else (self.owner(0),):
+            await self.pipeline(node, 0, [tuple(command)])
 
     async def find_own_keys(self, selection: KeySelection) -> None:
         async def one(node: Address) -> None:
@@ -183,7 +216,11 @@ async def delete_keys(routes: SlotRouter, db: int, keys: Sequence[bytes]) -> Non
 
 
 class LiveLoader(KeyLoader):
-    """Records keys in the journal before it writes them. `existing` applies to the cluster's own keys."""
+    """Replaces an old copy of keys by a new one, and records them in the journal before it writes them.
+
+    `old` has, by database, the keys of the old copy. Each is overwritten in place. Those that the new copy
+    lacks are deleted only once all of it has arrived. `existing` applies to the cluster's own keys.
+    """
 
     def __init__(
         self,
@@ -191,13 +228,20 @@ class LiveLoader(KeyLoader):
         journal: ImportJournal,
         existing: Existing,
         outcome: RestoreResult,
+        old: Mapping[int, set[bytes]],
         on_written: Callable[[int, int], None] = lambda _bytes, _keys: None,
     ) -> None:
         super().__init__(target, "replace", outcome, on_written)
-        self.keeps_expired = target.keeps_expired
+        self.keeps_expired, self.clock_offset_ms = target.keeps_expired, target.clock_offset_ms
         self._own_keys = target.own_keys
+        self._old = defaultdict(set, old)
         self._journal = journal
         self._replaces_own = existing == "replace"
+
+    async def run(self, fill: Callable[[], Awaitable[None]]) -> None:
+        await super().run(fill)
+        for db, keys in self._old.items():
+            await delete_keys(self.routes, db, list(keys))
 
     async def add(self, entries: Iterable[Entry]) -> None:
         by_db: dict[int, list[Entry]] = defaultdict(list)
@@ -211,5 +255,7 @@ class LiveLoader(KeyLoader):
             self._journal.record_keys(db, keys)
             replaced = self._own_keys[db].intersection(keys)
             self._own_keys[db] -= replaced
-            await delete_keys(self.routes, db, list(replaced))  # the new value may be expired, or refused
+            self._old[db] |= replaced
             await super().add(some)
+            now_ms = self.expired_until_ms()
+            self._old[db] -= {e.key for e in some if e.expire_at_ms is None or e.expire_at_ms > now_ms}

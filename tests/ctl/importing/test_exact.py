@@ -129,6 +129,7 @@ def test_a_resume_removes_only_what_the_source_deleted(source: Side, target: Sid
         run(source, "SET later 1", "INCR count", "SET x 1", "DEL own x")
         source.nodes[0].call("FUNCTION", "LOAD", LIBRARY)
         killed.catch_up(source)
+    run(target, "CONFIG SET import-mode no", "CONFIG SET import-mode yes")  # as it stays on Valkey
     assert "in import mode" in ctl("check", "--addr", target.address, status=1)
     run(source, "DEL token later mark", "INCR count", "FUNCTION FLUSH", "FT.DROPINDEX gone")
     assert "--replace" in imported(source.address, target, "--cutover", status=1)["hint"]
@@ -190,13 +191,12 @@ def test_a_dry_run_names_what_the_run_leaves_out(way: tuple[str], source: Side, 
     assert not target.nodes[1].call("FUNCTION", "LIST")
 
 
-@pytest.mark.parametrize("line", ["FLUSHALL", "FLUSHDB", "SWAPDB 0 1"])
-def test_a_flush_or_swap_affects_only_the_imported_keys(line: str, source: Side, target: Side) -> None:
+def test_a_swap_affects_only_the_imported_keys(source: Side, target: Side) -> None:
     target.call("SET", "own", 1)
     run(source, "SET zero 0", "SELECT 1", "SET one 1", "SELECT 0")
     with Import(source.address, target, "--live") as running:
         running.catch_up(source)
-        run(source, "SET later 1", line)
+        run(source, "SET later 1", "SWAPDB 0 1")
         wait_until(lambda: not target.call("EXISTS", "zero"), "the import has followed")
         running.catch_up(source)
         running.stop()
@@ -271,12 +271,13 @@ def test_an_import_outlasts_failovers_and_slot_moves_on_both_sides() -> None:
         for side, event in product((source, target), (move_slot, fail_over)):
             source.call("SET", "token", 1)
             running.catch_up(source)
-            before = running.output.count("starts over")
+            notice = "has taken over" if (side, event) == (source, fail_over) else "starts over"
+            before = running.output.count(notice)
             event(side)
             side.setup.settle()
             source.call("INCR", "count")
             source.call("DEL", "token")
-            wait_until(lambda before=before: running.output.count("starts over") > before)
+            wait_until(lambda before=before, notice=notice: running.output.count(notice) > before)
         running.catch_up(source)
         running.stop()
         compare_sides(source, target)

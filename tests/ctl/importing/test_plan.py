@@ -9,7 +9,7 @@ import pytest
 from ctl.backup.plan.restore import DatabaseMap
 from ctl.backup.plan.selection import EVERYTHING, KeySelection
 from ctl.backup.plan.stream import CommandInfo, check_commands, command_table, databases, pop_and_push, split
-from ctl.importing.plan import plan_import
+from ctl.importing.plan import History, lost_data, plan_import
 from ctl.plan.steps import PlanError
 from ctl.sources.plan.origin import DataSource
 
@@ -93,3 +93,35 @@ def test_a_pause_long_enough_for_a_sentinel_failover_gives_a_warning(clusters: A
 
     assert "Give a shorter --pause" in risks("cutover", watched=True)
     assert "down-after" not in risks("copy", watched=True) + risks("cutover", watched=False)
+
+
+OLD = History("a", "run", "id", 100, flushes=1, replicas=["b"])
+OTHER = History("c", "other run", "other id", 5)
+
+
+@pytest.mark.parametrize(
+    ("now", "why"),
+    [
+        pytest.param(OLD._replace(offset=200), None, id="later"),
+        pytest.param(OLD._replace(replication_id="new"), None, id="backlog-freed"),
+        pytest.param(History("a", "new", "new", 100, "id", 101), None, id="clean-restart"),
+        pytest.param(History("b", "new", "new", 90, "id", 91), None, id="lagging-replica-promoted"),
+        pytest.param(History("a", "new", "new", 90, "id", 91), "restarted", id="old-snapshot"),
+        pytest.param(History("z", "new", "new", 90, "id", 91), "restarted", id="old-snapshot-elsewhere"),
+        pytest.param(History("a", "new", "new", 500), "restarted", id="empty-restart"),
+        pytest.param(History("b", "new", "new", 500), "restarted", id="empty-replica-promoted"),
+        pytest.param(OLD._replace(replication_id="new", is_replica=True), "restarted", id="full-sync"),
+        pytest.param(OLD._replace(flushes=2), "flushed", id="flush"),
+    ],
+)
+def test_a_source_has_lost_data_unless_its_history_continues(now: History, why: str | None) -> None:
+    for others in ([], [OTHER]):
+        found = lost_data([OLD, *others], [now, *others], {"run"})
+        assert found is None if why is None else why in (found or "")
+
+
+def test_shards_may_come_and_go_but_not_vanish() -> None:
+    assert lost_data([OLD], [OLD, OTHER]) is None
+    assert lost_data([OLD, OTHER], [OLD], {"run", "other run"}) is None
+    assert lost_data([OLD, OTHER], [OLD], {"run"})
+    assert lost_data([], [OLD])

@@ -485,6 +485,6 @@ def test_a_source_that_dies_midway_is_reported(server: Redis, target: Any) -> No
 
     killer = threading.Thread(target=die_when_followed)
     killer.start()
-    said = target("import", address(server), "--yes", "--live", status=3)
+    said = target("import", address(server), "--yes", "--live", "--timeout", "2", status=3)
     assert f"lost the connection to {address(server)} before all data was read" in said
     killer.join()

@@ -1,0 +1,184 @@
+"""Follows a source that does not allow replication: SCAN copies its keys, and keyspace notifications name
+those to copy again.
+
+The subscription precedes the scan. A key is read after its notification, so its last write is always copied.
+A PING on the subscription is answered after all earlier notifications, which shows when the cluster has
+caught up. Notifications have no backlog: after a gap, a new sync scans again.
+
+A flush sends no notification. So the source's history is checked after each read, before the result is used.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Sequence
+
+import trio
+
+from ctl.backup.execute.restore.load import BATCH_KEYS, KeyLoader
+from ctl.backup.execute.take import TransferMeter
+from ctl.backup.plan.restore import CHOOSE_DATABASE
+from ctl.errors import CtlError
+from ctl.execute.fleet import Fleet, concurrently
+from ctl.execute.gather import refused
+from ctl.execute.lock import KEY
+from ctl.execute.replication_link import link_errors
+from ctl.importing.execute.apply import ApplyContext
+from ctl.importing.execute.follower import POLL_S, Follower
+from ctl.importing.execute.run import ImportOptions, copy_by_scan, dumped
+from ctl.importing.execute.source import LiveSource
+from ctl.importing.execute.target import CHANGING, ResyncError, SourceLostDataError
+from ctl.importing.plan import History, lost_data
+from ctl.snapshot import Address
+from ctl.sources.execute.clocks import Shift
+from node.resp.client import Client, LinkError, Reply, ReplyError, encode_command
+
+PATTERN = "__key*@*__:*"
+DIRECTIVE = "notify-keyspace-events"
+PING_EVERY_S = 1.0
+_HOW = f"Set {DIRECTIVE} to EA there; on ElastiCache, in the parameter group."
+
+
+async def check_notifications(fleet: Fleet, nodes: Sequence[Address]) -> list[str]:
+    """Raises CtlError if a node would not notify us of all writes. Returns a warning if it does not say."""
+    warnings = []
+    for node in nodes:
+        await (await _subscribe(fleet, node)).aclose()
+        match await fleet.pipeline(node, [("CONFIG", "GET", DIRECTIVE)]):
+            case [[_, bytes(flags)]]:
+                if b"A" not in flags or not (b"E" in flags or b"K" in flags):
+                    text = (
+                        f"{node} does not send all keyspace notifications: {DIRECTIVE} is '{flags.decode()}'"
+                    )
+                    raise CtlError(text, _HOW)
+            case _:
+                warnings = [f"{node} does not say whether it sends keyspace notifications. {_HOW}"]
+    return warnings
+
+
+async def _subscribe(fleet: Fleet, node: Address) -> Client:
+    client = await fleet.connect(node)
+    try:
+        await client.call("PSUBSCRIBE", PATTERN)
+    except BaseException as error:
+        await client.aclose()
+        if isinstance(error, ReplyError):
+            raise refused(node, "a subscription to keyspace notifications", error) from error
+        raise
+    return client
+
+
+class NotifiedFollower(Follower):
+    """Follows one shard by notifications.
+
+    `_wanted`, `_answered` and `_settled` count PINGs: the cluster has all writes before the last of them.
+    """
+
+    def __init__(
+        self,
+        source: LiveSource,
+        shard: int,
+        history: History,
+        shift: Shift,
+        order: ImportOptions,
+        into: ApplyContext,
+    ) -> None:
+        super().__init__(source, shard, history, shift, order, into)
+        self._subscribed_at = self.node
+        self._stale: dict[int, set[bytes]] = defaultdict(set)
+        self._wanted = self._answered = self._settled = 0
+        self._is_wanted = trio.Event()
+
+    @property
+    def behind(self) -> int:
+        return sum(map(len, self._stale.values()))
+
+    def observe(self, history: History, _asked_at: float, /) -> bool:
+        if self.node != self._subscribed_at or history.run_id != self.history.run_id:
+            raise ResyncError(f"{self._subscribed_at} has restarted or failed over")
+        if loss := lost_data([self.history], [history]):
+            raise SourceLostDataError(loss)
+        self.history = history
+        return True
+
+    async def reach(self, _offset: int, /) -> None:
+        self._wanted = goal = self._wanted + 1
+        self._is_wanted.set()
+        while self._settled < goal:
+            await trio.sleep(POLL_S)
+
+    def mark_stale(self, db: int, key: bytes) -> None:
+        databases = self._into.databases
+        if databases.goal(db) is None and not databases.selection.databases:
+            raise CtlError(
+                f"the source received a write in database {db}, {databases.limit}", CHOOSE_DATABASE
+            )
+        if databases.goal(db) is not None and key != KEY and databases.selection.matches(key):
+            self._stale[db].add(key)
+
+    async def read(self, _meter: TransferMeter, /) -> None:
+        with link_errors(self.node, ""):
+            client = await _subscribe(self._fleet, self._subscribed_at)
+        self.push_async_callback(client.aclose)
+        self.is_ready.set()
+
+        async def ping() -> None:
+            while True:
+                self._is_wanted = trio.Event()
+                await client.send([encode_command(["PING", self._wanted])], self._order.timeout_s)
+                with trio.move_on_after(PING_EVERY_S):
+                    await self._is_wanted.wait()
+
+        async def receive() -> None:
+            while True:
+                self._take(await client.receive(self._order.timeout_s + PING_EVERY_S))
+
+        try:
+            await concurrently([ping, receive])
+        except LinkError as error:
+            raise ResyncError(f"notifications of {self.node} may be missing: {error.reason}") from error
+
+    def _take(self, message: Reply) -> None:
+        match message:
+            case [b"pmessage", _, bytes(channel), bytes(text)]:
+                kind, _, rest = channel.partition(b"@")
+                db, _, name = rest.partition(b"__:")
+                key, event = (name, text) if kind == b"__keyspace" else (text, name)
+                if event != b"keymiss" and db.isdigit():
+                    self.mark_stale(int(db), key)
+            case [b"pong", bytes(number)]:
+                self._answered = int(number)
+            case ReplyError():
+                raise refused(self.node, "PING", message)
+
+    async def load(self, loader: KeyLoader, meter: TransferMeter, /) -> None:
+        into = self._into
+        await copy_by_scan(
+            self._fleet, self.node, loader, into.functions, self._order, into.databases, meter, self._shift
+        )
+        await self._check_history()
+
+    async def _run_pass(self) -> None:
+        goal, stale, self._stale = self._answered, self._stale, defaultdict(set)
+        for db, names in stale.items():
+            keys = list(names)
+            for at in range(0, len(keys), BATCH_KEYS):
+                await self._refresh(db, keys[at : at + BATCH_KEYS])
+        self._settled = goal
+
+    async def _refresh(self, db: int, keys: Sequence[bytes]) -> None:
+        goal, absolute = self._into.databases.goal(db), await self._has_deadlines()
+        assert goal is not None
+        try:
+            client = await self._fleet.client(self.node, db=db)
+            entries = await dumped(client, keys, self._order, goal, self._shift, absolute=absolute)
+        except ReplyError as error:
+            if error.code in CHANGING:
+                raise ResyncError(f"the source is changing: {self.node} answered {error.text}") from error
+            raise refused(self.node, "to let ctl read a key", error) from error
+        await self._check_history()
+        await self._require_no_rules(db, entries)
+        await self._store(goal, keys, entries)
+
+    async def _check_history(self) -> None:
+        self.observe(await self._source.history_of(self.node), trio.current_time())

@@ -1,0 +1,167 @@
+"""Checks both sides before an import. A dry run makes the same checks, so it refuses what the run would."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from itertools import count
+
+from ctl.backup.execute.keys import commands_of
+from ctl.backup.execute.restore.run import databases_of
+from ctl.backup.plan.backup import opened
+from ctl.backup.plan.restore import RestorePlan
+from ctl.backup.plan.stream import CommandInfo
+from ctl.errors import CtlError, UnreachableError
+from ctl.execute.call import call_each
+from ctl.execute.context import primary_addresses
+from ctl.execute.fleet import Fleet
+from ctl.execute.gather import gather, hint_for, refused
+from ctl.importing.execute.cutover import SourceWrites
+from ctl.importing.execute.journal import ImportJournal
+from ctl.importing.execute.notifications import check_notifications
+from ctl.importing.execute.optional_types import count_rare
+from ctl.importing.execute.run import ImportOptions
+from ctl.importing.execute.source import LiveSource
+from ctl.importing.execute.users import source_users
+from ctl.importing.plan import plan_import
+from ctl.plan.optional_types import command_for
+from ctl.plan.steps import PlanError
+from ctl.snapshot import Address, ClusterSnapshot
+from ctl.sources.execute.clocks import read_clocks
+from ctl.sources.execute.defaults import check_defaults
+from ctl.sources.plan.origin import DataSource
+from gossip.slots import key_slot
+from node.resp.client import LinkError, ReplyError
+
+_REPLICATING = ("REPLCONF capa eof", "PSYNC ? -1")
+_READING = ("SCAN 0", "DUMP key", "PTTL key")
+_NEEDED_AT_SOURCE = {
+    "copy": _REPLICATING,
+    "scan": _READING,
+    "live": (*_REPLICATING, "DUMP key"),
+    "cutover": (*_REPLICATING, *_READING, "CLIENT PAUSE 0 WRITE"),
+    "scan live": _READING,
+    "scan cutover": (*_READING, "CLIENT PAUSE 0 WRITE"),
+}
+_WRITING = ("SET key value", "RESTORE key 0 value")
+_VERIFYING = (*_WRITING, *_READING, "UNLINK key", "COMMAND")
+_NEEDED_AT_TARGET = {
+    "copy": _WRITING,
+    "scan": _WRITING,
+    "live": (*_WRITING, "SCAN 0", "UNLINK key", "COMMAND"),
+    "cutover": _VERIFYING,
+    "scan live": _VERIFYING,
+    "scan cutover": _VERIFYING,
+}
+_HINTS = {
+    "PSYNC": "--scan needs no replication.",
+    "REPLCONF": "--scan needs no replication.",
+    "CLIENT": "Follow with --live instead, stop your clients, and then press Ctrl-C.",
+}
+_REFUSAL = re.compile("unknown (sub)?command|no permissions to run", re.IGNORECASE).search
+_WRITE_REFUSALS = ("NOREPLICAS", "MISCONF", "CLUSTERDOWN")
+
+
+async def inspect_target(order: ImportOptions, origin: DataSource) -> RestorePlan:
+    """Plans the import. Raises CtlError if it is not possible."""
+    async with Fleet(order.into.credentials) as fleet, Fleet(order.credentials) as source:
+        snapshot = await gather(fleet, order.into.seeds)
+        if origin.snapshot is not None:
+            ours = {member.node_id for member in snapshot.members}
+            if ours & {member.node_id for member in origin.snapshot.members}:
+                raise PlanError(
+                    "source and target are the same cluster",
+                    "The argument is the source. Name the target with --addr or --dir.",
+                )
+        table: dict[bytes, CommandInfo] = {}
+        if origin.rare:
+            table = await commands_of(fleet, snapshot.views[0].address)
+        if origin.contents is None:
+            origin = await _counted(source, order, origin, table)
+        databases = await databases_of(fleet, snapshot, order.selection)
+        primaries = primary_addresses(snapshot)
+        resumes, loss, keeps_expired = False, None, True
+        if order.follows:
+            if (moving := opened(snapshot)) is not None:
+                raise PlanError(moving, "Wait for the move to end, or finish it with `ctl cluster fix`.")
+            journal = ImportJournal(origin, snapshot, order.selection)
+            journal.require_writable()
+            if resumes := journal.exists:
+                loss = await LiveSource(source, order, origin, lambda _: None).loss_since(journal.histories())
+        if order.follows and not order.scans:
+            await check_defaults(order.credentials, origin.nodes, fleet, primaries)
+            modes = await call_each(fleet, primaries, ("CONFIG", "GET", "import-mode"))
+            keeps_expired = order.stops_expiry and all(m.reply and not m.failed for m in modes)
+        plan = plan_import(
+            snapshot, origin, order.into.existing, databases, order.mode, table,
+            resumes=resumes, loss=loss, keeps_expired=keeps_expired,
+        )  # fmt: skip
+        for node in primaries:
+            await require_commands(fleet, node, _NEEDED_AT_TARGET[order.mode])
+        await _require_writes(fleet, snapshot)
+        risks = await _check_source(source, order, origin)
+        risks += (await read_clocks(source, origin.nodes, fleet, primaries)).notes(origin.nodes)
+    return replace(plan, risks=(*plan.risks, *risks))
+
+
+async def _check_source(fleet: Fleet, order: ImportOptions, origin: DataSource) -> list[str]:
+    """Raises CtlError for what the source would refuse later. Returns what could not be checked."""
+    for node in origin.nodes:
+        await require_commands(fleet, node, _NEEDED_AT_SOURCE[order.mode])
+    if order.users:
+        await source_users(fleet, origin, are_wanted=True)
+    if order.cuts_over:
+        await SourceWrites(fleet, origin.nodes, origin.replicas).prepare()
+    return await check_notifications(fleet, origin.nodes) if order.scans and order.follows else []
+
+
+async def require_commands(fleet: Fleet, node: Address, lines: Sequence[str]) -> None:
+    """Raises CtlError if a command is unknown or forbidden. None of them runs: each is queued in a
+    transaction, which is discarded. ACL DRYRUN answers for those that a transaction cannot have.
+    """
+    try:
+        async with await fleet.connect(node) as client:
+            for argv in map(str.split, lines):
+                user = fleet.credentials.user or "default"
+                verdict, begun = await client.pipeline([("ACL", "DRYRUN", user, *argv), ("MULTI",)])
+                if begun == b"OK":
+                    queued, _ = await client.pipeline([argv, ("DISCARD",)])
+                    verdict = (
+                        queued.text.encode()
+                        if _REFUSAL(str(queued)) and isinstance(queued, ReplyError)
+                        else verdict
+                    )
+                if isinstance(verdict, bytes) and _REFUSAL(why := verdict.decode(errors="replace")):
+                    why = why.partition(", with args")[0]
+                    text = f"the import needs {argv[0]}, which {node} refuses: {why}"
+                    raise CtlError(text, _HINTS.get(argv[0], ""))
+    except LinkError as error:
+        raise UnreachableError(str(error), hint_for(error.reason)) from error
+
+
+async def _require_writes(fleet: Fleet, snapshot: ClusterSnapshot) -> None:
+    """Queues a write on each primary and discards it. Raises CtlError if one is refused, and LinkError."""
+    for member in snapshot.primaries:
+        if member.address is None or not member.line.slots:
+            continue
+        key = next(key for number in count() if key_slot(key := b"%d" % number) in member.line.slots)
+        async with await fleet.connect(member.address) as client:
+            if await client.pipeline([("MULTI",)]) == [b"OK"]:
+                reply, _ = await client.pipeline([("SET", key, ""), ("DISCARD",)])
+                if isinstance(reply, ReplyError) and reply.code in _WRITE_REFUSALS:
+                    raise refused(member.address, "writes", reply)
+
+
+async def _counted(
+    fleet: Fleet, order: ImportOptions, origin: DataSource, table: Mapping[bytes, CommandInfo]
+) -> DataSource:
+    """Returns `origin` with counts of its values of types that the cluster lacks. Raises CtlError."""
+    kinds = [kind for kind, rare in origin.rare.items() if not rare.number and command_for(kind) not in table]
+    if not kinds:
+        return origin
+    try:
+        counted = await count_rare(fleet, origin.nodes, kinds, order.first_db)
+    except LinkError as error:
+        raise UnreachableError(str(error), hint_for(error.reason)) from error
+    return replace(origin, rare={**origin.rare, **counted})

@@ -1,0 +1,165 @@
+"""The source of a live import: which node is the primary of each shard, and where its history stands.
+
+A failover changes only the node. The shards keep their numbers, and their followers ask the new primary to
+continue. Moved slots need a new copy, since the streams of two shards have no common order for a key.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+
+import trio
+
+from ctl.backup.plan.backup import changed, opened
+from ctl.errors import CtlError, UnreachableError
+from ctl.execute.fleet import Fleet, concurrently
+from ctl.execute.gather import gather
+from ctl.importing.execute.cutover import replicas_of
+from ctl.importing.execute.run import ImportOptions, inspect_server
+from ctl.importing.execute.target import ResyncError
+from ctl.importing.plan import History, lost_data
+from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info
+from ctl.sources.plan.origin import DataSource
+from node.resp.client import LinkError, ReplyError
+
+RETRY_S = 0.1
+_FLUSHES = ("flushall", "flushdb", "sflush", "cluster|flushslot")
+_SECTIONS = ("commandstats", "server", "replication", "keyspace")  # a counted flush is before the offset
+
+
+class LiveSource:
+    """`origin.nodes` has each shard's primary. Unless it `is_patient`, nothing waits for a lost one."""
+
+    def __init__(
+        self, fleet: Fleet, order: ImportOptions, origin: DataSource, on_notice: Callable[[str], None]
+    ) -> None:
+        self.fleet = fleet
+        self.origin = origin
+        self.is_patient = True
+        self._order = order
+        self._on_notice = on_notice
+        self._running: set[str] = set()
+        self._looking = trio.Lock()
+
+    async def look(self) -> list[History]:
+        """The history of each shard. It waits up to --timeout for a primary to return or be replaced.
+
+        Raises UnreachableError, which is a ResyncError if slots have moved.
+        """
+        async with self._looking:
+            deadline = None
+            while True:
+                try:
+                    return await self._histories()
+                except UnreachableError as error:
+                    is_late = deadline is not None and trio.current_time() > deadline
+                    if isinstance(error, ResyncError) or is_late or not self.is_patient:
+                        raise
+                    if deadline is None:
+                        deadline = trio.current_time() + self._order.timeout_s
+                        self._on_notice(f"{error.text}; looking for the source's primary")
+                await trio.sleep(RETRY_S)
+                if found := await find_source(self._order, self.origin):
+                    self._adopt(found)
+
+    async def loss_since(self, before: Sequence[History]) -> str | None:
+        """Why a new copy may lack keys that the source has lost since `before`. Raises UnreachableError."""
+        now = await self.look()
+        if not any(history.keys for history in now):
+            return f"{self.origin.title} is empty now"
+        return lost_data(before, now, self._running)
+
+    async def _histories(self) -> list[History]:
+        origin = self.origin
+        if origin.snapshot is not None:
+            now = await gather(self.fleet, (*origin.nodes, *origin.replicas))
+            if why := changed(origin.snapshot, now):
+                raise (ResyncError if opened(now) else UnreachableError)(f"the source has changed: {why}")
+            self._running = {view.info.get("run_id", "") for view in now.views}
+            self._add_replicas([member.address for member in now.replicas if member.address])
+        found: dict[Address, History] = {}
+
+        async def one(node: Address) -> None:
+            found[node] = await self.history_of(node)
+
+        await concurrently(partial(one, node) for node in origin.nodes)
+        return [found[node] for node in origin.nodes]
+
+    async def history_of(self, node: Address) -> History:
+        """Raises UnreachableError if the node is lost, or has become a replica."""
+        try:
+            replies = await self.fleet.pipeline(node, [("INFO", section) for section in _SECTIONS])
+        except LinkError as error:
+            text = f"lost the connection to {node} before all data was read: {error.reason}"
+            raise UnreachableError(text) from error
+        if refusals := [reply for reply in replies if isinstance(reply, ReplyError)]:
+            raise UnreachableError(f"{node} does not answer INFO: {refusals[0].text}")
+        texts = [reply for reply in replies if isinstance(reply, bytes)]
+        info = parse_info(b"\r\n".join(texts).decode(errors="replace"))
+        is_replica = info["role"] != "master"
+        if is_replica and not self.origin.is_replica:
+            raise UnreachableError(f"{node} has become a replica")
+        if self.origin.snapshot is None:
+            self._add_replicas(replicas_of(info))
+        flushes = (info.get(f"cmdstat_{name}", "calls=0") for name in _FLUSHES)
+        counts = keys_by_database(info).items()
+        return History(
+            str(node),
+            info.get("run_id", ""),
+            info.get("master_replid", ""),
+            int(info.get("master_repl_offset", 0)),
+            info.get("master_replid2", ""),
+            int(info.get("second_repl_offset", -1)),
+            sum(int(text.partition(",")[0].removeprefix("calls=")) for text in flushes),
+            sum(keys for db, keys in counts if self._order.selection.target_db(db) is not None),
+            is_replica,
+            [*map(str, self.origin.replicas)],
+        )
+
+    def _add_replicas(self, nodes: Sequence[Address]) -> None:
+        """None is forgotten: a primary no longer lists the replica that is taking over."""
+        self.origin = replace(self.origin, replicas=tuple(dict.fromkeys((*nodes, *self.origin.replicas))))
+
+    def _adopt(self, found: DataSource) -> None:
+        before = self.origin
+        if before.snapshot is not None and found.snapshot is not None:
+            found = replace(found, nodes=_successors(before.nodes, before.snapshot, found.snapshot))
+        for old, new in zip(before.nodes, found.nodes, strict=True):
+            if old != new:
+                self._on_notice(f"{new} has taken over from {old}")
+        self.origin = found
+
+
+def _successors(
+    nodes: Sequence[Address], before: ClusterSnapshot, now: ClusterSnapshot
+) -> tuple[Address, ...]:
+    """The primaries that now have the slots of `nodes`. Raises ResyncError if slots have moved.
+
+    A primary with a new epoch may have given slots away and got them back.
+    """
+    successors = []
+    for node in nodes:
+        old = next(member for member in before.primaries if member.address == node and member.line.slots)
+        new = next((member for member in now.primaries if member.line.slots == old.line.slots), None)
+        if (
+            new is None
+            or new.address is None
+            or (new.node_id == old.node_id and new.line.config_epoch != old.line.config_epoch)
+        ):
+            raise ResyncError(f"the source's slot map changed: {changed(before, now)}")
+        successors.append(new.address)
+    return tuple(successors)
+
+
+async def find_source(order: ImportOptions, origin: DataSource) -> DataSource | None:
+    """The source as it is now, found among its former nodes; None if it lacks a primary."""
+    for node in (*origin.nodes, *origin.replicas):
+        with suppress(CtlError):
+            found = await inspect_server(order, node)
+            is_alike = (found.snapshot is None) == (origin.snapshot is None)
+            if is_alike and (origin.is_replica or not found.is_replica):
+                return found
+    return None

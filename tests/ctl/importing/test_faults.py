@@ -1,0 +1,418 @@
+"""An import destroys no copy and keeps TTLs right, under faults of the source, the clocks and ctl itself."""
+
+from __future__ import annotations
+
+import signal
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from ctl.execute.lock import KEY as LOCK_KEY
+from ctl.importing.execute.live import SyncSession
+from ctl.importing.execute.target import LiveLoader
+from live_imports import SYNC_AT_ONCE, Import, Side, compare_sides, started
+from programs import program
+from shoal import testing
+from waiting import wait_until
+
+pytestmark = pytest.mark.extended
+
+HOUR_MS = 3_600_000
+HOSTED = ("--scan", "--source-user", "hosted", "--source-password", "secret")
+"""As on ElastiCache, this user has no replication, CONFIG or DEBUG."""
+
+
+@pytest.fixture(scope="module")
+def sides() -> Iterator[tuple[Side, Side]]:
+    config = {**SYNC_AT_ONCE, "cluster-databases": 4, "cluster-node-timeout": 15_000}
+    cluster = testing.Cluster(shards=2, replicas=0, config=config)
+    with started(testing.Node(config=SYNC_AT_ONCE)) as source, started(cluster) as target:
+        run(source, "ACL SETUSER hosted on >secret ~* &* +@all -psync -sync -replconf -config -debug")
+        yield source, target
+
+
+@pytest.fixture
+def source(sides: tuple[Side, Side]) -> Side:
+    sides[0].clear()
+    run(sides[0], "DEBUG CLOCK-OFFSET 0", "CONFIG SET notify-keyspace-events EA")
+    return sides[0]
+
+
+@pytest.fixture(autouse=True)
+def target(sides: tuple[Side, Side], tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Side:
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    sides[1].clear()
+    run(sides[1], "DEBUG CLOCK-OFFSET 0")
+    return sides[1]
+
+
+def run(side: Side, *lines: str) -> None:
+    for node in side.nodes:
+        node.ask([line.split() for line in lines])
+
+
+def imported(source: Side, target: Side, *options: str, status: int = 0) -> Any:
+    with Import(source.address, target, *options) as running:
+        return running.result(status)
+
+
+def keys_of(side: Side) -> set[bytes]:
+    return {key for _, key in side.data()} - {b"mark", LOCK_KEY}
+
+
+@contextmanager
+def stalled(running: Import) -> Iterator[None]:
+    running.process.send_signal(signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        running.process.send_signal(signal.SIGCONT)
+
+
+# --- a source that loses its data
+
+
+@pytest.mark.parametrize("way", [(), HOSTED], ids=["replica", "scan"])
+@pytest.mark.parametrize("flush", ["FLUSHALL", "FLUSHDB"])
+def test_a_flush_deletes_nothing(flush: str, way: tuple[str], source: Side, target: Side) -> None:
+    run(source, "MSET a 1 count 1000")
+    with Import(source.address, target, "--live", *way) as running:
+        running.catch_up(source)
+        run(source, flush, "INCR count")
+        assert "only copy" in running.result(1)["error"]
+    assert (keys_of(target), target.call("GET", "count")) == ({b"a", b"count"}, b"1000")
+    assert "kept, because" in str(imported(source, target, "--live", "--replace", "--dry-run", *way))
+    assert "No key of the earlier import" in str(imported(source, target, "--cutover", "--replace")["notes"])
+    assert keys_of(target) == {b"a", b"count"}
+
+
+@pytest.mark.parametrize("shards", [0, 2], ids=["single", "cluster"])
+def test_a_restart_without_data_deletes_nothing(shards: int, target: Side) -> None:
+    """In the cluster, `a` and `b` are on different shards."""
+    config = {**SYNC_AT_ONCE, "save": ""}
+    setup = (
+        testing.Cluster(shards=shards, replicas=0, config=config) if shards else testing.Node(config=config)
+    )
+    with started(setup) as source, Import(source.address, target, "--live") as running:
+        for key in ("a", "b"):
+            source.call("SET", key, 1)
+        running.catch_up(source, (b"{a}mark", b"{b}mark"))
+        server = source.owner("a").server
+        with stalled(running):
+            server.kill()
+            server.restart()
+            setup.settle()
+            server.call("SET", "{a}new", 1)
+        assert "only copy" in running.result(1)["error"]
+        assert imported(source, target, "--cutover", "--replace")["verified"]
+    assert keys_of(target) >= {b"a", b"b", b"{a}new"}
+
+
+def test_old_keys_stay_until_the_new_ones_have_arrived(
+    source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    run(source, "MSET kept 1 gone 1", "TS.CREATE {t}a", "TS.CREATE {t}b")
+    run(source, "TS.CREATERULE {t}a {t}b AGGREGATION sum 10")
+    with Import(source.address, target, "--live") as killed:
+        killed.catch_up(source)
+    run(source, "DEL gone", "INCR kept")
+    add, seen = LiveLoader.add, []
+
+    async def watched(*args: Any) -> None:
+        seen.append([target.call("GET", key) for key in ("kept", "gone")])
+        await add(*args)
+
+    monkeypatch.setattr(LiveLoader, "add", watched)
+    ctl("import", source.address, "--addr", target.address, "--cutover", "--replace", "--yes")
+    assert seen[0] == [b"1", b"1"]
+    compare_sides(source, target)
+
+
+# --- partial resyncs
+
+
+def test_a_stall_needs_no_new_copy(source: Side, target: Side) -> None:
+    """It outlasts the lease of ctl's lock, and the cluster closes ctl's idle connections meanwhile."""
+    run(source, "SELECT 1", "INCR count", "SELECT 0")
+    with Import(source.address, target, "--live") as running, idle_timeout(target):
+        running.catch_up(source)
+        with stalled(running):
+            run(source, "SELECT 1", "INCR count", "SELECT 0")
+            wait_until(
+                lambda: [1] not in [each.ask_unchecked([["EXISTS", LOCK_KEY]]) for each in target.nodes]
+            )
+        running.catch_up(source)
+        assert running.stop()["resyncs"] == 0
+    compare_sides(source, target)
+
+
+@contextmanager
+def idle_timeout(side: Side) -> Iterator[None]:
+    run(side, "CONFIG SET timeout 2")
+    try:
+        yield
+    finally:
+        for node in side.nodes:
+            node.server.call("CONFIG", "SET", "timeout", 0)
+
+
+@pytest.mark.parametrize("server", [None, "valkey-9/valkey-server"])
+def test_a_planned_failover_of_a_server_needs_no_new_copy(server: str | None, target: Side) -> None:
+    one, two = (testing.Node(config=SYNC_AT_ONCE, server=server and program(server)) for _ in range(2))
+    with started(one) as old, started(two) as new, ExitStack() as stack:
+        run(new, f"REPLICAOF 127.0.0.1 {one.port}")
+        wait_until(lambda: "state=online" in old.nodes[0].info("replication").get("slave0", ""))
+        running = stack.enter_context(Import(old.address, target, "--live"))
+        running.catch_up(old)
+        run(old, "INCR count", f"FAILOVER TO 127.0.0.1 {two.port}")
+        wait_until(new.primaries)
+        run(new, "INCR count", "COPY count stale")
+        running.catch_up(new)
+        assert running.stop()["resyncs"] == 0
+        compare_sides(new, target)
+
+
+def test_a_planned_failover_in_a_cluster_needs_no_new_copy(target: Side) -> None:
+    setup = testing.Cluster(shards=1, replicas=1, config={**SYNC_AT_ONCE, "cluster-node-timeout": 15_000})
+    with started(setup) as source, Import(source.address, target, "--live") as running:
+        for _ in range(2):
+            running.catch_up(source)
+            before = running.output.count(" over")
+            setup.failover(setup.replicas_of("count")[0])
+            source.call("INCR", "count")
+            source.call("COPY", "count", "{count}stale", "REPLACE")
+            wait_until(lambda before=before: running.output.count(" over") > before)
+        running.catch_up(source)
+        assert running.stop()["resyncs"] == 0
+        compare_sides(source, target)
+
+
+def test_a_clean_restart_needs_no_new_copy(target: Side) -> None:
+    setup = testing.Node(config={**SYNC_AT_ONCE, "save": "3600 1"})
+    with started(setup) as source, Import(source.address, target, "--live") as running:
+        running.catch_up(source)
+        setup.restart()
+        setup.call("SET", "later", 1)
+        wait_until(lambda: target.call("GET", "later") or not running.is_running)
+        assert running.stop()["resyncs"] == 0
+
+
+def test_a_cutover_outlasts_idle_connections(
+    source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Before each load, the cluster closes ctl's connections as `timeout` does during a slow snapshot."""
+    load = SyncSession._load
+
+    async def late(*args: Any) -> None:
+        run(target, "CLIENT KILL TYPE normal")
+        await load(*args)
+
+    monkeypatch.setattr(SyncSession, "_load", late)
+    run(source, "SET a 1")
+    said = ctl("import", source.address, "--addr", target.address, "--cutover", "--yes")
+    assert "starts over" not in said
+
+
+# --- clocks
+
+
+def assert_half_hour(side: Side, *keys: str) -> None:
+    for key in keys:
+        assert 1700 < side.call("TTL", key) <= 1801, key
+    assert 1700 < side.call("HTTL", "hash", "FIELDS", 1, "f")[0] <= 1801
+
+
+@pytest.mark.parametrize("way", [(), ("--scan",), ("--cutover",), ("--scan", "--cutover")], ids=str)
+@pytest.mark.parametrize("is_behind", [True, False], ids=["behind", "ahead"])
+def test_keys_keep_their_remaining_time(
+    is_behind: bool, way: tuple[str], source: Side, target: Side, ctl: Any
+) -> None:
+    run(target if is_behind else source, f"DEBUG CLOCK-OFFSET {HOUR_MS}")
+    run(source, "SET a 1 EX 1800", "HSET hash f 1 g 2", "HEXPIRE hash 1800 FIELDS 1 f")
+    assert "The clock of" in ctl("import", source.address, "--addr", target.address, "--yes", *way)
+    assert_half_hour(target, "a")
+    ctl("verify", source.address, "--addr", target.address)
+    target.call("DEL", "a")
+    assert "missing" in ctl("verify", source.address, "--addr", target.address, status=1)
+
+
+def test_followed_writes_keep_their_remaining_time(source: Side, target: Side) -> None:
+    run(target, f"DEBUG CLOCK-OFFSET {HOUR_MS}")
+    with Import(source.address, target, "--live") as running:
+        running.catch_up(source)
+        run(source, "SETEX a 1800 1", "SET b 1", "EXPIRE b 1800", "HSETEX hash EX 1800 FIELDS 1 f 1")
+        run(source, "MSETEX 2 c 1 d 1 EX 1800")
+        source.call("RESTORE", "e", 1_800_000, source.call("DUMP", "a"))
+        running.catch_up(source)
+        assert_half_hour(target, *"abcde")
+        run(source, f"DEBUG CLOCK-OFFSET {HOUR_MS // 6}", "SETEX a 1800 1", "HEXPIRE hash 1800 FIELDS 1 f")
+        wait_until(lambda: "starts over" in running.output)
+        running.catch_up(source)
+        assert_half_hour(target, "a")
+
+
+def test_the_clock_of_ctl_does_not_matter(
+    source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    run(source, "SET a 1 EX 1800", "HSETEX hash EX 1800 FIELDS 1 f 1", "SAVE")
+    now_ns = time.time_ns
+    monkeypatch.setattr(time, "time_ns", lambda: now_ns() + HOUR_MS * 1_000_000)
+    monkeypatch.setattr(time, "time", lambda: time.time_ns() / 1e9)
+    for origin in (source.address, str(source.nodes[0].server.directory / "dump.rdb")):
+        target.clear()
+        ctl("import", origin, "--addr", target.address, "--yes")
+        assert_half_hour(target, "a")
+
+
+def test_a_late_relative_ttl_is_not_repeated(target: Side) -> None:
+    """DEBUG REPLICATE sends what Redis 6.2 would."""
+    lines = ("SET a 1 PX 100000", "SETEX b 100 1", "EXPIRE c 100")
+    with (
+        started(testing.Node(config=SYNC_AT_ONCE, server=program("redis-server"))) as source,
+        Import(source.address, target, "--live") as running,
+    ):
+        running.catch_up(source)
+        with stalled(running):
+            run(source, "SET c 1", *lines, *(f"DEBUG REPLICATE {line}" for line in lines))
+            wait_until(lambda: source.call("PTTL", "c") < 98_500)
+        running.stop()
+        for key in "abc":
+            assert abs(target.call("PEXPIRETIME", key) - source.call("PEXPIRETIME", key)) < 1000
+
+
+# --- dry runs
+
+
+@pytest.mark.parametrize(
+    ("fault", "remedy", "said"),
+    [
+        ("CONFIG SET min-replicas-to-write 1", "CONFIG SET min-replicas-to-write 0", "NOREPLICAS"),
+        (f"DEBUG CLOCK-OFFSET {HOUR_MS}", "DEBUG CLOCK-OFFSET 0", "ahead of"),
+        ("CLUSTER SETSLOT 0 IMPORTING {first}", "CLUSTER SETSLOT 0 STABLE", "being moved"),
+    ],
+    ids=["writes-refused", "clocks", "open-slot"],
+)
+def test_a_dry_run_refuses_an_unfit_cluster(
+    fault: str, remedy: str, said: str, source: Side, target: Side
+) -> None:
+    first, second = target.nodes
+    second.call(*fault.format(first=first.server.node_id).split())
+    try:
+        for options in (("--dry-run",), ()):
+            assert said in imported(source, target, "--live", *options, status=1)["error"]
+    finally:
+        second.call(*remedy.split())
+
+
+def test_a_dry_run_refuses_keys_that_the_user_may_not_write(source: Side, target: Side) -> None:
+    run(source, "MSET app:1 1 other 1")
+    run(target, "ACL SETUSER narrow on >secret ~app:* ~{shoal-ctl}* +@all")
+    login = ("--user", "narrow", "--password", "secret", "--replace")
+    for options in (("--dry-run",), ()):
+        assert "'other' was refused" in imported(source, target, *login, *options, status=1)["error"]
+    imported(source, target, *login, "--match", "app:*", "--dry-run")
+    assert imported(source, target, *login, "--match", "app:*", "--cutover")["verified"]
+
+
+def test_a_dry_run_needs_the_lock_and_the_journal(
+    source: Side, target: Side, ctl: Any, tmp_path: Path
+) -> None:
+    dry_run = ("import", source.address, "--addr", target.address, "--live", "--replace", "--dry-run")
+    with Import(source.address, target, "--live") as running:
+        running.catch_up(source)
+        assert "another ctl is running" in ctl(*dry_run, status=1)
+    (tmp_path / "file").touch()
+    assert "cannot keep the import's journal" in ctl(
+        *dry_run, status=1, XDG_STATE_HOME=str(tmp_path / "file")
+    )
+
+
+# --- import-mode
+
+
+def modes(side: Side) -> set[bytes]:
+    return {node.call("CONFIG", "GET", "import-mode")[1] for node in side.nodes}
+
+
+def test_import_mode_ends_with_ctl_and_a_resume_restores_what_expired(source: Side, target: Side) -> None:
+    run(source, "SET session 1 EX 1800")
+    with Import(source.address, target, "--live") as killed:
+        killed.catch_up(source)
+        assert modes(target) == {b"yes"}
+    wait_until(lambda: modes(target) == {b"no"}, timeout_s=20)
+    run(source, "PERSIST session")
+    target.call("PEXPIRE", "session", 1)
+    assert imported(source, target, "--cutover", "--replace")["verified"]
+    compare_sides(source, target)
+
+
+@pytest.mark.parametrize("server", [None, "valkey-9/valkey-server"])
+def test_users_are_saved_without_import_mode(server: str | None, source: Side) -> None:
+    run(source, "ACL SETUSER app on nopass +get")
+    with started(testing.Cluster(shards=1, replicas=0, server=server and program(server))) as target:
+        assert "app" in imported(source, target, "--cutover", "--users")["users"]
+        text = Path(target.nodes[0].info("server")["config_file"]).read_text()
+    run(source, "ACL DELUSER app")
+    assert "user app" in text
+    assert "import-mode" not in text
+
+
+def test_stopping_valkey_does_not_save_import_mode(ctl: Any, free_run: Any) -> None:
+    server = ("--server", program("valkey-9/valkey-server"))
+    ctl("create", *server, "--nodes", "1", "--replicas", "0", "--base-port", str(free_run(1)))
+    ctl("call", "CONFIG", "SET", "import-mode", "yes", "timeout", "77")
+    ctl("stop")
+    text = ctl.cluster.conf_path(ctl.cluster.nodes[0]).read_text()
+    assert "timeout 77" in text
+    assert "import-mode yes" not in text
+
+
+def test_a_node_repairs_a_file_with_a_saved_import_mode() -> None:
+    with testing.Node(config={"import-mode": "yes"}) as node:
+        assert "yes" in str(node.call("CONFIG", "GET", "import-mode"))
+        [path] = node.directory.glob("*.conf")
+        node.call("CONFIG", "REWRITE")
+        node.kill()
+        repaired = path.read_text()
+        path.write_text(f"{repaired}import-mode yes\n")
+        node.restart()
+        assert "yes" not in str(node.call("CONFIG", "GET", "import-mode"))
+        assert path.read_text() == repaired
+        assert "Ignoring 'import-mode yes'" in node.log
+
+
+# --- sources without replication
+
+
+def test_notifications_are_followed_and_a_gap_is_scanned_again(source: Side, target: Side) -> None:
+    run(source, "MSET a 1 b 2 gap 3", "XADD s 1-1 f v", "XGROUP CREATE s g 0")
+    assert "--scan" in imported(source, target, "--live", *HOSTED[1:], status=1)["hint"]
+    assert "Ctrl-C" in imported(source, target, "--cutover", *HOSTED, status=1)["hint"]
+    assert "does not say" in str(imported(source, target, "--live", "--dry-run", *HOSTED))
+    with Import(source.address, target, "--live", *HOSTED) as running:
+        wait_until(lambda: "the copy is complete" in running.output or not running.is_running)
+        run(source, "RENAME a c", "EXPIRE b 1800", "MOVE b 2", "SET brief 1 PX 1", "RPUSH list 1 2")
+        running.catch_up(source)
+        assert keys_of(target) >= {b"b", b"c", b"list"}
+        with stalled(running):
+            run(source, "CLIENT KILL TYPE pubsub", "DEL gap", "XREADGROUP GROUP g c STREAMS s >")
+        wait_until(lambda: running.output.count("the copy is complete") == 2 or not running.is_running)
+        run(source, "XACK s g 1-1")  # which sends no notification
+        done = running.stop()
+    assert (done["verified"], done["resyncs"]) == (True, 1)
+    compare_sides(source, target)
+
+
+def test_missing_notifications_are_refused_or_made_up_for(source: Side, target: Side) -> None:
+    run(source, "CONFIG SET notify-keyspace-events Eg", "MSET a 1 b 1")
+    for options in (("--dry-run",), ()):
+        assert "is 'gE'" in imported(source, target, "--scan", "--live", *options, status=1)["error"]
+    with Import(source.address, target, "--live", *HOSTED) as running:
+        wait_until(lambda: "the copy is complete" in running.output or not running.is_running)
+        run(source, "INCR a")
+        assert running.stop()["verified"]
+    compare_sides(source, target)
