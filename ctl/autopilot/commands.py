@@ -22,6 +22,7 @@ from ctl.autopilot.plan.spec import Spec
 from ctl.autopilot.plan.spec_file import GRACE_PERIOD_MAX_S
 from ctl.commands.common import (
     ENDS,
+    Addresses,
     Verb,
     confirm,
     credentials,
@@ -75,7 +76,7 @@ def command(file: Path | None, grace_period: float | None, yes: bool, as_json: b
     never forces a failover or discards keys. It runs until Ctrl-C or SIGTERM.
 
     FILE is TOML, with the keys shards, replicas, nodes, witnesses, grace-period and rebalance. It is read
-    again when it changes. Without FILE, the cluster keeps its present shape.
+    again when it changes. Its nodes override SHOAL_ADDR. Without FILE, the cluster keeps its present shape.
     """
     modes = [f"--{mode.replace('_', '-')}" for mode in MODES if options[mode]]
     if len(modes) > 1:
@@ -105,6 +106,8 @@ def command(file: Path | None, grace_period: float | None, yes: bool, as_json: b
 def _locate(spec: Spec, options: dict[str, Any], *, may_create: bool) -> tuple[ChangeTarget, Path | None]:
     """The cluster, and its directory if it is local and has yet to be created. Raises UsageError."""
     addr, directory, user, password = (options[name] for name in ("addr", "directory", "user", "password"))
+    if spec.nodes and not is_typed("addr"):
+        addr = _listed_in(spec, seeds_of(addr))
     if not seeds_of(addr):
         unknown = ChangeTarget((), credentials(user, password), None, options["timeout"])
         if spec.nodes and not is_typed("directory"):
@@ -113,6 +116,14 @@ def _locate(spec: Spec, options: dict[str, Any], *, may_create: bool) -> tuple[C
             return unknown, new_cluster(directory, spec, unknown.credentials).directory
     found = target(addr, directory, user, password)
     return ChangeTarget(found.seeds, found.credentials, found.local, options["timeout"]), None
+
+
+def _listed_in(spec: Spec, exported: Addresses) -> Addresses:
+    """The file's nodes override the environment, as --dir does. An address in both keeps its URL's login."""
+    kept = tuple(address for address in exported if address in spec.nodes)
+    if exported and not kept:
+        say("SHOAL_ADDR is ignored, because the file lists its own nodes. --addr adds others.", err=True)
+    return kept
 
 
 def _plan(where: ChangeTarget, spec: Spec, create_in: Path | None) -> list[Decision]:
