@@ -97,7 +97,7 @@ def command(
         if view is not None and view.unsharded != snapshot.unsharded:
             require_agreement(combined)
         looked = await inspection_of(fleet, combined, count_keys=False)
-        equipment = plan_user_copy(looked, view.myself.node_id if view else None)
+        equipment = plan_user_copy(looked, view)
         steps = plan_add(snapshot, at, view, primary, equipment, location.zone)
         if view is not None:
             require_empty([view])

@@ -1,7 +1,7 @@
 """What a joining node gets from the existing members: their ACL users.
 
 If the members already differ, only the operator knows which is right, so the difference is reported and not
-copied. A node that ctl did not start keeps its own settings, except those of the durable mode. Important
+copied. A node that ctl did not start keeps its own settings, except those of the durable mode. Its
 differences are reported too.
 """
 
@@ -10,19 +10,28 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from ctl.inspection import Inspection, NodeFacts
 from ctl.plan.durable import inherited_directives
-from ctl.plan.findings.drift import SECRET, config_drift, function_drift, user_drift
-from ctl.snapshot import Member
+from ctl.plan.findings.drift import OWN, SECRET, config_drift, function_drift, is_alias, user_drift
+from ctl.snapshot import Member, NodeView, server_name
 
 EMPTY = '""'
 SHARED = re.compile(
     r"""maxmemory(-policy)? | cluster-(node-timeout|require-full-coverage|allow-.*) | append(only|fsync)
-    | min-replicas-.* | requirepass | masterauth | masteruser""",
+    | min-replicas-.* | requirepass | masterauth | masteruser
+    | notify-keyspace-events | proto-max-bulk-len | timeout""",
     re.VERBOSE,
 )
 WHERE = "`ctl cluster check` says where"
+
+
+class Settings(NamedTuple):
+    """A node's server and version, and its reply to CONFIG GET *; that is empty if it gave none."""
+
+    server: str
+    values: Mapping[str, str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,14 +48,15 @@ class UsersToCopy:
     risks: tuple[str, ...]
 
 
-def plan_user_copy(inspection: Inspection, newcomer: str | None) -> UsersToCopy:
+def plan_user_copy(inspection: Inspection, view: NodeView | None) -> UsersToCopy:
     """Chooses the users to copy to a joining node.
 
-    `newcomer` is the id of the joining node within `inspection`; None if the node is yet to be started.
+    `view` is that of the joining node, whose facts are in `inspection`; None if it is yet to be started.
     """
+    newcomer = view.myself.node_id if view else ""
     members = [member for member in inspection.snapshot.members if member.node_id != newcomer]
     same, unsure = _compared(inspection, members, lambda facts: facts.users)
-    facts = inspection.facts.get(newcomer or "")
+    facts = inspection.facts.get(newcomer)
     has = (facts.users if facts else None) or {}
     primaries = [m for m in members if m.is_primary and m not in inspection.snapshot.witnesses]
     _, libraries = _compared(inspection, primaries, lambda facts: facts.functions)
@@ -57,10 +67,10 @@ def plan_user_copy(inspection: Inspection, newcomer: str | None) -> UsersToCopy:
         f"It has ACL users that the others lack: {_list(own)}.",
     ]
     present = [risk for risk, names in zip(risks, (unsure, libraries, own), strict=True) if names]
-    others = [inspection.facts_of(member).config or {} for member in members]
+    others = [Settings(member.server, inspection.facts_of(member).config or {}) for member in members]
     drift = (
-        [*_other_settings(others, facts.config or {})]
-        if facts
+        [*other_settings(others, Settings(server_name(view.info), facts.config or {}))]
+        if view and facts
         else [found.text for found in config_drift(inspection) if found.is_problem]
     )
     return UsersToCopy(
@@ -77,18 +87,32 @@ def differences(inspection: Inspection) -> list[str]:
     return [f"{each.text}." for each in found if each.is_problem]
 
 
-def _other_settings(others: Sequence[Mapping[str, str]], own: Mapping[str, str]) -> Iterator[str]:
-    """Settings on which all members agree but the node differs, among those that all servers share."""
-    inherited = inherited_directives(others, own)
-    for name, value in sorted(own.items()):
-        theirs = {each.get(name, value) for each in others}
-        if SHARED.fullmatch(name) and name not in inherited and len(theirs) == 1 and value not in theirs:
-            [common] = theirs
-            yield (
-                f"{name} differs from the other nodes"
-                if SECRET.fullmatch(name)
-                else f"{name} is {value or EMPTY} there, and {common or EMPTY} on the others"
-            )
+def other_settings(others: Sequence[Settings], own: Settings) -> Iterator[str]:
+    """Phrases about the settings of a joining node that no member has. Those that gave none do not count.
+
+    Defaults differ between servers, so only the important settings are compared with those of another kind.
+    """
+    known = [each for each in others if each.values]
+    if not (known and own.values):
+        yield "Its settings cannot be compared with the others', because CONFIG GET is refused"
+        return
+    alike = [each.values for each in known if each.server == own.server]
+    everyone = [each.values for each in known]
+    inherited, minor = inherited_directives(everyone, own.values), []
+    for name, value in sorted(own.values.items()):
+        is_important = SHARED.fullmatch(name)
+        theirs = sorted({each[name] for each in (everyone if is_important else alike) if name in each})
+        if not theirs or value in theirs or name in inherited or OWN.fullmatch(name):
+            continue
+        if not is_important:
+            minor += [] if is_alias(name, own.values) else [name]
+        elif SECRET.fullmatch(name):
+            yield f"{name} differs from the other nodes"
+        else:
+            shown = " or ".join(each or EMPTY for each in theirs)
+            yield f"{name} is {value or EMPTY} there, and {shown} on the others"
+    if minor:
+        yield f"These settings differ from the other nodes', and are not copied: {_list(minor)}"
 
 
 def _compared(

@@ -125,7 +125,7 @@ def add(survey: Survey, candidate: Candidate, title: str, reason: str, *then: St
     address, view = candidate.address, candidate.view
     if candidate.member and view and view.others:
         return survey.act(title, reason, then)
-    users = plan_user_copy(survey.inspection, candidate.node_id or None)
+    users = plan_user_copy(survey.inspection, view)
     steps: list[Step] = [] if view else [Start(address, users.unsure, candidate.location.zone)]
     if view and users.users:
         steps.append(CopyUsers(address, users.users, users.added))

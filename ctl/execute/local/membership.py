@@ -20,7 +20,7 @@ OF_ONE_NODE = frozenset(
         "port", "bind", "tls-port", "unixsocket", "dir", "logfile", "pidfile", "daemonize",
         "cluster-enabled", "cluster-config-file", "cluster-port", "cluster-announce-ip",
         "cluster-announce-port", "cluster-announce-tls-port", "cluster-announce-bus-port",
-        "cluster-announce-hostname", "replicaof", "replica-announce-ip", "repl-diskless-sync-delay",
+        "cluster-announce-hostname", "replicaof", "replica-announce-ip",
     )
 )  # fmt: skip
 

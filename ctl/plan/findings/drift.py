@@ -43,7 +43,7 @@ def config_drift(inspection: Inspection) -> Iterator[Finding]:
         first = next(iter(configs.values()), {})
         differing = {name for config in configs.values() for name, _ in config.items() ^ first.items()}
         for directive in sorted(differing):
-            if OWN.fullmatch(directive) or any(_is_alias(directive, config) for config in configs.values()):
+            if OWN.fullmatch(directive) or any(is_alias(directive, config) for config in configs.values()):
                 continue
             yield _differs(directive, {member: config.get(directive) for member, config in configs.items()})
 
@@ -59,7 +59,7 @@ def _kinds(inspection: Inspection) -> list[list[Member]]:
     return list(kinds.values())
 
 
-def _is_alias(directive: str, config: Mapping[str, str]) -> bool:
+def is_alias(directive: str, config: Mapping[str, str]) -> bool:
     """Whether this is the old name of another directive that is listed as well."""
     return any(old in directive and directive.replace(old, new) in config for old, new in OLD_TERMS)
 

@@ -9,12 +9,12 @@ import click
 from ctl.commands.addresses import address
 from ctl.commands.common import Verb, confirm, json_option, run, yes_option
 from ctl.errors import UsageError
-from ctl.plan.steps import OnEvent
+from ctl.plan.steps import Note, OnEvent
 from ctl.render.console import say
-from ctl.render.progress import progress
+from ctl.render.progress import progress_with_notes
 from ctl.sentinel.commands.common import SentinelTarget, sentinel_target, watch_options
 from ctl.sentinel.commands.status import look
-from ctl.sentinel.execute.membership import start_one_more, take_in, until_joined
+from ctl.sentinel.execute.membership import setting_risks, start_one_more, take_in, until_joined
 from ctl.sentinel.plan.membership import AlreadyMemberError
 from ctl.sentinel.render import show
 from ctl.sentinel.snapshot import SentinelSnapshot
@@ -46,7 +46,7 @@ def command(
     if where is not None:
         confirm(f"Have {where} {what} {before.primary.name}?", yes=yes, as_json=as_json)
     try:
-        with progress(quiet=as_json) as on_event:
+        with progress_with_notes(quiet=as_json) as (on_event, notes):
             added, snapshot = run(lambda: _add(target, before, where, sentinel, on_event, timeout))
     except AlreadyMemberError as already:
         if as_json:
@@ -54,7 +54,7 @@ def command(
         else:
             say(f"nothing to do: {already.text}")
         return
-    show(snapshot, as_json=as_json, added=str(added))
+    show(snapshot, as_json=as_json, added=str(added), notes=[*notes])
 
 
 async def _add(
@@ -71,5 +71,7 @@ async def _add(
             _, where = await start_one_more(target.local, before, is_sentinel=is_sentinel)
         else:
             await take_in(party, before, where, is_sentinel=is_sentinel)
+            for risk in () if is_sentinel else await setting_risks(party.servers, before, where):
+                on_event(Note(risk))
         snapshot = await until_joined(party, before, on_event, is_sentinel=is_sentinel, timeout_s=timeout_s)
         return where, snapshot

@@ -13,6 +13,8 @@ from ctl.execute.local.membership import common_directives, copy_users, end_node
 from ctl.execute.local.node_conf import MonitorConfig, quoted, render_sentinel, render_server
 from ctl.execute.local.save_state import save_state
 from ctl.execute.users import give_users, shared_users
+from ctl.inspection import parse_config
+from ctl.plan.copy_users import Settings, other_settings
 from ctl.plan.steps import OnEvent, StageDone, StageStarted, Waiting
 from ctl.sentinel.execute.convergence import wait_for_convergence
 from ctl.sentinel.execute.gather import NOT_ONE, SentinelConnections, ask_sentinel, reason_of
@@ -121,6 +123,21 @@ async def _share_users(fleet: Fleet, snapshot: SentinelSnapshot, address: Addres
     servers = [member.view.address for member in snapshot.servers.members if member.view]
     users = await shared_users(fleet, servers)
     await give_users(fleet, address, server_name(parse_info(await _info(fleet, address))), users)
+
+
+async def setting_risks(fleet: Fleet, snapshot: SentinelSnapshot, address: Address) -> list[str]:
+    """Sentences about the settings in which a new server differs from the others. Raises CtlError."""
+
+    async def settings(node: Address) -> Settings:
+        server = server_name(parse_info(await _info(fleet, node)))
+        try:
+            [config] = await fleet.pipeline(node, [("CONFIG", "GET", "*")])
+        except LinkError as error:
+            raise UnreachableError(str(error)) from error
+        return Settings(server, parse_config(config) or {})
+
+    others = [await settings(view.address) for view in snapshot.servers.views]
+    return [f"{address}: {text}." for text in other_settings(others, await settings(address))]
 
 
 async def _info(fleet: Fleet, address: Address) -> str:
