@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
+from contextlib import AsyncExitStack
 
 import trio
 
@@ -14,7 +15,7 @@ from ctl.execute.local import membership as local_growth
 from ctl.execute.local.cluster import LocalCluster, wait_ready
 from ctl.execute.local.ports import require_free
 from ctl.execute.local.reservations import reserved_ports
-from ctl.execute.local.save_state import save_state
+from ctl.execute.local.save_state import keeping_edits, save_state
 from ctl.execute.passwords import PasswordRotator
 from ctl.execute.repairs import run_repair
 from ctl.execute.rolling import promote
@@ -182,7 +183,7 @@ async def _make_durable(context: ChangeContext, newcomer: NodeView, members: lis
     await _set(context, member, values)
     shown = ", ".join(map(" ".join, values.items()))
     try:
-        await _call(context, member, "CONFIG REWRITE", *context.deployment.rewrite_command(newcomer.address))
+        await _rewrite(context, member, values)
     except CtlError as error:
         context.note(f"{newcomer.address} has {shown} only until it restarts: {error.text}.")
     else:
@@ -344,8 +345,7 @@ async def _configure(
         changed.append(member)
     if step.rewrite:
         for member in nodes:
-            rewrite = context.deployment.rewrite_command(_address_of(member))
-            await _call(context, member, " ".join(rewrite), *rewrite)
+            await _rewrite(context, member, step.values)
     if snapshot.named_voters and step.values.keys() & {CONFIRMED, POLICY}:
         await await_records(context.fleet, addresses(snapshot), context.say, timeout_s=context.timeout_s)
     password = step.values.get("requirepass")
@@ -363,6 +363,20 @@ async def _set(context: ChangeContext, member: Member, values: Mapping[str, str]
     args = [arg for pair in values.items() for arg in pair]
     command = (*context.deployment.config_command(_address_of(member)), "SET")
     await _call(context, member, " ".join((*command, *values)), *command, *args)
+
+
+async def _rewrite(context: ChangeContext, member: Member, changed: Collection[str]) -> None:
+    """Makes the node save the `changed` directives. A local node's file keeps its other edits."""
+    address, cluster = _address_of(member), context.local
+    command = context.deployment.rewrite_command(address)
+    async with AsyncExitStack() as kept:
+        for node in cluster.servers if cluster else ():
+            if cluster and cluster.address(node) == address:
+                conf = cluster.conf_path(node)
+                await kept.enter_async_context(
+                    keeping_edits(cluster, node, conf, context.fleet, context.note, changed)
+                )
+        await _call(context, member, " ".join(command), *command)
 
 
 def _address_of(member: Member) -> Address:

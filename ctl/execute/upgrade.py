@@ -24,7 +24,7 @@ from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.gather import gather_only, pause_after
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
-from ctl.execute.local.node_files import DataFiles, data_files, read_directives, translate, users_file
+from ctl.execute.local.node_files import DataFiles, data_files, read_directives, settings_files, translate
 from ctl.execute.local.save_state import save_state
 from ctl.execute.local.versions import servers_of, version_of
 from ctl.execute.restart import RestartCommand
@@ -230,9 +230,7 @@ class _NodeUpgrade:
     async def _launch(self, server: tuple[str, ...], name: str) -> None:
         cluster, node = self._local()
         self._context.say(f"start {self._name}")
-        directives, conf = read_directives(cluster.conf_path(node)), cluster.conf_path(node)
-        users = users_file(cluster.node_directory(node), directives)
-        translate([conf, *([users] if users else [])], name)
+        translate(settings_files(cluster.conf_path(node)), name)
         cluster = self._context.local = local.launch(cluster, [node], server)
         [node] = [each for each in cluster.nodes if each.port == node.port]
         await local.wait_ready(cluster, [node], self._context.fleet, timeout_s=self._context.timeout_s)

@@ -6,6 +6,7 @@ use for the primary, and marks which nodes are sentinels.
     DIR/cluster.json         the record: what was started, how, and as which process
     DIR/7000/node.conf       the node's redis.conf, made by ctl; a sentinel's is sentinel.conf
     DIR/7000/node.log        its log
+    DIR/7000/.*.baseline     see ctl.execute.local.baseline
     DIR/ctl-journal/         journals of changes, see ctl.execute.journal
     DIR/authorities.crt      both certificate authorities, while one replaces the other
     DIR/trial/               a program that is tried before an upgrade, see ctl.execute.upgrade_trial
@@ -38,6 +39,7 @@ import trio
 
 from ctl.errors import CtlError, UsageError
 from ctl.execute.fleet import Credentials, Fleet, concurrently
+from ctl.execute.local.baseline import record_start
 from ctl.execute.local.node_conf import ZONE, Directive, directory_of, render, shifted
 from ctl.execute.local.node_files import remove_tree
 from ctl.execute.local.prefork import OWN_SERVER, begun
@@ -472,6 +474,9 @@ def require_original(cluster: LocalCluster) -> None:
 def launch(cluster: LocalCluster, nodes: Sequence[LocalNode], server: tuple[str, ...] = ()) -> LocalCluster:
     """Starts all `nodes` with `server` or their recorded command, and records them. Raises CtlError."""
     require_original(cluster)
+    for node in nodes:
+        if not node.is_sentinel:
+            record_start(cluster.conf_path(node))
     own = [node for node in nodes if (server or cluster.server_of(node)) == OWN_SERVER]
     if len(own) > 1 and fork_own is None:
         cluster = _launch_forked(cluster, own)

@@ -7,8 +7,9 @@ CONFIG REWRITE has a file to write to; and passwords do not show in the process 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass
+from itertools import chain
 from pathlib import Path
 
 from ctl.errors import UsageError
@@ -281,43 +282,41 @@ def quoted(text: str) -> str:
     return f'"{escaped}"'
 
 
-def reconciled(edited: str, rewritten: str) -> tuple[str, list[str]]:
+def reconciled(edited: str, rewritten: str, edits: Set[str]) -> tuple[str, list[str]]:
     """Merges a hand-edited file with the version that its node has since rewritten from memory.
 
-    Returns the text in which the edits win, and the names of the directives for which that makes a
-    difference. The node's version wins for `replicaof` and for users that both versions have.
+    The file wins for the directives and users in `edits`, also where it has none, but never for `replicaof`.
+    Returns the text, and the names for which that makes a difference.
     """
-    theirs, ours = _by_name(edited), _by_name(rewritten)
-    differ = [
-        name
-        for name, lines in theirs.items()
-        if name not in _ROLE
-        and (name not in ours or (not name.startswith("user ") and _values(lines) != _values(ours[name])))
-    ]
+    names = edits - {*_ROLE}
+    differ = [name for name in differing(edited, rewritten) if name in names]
+    theirs = {name: lines for name, lines in lines_by_name(edited).items() if name in names}
     text: list[str] = []
     for line in rewritten.splitlines():
         name = _name(line)
-        if name not in differ:
-            text.append(line)
-        elif name in theirs:
-            text += theirs.pop(name)
-    text += [line for name in differ for line in theirs.get(name, ()) if name not in ours]
-    return "\n".join([*text, ""]), differ
+        text += theirs.pop(name, []) if name in names else [line]
+    return "\n".join([*text, *chain.from_iterable(theirs.values()), ""]), differ
+
+
+def differing(one: str, other: str) -> list[str]:
+    """The directives and users that have different values in two files, or are in only one."""
+    ours, theirs = lines_by_name(one), lines_by_name(other)
+    return [name for name in ours | theirs if _values(ours.get(name, ())) != _values(theirs.get(name, ()))]
 
 
 def without_usual_user(before: str, rewritten: str) -> str:
     """Drops the unmodified default user, which a node writes even if the file did not have it. That line
     would stop the next start from loading users from an aclfile.
     """
-    if "user default" in _by_name(before):
+    if "user default" in lines_by_name(before):
         return rewritten
     lines = rewritten.splitlines()
     kept = [line for line in lines if _name(line) != "user default" or not {*line.split()} <= _USUAL_USER]
     return "\n".join([*kept, ""])
 
 
-def _by_name(text: str) -> dict[str, list[str]]:
-    """The lines grouped by `_name`."""
+def lines_by_name(text: str) -> dict[str, list[str]]:
+    """The lines of a file by directive, or by `user NAME`."""
     lines: dict[str, list[str]] = {}
     for line in map(str.strip, text.splitlines()):
         if line and not line.startswith("#"):

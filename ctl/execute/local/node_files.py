@@ -53,6 +53,12 @@ def users_file(home: Path, directives: Sequence[Directive]) -> Path | None:
     return home / name if name else None
 
 
+def settings_files(conf: Path) -> list[Path]:
+    """A node.conf, and the file of users that it names, if any. Raises CtlError."""
+    users = users_file(conf.parent, read_directives(conf))
+    return [conf, *([users] if users else [])]
+
+
 def translate(paths: Iterable[Path], server: str) -> None:
     """Rewrites the ACL users in these files with rules that `server` understands. Raises CtlError."""
     for path in paths:

@@ -13,6 +13,7 @@ import pytest
 from redis import Redis
 
 from programs import program
+from waiting import wait_until
 
 pytestmark = pytest.mark.extended
 
@@ -73,6 +74,74 @@ def test_stop_saves_users_and_settings_and_keeps_manual_edits(
     assert node(port).config_get("timeout")["timeout"] == "77"
 
 
+@pytest.mark.parametrize("server", ["shoal", "redis-server"])
+@pytest.mark.parametrize("saved_by", ["set-config", "CONFIG REWRITE", "ACL SAVE"])
+def test_what_a_node_has_saved_does_not_undo_later_changes(
+    ctl: Any, free_run: Callable[[int], int], node: Callable[..., Any], server: str, saved_by: str
+) -> None:
+    port, options = free_run(1), ["--server", server if server == "shoal" else program(server)]
+    if saved_by == "ACL SAVE":
+        (users := ctl.directory.with_name("users.acl")).touch()
+        options += ["--node-option", f"aclfile={users}"]
+    ctl("create", "--nodes", "1", "--replicas", "0", "--base-port", str(port), *options)
+    client = node(port)
+    wait_until(lambda: client.info("server")["uptime_in_seconds"] > 1, "its start is clearly earlier")
+    client.execute_command(*ALICE)
+    client.execute_command("ACL", "SETUSER", "bob", "on", ">old")
+    client.config_set("timeout", "500")
+    if saved_by == "set-config":
+        ctl("set-config", "maxmemory", "100mb", "--yes")
+    else:
+        client.execute_command(saved_by)
+    client.acl_deluser("alice")
+    client.execute_command("ACL", "SETUSER", "bob", "resetpass")
+    client.config_set("timeout", "600")
+    assert "the file wins" not in ctl("stop")
+    ctl("start")
+    assert node(port).acl_getuser("alice") is None
+    assert node(port).acl_getuser("bob")["passwords"] == []
+    assert node(port).config_get("timeout")["timeout"] == "600"
+
+
+def test_what_another_node_has_saved_in_a_shared_acl_file_is_no_edit(
+    ctl: Any, free_run: Callable[[int], int], node: Callable[..., Any]
+) -> None:
+    port = free_run(2)
+    (users := ctl.directory.with_name("users.acl")).touch()
+    ctl("create", *SHARD, "--base-port", str(port), "--node-option", f"aclfile={users}")
+    ctl("call", *ALICE, "--yes")
+    ctl("stop", str(port + 1))
+    node(port).acl_deluser("alice")
+    ctl("stop")
+    assert "alice" not in users.read_text()
+
+
+def test_only_the_edited_lines_of_a_file_win(
+    ctl: Any, free_run: Callable[[int], int], node: Callable[..., Any]
+) -> None:
+    port = free_run(1)
+    options = [f"--node-option=user={name} on nopass" for name in ("alice", "bob", "carl")]
+    options += ["--node-option=timeout=500", "--node-option=maxclients=500"]
+    ctl("create", "--nodes", "1", "--replicas", "0", "--base-port", str(port), *options)
+    conf = ctl.directory / str(port) / "node.conf"
+    text = conf.read_text().replace("user bob on nopass\n", "").replace("carl on", "carl off")
+    conf.write_text(text.replace("maxclients 500", "maxclients 700") + "maxmemory 1gb\n")
+    node(port).acl_deluser("alice")
+    node(port).config_set("timeout", "600")
+    ctl("set-config", "maxmemory", "100mb", "--yes")
+    node(port).config_set("timeout", "700")
+    assert "the file wins for: user carl, maxclients, user bob." in ctl("stop")
+    ctl("start")
+    assert node(port).acl_users() == ["carl", "default"]
+    assert not node(port).acl_getuser("carl")["enabled"]
+    wanted = {"timeout": "700", "maxclients": "700", "maxmemory": "104857600"}
+    assert node(port).config_get(*wanted) == wanted
+    node(port).config_rewrite()
+    conf.write_text(conf.read_text().replace("timeout 700", "timeout 800"))
+    os.utime(conf, times=(time.time() + 60,) * 2)  # a file's time is coarser than the log's
+    assert "the file wins for: timeout." in ctl("stop")
+
+
 def test_an_acl_file_is_saved_and_copied(
     ctl: Any, free_run: Callable[[int], int], node: Callable[..., Any]
 ) -> None:
@@ -124,6 +193,30 @@ def test_a_new_node_gets_shared_state_and_differences_are_reported(
         assert "maxmemory is 0 there, and 104857600 on the others." in said
     else:
         assert new.config_get("maxmemory")["maxmemory"] == "104857600"
+
+
+def test_a_new_node_gets_the_settings_or_a_warning_while_a_member_is_dead(
+    ctl: Any, free_run: Callable[[int], int], node: Callable[..., Any], start_peer: Any
+) -> None:
+    port = free_run(3)
+    ctl("create", *SHARD, "--base-port", str(port))
+    ctl("set-config", "maxmemory", "100mb", "repl-diskless-sync-delay", "1", "--yes")
+    ctl("stop", str(port + 1))
+    other = start_peer("redis-server", "--cluster-enabled", "yes").address
+    assert "maxmemory is 0 there, and 104857600 on the others." in ctl("add-node", other, "--dry-run")
+    ctl("add-node", "--yes")
+    wanted = {"maxmemory": "104857600", "repl-diskless-sync-delay": "1"}
+    assert node(port + 2).config_get(*wanted) == wanted
+
+
+def test_a_server_that_joins_sentinels_is_compared_with_the_others(
+    watched: Any, free_run: Callable[[int], int], start_peer: Any
+) -> None:
+    port = free_run(8)
+    ports = ("--base-port", str(port), "--sentinel-port", str(port + 4))
+    watched("create", "--replicas", "1", "--sentinels", "1", *ports, "--node-option", "maxmemory=100mb")
+    said = watched("add", start_peer("redis-server").address, "--yes")
+    assert "maxmemory is 0 there, and 104857600 on the others." in said
 
 
 def test_an_upgrade_stops_when_a_command_restarts_the_only_copy_without_its_aof(
