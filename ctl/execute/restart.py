@@ -128,12 +128,16 @@ async def start_again(cluster: LocalCluster, ports: Sequence[int], fleet: Fleet)
 
 
 async def run_command(command: str, member: Member, min_timeout_s: float = 0.0) -> None:
-    """Runs `command` in a shell, with the member in $NODE, $NODE_HOST, $NODE_PORT and $NODE_ID, and also in
-    $DRILL_NODE, $DRILL_HOST, $DRILL_PORT and $DRILL_NODE_ID. Raises CtlError if it fails.
-    """
+    """Runs `command` in a shell, with the member's `variables_of`. Raises CtlError if it fails."""
+    what, timeout_s = f"the command for {member.name}", max(COMMAND_TIMEOUT_S, min_timeout_s)
+    await run_shell(command, variables_of(member), what, timeout_s=timeout_s, asks=True)
+
+
+def variables_of(member: Member) -> dict[str, str]:
+    """The environment that names a member to the operator's commands."""
     assert member.address is not None, "it answered"
     host, port = member.address.host, str(member.address.port)
-    variables = {
+    return {
         "NODE": str(member.address),
         "NODE_HOST": host,
         "NODE_PORT": port,
@@ -143,5 +147,3 @@ async def run_command(command: str, member: Member, min_timeout_s: float = 0.0) 
         "DRILL_PORT": port,
         "DRILL_NODE_ID": member.node_id,
     }
-    what = f"the command for {member.name}"
-    await run_shell(command, variables, what, timeout_s=max(COMMAND_TIMEOUT_S, min_timeout_s), asks=True)

@@ -44,6 +44,28 @@ async def run_shell(
     raise CtlError(f"{what} did not finish within {timeout_s:g} s")
 
 
+class DeadMansSwitch:
+    """Runs a shell command if ctl ends, even by SIGKILL, before `release`. Raises CtlError."""
+
+    def __init__(self, command: str, variables: Mapping[str, str]) -> None:
+        try:
+            self._shell = subprocess.Popen(
+                ["/bin/sh", "-c", 'read -r _ || eval "$1"', "sh", command],
+                env={**os.environ, **variables},
+                stdin=subprocess.PIPE,
+                stdout=subprocess.DEVNULL,
+                stderr=subprocess.DEVNULL,
+                start_new_session=True,
+            )
+        except OSError as error:
+            raise CtlError(f"cannot start a shell: {error.strerror}") from error
+
+    def release(self) -> None:
+        with self._shell:
+            self._shell.kill()
+            self._shell.wait()
+
+
 async def _end_session(shell: trio.Process) -> None:
     with suppress(ProcessLookupError, PermissionError):  # the latter on macOS, if only zombies are left
         os.killpg(shell.pid, signal.SIGTERM)

@@ -94,7 +94,7 @@ class FailureDetector:
         member.pfail = True
         ctx.suspected[member.node_id] = member
         ctx.recheck()
-        ctx.log(LogLevel.DEBUG, f"*** NODE {member.node_id} possibly failing")
+        ctx.log(LogLevel.NOTICE, f"*** NODE {member.node_id} possibly failing")
         self.judge(member)
         # A report about one member would hide that we reach no majority, and our reports then do not count.
         if ctx.me.votes and member.owns_slots and not ctx.state.is_alone_without(ctx.suspected.values()):

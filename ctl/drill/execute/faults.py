@@ -3,7 +3,7 @@
 A `Fault` is checked first (is it allowed, is it possible), then injected and healed. `heal` may be called at
 any time, even twice or after an incomplete injection. Processes of a local cluster get signals. A remote
 cluster needs the operator's commands, or DEBUG FAULT if its nodes allow that. A DEBUG FAULT expires by
-itself, so a killed ctl leaves nothing behind.
+itself. If ctl is killed, a shell that it has left behind resumes a paused node, or runs the heal command.
 """
 
 from __future__ import annotations
@@ -16,10 +16,11 @@ from ctl.drill.plan.drill import Drill
 from ctl.errors import CtlError, UnreachableError, UsageError
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.local.cluster import LocalCluster
-from ctl.execute.local.processes import send_signal
+from ctl.execute.local.processes import Process, send_signal
 from ctl.execute.local.proxy_port import leave_shared_port
 from ctl.execute.local.save_state import save_state
-from ctl.execute.restart import local_node, run_command, start_again
+from ctl.execute.restart import local_node, run_command, start_again, variables_of
+from ctl.execute.shell import DeadMansSwitch
 from ctl.snapshot import Address, Member
 from node.resp.client import LinkError, ReplyError
 
@@ -64,26 +65,33 @@ class PauseFault:
 
     def __init__(self, cluster: LocalCluster, member: Member, fleet: Fleet) -> None:
         self._cluster, self._member, self._fleet = cluster, member, fleet
+        self._switches: list[DeadMansSwitch] = []
 
     async def check(self) -> None:
         local_node(self._cluster, self._member)
 
     async def inject(self) -> None:
         await leave_shared_port(self._fleet, self._address)
-        self._send(signal.SIGSTOP)
+        self._switches.append(DeadMansSwitch(f"kill -CONT {self._process.pid}", {}))
+        send_signal(self._process, signal.SIGSTOP)
 
     async def heal(self) -> None:
-        self._send(signal.SIGCONT)
+        try:
+            send_signal(self._process, signal.SIGCONT)
+        finally:
+            while self._switches:
+                self._switches.pop().release()
         await leave_shared_port(self._fleet, self._address, 0)
 
     @property
     def _address(self) -> Address:
         return self._cluster.address(local_node(self._cluster, self._member))
 
-    def _send(self, number: signal.Signals) -> None:
+    @property
+    def _process(self) -> Process:
         process = local_node(self._cluster, self._member).process
         assert process is not None, "it runs"
-        send_signal(process, number)
+        return process
 
 
 class ShellFault:
@@ -93,20 +101,24 @@ class ShellFault:
 
     def __init__(self, drill: Drill, fault: str, heal: str) -> None:
         self._drill, self._fault, self._heal = drill, fault, heal
-        self._harmed: list[Member] = []
+        self._harmed: list[tuple[Member, DeadMansSwitch]] = []
 
     async def check(self) -> None:
         """A command cannot be checked before it is run."""
 
     async def inject(self) -> None:
         for member in self._drill.victims:
-            self._harmed.append(member)
+            self._harmed.append((member, DeadMansSwitch(self._heal, variables_of(member))))
             await run_command(self._fault, member)
 
     async def heal(self) -> None:
         harmed, self._harmed = self._harmed, []
-        for member in harmed:
-            await run_command(self._heal, member)
+        try:
+            for member, _ in harmed:
+                await run_command(self._heal, member)
+        finally:
+            for _, switch in harmed:
+                switch.release()
 
 
 class DebugFault:

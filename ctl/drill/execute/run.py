@@ -100,7 +100,9 @@ class DrillRunner:
         self._replacement = self._make_replacement() if drill.kind == "replace-nodes" else None
         self._fault = self._replacement or self._make_fault()
         # A destroyed node takes its log with it.
-        self._logs = LogCollector(opts.cluster, fleet) if opts.cluster and not self._replacement else None
+        self._logs = LogCollector(opts.cluster) if opts.cluster and not self._replacement else None
+        # Redis logs a suspicion only at the level debug. A raised level could be saved, or outlast ctl.
+        self._logs_suspicions = bool(opts.sentinels) or all(m.server.startswith("shoal") for m in members)
 
     def _guide(self) -> Discovery:
         if self._opts.sentinels is None:
@@ -130,14 +132,12 @@ class DrillRunner:
             raise KeyboardInterrupt
 
     async def _all(self) -> None:
-        if self._logs is not None:
-            await self._logs.raise_log_level()
         try:
             async with trio.open_nursery() as clients:
                 clients.start_soon(self._workload.run)
-                if self._logs is None:
+                if self._logs is None or not self._logs_suspicions:
                     clients.start_soon(self._poll, clients.cancel_scope)
-                else:
+                if self._logs is not None:
                     clients.start_soon(self._follow_logs)
                 try:
                     await self._stages()
@@ -147,8 +147,6 @@ class DrillRunner:
         finally:
             with trio.CancelScope(shield=True), trio.move_on_after(CLEAN_UP_TIMEOUT_S + 5):
                 await self._workload.remove_all(CLEAN_UP_TIMEOUT_S)
-                if self._logs is not None:
-                    await self._logs.restore()
         self._read_logs()
         self._reach("end")
 
@@ -269,7 +267,7 @@ class DrillRunner:
                 self._records.add(replace(mark, at_ms=fault_ms + mark.at_ms))
 
     async def _poll(self, clients: trio.CancelScope) -> None:
-        """Polls the nodes until the clients stop; used when their logs are not available."""
+        """Polls the nodes until the clients stop; for what their logs do not have."""
         if self._opts.sentinels is not None:
             await self._poll_sentinels(*self._opts.sentinels, clients)
             return
@@ -279,7 +277,9 @@ class DrillRunner:
             while not self._workload.stopped and not clients.cancel_called:
                 now = await sampler.sample()
                 for each in events(before, now) if before is not None else ():
-                    self._records.add(mark_of(each, self._names, _now_ms()))
+                    mark = mark_of(each, self._names, _now_ms())
+                    if self._logs is None or mark.kind == "pfail":
+                        self._records.add(mark)
                 before = now
                 await trio.sleep(POLL_EVERY_S)
         finally:

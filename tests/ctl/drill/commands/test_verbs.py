@@ -186,6 +186,7 @@ def no_trace(drills: Drills) -> None:
         with Redis(port=port, decode_responses=True) as node:
             wait_until(lambda node=node: node.dbsize() == 0, "replicas have deleted the keys too")
             assert node.config_get("loglevel") == {"loglevel": "notice"}
+        assert "loglevel debug" not in (drills.directory / str(port) / "node.conf").read_text()
 
 
 def test_kill_reports_the_failover(shoal: Drills, replica: Redis, hold: Hold, tmp_path: Path) -> None:
@@ -368,7 +369,7 @@ def test_the_history_survives_a_killed_ctl(shoal: Drills, tmp_path: Path) -> Non
     for port in shoal.ports:
         with Redis(port=port) as node:
             node.execute_command("DEBUG", "FAULT", "HEAL")
-            node.config_set("loglevel", "notice")
+            assert node.config_get("loglevel") == {"loglevel": "notice"}
             if node.info("replication")["role"] == "master":
                 node.flushall()
     report = json.loads(shoal("report", str(history), "--json", status=1))
@@ -376,6 +377,33 @@ def test_the_history_survives_a_killed_ctl(shoal: Drills, tmp_path: Path) -> Non
     assert report["counts"]["acked"] >= 3
     assert report["counts"]["phantoms"] == 0
     assert "The fault had not been healed" in report["notes"][-1]
+
+
+@pytest.mark.parametrize("by_command", [False, True])
+def test_a_pause_ends_with_a_killed_ctl(shoal: Drills, by_command: bool) -> None:
+    cluster = local.load(shoal.directory)
+    assert cluster is not None
+    with Redis(port=shoal.ports[0]) as node:
+        port = int(node.info("replication").get("master_port", shoal.ports[0]))
+    [pid] = [each.process.pid for each in cluster.nodes if each.process and each.port == port]
+    args = ["drill", "pause", str(port), "--duration", "600", *QUICK]
+    if by_command:
+        args += ["--fault-command", f"kill -STOP {pid}", "--heal-command", f"kill -CONT {pid}"]
+
+    def is_paused() -> bool:
+        return "(stopped)" in Path(f"/proc/{pid}/status").read_text()
+
+    env = {**os.environ, "SHOAL_DIR": str(shoal.directory)}
+    with subprocess.Popen([sys.executable, "-m", "ctl.cli", *args], env=env) as process:
+        try:
+            wait_until(is_paused)
+            process.kill()
+            wait_until(lambda: not is_paused(), "the node resumes")
+        finally:
+            process.kill()
+            os.kill(pid, signal.SIGCONT)
+    flush = ["cluster", "call", "--node", "primaries", "FLUSHALL", "--yes"]
+    wait_until(lambda: not CliRunner().invoke(cli, flush, env=env).exit_code, "the test keys are removed")
 
 
 def test_rolling_restart_of_redis_servers_loses_nothing(redis: Drills) -> None:
