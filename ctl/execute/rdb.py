@@ -97,6 +97,8 @@ class Cutter:
         """The database that is selected when the replication stream after this snapshot starts."""
         self.importing: set[int] = set()
         """The slots that Valkey was importing atomically; known before the first key."""
+        self.with_member_ttls: set[tuple[int, bytes]] = set()
+        """The databases and keys whose members have TTLs in KeyDB. Their payloads lack those."""
 
     @property
     def version(self) -> int:
@@ -140,6 +142,8 @@ class Cutter:
                 yield Catalog(item.value)
             elif type(item) is Aux and item.name == b"repl-stream-db" and item.value.isdigit():
                 self.stream_db = int(item.value)
+            elif type(item) is Aux and item.name == foreign.MEMBER_TTL:
+                self.with_member_ttls.update((last.db, last.key) for last in self._reader.entries[-1:])
             elif type(item) is SlotImport:
                 self.importing |= item.slots
             elif type(item) is ModuleAux:

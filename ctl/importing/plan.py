@@ -91,6 +91,8 @@ def _risks(
         yield f"{origin.contents.torn}."
     if origin.contents is not None:
         yield from (f"Left out: {what}: {why}." for what, why in origin.contents.skipped.items())
+    if origin.is_keydb and mode == "scan":
+        yield "--scan cannot see KeyDB's TTLs of members. Members that have one will never expire."
     if origin.closed:
         yield (f"{origin.title} refuses writes after a cut-over. `{origin.reopening}` makes it accept them.")
     if origin.watched and mode == "cutover":

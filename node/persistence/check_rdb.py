@@ -31,7 +31,7 @@ from node.formats.rdb.file import (
     SlotInfo,
     Strings,
 )
-from node.formats.rdb.foreign import ModuleAux
+from node.formats.rdb.foreign import KEYDB_FIELDS, MEMBER_TTL, ModuleAux
 from node.formats.rdb.search import read_definitions
 
 _PIECE_BYTES = 1 << 20
@@ -70,6 +70,7 @@ class _Check:
         self._databases: set[int] = set()
         self._last_key: tuple[bytes, int] | None = None
         self._slots = 0
+        self._member_ttls = 0
         self._expiring = 0
         self._expired = 0
 
@@ -101,6 +102,8 @@ class _Check:
                 self._last_key = keys[-1], item.db
             case Key():
                 self._record_key(item)
+            case Aux(name=name) if name in KEYDB_FIELDS:
+                self._member_ttls += name == MEMBER_TTL
             case Aux(name=name, value=value):
                 self._say(f"[offset {offset}] AUX FIELD {_shown(name)} = '{_shown(value)}'")
             case ModuleAux(name=name, version=version):
@@ -149,6 +152,10 @@ class _Check:
             self._say(
                 f"[info] {plural(count, 'key')} of {kind}: a node skips such keys "
                 "with rdb-skip-module-values yes, and otherwise refuses the file"
+            )
+        if self._member_ttls:
+            self._say(
+                f"[info] {plural(self._member_ttls, 'member')} with a TTL of KeyDB, which a node ignores"
             )
         if self._slots:
             self._say(f"[info] Size hints for {plural(self._slots, 'slot')}")

@@ -18,7 +18,7 @@ from node.base.plurals import plural
 from node.dataset.database import Database
 from node.formats.rdb.errors import RdbError
 from node.formats.rdb.file import Aux, ForeignKey, Function, Item, Key, RdbReader, SlotImport, Stored, Strings
-from node.formats.rdb.foreign import CATALOG, SEARCH_RECORDS, ModuleAux
+from node.formats.rdb.foreign import CATALOG, MEMBER_TTL, SEARCH_RECORDS, ModuleAux
 from node.formats.rdb.key_loader import adopt_keys
 from node.observe.access import AccessRecorder
 from node.observe.log import Log
@@ -184,6 +184,8 @@ class RdbLoader:
     def log_skipped(self, source: str, log: Log) -> None:
         for what, count in self.left_out.items():
             log.warning(f"Not loaded from {source}: {plural(count, 'key')} with {what}.")
+        if MEMBER_TTL in self.aux:
+            log.warning(f"Not loaded from {source}: KeyDB's TTLs of members. Those members never expire.")
         for loss in self.skipped_records:
             log.warning(f"Not loaded from {source}: {loss}.")
 

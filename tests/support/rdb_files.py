@@ -84,3 +84,29 @@ def alternating_databases(key_count: int) -> bytes:
         pieces.append(writer.summed(bytes((OP_SELECT_DB, 2 - number % 3))))
         pieces.append(writer.key(b"key:%d" % number, number))
     return b"".join([*pieces, writer.end()])
+
+
+def of_keydb(expire_at_ms: int) -> bytes:
+    """A file of an active KeyDB: a timestamp precedes each key, and the hash `fields` has a field's TTL."""
+    writer = FileWriter()
+
+    def stamp() -> bytes:
+        return writer.aux(b"mvcc-tstamp", b"1882348234823482348")
+
+    return b"".join(
+        [
+            writer.begin(created_at_s=1, used_memory_bytes=1),
+            stamp(),
+            writer.key(b"plain", b"a"),
+            writer.summed(bytes((OP_EXPIRE_MS,)) + expire_at_ms.to_bytes(8, "little")),
+            stamp(),
+            writer.key(b"expiring", b"b"),
+            stamp(),
+            writer.summed(b"\x04\x06fields\x01\x01f\x01v"),
+            writer.aux(b"keydb-subexpire-key", b"f"),
+            writer.aux(b"keydb-subexpire-when", b"%d" % expire_at_ms),
+            stamp(),
+            writer.key(b"last", b"c"),
+            writer.end(),
+        ]
+    )

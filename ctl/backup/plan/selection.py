@@ -9,6 +9,8 @@ from ctl.errors import UsageError
 from ctl.text import name_of, quoted
 from node.engine.core.glob import glob_matches
 
+MEMBER_TTLS = "KeyDB's TTLs of members"
+
 
 @dataclass(frozen=True, slots=True)
 class KeySelection:
@@ -36,6 +38,13 @@ class KeySelection:
         if not self.databases:
             return db
         return next((target for source, target in self.databases if source == db), None)
+
+    def lost_member_ttls(self, keys: Iterable[tuple[int, bytes]]) -> dict[str, str]:
+        """What is left out and why, if any of these keys with KeyDB's TTLs of members is selected."""
+        selected = [key for db, key in keys if self.target_db(db) is not None and self.matches(key)]
+        if not selected:
+            return {}
+        return {MEMBER_TTLS: f"those members never expire, as in the key {name_of(min(selected))!r}"}
 
     def source_db(self, db: int) -> int | None:
         """The inverse of `target_db`."""

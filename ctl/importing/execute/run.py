@@ -45,7 +45,7 @@ from ctl.plan.optional_types import command_for
 from ctl.plan.steps import PlanError
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info
 from ctl.sources.execute.defaults import check_defaults
-from ctl.sources.plan.origin import DataSource
+from ctl.sources.plan.origin import DataSource, is_keydb
 from ctl.text import count, name_of
 from node.resp.client import Client, LinkError, Reply, ReplyError
 
@@ -105,7 +105,7 @@ async def inspect_server(order: ImportOptions, node: Address) -> DataSource:
                 origin = _cluster(node, await gather(fleet, [node]), closed=closed)
                 assert origin.snapshot is not None
                 infos = [member.view.info for member in origin.snapshot.primaries if member.view]
-                return replace(origin, rare=await rare_at(fleet, node, infos, 0))
+                return replace(origin, rare=await rare_at(fleet, node, infos, 0), is_keydb=is_keydb(info))
             rare = await rare_at(fleet, node, [info], order.first_db)
         except LinkError as error:
             raise UnreachableError(str(error), hint_for(error.reason)) from error
@@ -129,6 +129,7 @@ async def inspect_server(order: ImportOptions, node: Address) -> DataSource:
         rare=rare,
         watched=watched,
         is_replica=info.get("role") == "slave",
+        is_keydb=is_keydb(info),
         closed=closed,
     )
 

@@ -11,6 +11,7 @@ command. Like a server, ctl imports the complete commands and reports the trunca
 
 from __future__ import annotations
 
+import re
 import shutil
 from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Iterator, Sequence
@@ -40,6 +41,7 @@ from node.resp.client import encode_command
 SUFFIX = ".manifest"
 CHECK = "`shoal-node check-aof` shows details, and what can be recovered."
 LINE_ENDS = "Its line endings were changed in transfer: copy it again, as a binary file."
+_END_MARK = re.compile(rb"[0-9a-f]{40}")
 _DROPPED = IGNORED - {b"script"}
 PACKED = {
     b"\x1f\x8b": "gunzip",
@@ -126,7 +128,8 @@ async def inspect_files(
                     partial(read_files, survey, files)
                 )
             tally = survey.base
-            contents = FileContents(survey.snapshot, len(files), tally.keys.total(), torn=survey.torn)
+            lost = selection.lost_member_ttls(tally.with_member_ttls)
+            contents = FileContents(survey.snapshot, len(files), tally.keys.total(), 0, survey.torn, lost)
             if survey.commands:
                 TransferMeter(on_progress, "replaying").add(0)
                 is_clustered = not SLOT_DELETING.isdisjoint(survey.commands)
@@ -136,7 +139,9 @@ async def inspect_files(
                     snapshot, tally = Path(shutil.move(result.snapshot, scratch)), _KeyCounter()
                 await TransferMeter(on_progress, "counting").in_thread(partial(tally.read, snapshot))
                 number = survey.commands.total()
-                contents = replace(contents, snapshot=snapshot, commands=number, skipped=result.failures)
+                contents = replace(
+                    contents, snapshot=snapshot, commands=number, skipped={**lost, **result.failures}
+                )
     except OSError as error:
         if error.filename is not None and Path(error.filename) in files:
             raise unreadable(error.filename, error) from error
@@ -173,6 +178,7 @@ class _KeyCounter:
     def __init__(self) -> None:
         self.keys: Counter[int] = Counter()
         self.size_bytes = 0
+        self.with_member_ttls: set[tuple[int, bytes]] = set()
         self._rare: dict[int, dict[str, TypeCount]] = defaultdict(dict)
 
     def read(self, path: Path, on_bytes: Callable[[int], None]) -> None:
@@ -188,6 +194,7 @@ class _KeyCounter:
         except RdbError as error:
             raise _unusable(path, error) from error
         self.size_bytes -= len(cutter.rest)
+        self.with_member_ttls = cutter.with_member_ttls
 
     def _count(self, items: Iterator[Item]) -> None:
         for item in items:
@@ -229,6 +236,8 @@ class _FileChecker:
             self.base.read(path, on_bytes)
             self.snapshot, start = path, self.base.size_bytes
             self.databases.update(self.base.keys)
+            if _is_end_mark(path, start):
+                return
         end = self._read_commands(path, _pieces(path, start, on_bytes), start)
         if end < (size := path.stat().st_size):
             if not last:
@@ -285,6 +294,15 @@ class _FileChecker:
         self._aof.write(encode_command(argv))
         self.commands[name] += 1
         self.databases |= databases(argv, self._selected)
+
+
+def _is_end_mark(path: Path, offset: int) -> bool:
+    """Whether the rest of the file is the mark that ends a diskless sync. `valkey-cli --rdb -` and
+    `redis-cli --rdb -` leave it there, since they cannot truncate their output.
+    """
+    with path.open("rb") as file:
+        file.seek(offset)
+        return bool(_END_MARK.fullmatch(file.read(READ_BYTES)))
 
 
 def _unusable(path: Path, error: RdbError) -> CtlError:

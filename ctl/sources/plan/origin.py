@@ -16,7 +16,7 @@ class FileContents:
     """What the source's files hold: `base_keys` keys, and then a number of `commands`.
 
     `snapshot` is an RDB file with the result; None if the files are empty. `torn` says what is truncated,
-    and `skipped` why commands failed.
+    and `skipped` what else is left out, such as commands that failed, and why.
     """
 
     snapshot: Path | None
@@ -46,6 +46,7 @@ class DataSource:
     watched: bool = False  # by sentinels
     closed: bool = False  # refuses writes because of a cut-over
     is_replica: bool = False
+    is_keydb: bool = False
 
     def owner_of(self, db: int, key: bytes) -> Address | None:
         """The one of `nodes` that has the key."""
@@ -58,3 +59,8 @@ class DataSource:
     def reopening(self) -> str:
         """The ctl command that lets the source accept writes again."""
         return f"ctl cluster import {self.node} --reopen"
+
+
+def is_keydb(info: Mapping[str, str]) -> bool:
+    """Whether this INFO is KeyDB's, which calls itself Redis. Its DUMP leaves out the TTLs of members."""
+    return "mvcc_depth" in info

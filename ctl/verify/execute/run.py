@@ -16,6 +16,7 @@ from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.gather import gather, some_are_silent
 from ctl.snapshot import Address
 from ctl.sources.execute.hints import at_source
+from ctl.sources.plan.origin import is_keydb
 from ctl.text import listed
 from ctl.verify.execute.comparison import Comparison
 from ctl.verify.execute.side import ClusterReader, Info, ServerReader, open_cluster, open_server, open_source
@@ -84,6 +85,8 @@ async def verify_server(
     async with comparing(job, node, credentials) as comparison:
         await comparison.run(on_progress)
         await _settle(comparison, job.pause_s)
+        if any(map(is_keydb, (await comparison.source.infos()).values())):
+            comparison.report.notes.append("KeyDB's TTLs of members are not compared. Its RDB file has them.")
         return comparison.report
 
 

@@ -604,6 +604,9 @@ class RdbReader:
                 idle_s = reader.read_length()
             elif code == OP_FREQ:
                 freq = reader.read_byte()
+            elif code == OP_AUX:  # KeyDB's timestamp
+                reader.read_string()
+                reader.read_string()
             elif code == foreign.KEY_METADATA:
                 foreign.pass_over_metadata(reader)
             else:

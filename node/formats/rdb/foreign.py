@@ -47,6 +47,10 @@ SEARCH_RECORDS = CATALOG, GRAPH, INDEXES, DICTIONARIES = (
     b"scdtype00",
 )
 """The names of two AUX fields and two module types: see `node.formats.rdb.search`."""
+MEMBER_TTL = b"keydb-subexpire-when"
+"""KeyDB writes this AUX field after a key, for each of its members or fields that has a TTL."""
+KEYDB_FIELDS = (b"mvcc-tstamp", b"keydb-subexpire-key", MEMBER_TTL)
+"""The AUX fields that belong to a key."""
 
 
 class ModuleAux(NamedTuple):

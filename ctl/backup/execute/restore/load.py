@@ -349,6 +349,9 @@ class RdbFeeder:
         async for piece in pieces:
             await self._take(list(self.cutter.feed(piece)), owned)
         await self._take(list(self.cutter.close()), owned)
+        self._loader.outcome.skipped |= self._databases.selection.lost_member_ttls(
+            self.cutter.with_member_ttls
+        )
 
     async def _take(self, items: list[Item], owned: OwnedKeyFilter | None) -> None:
         entries, selection = [], self._databases.selection
