@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Literal, NamedTuple
 
@@ -11,7 +11,9 @@ from ctl.text import count, name_of
 
 LISTED_MAX = 1000
 Subject = Literal["key", "library", "index", "alias", "dictionary"]
-Kind = Literal["missing", "extra", "type", "value", "ttl", "field-ttl", "groups", "definition", "undecided"]
+Kind = Literal[
+    "missing", "extra", "type", "value", "ttl", "field-ttl", "groups", "definition", "documents", "undecided"
+]
 _PHRASES: dict[Kind, str] = {
     "value": "the value differs",
     "field-ttl": "the TTLs of its fields differ",
@@ -119,6 +121,15 @@ def _compare_words(source: frozenset[bytes], copy: frozenset[bytes]) -> Mismatch
     if missing:
         return Mismatch("definition", f"lacks {number}, {example}")
     return Mismatch("extra", f"{number} not in the source, {example}")
+
+
+def compare_documents(source: Collection[int], copy: int) -> Mismatch | None:
+    """Compares the sizes of an index. Under writes, `source` has the sizes before and after the copy's."""
+    if copy < min(source):
+        return Mismatch("documents", f"{count(copy, 'document')}, expected {min(source):,}")
+    if copy > max(source):
+        return Mismatch("extra", f"{count(copy, 'document')}, but the source's has {max(source):,}")
+    return None
 
 
 def compare_expiry(source_ms: int, copy_ms: int, now_ms: int, tolerance_ms: int) -> Mismatch | None:

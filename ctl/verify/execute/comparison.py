@@ -28,9 +28,25 @@ from ctl.errors import CtlError
 from ctl.execute.lock import KEY as LOCK_KEY
 from ctl.snapshot import keys_by_database
 from ctl.verify.execute.content import content_of
-from ctl.verify.execute.reading import BATCH_BYTES, State, ask_keys, in_batches, read_definitions, read_states
+from ctl.verify.execute.reading import (
+    BATCH_BYTES,
+    State,
+    ask_keys,
+    in_batches,
+    read_definitions,
+    read_documents,
+    read_states,
+)
 from ctl.verify.execute.side import ServerReader
-from ctl.verify.plan import Difference, Mismatch, ValueSummary, VerifyReport, compare, compare_expiry
+from ctl.verify.plan import (
+    Difference,
+    Mismatch,
+    ValueSummary,
+    VerifyReport,
+    compare,
+    compare_documents,
+    compare_expiry,
+)
 from node.formats.rdb.errors import RdbError
 from node.formats.rdb.primitives import Reader
 from node.formats.rdb.value import FOOTER_BYTES, TYPE_NAMES
@@ -74,6 +90,7 @@ class Comparison:
     `caught_up` returns once the copy has applied every write that the source had taken when it was called.
     `ignores` takes a source's database and a key, and excludes keys beyond what `selection` does. With
     `allows_extra`, the copy may have keys and definitions of its own. `node` names the copy in differences.
+    Unless the source `is_whole`, it is one shard of several, and its indexes have only some documents.
     """
 
     source: ServerReader
@@ -84,7 +101,9 @@ class Comparison:
     ttl_tolerance_ms: int = 0
     ignores: Callable[[int, bytes], bool] | None = None
     node: str = ""
+    is_whole: bool = True
     report: VerifyReport = field(default_factory=VerifyReport)
+    indexes: list[bytes] = field(default_factory=list, init=False)
     _is_idle: bool = field(default=True, init=False)
     _chunk: list[Location] = field(default_factory=list, init=False)
     _suspects: dict[Location, _SuspectKey] = field(default_factory=dict, init=False)
@@ -101,6 +120,8 @@ class Comparison:
             await self._scan(self.copy, self.selection.source_db, self._on_copy_keys, meter)
         await self._recheck()
         await self._compare_definitions()
+        if self.is_whole:
+            await self.compare_indexes(partial(read_documents, self.source))
         self.report.undecided += self._undecided.values()
         return self.report
 
@@ -292,7 +313,8 @@ class Comparison:
         await self.caught_up()
         copies = await self.copy.on_each(partial(read, self.copy))
         expected = {name: content for each in sources.values() for name, content in each.contents.items()}
-        self.report.indexes = sum(subject == "index" for subject, _ in expected)
+        self.indexes = [name for subject, name in expected if subject == "index"]
+        self.report.indexes = len(self.indexes)
         self.report.libraries = sum(subject == "library" for subject, _ in expected)
         names = set(expected).union(*(each.contents for each in copies.values()))
         if silent := [node for node, each in (sources | copies).items() if not each.is_complete]:
@@ -310,6 +332,33 @@ class Comparison:
                 if each is not None and not (self.allows_extra and each.kind == "extra"):
                     differences.append(Difference(name[0], name[1], each.kind, each.detail, node=node))
         return differences
+
+    async def compare_indexes(self, documents_in_source: Callable[[bytes], Awaitable[int | None]]) -> None:
+        """Reports the indexes whose numbers of documents differ in every round. An index may lack keys that
+        are there, as after SKIPINITIALSCAN. Other differences would show here too, so those come first.
+        """
+        if self.indexes and self.selection.filters_keys:
+            self.report.notes.append(
+                "The documents of search indexes are not counted, because of the filter."
+            )
+            return
+        if any(each.subject == "key" for each in self.report.differences):
+            return
+        reported = {each.name for each in self.report.differences if each.subject == "index"}
+        for name in sorted({*self.indexes} - reported):
+            for _ in range(ROUNDS):
+                before = await documents_in_source(name)
+                await self.caught_up()
+                found, after = await read_documents(self.copy, name), await documents_in_source(name)
+                if before is None or found is None or after is None:  # it has just been dropped
+                    break
+                mismatch = compare_documents((before, after), found)
+                if mismatch is None or (self.allows_extra and mismatch.kind == "extra"):
+                    break
+                await trio.sleep(DEFINITIONS_PAUSE_S)
+            else:
+                assert mismatch is not None
+                self.report.add(Difference("index", name, *mismatch, node=self.node))
 
 
 def _same_bytes(one: object, other: object) -> bool:

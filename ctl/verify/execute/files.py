@@ -6,6 +6,7 @@ any other source. Files are read as `import` reads them. All functions raise Ctl
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager
 from functools import partial
@@ -18,12 +19,11 @@ from ctl.backup.execute.restore.memory import KEY_BYTES, loaded_bytes
 from ctl.backup.execute.restore.trial import start_temporary_node, temporary_home
 from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.backup import MANIFEST, OwnedKeyFilter, TransferProgress
-from ctl.backup.plan.selection import EVERYTHING
 from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet
 from ctl.sources.execute.defaults import defaults_of
 from ctl.sources.execute.files import files_of, inspect_files
-from ctl.verify.execute.reading import read_definitions
+from ctl.verify.execute.reading import read_definitions, read_documents
 from ctl.verify.execute.run import VerifyOptions
 from ctl.verify.execute.side import ClusterReader, ServerReader, open_cluster, open_server
 from ctl.verify.plan import NOT_IN_SOURCE, Subject, VerifyReport
@@ -44,7 +44,7 @@ async def _verify_files(
 ) -> VerifyReport:
     async with temporary_home() as scratch:
         defaults = partial(defaults_of, job.seeds, job.credentials)
-        origin = await inspect_files(str(path), files_of(path), EVERYTHING, scratch, on_progress, defaults)
+        origin = await inspect_files(str(path), files_of(path), job.selection, scratch, on_progress, defaults)
         contents = origin.contents
         assert contents is not None
         TransferMeter(on_progress, "loading").add(0)
@@ -63,6 +63,12 @@ async def _verify_backup(
         partial(backup.verify, path, manifest)
     )
     defined: set[tuple[Subject, bytes]] = set()
+    documents = Counter[bytes]()
+
+    async def documents_in_backup(index: bytes) -> int:
+        await checkpoint()
+        return documents[index]
+
     for number, shard in enumerate(manifest.shards, 1):
         title, file = f"shard {number} of {len(manifest.shards)}", path / shard.file
         if not shard.has_unsharded and not cluster.snapshot.unsharded:
@@ -71,13 +77,17 @@ async def _verify_backup(
         async with _loaded(job, file, file, shard.keys, map(int, shard.databases), shard.server) as source:
             comparison = job.comparison(source, cluster, checkpoint)
             comparison.ignores, comparison.report = partial(_is_elsewhere, shard.ownership), report
+            comparison.is_whole = False
             await comparison.run(on_progress, f"verifying {title}")
+            for index in comparison.indexes:
+                documents[index] += await read_documents(source, index) or 0
             defined.update((await read_definitions(source, source.nodes[0], indexes=True)).contents)
     # A restore gives every primary the definitions of all shards.
     extra = [each for each in report.differences if (each.kind, each.detail) == NOT_IN_SOURCE]
     for difference in [each for each in extra if each[:2] in defined]:
         report.differences.remove(difference)
         report.counts["extra"] -= 1
+    await comparison.compare_indexes(documents_in_backup)
     return report
 
 

@@ -5,7 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+import trio
+
+from ctl.errors import CtlError
 from ctl.snapshot import Address
+from ctl.text import name_of
 from ctl.verify.execute.content import MODULE_HEAD_BYTES, digest
 from ctl.verify.execute.side import Command, ServerReader, errors_in, refusal
 from ctl.verify.plan import Definitions, Subject, ValueSummary
@@ -17,6 +21,7 @@ BATCH_KEYS = 2000
 BATCH_BYTES = 8 << 20
 _UNKNOWN_BYTES = BATCH_BYTES // 64  # assumed of each key if MEMORY USAGE is refused
 _SERIES_PER_BATCH, _SAMPLES_PER_PAGE = 50, 2000
+_INDEXING_POLL_S = 0.1
 _SERIES_SETTINGS = (b"retentionTime", b"sourceKey")
 _INDEX_SETTINGS = (b"key_type", b"filter")
 _FIELD_SETTINGS = (b"identifier", b"attribute", b"type")
@@ -76,7 +81,10 @@ def _is_series(payload: bytes) -> bool:
 
 
 async def _read_series(side: ServerReader, db: int, keys: list[bytes]) -> dict[bytes, ValueSummary]:
-    """Reads time series by commands: Redis's payloads lack the rules, and chunks depend on history."""
+    """Reads time series by commands: Redis's payloads lack the rules, and chunks depend on history.
+
+    LATEST adds the open bucket of the rule that writes to a series.
+    """
 
     async def ask(commands: dict[bytes, Command]) -> dict[bytes, Any]:
         """Leaves out the keys that are no longer time series."""
@@ -92,7 +100,10 @@ async def _read_series(side: ServerReader, db: int, keys: list[bytes]) -> dict[b
     starts, digests, lengths = (dict.fromkeys(infos, 0) for _ in range(3))
     while starts:
         pages = await ask(
-            {key: ("TS.RANGE", key, at, "+", "COUNT", _SAMPLES_PER_PAGE) for key, at in starts.items()}
+            {
+                key: ("TS.RANGE", key, at, "+", "LATEST", "COUNT", _SAMPLES_PER_PAGE)
+                for key, at in starts.items()
+            }
         )
         starts = {key: page[-1][0] + 1 for key, page in pages.items() if len(page) == _SAMPLES_PER_PAGE}
         for key, page in pages.items():
@@ -150,6 +161,30 @@ async def read_definitions(side: ServerReader, node: Address, *, indexes: bool) 
     return Definitions(found)
 
 
+async def read_documents(side: ServerReader, index: bytes) -> int | None:
+    """How many documents an index has on all shards, once it is built; None if there is no such index.
+
+    A query is asked first, because the figure of FT.INFO may include expired keys.
+    """
+
+    async def ask(*command: str | bytes | int) -> Any:
+        [reply] = await side.ask(side.nodes[0], [command])
+        return reply if isinstance(reply, list) else []
+
+    deadline = trio.current_time() + side.timeout_s
+    while int((info := _pairs(await ask("FT.INFO", index))).get(b"indexing", 0)):
+        if trio.current_time() > deadline:
+            raise CtlError(
+                f"the search index '{name_of(index)}' of {side.nodes[0]} is still being built",
+                "Give a longer --timeout.",
+            )
+        await trio.sleep(_INDEXING_POLL_S)
+    if not info:
+        return None
+    found = await ask("FT.SEARCH", index, "*", "LIMIT", 0, 0, "TIMEOUT", round(side.timeout_s * 1000))
+    return int(found[0] if found else info[b"num_docs"])
+
+
 def _index(info: dict[bytes, Any], synonyms: dict[bytes, Any]) -> ValueSummary:
     """Servers and their versions list different options in FT.INFO, so the options are inexact."""
     definition = _pairs(info[b"index_definition"])
@@ -157,6 +192,7 @@ def _index(info: dict[bytes, Any], synonyms: dict[bytes, Any]) -> ValueSummary:
         [*map(definition.get, _INDEX_SETTINGS), digest(filter(None, definition.get(b"prefixes", ())))],
         digest([*map(_pairs(field).get, _FIELD_SETTINGS)] for field in info[b"attributes"]),
         digest((term, group) for term, groups in synonyms.items() for group in groups),
+        b"stopwords_list" in info,  # the default words are not listed
         digest(info.get(b"stopwords_list", ())),
     )
     options = digest([definition, info[b"attributes"], info.get(b"index_options")])

@@ -202,6 +202,37 @@ def test_definitions_that_a_source_does_not_list_are_reported(
     assert json.loads(verify(server.address, "--json"))["not_compared"] == [text]
 
 
+@pytest.mark.parametrize("kind", ["server", "rdb", "backup"])
+def test_documents_stop_words_and_open_buckets_are_compared(
+    ctl: Any, verify: Verify, source: Node, cluster: Cluster, tmp_path: Path, kind: str
+) -> None:
+    series = "TS.CREATE {s}in; TS.CREATE {s}out; %s; TS.ADD {s}in 2 1"
+    rule, sample = "TS.CREATERULE {s}in {s}out AGGREGATION sum 1000", "TS.ADD {s}in 1 1"
+    for port in (source.port, cluster.proxy_port):
+        send(port, "HSET a t x; HSET b t y; FT.CREATE docs SCHEMA t TEXT; FT.CREATE words SCHEMA t TEXT")
+        send(port, series % f"{rule}; {sample}")
+    source.call("SAVE")
+    name = str({"server": source.address, "rdb": source.directory / "dump.rdb"}.get(kind, tmp_path / "b"))
+    if kind == "backup":
+        ctl("backup", "--addr", cluster.nodes[0].address, name)
+    verify(name)
+    send(cluster.proxy_port, "FT.DROPINDEX docs; FT.CREATE docs SKIPINITIALSCAN SCHEMA t TEXT; HSET a t x")
+    send(cluster.proxy_port, "FT.DROPINDEX words; FT.CREATE words STOPWORDS 0 SCHEMA t TEXT")
+    assert found(verify, name) == {"docs": "documents", "words": "definition"}
+    send(cluster.proxy_port, "DEL {s}in {s}out; " + series % f"{sample}; {rule}")
+    assert found(verify, name) == {"{s}out": "value", "words": "definition"}
+
+
+def test_an_index_may_have_more_documents_only_where_keys_may_differ(
+    verify: Verify, source: Node, cluster: Cluster
+) -> None:
+    send(source.port, "HSET a t x; HSET b t y; FT.CREATE i SKIPINITIALSCAN SCHEMA t TEXT")
+    send(cluster.proxy_port, "HSET a t x; HSET b t y; FT.CREATE i SCHEMA t TEXT")
+    assert "index 'i': 2 documents, but the source's has 0" in verify(source.address, status=1)
+    verify(source.address, "--ignore-extra")
+    assert "are not counted" in verify(source.address, "--match", "a")
+
+
 def test_filters_and_mapped_databases(verify: Verify, source: Node, cluster: Cluster) -> None:
     send(source.port, "SET zero 1; SELECT 2; MSET a:1 1 a:2 2 b 3")
     send(cluster.proxy_port, "MSET a:1 1 own 1")
