@@ -24,6 +24,7 @@ from ctl.execute.journal import Journal, UnfinishedChange, at_work, remove_stale
 from ctl.execute.lock import LockedError, claimed
 from ctl.plan.change import Attach, Change, Leave, Move, Restart, Start, Step, Stop
 from ctl.plan.clusters import REPLACED, clusters_in
+from ctl.plan.findings.nodes import moved
 from ctl.plan.progress import ChangeEvent
 from ctl.plan.steps import Note, StageStarted, Waiting
 from ctl.snapshot import Address, ClusterSnapshot, poll_period_s
@@ -90,9 +91,9 @@ class WatchedChange:
 
     @asynccontextmanager
     async def locked(self) -> AsyncIterator[ChangeContext]:
-        """Takes the cluster's lock. While a shard is down, nobody may be able to read the lock's key; the
-        other shards are then repaired under claims. A new replica is added even while a move of slots holds
-        the lock, so a claim at its primary keeps other autopilots away. Raises LockedError, CtlError.
+        """Takes the cluster's lock. While a shard is down or members have moved, nobody may be able to read
+        the lock's key; repairs are then made under claims. A new replica is added even while a move of slots
+        holds the lock, so a claim at its primary keeps other autopilots away. Raises LockedError, CtlError.
         """
         where, snapshot = self._where, self._snapshot
         ids = _short_primaries(self._change)
@@ -107,6 +108,7 @@ class WatchedChange:
                     context = await held.enter_async_context(locking)
             except CtlError as error:
                 is_served = not snapshot.uncovered and all(each.healthy for each in snapshot.slot_owners)
+                is_served &= not any(moved(snapshot, view) for view in snapshot.views)
                 if isinstance(error, LockedError):
                     if not _may_run_beside(self._change, error.verb):
                         raise

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Literal, NamedTuple
 
@@ -11,11 +11,11 @@ from ctl.autopilot.plan.health import disagreement, is_down, is_unlinked, is_wor
 from ctl.autopilot.plan.shape import Shape
 from ctl.plan.change import Attach, Change, Join, Start
 from ctl.plan.placement import Location
-from ctl.snapshot import ClusterSnapshot, Member
+from ctl.snapshot import Address, ClusterSnapshot, Member
 from gossip.slots import SlotSet
 
 RETENTION_S = 3600.0
-"""How long failures and slot moves are remembered."""
+"""How long failures, dropouts and slot moves are remembered."""
 BACKOFF_MAX_S = 60.0
 IMBALANCE = 1.25
 """The load of the busiest shard, relative to the mean, above which a cluster is imbalanced."""
@@ -26,6 +26,22 @@ Condition = Literal[
 """The first six apply to a member, the others to the cluster. An unhealthy member is missing while a
 majority is healthy, and down once the other nodes agree.
 """
+
+
+class Link(NamedTuple):
+    """A replica's working link: the run IDs of its two ends, and the primary's node id."""
+
+    run_id: str
+    primary_id: str
+    primary_run_id: str
+
+
+class Dropout(NamedTuple):
+    """A replica went down, restarted or lost its link, although its primary was well."""
+
+    at_s: float
+    node_id: str
+    address: Address | None
 
 
 class Failures(NamedTuple):
@@ -46,7 +62,7 @@ class History:
     `caught_up` are the replicas that are in sync by their shard's record, or, without one, have all that
     their primary had at the previous observation.
     `failures` are by `subject_of` a change. `moves` are the slots that were moved for their load, with the
-    time. `zones` are all zones that have had data nodes.
+    time. `zones` are all zones that have had data nodes. `links` are by replica, and end with a dropout.
     """
 
     shape: Shape = field(default_factory=Shape)
@@ -57,6 +73,8 @@ class History:
     moves: tuple[tuple[float, SlotSet], ...] = ()
     zones: frozenset[str] = frozenset()
     was_formed: bool = False
+    links: Mapping[str, Link] = field(default_factory=dict)
+    dropouts: tuple[Dropout, ...] = ()
 
     def observed(self, observation: Observation) -> History:
         """The history with this observation added. `reconcile` expects that."""
@@ -75,6 +93,8 @@ class History:
             for replica in snapshot.replicas_of(primary)
             if is_working(replica) and _has_caught_up(replica, offset)
         )
+        links, dropped = self._followed_links(snapshot, since_s.keys())
+        dropouts = (*self.dropouts, *(Dropout(now_s, each.node_id, each.address) for each in dropped))
         return History(
             shape=self.shape.updated(snapshot),
             since_s=since_s,
@@ -85,7 +105,32 @@ class History:
             zones=self.zones
             | {Location.of(m).zone for m in snapshot.members if m not in snapshot.witnesses} - {""},
             was_formed=self.was_formed or not snapshot.uncovered,
+            links=links,
+            dropouts=tuple(each for each in dropouts if now_s - each.at_s < RETENTION_S),
         )
+
+    def _followed_links(
+        self, snapshot: ClusterSnapshot, conditions: Collection[tuple[Condition, str]]
+    ) -> tuple[dict[str, Link], list[Member]]:
+        """The links now, and the replicas that have dropped out since the previous observation."""
+        links, dropped = {}, []
+        for replica in snapshot.replicas:
+            node, primary = replica.node_id, snapshot.member(replica.line.primary_id or "")
+            if primary is None or not primary.healthy:
+                continue
+            link, before = Link(_run_id(replica), primary.node_id, _run_id(primary)), self.links.get(node)
+            if before and (before.primary_id, before.primary_run_id) == (
+                link.primary_id,
+                link.primary_run_id,
+            ):
+                is_out = ("down", node) in conditions or replica.link_state in ("down", "syncing")
+                if is_out or link.run_id not in ("", before.run_id):
+                    dropped.append(replica)
+                else:
+                    links[node] = before
+            if ("linked", node) in conditions:
+                links[node] = link
+        return links, dropped
 
     def acted(self, change: Change, now_s: float, *, failed: bool = False) -> History:
         """The history after a change that ended at `now_s`."""
@@ -108,6 +153,10 @@ def subject_of(change: Change) -> str:
 def shard_loads(snapshot: ClusterSnapshot, loads: Mapping[int, float]) -> dict[str, float]:
     """The load of each shard, by the id of its primary."""
     return {m.node_id: sum(loads.get(slot, 0.0) for slot in m.line.slots) for m in snapshot.slot_owners}
+
+
+def _run_id(member: Member) -> str:
+    return member.view.info.get("run_id", "") if member.view else ""
 
 
 def _has_caught_up(replica: Member, offset: int) -> bool:

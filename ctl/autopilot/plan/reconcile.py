@@ -57,7 +57,9 @@ def reconcile(spec: Spec, observation: Observation, history: History) -> Decisio
     survey = Survey(spec, observation, observation.inspection, history)
     obstacle = _obstacle(survey)
     problems: list[Wait | Blocked] = []
-    for decision in _decisions(survey, repair.restart_stopped, *(() if obstacle else REPAIRS)):
+    for decision in _decisions(
+        survey, repair.restart_stopped, repair.rejoin_moved, *(() if obstacle else REPAIRS)
+    ):
         if isinstance(decision, Act):
             return decision
         problems.append(decision)

@@ -11,6 +11,7 @@ from ctl.autopilot.plan.survey import PATIENCE_S, Shard, Survey
 from ctl.plan.change import Join, Leave, Start, Stop
 from ctl.plan.create import why_not_empty
 from ctl.plan.failover import restart_loses_keys
+from ctl.plan.findings.nodes import moved
 from ctl.plan.placement import best_replica
 from ctl.plan.repairs import Meet
 from ctl.snapshot import Member, NodeView
@@ -40,6 +41,16 @@ def restart_stopped(survey: Survey) -> Iterator[Proposal]:
             )
             continue
         yield survey.act(f"start {address}", f"the process of {address} is not running", [Start(address)])
+
+
+def rejoin_moved(survey: Survey) -> Iterator[Proposal]:
+    """Tells members each other's new addresses. If all have moved, none can find another by itself."""
+    snapshot = survey.snapshot
+    for view in snapshot.views:
+        if lost := moved(snapshot, view):
+            reason = f"{view.address} looks for {count(len(lost), 'member')} at an old address"
+            steps = (Meet(view.myself.node_id, member.node_id) for member in lost)
+            yield survey.act(f"rejoin {view.address}", reason, steps)
 
 
 def introduce(survey: Survey) -> Iterator[Proposal]:

@@ -13,9 +13,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from redis import Redis, RedisError
 
+from ctl.execute.local import cluster as local
 from ctl.execute.local import ports
 from ctl.execute.local.node_files import remove_tree
+from programs import program
 from shoal.testing import Cluster
 from waiting import TIMEOUT_S, wait_until
 
@@ -81,6 +84,48 @@ def test_an_interrupted_creation_is_finished(ctl: Any, tmp_path: Path) -> None:
         assert "paused by" in ctl("autopilot", file, *ONCE, status=1)
         ctl("autopilot", file, "--resume")
         assert "settled" in ctl("autopilot", file, *ONCE)
+
+
+@pytest.mark.extended
+def test_the_nodes_of_the_file_override_an_exported_address(ctl: Any, tmp_path: Path) -> None:
+    with (
+        Cluster(shards=2, replicas=0, config=PATIENT) as production,
+        Cluster(shards=1, replicas=0, joined=False, config=PATIENT) as staging,
+    ):
+        exported, [own] = production.nodes[0].address, staging.nodes
+        file = declare(tmp_path, shards=1, replicas=0, nodes=[own.address])
+        assert "move" in ctl("autopilot", file, "--dry-run", "--addr", exported)
+        said = ctl("autopilot", file, *ONCE, SHOAL_ADDR=exported)
+        assert b"cluster_size:2" in production.nodes[0].call("CLUSTER", "INFO")
+        assert b"cluster_state:ok" in own.call("CLUSTER", "INFO")
+        assert "SHOAL_ADDR is ignored" in said
+        own.call("CONFIG", "SET", "requirepass", "secret")
+        assert "settled" in ctl("autopilot", file, *ONCE, SHOAL_ADDR=f"redis://:secret@{own.address}")
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("server", ["shoal", "redis-server"])
+def test_nodes_that_all_return_at_new_addresses_are_rejoined(
+    ctl: Any, tmp_path: Path, free_run: Callable[[int], int], server: str
+) -> None:
+    old, new = (first := free_run(8)), first + 4
+    options = ["--server", server if server == "shoal" else program(server), "--base-port", str(old)]
+    ctl("create", "--nodes", "4", "--replicas", "1", *options, "--node-option", "cluster-node-timeout=15000")
+    ctl("call", "--node", "primaries", "SET", "key", "kept", status=None)
+    ctl("call", "SAVE")
+    ctl("stop")
+    for at in range(4):
+        conf = ctl.directory / str(old + at) / "node.conf"
+        conf.write_text(conf.read_text().replace(f"port {old + at}", f"port {new + at}"))
+    local.launch(ctl.cluster, ctl.cluster.nodes)
+    pool = [f"127.0.0.1:{new + at}" for at in range(4)]
+    for at in range(4):
+        with Redis(port=new + at) as client:
+            wait_until(client.ping, not_yet=RedisError)
+    file = declare(tmp_path, shards=2, replicas=1, nodes=pool)
+    assert "rejoin" in ctl("autopilot", file, "--dry-run")
+    assert ctl.json("autopilot", file, *ONCE)["shape"] == "2 shards with 1 replica each"
+    assert "kept" in ctl("call", "--addr", pool[0], "--node", "primaries", "GET", "key", status=None)
 
 
 @pytest.mark.extended

@@ -87,6 +87,49 @@ def test_a_lost_replica_stays_until_its_replacement_has_caught_up():
         assert isinstance(reconcile(cluster.spec, observation, cluster.history), expected)
 
 
+def drop_out(cluster, node, how):
+    """One short outage, which the autopilot sees begin and end."""
+    if how == "down":
+        cluster.kill(node)
+        cluster.tick()
+        cluster.revive(node)
+    elif how == "link":
+        cluster.infos[node]["master_link_status"] = "down"
+        cluster.tick()
+        cluster.infos[node]["master_link_status"] = "up"
+    else:
+        cluster.infos[node]["run_id"] = str(cluster.now_s)
+    cluster.tick()
+
+
+@pytest.mark.parametrize("how", ["down", "link", "restart"])
+def test_a_flapping_replica_is_replaced_and_then_the_last_spare(how):
+    cluster = formed("-" * 8, 3, 1)
+    flapping = cluster[4]
+    for _ in range(5):
+        assert not cluster.acts
+        drop_out(cluster, flapping, how)
+    assert isinstance(cluster.settle(), Settled)
+    assert cluster.acts[0].reason.startswith("192.0.2.5:6379 keeps dropping out")
+    assert cluster.sizes == [2, 2, 2]
+    assert flapping not in cluster.members
+    cluster.kill(cluster[5])
+    cluster.settle()
+    assert cluster[7] in cluster.members
+
+
+def test_a_replica_is_not_blamed_for_rare_outages_or_those_of_its_primary():
+    cluster = formed("-" * 7, 3, 1)
+    replica = cluster[4]
+    for _ in range(6):
+        drop_out(cluster, replica, "down")
+        cluster.now_s += 200
+    for _ in range(6):
+        cluster.infos[cluster.lines[replica].primary_id]["run_id"] = str(cluster.now_s)
+        drop_out(cluster, replica, "link")
+    assert not cluster.acts
+
+
 def test_nodes_with_keys_or_of_another_cluster_are_not_used():
     cluster = formed("-" * 9, 3, 1)
     cluster.infos[cluster[6]] |= KEYS
