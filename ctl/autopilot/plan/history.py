@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Literal, NamedTuple
@@ -17,6 +18,9 @@ from gossip.slots import SlotSet
 RETENTION_S = 3600.0
 """How long failures, dropouts and slot moves are remembered."""
 BACKOFF_MAX_S = 60.0
+DROPOUTS_MAX = 5
+FLAPPING_S = 1800.0
+"""A replica is flapping after DROPOUTS_MAX dropouts within this time."""
 IMBALANCE = 1.25
 """The load of the busiest shard, relative to the mean, above which a cluster is imbalanced."""
 
@@ -75,6 +79,7 @@ class History:
     was_formed: bool = False
     links: Mapping[str, Link] = field(default_factory=dict)
     dropouts: tuple[Dropout, ...] = ()
+    flapping: frozenset[str] = frozenset()
 
     def observed(self, observation: Observation) -> History:
         """The history with this observation added. `reconcile` expects that."""
@@ -95,8 +100,10 @@ class History:
         )
         links, dropped = self._followed_links(snapshot, since_s.keys())
         dropouts = (*self.dropouts, *(Dropout(now_s, each.node_id, each.address) for each in dropped))
+        recent = Counter(each.node_id for each in dropouts if now_s - each.at_s < FLAPPING_S)
+        flapping = frozenset(m.node_id for m in snapshot.replicas if recent[m.node_id] >= DROPOUTS_MAX)
         return History(
-            shape=self.shape.updated(snapshot),
+            shape=self.shape.updated(snapshot, flapping),
             since_s=since_s,
             offsets=offsets,
             caught_up=caught_up,
@@ -107,7 +114,12 @@ class History:
             was_formed=self.was_formed or not snapshot.uncovered,
             links=links,
             dropouts=tuple(each for each in dropouts if now_s - each.at_s < RETENTION_S),
+            flapping=flapping,
         )
+
+    def has_flapped(self, address: Address) -> bool:
+        """Whether the node at this address kept dropping out, even under a former id."""
+        return sum(each.address == address for each in self.dropouts) >= DROPOUTS_MAX
 
     def _followed_links(
         self, snapshot: ClusterSnapshot, conditions: Collection[tuple[Condition, str]]

@@ -29,11 +29,11 @@ class Shape:
     size: int = 0
     working: frozenset[str] = frozenset()
 
-    def updated(self, snapshot: ClusterSnapshot) -> Shape:
-        """The shape after one more observation."""
+    def updated(self, snapshot: ClusterSnapshot, flapping: frozenset[str]) -> Shape:
+        """The shape after one more observation. The `flapping` replicas never count as working."""
         shard_of = _assign_shards(snapshot, self.shard_of)
         nodes = {m.node_id: m for m in snapshot.members if _is_shard(shard_of[m.node_id])}
-        working = frozenset(node for node, member in nodes.items() if is_working(member))
+        working = frozenset(node for node, member in nodes.items() if is_working(member)) - flapping
         if self.shard_of:
             known = {node for node in nodes if _is_shard(self.shard_of.get(node, NO_SHARD))}
             damaged = {shard_of[node] for node in known - working}

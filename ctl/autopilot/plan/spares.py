@@ -90,7 +90,9 @@ def reliable(survey: Survey, candidates: Sequence[Candidate], needed: int = 1) -
     """Passes over the candidates that keep failing or have flapped. If too few are left, those take turns."""
     failing = [each for each in candidates if survey.keeps_failing(each.address)]
     failing.sort(key=lambda each: survey.history.failures[str(each.address)].last_s)
-    failing[:0] = [each for each in candidates if each not in failing and survey.has_flapped(each.address)]
+    failing[:0] = [
+        each for each in candidates if each not in failing and survey.history.has_flapped(each.address)
+    ]
     others = [each for each in candidates if each not in failing]
     return others + failing[: max(0, needed - len(others))]
 

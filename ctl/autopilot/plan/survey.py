@@ -28,9 +28,6 @@ PATIENCE_S = 30.0
 """How long the nodes get to settle a matter by themselves, however short the grace period is."""
 UNLINKED_MAX_S = 300.0
 """A replica reports its link as down also while its primary writes the snapshot for it."""
-DROPOUTS_MAX = 5
-"""A replica is flapping after this many dropouts within `FLAPPING_S`, or ten grace periods if longer."""
-FLAPPING_S = 600.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,17 +100,6 @@ class Survey:
         failures = self.history.failures.get(str(address))
         return failures is not None and failures.times > 1
 
-    def has_flapped(self, address: Address) -> bool:
-        """Whether the node at this address kept dropping out, even under a former id."""
-        return sum(each.address == address for each in self.history.dropouts) >= DROPOUTS_MAX
-
-    def _is_flapping(self, member: Member) -> bool:
-        since_s = self.observation.now_s - max(FLAPPING_S, 10 * self.spec.grace_period_s)
-        recent = (each for each in self.history.dropouts if each.at_s > since_s)
-        return (
-            not member.is_primary and sum(each.node_id == member.node_id for each in recent) >= DROPOUTS_MAX
-        )
-
     @cached_property
     def lost(self) -> dict[Member, str]:
         """The lost members, each with a phrase that says why."""
@@ -125,7 +111,7 @@ class Survey:
             patience_s = UNLINKED_MAX_S if may_be_syncing else PATIENCE_S
             if self.has_lasted(max(grace_s, patience_s), "unlinked", member):
                 lost[member] = f"{member.name} cannot connect to its primary"
-            elif self._is_flapping(member):
+            elif member.node_id in self.history.flapping:
                 lost[member] = f"{member.name} keeps dropping out"
             elif not self.has_lasted(0, "down", member):
                 continue

@@ -103,8 +103,10 @@ def drop_out(cluster, node, how):
 
 
 @pytest.mark.parametrize("how", ["down", "link", "restart"])
-def test_a_flapping_replica_is_replaced_and_then_the_last_spare(how):
+@pytest.mark.parametrize("replicas", [1, None])
+def test_a_flapping_replica_is_replaced_and_then_the_last_spare(how, replicas):
     cluster = formed("-" * 8, 3, 1)
+    cluster.declare(replicas=replicas)
     flapping = cluster[4]
     for _ in range(5):
         assert not cluster.acts
@@ -123,7 +125,7 @@ def test_a_replica_is_not_blamed_for_rare_outages_or_those_of_its_primary():
     replica = cluster[4]
     for _ in range(6):
         drop_out(cluster, replica, "down")
-        cluster.now_s += 200
+        cluster.now_s += 500
     for _ in range(6):
         cluster.infos[cluster.lines[replica].primary_id]["run_id"] = str(cluster.now_s)
         drop_out(cluster, replica, "link")
