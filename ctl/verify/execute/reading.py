@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
+from functools import partial
 from typing import Any
 
 import trio
@@ -127,16 +129,18 @@ def _pairs(reply: list[Any]) -> dict[bytes, Any]:
     return {name: value for name, value in zip(reply[::2], reply[1::2], strict=False) if type(name) is bytes}
 
 
-async def read_definitions(side: ServerReader, node: Address, *, indexes: bool) -> Definitions:
-    async def listing(*command: str | bytes) -> list[Any]:
-        """Empty if the server lacks the feature, or the index has just been dropped."""
-        [reply] = await side.ask(node, [command])
-        if not isinstance(reply, ReplyError):
-            return list(reply)
-        if any(sign in reply.text.lower() for sign in ("unknown", "not found", "no such index")):
-            return []
-        raise refusal(node, str(command[0]), reply)
+async def _listing(side: ServerReader, node: Address, *command: str | bytes) -> list[Any]:
+    """Empty if the server lacks the feature, or the index has just been dropped."""
+    [reply] = await side.ask(node, [command])
+    if not isinstance(reply, ReplyError):
+        return list(reply)
+    if any(sign in reply.text.lower() for sign in ("unknown", "not found", "no such index")):
+        return []
+    raise refusal(node, str(command[0]), reply)
 
+
+async def read_definitions(side: ServerReader, node: Address, *, indexes: bool) -> Definitions:
+    listing = partial(_listing, side, node)
     found: dict[tuple[Subject, bytes], ValueSummary] = {}
     for library in map(_pairs, await listing("FUNCTION", "LIST", "WITHCODE")):
         code = hash(library[b"library_code"])
@@ -164,16 +168,17 @@ async def read_definitions(side: ServerReader, node: Address, *, indexes: bool) 
 async def read_documents(side: ServerReader, index: bytes) -> int | None:
     """How many documents an index has on all shards, once it is built; None if there is no such index.
 
-    A query is asked first, because the figure of FT.INFO may include expired keys.
+    A query is preferred, because the figure of FT.INFO may include expired keys.
     """
 
-    async def ask(*command: str | bytes | int) -> Any:
-        [reply] = await side.ask(side.nodes[0], [command])
-        return reply if isinstance(reply, list) else []
+    async def build_state(node: Address) -> dict[bytes, Any]:
+        return _pairs(await _listing(side, node, "FT.INFO", index))
 
-    deadline = trio.current_time() + side.timeout_s
-    while int((info := _pairs(await ask("FT.INFO", index))).get(b"indexing", 0)):
-        if trio.current_time() > deadline:
+    progress, deadline = None, math.inf
+    while int((info := (await side.on_each(build_state))[side.nodes[0]]).get(b"indexing", 0)):
+        if info[b"percent_indexed"] != progress:
+            progress, deadline = info[b"percent_indexed"], trio.current_time() + side.timeout_s
+        elif trio.current_time() > deadline:
             raise CtlError(
                 f"the search index '{name_of(index)}' of {side.nodes[0]} is still being built",
                 "Give a longer --timeout.",
@@ -181,8 +186,9 @@ async def read_documents(side: ServerReader, index: bytes) -> int | None:
         await trio.sleep(_INDEXING_POLL_S)
     if not info:
         return None
-    found = await ask("FT.SEARCH", index, "*", "LIMIT", 0, 0, "TIMEOUT", round(side.timeout_s * 1000))
-    return int(found[0] if found else info[b"num_docs"])
+    query = "FT.SEARCH", index, "*", "LIMIT", 0, 0, "TIMEOUT", round(side.timeout_s * 1000)
+    [found] = await side.ask(side.nodes[0], [query])
+    return int(info[b"num_docs"] if isinstance(found, ReplyError) else found[0])
 
 
 def _index(info: dict[bytes, Any], synonyms: dict[bytes, Any]) -> ValueSummary:
