@@ -9,7 +9,7 @@ from collections.abc import Callable
 
 import pytest
 
-from gossip.admin import FailoverMode
+from gossip.admin import FailoverMode, SlotAction
 from gossip.core import Core
 from gossip.health import DownReason
 from gossip.settings import Settings
@@ -17,6 +17,7 @@ from gossip.testing.checkers import InvariantError
 from gossip.testing.cluster import BUS_PORT, PORT
 from gossip.testing.durable.cluster import SLOTS, DurableCluster
 from gossip.testing.durable.handover import Handover
+from gossip.testing.durable.storage import FileVersion
 
 TIMEOUT_MS = 1_000
 LONG_MS = 3_000
@@ -346,6 +347,46 @@ def test_a_primary_with_synced_files_restarts_without_its_partner() -> None:
     assert cluster.writes_within(2 * TIMEOUT_MS + 1_000)
 
 
+def empty_and_reset(cluster: DurableCluster, number: int, *, hard: bool = False) -> None:
+    """Nobody has the time to miss the node."""
+    cluster.crash(number)
+    cluster.machine(number).versions = [FileVersion()]
+    cluster.start(number)
+    assert cluster.order(number, "reset", lambda core, now_ms: core.reset(now_ms, hard=hard))
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("way", ["soft", "hard", "met again"])
+@pytest.mark.parametrize("copies", [3, 2])
+def test_writes_resume_if_the_primary_is_reset(copies: int, way: str) -> None:
+    cluster = formed(copies - 1, 4 - copies, (2, 3, 4), may_shrink=copies == 2)
+    empty_and_reset(cluster, 1, hard=way == "hard")
+    if way == "met again":
+        cluster.act(1, lambda core, now_ms: core.meet(cluster[4].ip, PORT, BUS_PORT, now_ms))
+    assert cluster.writes_within(TIMEOUT_MS + 1_000)
+    assert in_sync(cluster) == set(range(2, copies + 1))
+
+
+@pytest.mark.extended
+def test_an_outdated_replica_does_not_replace_a_reset_primary() -> None:
+    cluster = formed(1, 2, (2, 3, 4), may_shrink=True)
+    fall_behind(cluster, 2)
+    empty_and_reset(cluster, 1)
+    assert not cluster.writes_within(2 * TIMEOUT_MS)
+    assert cluster.core(2).election_wait[0] == "not-in-sync"
+
+
+@pytest.mark.extended
+def test_a_reset_primary_is_replaced_while_it_imports_its_first_slot() -> None:
+    cluster, source = formed(1, 3, (1, 2, 5)), 1
+    assert cluster.replicate(4, 3)
+    assert cluster.advance_until(lambda: cluster.core(4).is_in_sync, LONG_MS)
+    slot = SLOTS[0], SlotAction.IMPORTING, cluster.name_of(source)
+    cluster.act(4, lambda core, now_ms: core.set_slot(*slot, now_ms, told=True))
+    empty_and_reset(cluster, 3)
+    assert cluster.advance_until(lambda: cluster.core(4).state.me.is_primary, TIMEOUT_MS)
+
+
 FAULTS: dict[str, tuple[Callable[[DurableCluster, int], None], int]] = {
     "killed": (DurableCluster.crash, 1_000),
     "hangs": (DurableCluster.pause, TIMEOUT_MS + 1_000),
@@ -460,4 +501,32 @@ def test_a_forgotten_node_brings_back_no_record_from_before_redis_rule() -> None
     cluster.act(1, lambda core, now_ms: core.meet(ip, PORT, BUS_PORT, now_ms))
     cluster.advance(LONG_MS)
     assert cluster.core(1).record == record
+    assert cluster.writes_within(500)
+
+
+@pytest.mark.extended
+def test_a_forgotten_voter_brings_back_no_record_after_two_returns_to_redis_rule() -> None:
+    cluster = formed(2, 2, voters=(1, 3, 4))
+    cluster.configure(range(1, 6), forget_ttl_ms=TIMEOUT_MS)
+
+    def set_voters(*voters: int) -> None:
+        assert cluster.try_set_voters(1, list(voters))
+        assert cluster.advance_until(lambda: all(c.next_voters is None for c in cluster.cores()), 2 * LONG_MS)
+        cluster.advance(500)
+
+    cluster.crash(3)
+    cluster.ledger.give_up_records()
+    set_voters()
+    cluster.crash(5)  # it still knows 3
+    cluster.forget(3)
+    cluster.forget(5)
+    set_voters(1, 2, 4)
+    set_voters()
+    voter_set = cluster.core(1).state.voter_set
+    cluster.start(5)
+    cluster.act(1, lambda core, now_ms: core.meet(cluster[5].ip, PORT, BUS_PORT, now_ms))
+    cluster.advance(TIMEOUT_MS)
+    cluster.start(3)
+    cluster.advance(LONG_MS)
+    assert [cluster.core(number).state.voter_set for number in (1, 2, 4, 5)] == [voter_set] * 4
     assert cluster.writes_within(500)
