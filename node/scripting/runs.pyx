@@ -238,14 +238,16 @@ cdef class ScriptCalls(Commands):
                 )
         if call.slot == NO_SLOT:
             return 0
-        if self._state.holds != NULL and self._state.holds[call.slot] and run.slot not in (NO_SLOT, call.slot):
-            if call.command.flags & WRITE:  # the script could not wait for a slot that it did not name
+        cdef bint is_served = bytearray_data(run.client.served)[call.slot] == SERVED
+        # With a record, a key that the script has not declared may be in flight, or on the other side of an open slot.
+        cdef bint is_unchecked = not is_served and self._dispatcher.effects.guard.is_on and not _declares_keys(run, call)
+        if self._state.holds != NULL and self._state.holds[call.slot] and (is_unchecked or run.slot not in (NO_SLOT, call.slot)):
+            if call.command.flags & WRITE:  # the script could not wait for what it did not name
                 with gil:
                     return call.fail(_in_script(b"TRYAGAIN", call.command))
         if self._state.is_reserved(call.slot, call.command.flags & WRITE):
             return call.reply_error(b"ERR Script attempted to access an undeclared key that a transaction across shards has reserved")
-        cdef bint is_served = bytearray_data(run.client.served)[call.slot] == SERVED
-        if not is_served and self._dispatcher.checks.route(call, call.slot, call.slot == run.slot):
+        if not is_served and self._dispatcher.checks.route(call, call.slot, call.slot == run.slot and not is_unchecked):
             with gil:
                 return call.fail(_in_script(call.error.start[:call.error.size], call.command))
         if run.flags != UNDECLARED and not run.flags & ALLOW_CROSS_SLOT_KEYS:
@@ -253,6 +255,17 @@ cdef class ScriptCalls(Commands):
                 return call.reply_error(b"ERR Script attempted to access keys that do not hash to the same slot")
             run.slot = call.slot
         return 0
+
+
+cdef bint _declares_keys(Run run, Call call) except -1 with gil:
+    """Whether the script has declared the call's keys. After a SELECT, the same names are other keys."""
+    cdef list request = run.argv, arguments = call.arguments()
+    cdef list declared = request[3:3 + int(request[2])]
+    cdef int number
+    for number in range(call.key_count):
+        if arguments[call.keys()[number]] not in declared:
+            return False
+    return run.client.db is run.db
 
 
 cdef inline bint _is_publish(Call call) noexcept nogil:
@@ -281,7 +294,7 @@ cdef int _confine(Run run, Call call) except -1 nogil:
     cdef int route = call.command.route
     if route == FANOUT or route >= SESSION:
         with gil:
-            if needs_other_nodes(call.command, call.db.only_slot >= 0):
+            if needs_other_nodes(call.command, call.arguments(), call.db.only_slot >= 0, run.slot, run.client.served):
                 return call.fail(
                     b"ERR A script runs on one shard, so it cannot call '%b' on a proxy port. %b"
                     % (call.command.title, _remedy(call.command))
