@@ -264,7 +264,11 @@ class DrillRunner:
         fault_ms = self._records.reached_ms.get("fault")
         if self._logs is not None and fault_ms is not None:
             for mark in self._logs.marks(self._names, self._fault_at_s):
-                self._records.add(replace(mark, at_ms=fault_ms + mark.at_ms))
+                logged = replace(mark, at_ms=fault_ms + mark.at_ms)
+                if mark.kind == "fail" and not self._logs_suspicions:  # the polls may have missed it
+                    text = mark.text.replace("as failing (quorum reached)", "as suspected, at the latest")
+                    self._records.add(replace(logged, kind="pfail", text=text))
+                self._records.add(logged)
 
     async def _poll(self, clients: trio.CancelScope) -> None:
         """Polls the nodes until the clients stop; for what their logs do not have."""
