@@ -11,7 +11,7 @@ from ctl.backup.plan.selection import EVERYTHING, KeySelection
 from ctl.backup.plan.stream import CommandInfo, check_commands, command_table, databases, pop_and_push, split
 from ctl.importing.plan import plan_import
 from ctl.plan.steps import PlanError
-from ctl.sources.plan.origin import DataSource
+from ctl.sources.plan.origin import DataSource, is_keydb
 
 THREE = KeySelection(databases=((3, 0),))
 
@@ -93,3 +93,9 @@ def test_a_pause_long_enough_for_a_sentinel_failover_gives_a_warning(clusters: A
 
     assert "Give a shorter --pause" in risks("cutover", watched=True)
     assert "down-after" not in risks("copy", watched=True) + risks("cutover", watched=False)
+
+
+def test_a_scan_of_keydb_warns_of_its_ttls_of_members(clusters: Any) -> None:
+    origin = DataSource("there", keys=5, is_keydb=is_keydb({"mvcc_depth": "0"}))
+    assert "KeyDB's TTLs of members" in planned(clusters, origin, mode="scan").risks[0]
+    assert not planned(clusters, origin, mode="copy").risks
