@@ -6,6 +6,7 @@ or applied twice. Only requests for the slots of these keys are checked (`Server
 
 Some changes pass no check: a key expires, a database is flushed, or a client that was blocked on another key
 moves an element to this one. Such changes are recorded (`changed`), and the key is sent again.
+In a shard with a record a flush waits too, since a successor removes only the copies of keys that it has.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from collections.abc import Iterable
 from node.client.blocks import Block
 from node.client.client import Client
 from node.client.registry import POSTPONED
+from node.client.transaction import key_databases
 from node.context import NodeContext
 from node.dataset.changes import Change, EventClass, Watcher
 from node.dataset.database import Database
@@ -68,17 +70,17 @@ class KeysInFlight:
     ) -> Block | None:
         """A Block if the request would write or reserve a key in flight: it waits, and is then run again."""
         reads_now = command.flags & Flag.READONLY and command.name != b"_RESERVE"
-        if not self._waiting or not command.has_keys or reads_now:
+        if not self._waiting or reads_now or (client.in_transaction and command.is_queued):
             return None
-        if client.in_transaction and command.is_queued:
-            return None
+        if not command.has_keys:
+            may_flush = command.flags & Flag.WRITE and self._clients.guard.is_on
+            return _wait(client, next(iter(self._waiting.values()))) if may_flush else None
         try:
             keys = command.keys_of(argv)
         except ValueError:
             return None  # the handler reports what is wrong with the request
-        index = client.db.index
-        for position, flags in keys:
-            waiting = self._waiting.get((index, argv[position]))
+        for db, (position, flags) in zip(key_databases(client, command, len(keys)), keys, strict=True):
+            waiting = self._waiting.get((db.index, argv[position]))
             if waiting is not None and not flags & KeyFlag.RO:
                 return _wait(client, waiting)
         return None

@@ -11,7 +11,7 @@ from ctl.backup.plan.selection import EVERYTHING, KeySelection
 from ctl.backup.plan.stream import CommandInfo, check_commands, command_table, databases, pop_and_push, split
 from ctl.importing.plan import History, lost_data, plan_import
 from ctl.plan.steps import PlanError
-from ctl.sources.plan.origin import DataSource
+from ctl.sources.plan.origin import DataSource, is_keydb
 
 THREE = KeySelection(databases=((3, 0),))
 
@@ -125,3 +125,9 @@ def test_shards_may_come_and_go_but_not_vanish() -> None:
     assert lost_data([OLD, OTHER], [OLD], {"run", "other run"}) is None
     assert lost_data([OLD, OTHER], [OLD], {"run"})
     assert lost_data([], [OLD])
+
+
+def test_a_scan_of_keydb_warns_of_its_ttls_of_members(clusters: Any) -> None:
+    origin = DataSource("there", keys=5, is_keydb=is_keydb({"mvcc_depth": "0"}))
+    assert "KeyDB's TTLs of members" in planned(clusters, origin, mode="scan").risks[0]
+    assert not planned(clusters, origin, mode="copy").risks
