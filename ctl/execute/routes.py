@@ -75,6 +75,12 @@ class SlotRouter:
     def owner(self, slot: int) -> Address:
         return self._owners[slot]
 
+    async def check_capacity(self, node: Address, commands: Sequence[Command]) -> None:
+        """Raises CtlError if ctl has lost its lock, or `node` would evict keys for `commands`."""
+        self._check_lock()
+        if self._watch is not None:
+            await self._watch.check(node, commands)
+
     async def check_evictions(self) -> None:
         """Raises CtlError if a node has evicted keys since it was first sent something, and may not."""
         if self._watch is not None:
@@ -124,10 +130,8 @@ class SlotRouter:
         db: int,
     ) -> None:
         """Adds each command's answer to `results`, or the reason to resend it (empty after MOVED)."""
-        self._check_lock()
         some = [commands[number] for number in numbers]
-        if self._watch is not None:
-            await self._watch.check(node, some)
+        await self.check_capacity(node, some)
         try:
             replies = await self.fleet.pipeline(node, some, timeout_s=CALL_TIMEOUT_S, db=db)
         except LinkError as error:

@@ -22,6 +22,7 @@ import trio
 
 from ctl.backup.execute.restore.compaction_rules import NEEDS_ONE_SLOT, SERIES, RuleTracker, source_of
 from ctl.backup.execute.restore.indexes import IndexLoader
+from ctl.backup.execute.restore.large_values import SMALL_BYTES, LargeValueSender
 from ctl.backup.execute.restore.reencode import WAYS, Reencoder, is_unreadable, rewritten
 from ctl.backup.plan.backup import OwnedKeyFilter
 from ctl.backup.plan.restore import CHOOSE_DATABASE, DatabaseMap, Existing, RestoreResult
@@ -75,6 +76,7 @@ class KeyLoader:
         self._existing = existing
         self._on_written = on_written
         self._refits = Reencoder()
+        self._large_values = LargeValueSender(routes)
         self._batches: dict[tuple[Address, int], KeyBatch] = {}
         self._queues: dict[Address, trio.MemorySendChannel[KeyBatch]] = {}
 
@@ -154,6 +156,8 @@ class KeyLoader:
 
     async def _send(self, slots: Sequence[int], entries: Sequence[Entry], db: int) -> list[RoutedReply]:
         commands = [restore_command(entry, replace=self._existing == "replace") for entry in entries]
+        if max(map(_size_bytes, entries)) > SMALL_BYTES:
+            return await self._large_values.send(slots, commands, db)
         return await self.routes.send(slots, commands, db=db)
 
     async def _send_anew(self, batch: KeyBatch, answers: list[RoutedReply], dialect: RdbDialect) -> None:
