@@ -2,6 +2,9 @@
 """WAIT, and REPLCONF with which a primary asks for offsets and its replicas answer, in the durable mode in every
 turn. `node.commands.replication` has REPLCONF's other options.
 
+REPLCONF FENCE lease-ms lets a backup cut between transactions across shards (`node.dispatch.reservations`). Like any
+administrative command it waits for those that have reserved slots here. REPLCONF FENCE 0 says whether the fence has held, and ends it.
+
 Source: https://redis.io/commands/wait/
 """
 
@@ -21,6 +24,9 @@ from node.commands.replication import configure_link
 from node.registry.spec import ADMIN, ALLOW_BUSY, BLOCKING, LOADING, NOSCRIPT, STALE, Route, compiled
 from node.replication.primary import Primary
 from node.replication.service import Replication
+
+cdef enum:
+    FENCE_MS_MAX = 60_000
 
 
 cdef int wait(Call call) except -1 nogil:
@@ -81,9 +87,24 @@ cdef int _configure(Call call) except -1 with gil:
             reader.is_awaited = True
             reader.wants_sync |= call.arg_is(2, b"aof")
         return 0
+    if call.argc == 3 and call.arg_is(1, b"fence"):
+        return _fence(call)
     call.client.has_state = True
     arguments = replication, access, call.client, call.arguments()
     return call.reply_bytes((<Dispatcher> call.dispatcher).call_service(configure_link, arguments))
+
+
+cdef int _fence(Call call) except -1:
+    cdef int64_t lease_ms
+    reservations = (<Dispatcher> call.dispatcher).checks.reservations
+    if not parse_integer(call.argv[2], call.sizes[2], &lease_ms) or not 0 <= lease_ms <= FENCE_MS_MAX:
+        return call.reply_error(b"ERR value is out of range")
+    if not lease_ms:
+        return call.reply_integer(reservations.unfence(call.client))
+    if reservations.has_writes():  # nothing waits during a slow script
+        return call.reply_error(b"TRYAGAIN A transaction across shards is in progress")
+    reservations.fence(call.client, lease_ms)
+    return call.reply(b"+OK\r\n", 5)
 
 
 compiled(

@@ -3,6 +3,8 @@
     read the slot map → PSYNC to all sources at the same time → write, parse and count the files as they come
     → read the map again: slot owners must be unchanged → manifest, fsync, rename
 
+If the cluster has transactions across shards, they are held back until all snapshots have begun.
+
 Each file is parsed while it is written, so a finished backup is known to be complete: its records, checksum
 and keys have been read once. Keys in slots that a node does not own (left by a failover or a move) are
 counted; `restore` skips them.
@@ -21,7 +23,9 @@ from typing import TypeVar
 
 import trio
 
+from ctl.backup.execute.fence import LEASE_MS, fenced
 from ctl.backup.execute.files import ChecksummedFile, new_directory
+from ctl.backup.plan.archive.following import data_primaries, is_shoal
 from ctl.backup.plan.backup import (
     KEPT_SETTINGS,
     UNSHARDED,
@@ -39,18 +43,21 @@ from ctl.backup.plan.backup import (
 )
 from ctl.errors import CtlError
 from ctl.execute.fleet import Credentials, Fleet, concurrently
-from ctl.execute.gather import gather
+from ctl.execute.gather import gather, reply_text
 from ctl.execute.rdb import READ_BYTES, Cutter, Entry, Library
-from ctl.execute.replication_link import ReplicationLink, link_errors, open_link
+from ctl.execute.replication_link import ReplicationLink, SyncRefusedError, link_errors, open_link
 from ctl.execute.settings import current_settings
 from ctl.execute.users import shared_users
 from ctl.inspection import user_digest
 from ctl.plan.engines import replica_version
-from ctl.snapshot import Address, ClusterSnapshot
+from ctl.snapshot import Address, ClusterSnapshot, parse_info
 from ctl.text import count, listed
 from gossip.slots import SlotSet
+from node.resp.client import ReplyError
 
 SHOW_EVERY_S = 0.1
+CUT_ATTEMPTS = 5
+TRANSACTIONS = "cluster-proxy-transactions"
 Read = TypeVar("Read")
 NOTHING_KEPT = "Nothing was kept. Try again when the node answers, or with --from-replicas."
 
@@ -108,7 +115,20 @@ class BackupRequest:
 async def plan_backup(ask: BackupRequest) -> tuple[ShardSource, ...]:
     """The node that would supply each shard's snapshot. Raises CtlError."""
     async with Fleet(ask.credentials) as fleet:
-        return choose_sources(await gather(fleet, ask.seeds), replicas=ask.from_replicas)
+        sources = choose_sources(await gather(fleet, ask.seeds), replicas=ask.from_replicas)
+        await concurrently(partial(_require_permissions, fleet, each.address) for each in sources)
+        return sources
+
+
+async def _require_permissions(fleet: Fleet, node: Address) -> None:
+    """An invalid offset is refused after the ACL check, and starts no snapshot."""
+    with link_errors(node, ""):
+        async with await fleet.connect(node) as client:
+            replconf, psync = await client.pipeline([("REPLCONF", "capa", "eof"), ("PSYNC", "?", "none")])
+    if isinstance(replconf, ReplyError) and replconf.code == "NOPERM":
+        raise SyncRefusedError(node, replconf.text)
+    if isinstance(psync, ReplyError) and "not an integer" not in psync.text:
+        raise SyncRefusedError(node, psync.text)
 
 
 async def take_backup(ask: BackupRequest, on_progress: Callable[[TransferProgress], None]) -> Manifest:
@@ -131,7 +151,7 @@ async def _take(
         users = await shared_users(fleet, [view.address for view in before.views])
         meter = TransferMeter(on_progress, "waiting for snapshots")
         async with AsyncExitStack() as stack:
-            takers = await _open_all(fleet, sources, ask.timeout_s, stack)
+            takers, inexact = await _cut(fleet, before, sources, ask.timeout_s, stack)
             cuts = [taker.cut_at for taker in takers]
             meter.title = count(len(takers), "shard")
             await concurrently(partial(taker.take, temporary, meter) for taker in takers)
@@ -150,7 +170,7 @@ async def _take(
             cluster=cluster_of(before),
             current_epoch=max(view.current_epoch for view in before.views),
             shards=shards,
-            notes=(*unreported, *_notes(before, takers)),
+            notes=(*unreported, *inexact, *_notes(before, takers)),
             users={name: user_digest(rules) for name, rules in users.items()},
             nodes=tuple(member.node_id for member in before.members),
             number=ask.number,
@@ -190,6 +210,74 @@ async def _settings(
         return {}, (f"The manifest has no settings: {error.text}.",)
 
 
+async def _cut(
+    fleet: Fleet,
+    snapshot: ClusterSnapshot,
+    sources: tuple[ShardSource, ...],
+    timeout_s: float,
+    stack: AsyncExitStack,
+) -> tuple[list[ShardWriter], list[str]]:
+    """Starts the snapshots between two transactions across shards.
+
+    If that keeps failing, a backup with a note is better than none.
+    """
+    if not await _has_transactions(fleet, snapshot):
+        return await _open_all(fleet, sources, timeout_s, stack), []
+    primaries = data_primaries(snapshot)
+    for attempts_left in reversed(range(CUT_ATTEMPTS)):
+        async with AsyncExitStack() as links:
+            async with fenced(fleet, primaries.values()) as fence:
+                goals = await _wait_for_replicas(fleet, sources)
+                takers = await _open_all(fleet, sources, timeout_s, links)
+            behind = [
+                each.source.giver.name for each in takers if each.offset < goals.get(each.source.address, 0)
+            ]
+            why = fence.failure or (f"{behind[0]} was behind its primary" if behind else "")
+            if not why or not attempts_left:
+                await stack.enter_async_context(links.pop_all())
+                break
+        await trio.sleep(LEASE_MS / 1000)  # the transactions that have waited go first
+    if fence.unaware:
+        why = f"{primaries[min(fence.unaware)].name} runs an earlier release"
+    elif silent := [each.primary.name for each in sources if not each.primary.reachable]:
+        why = f"{silent[0]} did not answer"
+    return takers, [f"Transactions across shards may be in the backup in part: {why}."] if why else []
+
+
+async def _has_transactions(fleet: Fleet, snapshot: ClusterSnapshot) -> bool:
+    """Whether transactions across shards may be running."""
+    if sum(map(is_shoal, data_primaries(snapshot).values())) < 2:
+        return False
+    try:
+        found = await current_settings(fleet, snapshot, [TRANSACTIONS])
+    except CtlError:
+        return True  # this user may not read the setting
+    return any(each.get(TRANSACTIONS) == "yes" for each in found.values())
+
+
+async def _wait_for_replicas(fleet: Fleet, sources: tuple[ShardSource, ...]) -> dict[Address, int]:
+    """Gives the sources that are replicas a moment to reach their primaries' offsets, and returns those."""
+    goals: dict[Address, int] = {}
+
+    async def offset_of(node: Address) -> int:
+        with link_errors(node, NOTHING_KEPT):
+            info = parse_info(reply_text(await fleet.call(node, "INFO", "replication")))
+        return int(info["master_repl_offset"])
+
+    async def wait(replica: Address, primary: Address) -> None:
+        goals[replica] = await offset_of(primary)
+        with trio.move_on_after(LEASE_MS / 2000):
+            while await offset_of(replica) < goals[replica]:
+                await trio.sleep(0.002)
+
+    await concurrently(
+        partial(wait, each.address, each.primary.address)
+        for each in sources
+        if not each.giver.is_primary and each.primary.reachable and each.primary.address
+    )
+    return goals
+
+
 async def _open_all(
     fleet: Fleet, sources: tuple[ShardSource, ...], timeout_s: float, stack: AsyncExitStack
 ) -> list[ShardWriter]:
@@ -211,6 +299,7 @@ class ShardWriter:
     def __init__(self, source: ShardSource, link: ReplicationLink, file: str, cut_at: float) -> None:
         self.source = source
         self.cut_at = cut_at
+        self.offset = link.position.offset
         self.tally = ShardCounts()
         self.libraries: set[bytes] = set()
         self._link = link
@@ -283,7 +372,7 @@ class ShardWriter:
             source_role="primary" if giver.is_primary else "replica",
             server=f"{server} {version}",
             replication_id=self._link.position.replication_id,
-            offset=self._link.position.offset,
+            offset=self.offset,
             rdb_version=self._cutter.version,
             size_bytes=self._size_bytes,
             sha256=self._sha256,

@@ -7,11 +7,13 @@ out of the rounds until then, so that a frozen node delays only one of them.
 from __future__ import annotations
 
 import re
+import statistics
 from collections.abc import Iterable
 from functools import partial
 
 import trio
 
+from ctl.backup.execute.fence import fenced
 from ctl.backup.plan.archive.checkpoints import InvalidRoundError, imports_in, shard_states
 from ctl.backup.plan.archive.following import data_primaries, own_cluster
 from ctl.backup.plan.archive.records import ShardState
@@ -38,7 +40,9 @@ _own_line = re.compile(r"^\S+ \S+ myself.*", re.MULTILINE).findall
 
 
 class Topology:
-    """`reports` has the latest report of each primary, by ID."""
+    """`reports` has the latest report of each primary, by ID. `clock_offset_ms` is the nodes' median Unix
+    time minus trio's time.
+    """
 
     def __init__(self, fleet: Fleet, seeds: tuple[Address, ...], snapshot: ClusterSnapshot) -> None:
         self.fleet = fleet
@@ -47,10 +51,15 @@ class Topology:
         self._is_stale = trio.Event()
         self._roles: dict[Address, int] = {}
         self._failure = ""
+        self._without_fence: set[tuple[str, str]] = set()  # IDs, with the release that they ran
         self._adopt(snapshot)
 
     def _adopt(self, snapshot: ClusterSnapshot) -> None:
         self.snapshot = snapshot
+        times_us = [int(time) for view in snapshot.views if (time := view.info.get("server_time_usec"))]
+        self.clock_offset_ms = (
+            round(statistics.median_low(times_us) / 1000 - trio.current_time() * 1000) if times_us else None
+        )
         self.primaries = data_primaries(snapshot)
         self.reports = {node_id: each.view for node_id, each in self.primaries.items() if each.view}
 
@@ -83,13 +92,21 @@ class Topology:
         return snapshot
 
     async def read_round(self) -> tuple[ShardState, ...]:
-        """Raises InvalidRoundError."""
-        first = await self._read_all(self.reports)
+        """Reads between transactions across shards. Raises InvalidRoundError."""
+        asked = {node_id: self.primaries[node_id] for node_id in self.reports.keys() & self.primaries.keys()}
+        aware = [each for each in asked.values() if (each.node_id, each.server) not in self._without_fence]
+        async with fenced(self.fleet, aware) as fence:
+            first = await self._read_all(asked)
+            second = await self._read_all(imports_in(first))
+        self._without_fence.update((node_id, asked[node_id].server) for node_id in fence.unaware)
         try:
-            return shard_states(first, await self._read_all(imports_in(first)))
+            states = shard_states(first, second)
         except InvalidRoundError as error:
             self.refresh_soon()
             raise InvalidRoundError(self._failure or str(error)) from None
+        if fence.failure:
+            raise InvalidRoundError(fence.failure)
+        return states
 
     async def _read_all(self, node_ids: Iterable[str]) -> dict[str, NodeView]:
         """The reports of those nodes that serve. One that is cut off may claim slots that it has lost."""
