@@ -27,13 +27,17 @@ NO_STORE = ObjectStore()
 
 @dataclass(frozen=True, slots=True)
 class DirectoryStore(ObjectStore):
-    """A store that needs no shell. `before` is called with the verb of each operation."""
+    """A store that needs no shell. `before` is called with the verb of each operation.
+
+    `on_existing` is what an upload does to a name that the store has: "replace", "skip" or "refuse".
+    """
 
     store: str = "store"
     fetch: str = "fetch"
     remove: str = "remove"
     root: Path = Path()
     before: Callable[[str], object] = str
+    on_existing: str = "replace"
 
     async def _run(self, command: str, verb: str, name: str, file: str, path: Path | None) -> None:
         assert command
@@ -44,7 +48,9 @@ class DirectoryStore(ObjectStore):
                 stored.unlink()
             elif verb == "fetch":
                 shutil.copyfile(stored, path)
-            else:
+            elif stored.exists() and self.on_existing == "refuse":
+                raise CtlError(f"{name}/{file} exists")
+            elif not stored.exists() or self.on_existing == "replace":
                 stored.parent.mkdir(parents=True, exist_ok=True)
                 shutil.copyfile(path, stored)
         except FileNotFoundError:

@@ -27,7 +27,7 @@ from ctl.backup.execute.archive.archiver import ArchiveJob, archive
 from ctl.backup.execute.files import check_new, remove_abandoned
 from ctl.backup.execute.schedule import RestoreTest, Schedule
 from ctl.backup.execute.segments.folder import has_archive
-from ctl.backup.execute.series import is_folder_of_backups
+from ctl.backup.execute.series import is_folder_of_backups, require_unlocked
 from ctl.backup.execute.store import ObjectStore
 from ctl.backup.execute.take import BackupRequest, plan_backup, take_backup
 from ctl.backup.plan.archive.events import Event
@@ -108,7 +108,7 @@ def command(where: Path, **options: Any) -> None:
         raise UsageError("--max-lag is for --list", "Add it, or leave --max-lag out.")
     every_s = options["every"]
     max_age_s = options["max_age"] or (2 * every_s if every_s else DAILY_S)
-    schedule = Schedule(where, keep, store, test, max_age_s)
+    schedule = Schedule(where, keep, store, test, max_age_s, settings.keep_changes_s)
     if options["follow"]:
         _follow(ArchiveJob(partial(_request, where, options), schedule, every_s or DAY_S, settings), options)
         return
@@ -123,6 +123,7 @@ def command(where: Path, **options: Any) -> None:
         require_writable([options["html"]])
     ask = _request(where, options)
     if options["dry_run"]:
+        require_unlocked(where)
         _show_sources(ask, as_json=options["as_json"])
     elif repeats:
         BackupLoop(ask, schedule, every_s, options["html"], options["as_json"]).run()

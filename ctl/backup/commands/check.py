@@ -101,7 +101,9 @@ def _show_folder(folder: Path, archive: ArchiveSummary | None, limits: AgeLimits
     (backups, wrong), now_s = read_all(folder), time.time()
     backups.sort(key=lambda each: (each.manifest.number, each.manifest.started_ms))
     last = latest_good(backups)
-    too_old = max_age_s is not None and (last is None or now_s - last.manifest.started_ms / 1000 > max_age_s)
+    too_old = max_age_s is not None and (
+        last is None or abs(now_s - last.manifest.started_ms / 1000) > max_age_s
+    )
     if as_json:
         changes = {"changes": archive_document(archive) if archive else None, "lagging": lagging}
         say(json_output.text({**show.series_document(backups, wrong), "too_old": too_old, **changes}))
@@ -112,8 +114,10 @@ def _show_folder(folder: Path, archive: ArchiveSummary | None, limits: AgeLimits
     if archive and not as_json:
         print_archive(stdout(), archive)
     if lagging and not as_json:
+        is_ahead = archive and any(each.last_ms > 1000 * now_s for each in archive.index.periods)
+        where = "ahead of this machine's clock" if is_ahead else "behind"
         say(
-            f"ctl: the archive is {span(lag_s)} behind" if lag_s else "ctl: no changes can be restored",
+            f"ctl: the archive is {span(lag_s)} {where}" if lag_s else "ctl: no changes can be restored",
             err=True,
         )
     if too_old and not as_json:

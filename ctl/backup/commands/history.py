@@ -56,7 +56,9 @@ def command(folder: Path, flushes: bool, key: bytes | None, db: int | None, **op
     async def show() -> None:
         async with open_archive(folder.absolute(), store_of(options)) as archive:
             if archive.is_store_only:
-                print_store_only(folder, archive.catalog.name)
+                print_store_only(
+                    folder, archive.catalog, has_unindexed_changes=await archive.has_unindexed_changes()
+                )
             times = parse_range(options["since"], options["until"], now_ms, archive.index)
             gaps = gaps_in(archive.index, times)
             if flushes or key is not None:

@@ -74,7 +74,9 @@ def rebuilt(
         is_recent = options["before_flush"] or options["at"] in ("latest", "now")
         async with open_archive(folder, store_of(options), now_ms if is_recent else 0) as archive:
             if archive.is_store_only:
-                print_store_only(folder, archive.catalog.name)
+                print_store_only(
+                    folder, archive.catalog, has_unindexed_changes=await archive.has_unindexed_changes()
+                )
             at_ms = None if options["at"] is None else parse_time(options["at"], now_ms, archive.index)
             flush = (
                 await find_flush(archive, at_ms, replay.original_names) if options["before_flush"] else None

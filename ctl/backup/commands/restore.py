@@ -17,10 +17,9 @@ from ctl.backup.execute.restore.run import RestoreTarget, look_at, restore, with
 from ctl.backup.execute.series import is_folder_of_backups, is_here, read_all, read_record
 from ctl.backup.execute.store import ObjectStore
 from ctl.backup.plan.archive.index import CHANGES
-from ctl.backup.plan.backup import BackupError
 from ctl.backup.plan.restore import Existing, RestorePlan, RestoreResult, RestoreSource, backup_source
 from ctl.backup.plan.selection import EVERYTHING
-from ctl.backup.plan.series import SavedBackup, latest_good
+from ctl.backup.plan.series import SavedBackup, choose_for_restore
 from ctl.backup.render import report as show
 from ctl.commands.common import (
     ENDS,
@@ -88,25 +87,29 @@ def command(where: Path, replace: bool, skip_existing: bool, dry_run: bool, **op
 
 
 def _checked_backup(where: Path, store: ObjectStore, *, as_json: bool) -> RestoreSource:
-    directory = found(where, store)
+    backup, notes = chosen(where)
+    directory = found(backup, store)
     source = backup_source(directory, check(directory, as_json=as_json))
     if (where / CHANGES).is_dir():
-        note = "The folder also has an archive of changes. To include them, add --at TIME or --at latest."
-        return dataclasses.replace(source, notes=(*source.notes, note))
-    return source
+        notes.append(
+            "The folder also has an archive of changes. To include them, add --at TIME or --at latest."
+        )
+    return dataclasses.replace(source, notes=(*source.notes, *notes))
+
+
+def chosen(where: Path) -> tuple[Path, list[str]]:
+    """`where`, or the backup to restore from that folder, with notes on the choice. Raises CtlError."""
+    if not is_folder_of_backups(where):
+        return where, []
+    backups, damaged = read_all(where)
+    taken, notes = choose_for_restore(where, backups)
+    return where / taken.name, [*notes, *(f"Damaged, and passed over: {each}." for each in damaged)]
 
 
 def found(where: Path, store: ObjectStore) -> Path:
-    """The directory with the backup's files: `where`, the latest good backup in it, or a copy fetched from
-    the store. The copy is removed when ctl exits. Raises CtlError.
+    """The directory with the backup's files: `where`, or a copy fetched from the store. The copy is removed
+    when ctl exits. Raises CtlError.
     """
-    if is_folder_of_backups(where):
-        taken = latest_good(read_all(where)[0])
-        if taken is None:
-            raise BackupError(
-                f"every backup in {where} is damaged", "`ctl cluster backup --list` shows the damage."
-            )
-        where /= taken.name
     if where.is_dir():
         taken = SavedBackup(where.name, read_manifest(where), read_record(where))
         if not taken.record.stored or is_here(where.parent, taken):

@@ -9,6 +9,7 @@ certainly abandoned.
 
 from __future__ import annotations
 
+import errno
 import fcntl
 import glob
 import hashlib
@@ -39,9 +40,17 @@ _MANIFEST_BYTES_MAX = 64 << 20
 _partial = re.compile(r"\..+\.partial-[0-9a-f]{8}").fullmatch
 
 
+class DiskFullError(CtlError):
+    """A write failed for lack of space or quota."""
+
+
+def write_error(text: str, error: OSError, hint: str) -> CtlError:
+    kind = DiskFullError if error.errno in (errno.ENOSPC, errno.EDQUOT) else CtlError
+    return kind(f"{text}: {(error.strerror or str(error)).lower()}", hint)
+
+
 def unwritable(path: Path, error: OSError) -> CtlError:
-    reason = (error.strerror or str(error)).lower()
-    return CtlError(f"cannot write {path}: {reason}", "The backup was aborted and its files removed.")
+    return write_error(f"cannot write {path}", error, "The backup was aborted and its files removed.")
 
 
 class ChecksummedFile:

@@ -28,7 +28,14 @@ from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.archive.flushes import Flush
 from ctl.backup.plan.archive.index import StartingPoint
 from ctl.backup.plan.archive.lineage import Lineage, ReplayPath
-from ctl.backup.plan.archive.moment import NEARBY_FLUSHES_MS, Moment, moment_at, moment_before, open_slots
+from ctl.backup.plan.archive.moment import (
+    NEARBY_FLUSHES_MS,
+    Moment,
+    clock_notes,
+    moment_at,
+    moment_before,
+    open_slots,
+)
 from ctl.backup.plan.archive.records import Checkpoint, Chunk, ShardState
 from ctl.backup.plan.archive.times import TimeRange, restorable_range
 from ctl.backup.plan.backup import (
@@ -74,7 +81,8 @@ class Rebuilder:
 
     async def at(self, time_ms: int) -> RestoreSource:
         lineage, checkpoint = await self._read_log(time_ms)
-        return await self._rebuild(moment_at(checkpoint), lineage)
+        notes = clock_notes(self.archive.index, time_ms, checkpoint)
+        return await self._rebuild(moment_at(checkpoint, notes), lineage)
 
     async def before(self, flush: Flush, now_ms: int, *, only_flushed: bool) -> RestoreSource:
         lineage, _ = await self._read_log(flush.after_ms)

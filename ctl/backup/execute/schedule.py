@@ -3,13 +3,15 @@
 Each step needs the one before, so nothing is removed after a failure. Local files are kept until they are
 stored and, with a restore test, have come back from the store unchanged. Otherwise the next run stores them
 again.
+
+Only a full disk changes the order: the earlier backups are then stored and pruned first, to make room.
 """
 
 from __future__ import annotations
 
 import time
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import partial
@@ -17,9 +19,10 @@ from pathlib import Path
 
 import trio
 
-from ctl.backup.execute.files import partial_directory, remove_abandoned, verify
+from ctl.backup.execute.files import DiskFullError, partial_directory, remove_abandoned, verify
 from ctl.backup.execute.restore.trial import try_restore
 from ctl.backup.execute.segments.retention import needed_backups, prune_stopped_archive
+from ctl.backup.execute.segments.sealed import Report
 from ctl.backup.execute.series import drop_files, is_here, locked, read_all, remove, write_record
 from ctl.backup.execute.store import ObjectStore
 from ctl.backup.execute.take import BackupRequest, take_backup
@@ -29,6 +32,8 @@ from ctl.backup.plan.series import (
     Retention,
     SavedBackup,
     ScheduleResult,
+    before_losses,
+    loss_text,
     name_at,
     next_number,
     outdated,
@@ -37,7 +42,8 @@ from ctl.backup.plan.series import (
 from ctl.errors import CtlError, StoppedByUserError
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.gather import gather
-from ctl.snapshot import Address
+from ctl.snapshot import Address, ClusterSnapshot
+from ctl.text import count
 from node.resp.client import LinkError, ReplyError
 
 OnProgress = Callable[[TransferProgress], None]
@@ -104,7 +110,8 @@ class RestoreTest:
 class Schedule:
     """The settings of a series of backups.
 
-    After `max_age_s` without a new backup, nodes report that the last one is too old.
+    After `max_age_s` without a new backup, nodes report that the last one is too old. `keep_changes_s` is how
+    far back the folder's archive must reach.
     """
 
     folder: Path
@@ -112,6 +119,7 @@ class Schedule:
     store: ObjectStore
     test: RestoreTest | None
     max_age_s: float
+    keep_changes_s: float | None = None
 
 
 def due_in_s(folder: Path, every_s: float) -> float:
@@ -141,7 +149,16 @@ async def add_backup(
         there, damaged = read_all(folder)
         name = name_at(round(time.time() * 1000), (each.name for each in folder.iterdir()))
         ask = replace(ask, directory=folder / name, number=next_number(there))
-        added = ScheduleResult(name, await take_backup(ask, on_progress))
+        notes: list[str] = []
+        try:
+            manifest = await take_backup(ask, on_progress)
+        except DiskFullError:
+            async with Fleet(ask.credentials) as fleet:
+                snapshot = await gather(fleet, ask.seeds)
+            if not await make_room(schedule, snapshot, notes.append):
+                raise
+            there, manifest = read_all(folder)[0], await take_backup(ask, on_progress)
+        added = ScheduleResult(name, manifest, notes=notes)
         if on_taken is not None:
             await on_taken(name, added.manifest)
         added.notes += [f"Removed {path}, left by an interrupted run." for path in left]
@@ -157,10 +174,32 @@ async def add_backup(
                     f"the restore test of {name} failed: {error.text}",
                     "Restore will use the previous backup. No older backup was removed.",
                 ) from error
-        added.notes += await _drop_stored(folder, series, schedule.test)
+        added.notes += await _drop_stored(folder, series, schedule.test, tested=name)
         added.notes += await _notify_nodes(ask, added.manifest, schedule.max_age_s)
-        await _remove_old(series, schedule, added)
+        added.removed = await remove_old(series, schedule, added.notes.append)
+        added.kept = len(series) - len(added.removed)
         return added
+
+
+async def make_room(schedule: Schedule, snapshot: ClusterSnapshot, report: Report) -> bool:
+    """Stores and prunes what the folder has of this cluster, and returns whether that removed a file. The
+    caller holds the folder's lock. Raises CtlError.
+    """
+    folder = schedule.folder
+    before = set(folder.glob("*/*"))
+    remove_abandoned(folder)
+    series = series_of(read_all(folder)[0], (member.node_id for member in snapshot.members))
+    if series:
+        with suppress(DiskFullError):  # the backups may yet make room
+            await prune_stopped_archive(folder, schedule.store, report, schedule.keep_changes_s)
+        if schedule.store.store:
+            series = [await _store(folder, each, schedule.store, lambda _: None) for each in series]
+        for note in await _drop_stored(folder, series, schedule.test):
+            report(note)
+        await remove_old(series, schedule, report)
+    if removed := before - set(folder.glob("*/*")):
+        report(f"The disk was full: removed {count(len(removed), 'file')}, stored or no longer retained.")
+    return bool(removed)
 
 
 async def _notify_nodes(ask: BackupRequest, manifest: Manifest, max_age_s: float) -> list[str]:
@@ -202,14 +241,16 @@ async def _store(
     return stored
 
 
-async def _drop_stored(folder: Path, series: Sequence[SavedBackup], test: RestoreTest | None) -> list[str]:
+async def _drop_stored(
+    folder: Path, series: Sequence[SavedBackup], test: RestoreTest | None, tested: str = ""
+) -> list[str]:
     """Deletes the local files of stored backups, and returns a note for each that keeps them.
 
-    `test` has just fetched the latest one. Those that earlier runs left here must come back unchanged too.
+    `test` has just fetched `tested`. Those that earlier runs left here must come back unchanged too.
     """
     notes = []
     for each in (each for each in series if each.record.stored):
-        if test is not None and each is not series[0] and not each.record.failure and is_here(folder, each):
+        if test is not None and each.name != tested and not each.record.failure and is_here(folder, each):
             try:
                 await test.check_stored(folder, each)
             except CtlError as error:
@@ -219,35 +260,46 @@ async def _drop_stored(folder: Path, series: Sequence[SavedBackup], test: Restor
     return notes
 
 
-async def _remove_old(series: Sequence[SavedBackup], schedule: Schedule, added: ScheduleResult) -> None:
-    """Removes the backups that are no longer retained. Raises CtlError.
+def _going(series: Sequence[SavedBackup], schedule: Schedule, report: Report) -> list[SavedBackup]:
+    """The outdated backups, except for those that nothing else can replace."""
+    reasons = dict.fromkeys(
+        needed_backups(schedule.folder, schedule.keep_changes_s), "the archive of changes starts from it"
+    )
+    for each in before_losses(series):
+        reasons[each.name] = f"keys may have been lost: {loss_text(each, series[0])}"
+    going = outdated(series, schedule.keep)
+    for each in going:
+        if each.name in reasons:
+            report(f"{each.name} is kept, because {reasons[each.name]}.")
+    return [each for each in going if each.name not in reasons]
+
+
+async def remove_old(series: Sequence[SavedBackup], schedule: Schedule, report: Report) -> list[str]:
+    """Removes the backups that are no longer retained, and returns their names. Raises CtlError.
 
     Interrupted removals come last. A failure there probably means that the file is gone, but that is believed
     only if the command has worked for some other file in this run.
     """
-    going, store = outdated(series, schedule.keep), schedule.store
-    for name in sorted(needed_backups(schedule.folder) & {each.name for each in going}):
-        going = [each for each in going if each.name != name]
-        added.notes.append(f"{name} is kept, because the archive of changes starts from it.")
-    added.kept = len(series) - len(going)
-    command_works = False
-    for each in sorted(going, key=lambda taken: taken.record.failure == PARTLY_REMOVED):
+    going = sorted(_going(series, schedule, report), key=lambda each: each.record.failure == PARTLY_REMOVED)
+    store, command_works = schedule.store, False
+    for each in going:
         if each.record.stored and not store.remove:
-            added.notes.append(f"The files of {each.name} stay in the store: there is no --remove-with.")
+            report(f"The files of {each.name} stay in the store: there is no --remove-with.")
         elif each.record.failure == PARTLY_REMOVED:
             errors = await store.take_away_rest(each.name, each.manifest)
             if not command_works and len(errors) > len(each.manifest.shards):  # the manifest too
                 raise errors[MANIFEST]
             command_works = True
-            added.notes += [
-                f"{each.name}/{file} may still be in the store, unless it was removed before: {error.text}"
-                for file, error in errors.items()
-            ]
+            for file, error in errors.items():
+                report(
+                    f"{each.name}/{file} may still be in the store, unless it was removed before: "
+                    f"{error.text}"
+                )
         elif each.record.stored:
             write_record(schedule.folder / each.name, replace(each.record, failure=PARTLY_REMOVED))
             await store.take_away(each.name, each.manifest)
             command_works = True
         remove(schedule.folder / each.name)
-        added.removed.append(each.name)
     if schedule.keep:
-        await prune_stopped_archive(schedule.folder, store, added.notes.append)
+        await prune_stopped_archive(schedule.folder, store, report, schedule.keep_changes_s)
+    return [each.name for each in going]

@@ -14,16 +14,18 @@ import secrets
 import shutil
 import socket
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import asdict
 from pathlib import Path
+from typing import IO
 
-from ctl.backup.execute.files import read_manifest, write_atomically
+from ctl.backup.execute.files import read_manifest, write_atomically, write_error
 from ctl.backup.plan.backup import MANIFEST, BackupError
 from ctl.backup.plan.series import RECORD, BackupStatus, SavedBackup
 from ctl.errors import CtlError, UsageError
 
 LOCK = ".lock"
+_ADDING, _WAIT = "adding a backup", "Wait for it to finish."
 
 
 class FolderLockedError(CtlError):
@@ -31,32 +33,47 @@ class FolderLockedError(CtlError):
 
 
 @contextmanager
-def locked(
-    folder: Path, name: str = LOCK, activity: str = "adding a backup", hint: str = "Wait for it to finish."
-) -> Iterator[None]:
+def locked(folder: Path, name: str = LOCK, activity: str = _ADDING, hint: str = _WAIT) -> Iterator[None]:
     """Locks the folder and creates it if needed, but not its parent, which may be an unmounted disk. Raises
     CtlError. Each activity has a lock file of its own `name`.
     """
-    if not folder.parent.is_dir():
-        raise UsageError(f"{folder.parent} is not a directory", "Create it first.")
+    require_folder(folder)
     try:
         folder.mkdir(mode=0o700, exist_ok=True)
         descriptor = os.open(folder / name, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-    except FileExistsError:
-        raise UsageError(f"{folder} is a file", "Backups need a folder.") from None
     except OSError as error:
-        reason = (error.strerror or str(error)).lower()
-        raise CtlError(f"cannot write to {folder}: {reason}", "No backup was taken.") from error
-    with open(descriptor, "r+") as lock:
-        try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            who = lock.read(200).strip() or "another ctl"
-            raise FolderLockedError(f"{who} is {activity} to {folder}", hint) from None
-        lock.truncate(0)
-        lock.write(f"process {os.getpid()} on {socket.gethostname()}")
-        lock.flush()
+        raise write_error(f"cannot write to {folder}", error, "No backup was taken.") from error
+    with open(descriptor, "r+b", buffering=0) as lock:
+        _take(lock, folder, activity, hint)
+        with suppress(OSError):  # a full disk must not keep out the ctl that would free it
+            lock.truncate(0)
+            lock.write(f"process {os.getpid()} on {socket.gethostname()}".encode())
         yield
+
+
+def _take(lock: IO[bytes], folder: Path, activity: str, hint: str) -> None:
+    try:
+        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        who = lock.read(200).decode(errors="replace").strip() or "another ctl"
+        raise FolderLockedError(f"{who} is {activity} to {folder}", hint) from None
+
+
+def require_folder(folder: Path) -> None:
+    """Raises CtlError unless `folder` is a writable directory, or can be created."""
+    if not folder.parent.is_dir():
+        raise UsageError(f"{folder.parent} is not a directory", "Create it first.")
+    if os.path.lexists(folder) and not folder.is_dir():
+        raise UsageError(f"{folder} is a file", "Backups need a folder.")
+    if not os.access(folder if folder.is_dir() else folder.parent, os.W_OK | os.X_OK):
+        raise CtlError(f"cannot write to {folder}: permission denied, or read-only", "No backup was taken.")
+
+
+def require_unlocked(folder: Path) -> None:
+    """Raises CtlError if `locked` would, and writes nothing."""
+    require_folder(folder)
+    with suppress(FileNotFoundError, PermissionError), (folder / LOCK).open("r+b") as lock:
+        _take(lock, folder, _ADDING, _WAIT)
 
 
 def is_folder_of_backups(path: Path) -> bool:
@@ -101,8 +118,7 @@ def write_record(directory: Path, record: BackupStatus) -> None:
     try:
         write_atomically(directory / RECORD, (json.dumps(asdict(record), indent=1) + "\n").encode())
     except OSError as error:
-        reason = (error.strerror or str(error)).lower()
-        raise CtlError(f"cannot write {directory / RECORD}: {reason}", "The backup itself exists.") from error
+        raise write_error(f"cannot write {directory / RECORD}", error, "The backup itself exists.") from error
 
 
 def is_here(folder: Path, taken: SavedBackup) -> bool:

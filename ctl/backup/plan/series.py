@@ -11,6 +11,9 @@ before it with the latest, and so on.
 Nothing is removed until a new backup has been taken, and tested if a test was requested. So the latest good
 backup is never removed. Retention follows restic's rules: keep the latest backup of each of the last N days
 (weeks, months; all in UTC) that have any.
+
+A backup of a cluster that has lost its data succeeds too. So retention and restores ask `superseded_by`
+before they prefer a later backup.
 """
 
 from __future__ import annotations
@@ -18,13 +21,18 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from pathlib import Path
 
-from ctl.backup.plan.backup import Manifest
+from ctl.backup.plan.backup import BackupError, Manifest
+from ctl.errors import CtlError
+from ctl.text import count
 
 RECORD = "record.json"
 PARTLY_REMOVED = "partly removed"
 """The `failure` of a backup from the start of its removal from a store."""
 DAY_S = 86_400.0
+LOSS_NOTICED_MS = 7 * 86_400_000
+"""After this long, a cluster that has shrunk is taken to have done so on purpose."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,8 +115,38 @@ def series_of(backups: Iterable[SavedBackup], nodes: Iterable[str]) -> list[Save
     return series
 
 
+def superseded_by(earlier: SavedBackup, later: SavedBackup) -> bool:
+    """False if `later` looks like the result of a loss: the cluster, or one of its shards, has less than half
+    of the keys. That lasts for a week, or for good if `later` is empty.
+    """
+    old, new = earlier.manifest, later.manifest
+    if new.keys and new.started_ms - old.started_ms > LOSS_NOTICED_MS:
+        return True
+    keys = {shard.slots: shard.keys for shard in new.shards}
+    return 2 * new.keys >= old.keys and all(
+        2 * keys.get(shard.slots, shard.keys) >= shard.keys for shard in old.shards
+    )
+
+
+def before_losses(backups: Iterable[SavedBackup]) -> list[SavedBackup]:
+    """The good backups that no later one supersedes, apart from the latest. Latest first."""
+    good = sorted((each for each in backups if not each.record.failure), key=_order, reverse=True)
+    found = good[:1]
+    for each in good[1:]:
+        if not any(superseded_by(each, later) for later in found):
+            found.append(each)
+    return found[1:]
+
+
+def loss_text(earlier: SavedBackup, latest: SavedBackup) -> str:
+    return (
+        f"the latest backup {latest.name} has {count(latest.manifest.keys, 'key')}, "
+        f"but {earlier.name} has {earlier.manifest.keys:,}"
+    )
+
+
 def outdated(series: Sequence[SavedBackup], keep: Retention) -> list[SavedBackup]:
-    """The backups that may be removed, oldest first; `series` is latest first. The latest backup and the
+    """The backups that `keep` lets go, oldest first; `series` is latest first. The latest backup and the
     latest that passed its test are always kept. A backup that failed its test does not count towards `keep`.
     """
     if not keep:
@@ -116,25 +154,50 @@ def outdated(series: Sequence[SavedBackup], keep: Retention) -> list[SavedBackup
     good = [each for each in series if not each.record.failure]
     kept = {each.name for each in [*series[:1], *good[: keep.last]]}
     kept.update(each.name for each in [each for each in good if each.record.passed][:1])
-    for count, period_of in ((keep.daily, _day), (keep.weekly, _week), (keep.monthly, _month)):
-        kept |= _latest_of_each(good, count, period_of)
+    for number, period_of in ((keep.daily, _day), (keep.weekly, _week), (keep.monthly, _month)):
+        kept |= _latest_of_each(good, number, period_of)
     return [each for each in reversed(series) if each.name not in kept]
 
 
 def latest_good(backups: Iterable[SavedBackup]) -> SavedBackup | None:
     """The backup that a restore from the folder uses: the latest whose test has not failed."""
     good = (each for each in backups if not each.record.failure)
-    return max(good, key=lambda each: (each.manifest.number, each.manifest.started_ms), default=None)
+    return max(good, key=_order, default=None)
+
+
+def choose_for_restore(folder: Path, backups: Sequence[SavedBackup]) -> tuple[SavedBackup, list[str]]:
+    """The latest good backup of a folder, and notes on earlier ones that the user may mean instead.
+
+    Raises CtlError if it has lost keys, and is empty or of another cluster.
+    """
+    if (latest := latest_good(backups)) is None:
+        raise BackupError(
+            f"every backup in {folder} is damaged", "`ctl cluster backup --list` shows the damage."
+        )
+    own = {latest.name, *(each.name for each in series_of(backups, latest.manifest.nodes))}
+    other = latest_good(each for each in backups if each.manifest.number and each.name not in own)
+    notes = [f"The folder also has backups of another cluster, up to {other.name}."] if other else []
+    for earlier in before_losses(backups):
+        is_foreign = bool(earlier.manifest.number) and earlier.name not in own
+        text = loss_text(earlier, latest) + (" of another cluster" if is_foreign else "")
+        if is_foreign or not latest.manifest.keys:
+            raise CtlError(text, f"Name the backup that you want, such as {folder / earlier.name}.")
+        notes.append(f"Keys may have been lost: {text}.")
+    return latest, notes
+
+
+def _order(taken: SavedBackup) -> tuple[int, int]:
+    return taken.manifest.number, taken.manifest.started_ms
 
 
 def _latest_of_each(
-    series: Sequence[SavedBackup], count: int, period_of: Callable[[SavedBackup], str]
+    series: Sequence[SavedBackup], number: int, period_of: Callable[[SavedBackup], str]
 ) -> set[str]:
-    """The names of the latest backups of the last `count` periods that have any."""
+    """The names of the latest backups of the last `number` periods that have any."""
     latest: dict[str, str] = {}
     for each in series:
         latest.setdefault(period_of(each), each.name)
-    return set(list(latest.values())[:count])
+    return set(list(latest.values())[:number])
 
 
 def _time(taken: SavedBackup) -> datetime:

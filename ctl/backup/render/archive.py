@@ -6,7 +6,7 @@ from pathlib import Path
 
 from rich.console import Console
 
-from ctl.backup.plan.archive.catalog import previous_archive_note
+from ctl.backup.plan.archive.catalog import ArchiveCatalog, previous_archive_note
 from ctl.backup.plan.archive.summary import ArchiveSummary
 from ctl.backup.plan.archive.times import TimeRange, format_time, gaps_in, restorable_range
 from ctl.backup.render.history import periods_document
@@ -38,9 +38,17 @@ def print_archive(console: Console, archive: ArchiveSummary) -> None:
         warn(console, one_line(each))
 
 
-def print_store_only(folder: Path, name: str) -> None:
+def print_store_only(folder: Path, catalog: ArchiveCatalog, *, has_unindexed_changes: bool) -> None:
     """The folder may just be mistyped, and the store lacks the latest changes."""
-    say(one_line(f"ctl: {folder} has no archive: reading {name} from the store"), err=True)
+    say(one_line(f"ctl: {folder} has no archive: reading {catalog.name} from the store"), err=True)
+    if has_unindexed_changes:
+        say(
+            "ctl: the store has later changes, but no index of them was found. Unless the archiver died "
+            "during an upload, try again.",
+            err=True,
+        )
+    if catalog.previous:
+        say(one_line(f"ctl: {as_typed(previous_archive_note(catalog.previous))}"), err=True)
 
 
 def archive_document(archive: ArchiveSummary) -> Json:

@@ -1,6 +1,7 @@
 """`backup --follow`: runs the links, the rounds of checkpoints, the backups and the uploads side by side.
 
 Once it has started, only a log that cannot be written stops it. Everything else is reported and retried.
+A full disk stops it only if the retention and the store cannot make room.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ import time
 from collections.abc import Callable
 from contextlib import closing, suppress
 from dataclasses import dataclass, replace
+from pathlib import Path
 
 import trio
 
@@ -19,13 +21,16 @@ from ctl.backup.execute.archive.lag import report_lag_forever
 from ctl.backup.execute.archive.recorder import Recorder
 from ctl.backup.execute.archive.topology import PATIENCE_S, Topology
 from ctl.backup.execute.archive.writer import ArchiveSettings, ArchiveWriter, open_writer
-from ctl.backup.execute.files import read_manifest
-from ctl.backup.execute.schedule import RETRY_S, Schedule, due_in_s
-from ctl.backup.execute.series import read_record
+from ctl.backup.execute.files import DiskFullError, read_manifest
+from ctl.backup.execute.schedule import RETRY_S, Schedule, due_in_s, make_room
+from ctl.backup.execute.segments.folder import read_catalog, read_damage
+from ctl.backup.execute.series import locked, read_record
 from ctl.backup.execute.take import BackupRequest
-from ctl.backup.plan.archive.checkpoints import GAP_MS, InvalidRoundError
+from ctl.backup.plan.archive.checkpoints import InvalidRoundError
+from ctl.backup.plan.archive.clock import Round, RoundClock
 from ctl.backup.plan.archive.events import OnEvent, Problem, Stopped
 from ctl.backup.plan.archive.following import own_cluster
+from ctl.backup.plan.archive.index import GAP_MS, ArchiveIndex
 from ctl.backup.plan.archive.records import Checkpoint
 from ctl.backup.plan.backup import REPLAY_SETTINGS, Manifest, choose_sources
 from ctl.backup.plan.series import SavedBackup
@@ -42,6 +47,7 @@ REPORTS_PER_S = 200
 ROUND_ATTEMPTS = 5
 STOP_S = 3.0
 """How long a stopping archiver waits for its last checkpoint."""
+MAKE_ROOM = "What was archived is intact. Free some space, or start it with lower --keep-… options."
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,25 +62,47 @@ class ArchiveJob:
 
 async def archive(job: ArchiveJob, on_event: OnEvent, stop: trio.Event) -> None:
     """Archives until `stop` is set, and then logs a last checkpoint. Raises CtlError."""
-    ask, folder = job.locate(), job.schedule.folder
-    async with Fleet(ask.credentials) as fleet:
-        snapshot = await gather(fleet, ask.seeds, patience_s=PATIENCE_S)
+    folder = job.schedule.folder
 
     def warn(text: str) -> None:
         on_event(Problem(text))
 
-    async with open_writer(folder, job.schedule.store, warn, job.settings) as writer:
-        await Archiver(job, writer, _archived_cluster(job, writer, snapshot), on_event).run(stop)
-    on_event(Stopped(writer.last_checkpoint.time_ms if writer.last_checkpoint else None))
+    while True:
+        snapshot = await _look(job)
+        try:
+            async with open_writer(folder, job.schedule.store, warn, job.settings) as writer:
+                ours = _archived_cluster(folder, writer.last_checkpoint, writer.index, snapshot)
+                await Archiver(job, writer, ours, on_event).run(stop)
+        except DiskFullError as error:
+            if not await _make_room(job, warn):
+                raise CtlError(error.text, MAKE_ROOM) from error
+        else:
+            on_event(Stopped(writer.last_checkpoint.time_ms if writer.last_checkpoint else None))
+            return
 
 
-def _archived_cluster(job: ArchiveJob, writer: ArchiveWriter, snapshot: ClusterSnapshot) -> ClusterSnapshot:
+async def _look(job: ArchiveJob) -> ClusterSnapshot:
+    ask = job.locate()
+    async with Fleet(ask.credentials) as fleet:
+        return await gather(fleet, ask.seeds, patience_s=PATIENCE_S)
+
+
+async def _make_room(job: ArchiveJob, warn: Callable[[str], None]) -> bool:
+    folder, snapshot = job.schedule.folder, await _look(job)
+    if catalog := read_catalog(folder):
+        snapshot = _archived_cluster(folder, catalog.last_checkpoint, catalog.index, snapshot)
+    with locked(folder):
+        return await make_room(job.schedule, snapshot, warn)
+
+
+def _archived_cluster(
+    folder: Path, last: Checkpoint | None, index: ArchiveIndex, snapshot: ClusterSnapshot
+) -> ClusterSnapshot:
     """Raises UsageError if the folder's archive is that of another cluster."""
-    if writer.last_checkpoint is None:
+    if last is None:
         return snapshot
-    folder = job.schedule.folder
-    known = {each.node_id for each in writer.last_checkpoint.shards}
-    if latest := _latest_backup(job, writer):
+    known = {each.node_id for each in last.shards}
+    if latest := _latest_backup(folder, index):
         known.update(latest.manifest.nodes)
     ours = own_cluster(snapshot, known)
     if not ours.views:
@@ -82,11 +110,11 @@ def _archived_cluster(job: ArchiveJob, writer: ArchiveWriter, snapshot: ClusterS
     return ours
 
 
-def _latest_backup(job: ArchiveJob, writer: ArchiveWriter) -> SavedBackup | None:
+def _latest_backup(folder: Path, index: ArchiveIndex) -> SavedBackup | None:
     """That of the latest starting point, unless it was removed or is damaged."""
-    if not writer.index.starting_points:
+    if not index.starting_points:
         return None
-    directory = job.schedule.folder / writer.index.starting_points[-1].backup
+    directory = folder / index.starting_points[-1].backup
     try:
         return SavedBackup(directory.name, read_manifest(directory), read_record(directory))
     except CtlError:
@@ -106,6 +134,7 @@ class Archiver:
         self._followers: dict[str, PrimaryFollower] = {}
         self._settings: set[tuple[str, str]] = set()
         self._started_ms = _now_ms()
+        self._clock = RoundClock()
 
     async def run(self, stop: trio.Event) -> None:
         """Returns after `stop` is set."""
@@ -118,7 +147,7 @@ class Archiver:
                 nursery.start_soon(self._back_up_forever, launcher)
                 while not stop.is_set():
                     self._update_followers(nursery)
-                    await self._propose_checkpoint()
+                    await self._take_round()
                     await trio.sleep(min(max(ROUND_S, len(self._followers) / REPORTS_PER_S), ROUND_MAX_S))
                     await self._recorder.log_checkpoints()
                 await self._log_last_checkpoint()
@@ -168,7 +197,8 @@ class Archiver:
 
     # Checkpoints
 
-    async def _propose_checkpoint(self) -> Checkpoint | None:
+    async def _take_round(self) -> Checkpoint | None:
+        """Returns its checkpoint, unless it has failed or is held back."""
         timeline = self._recorder.timeline
         for _ in range(ROUND_ATTEMPTS):
             started = trio.current_time()
@@ -178,15 +208,32 @@ class Archiver:
                 timeline.note_obstacle(str(error))
                 await trio.sleep(ROUND_S / 10)
                 continue
-            now_ms, within_ms = _now_ms(), math.ceil((trio.current_time() - started) * 1000) + 1
-            if within_ms <= GAP_MS:
-                return timeline.propose(shards, now_ms, within_ms)
+            steady_ms, now_ms = round(trio.current_time() * 1000), _now_ms()
+            if (within_ms := math.ceil(steady_ms - started * 1000) + 2) <= GAP_MS:
+                return self._date(Round(shards, steady_ms, within_ms), now_ms - steady_ms)
         return None
+
+    def _date(self, new: Round, own_offset_ms: int) -> Checkpoint | None:
+        was_trusted = not self._clock.skew_ms
+        dated = self._clock.add(new, own_offset_ms, self._topology.clock_offset_ms)
+        if skew_ms := self._clock.skew_ms:
+            direction = "ahead" if skew_ms > 0 else "behind"
+            text = f"this machine's clock seems {span(abs(skew_ms) / 1000)} {direction}"
+            self._recorder.timeline.note_obstacle(text)
+            if was_trusted:
+                self._warn(text)
+        return self._propose(dated)
+
+    def _propose(self, rounds: list[Round]) -> Checkpoint | None:
+        """Returns the last checkpoint."""
+        proposed = [self._recorder.timeline.propose(*each) for each in rounds]
+        return proposed[-1] if proposed else None
 
     async def _log_last_checkpoint(self) -> None:
         timeline = self._recorder.timeline
         with trio.move_on_after(STOP_S):
-            final = await self._propose_checkpoint()
+            offset_ms = self._topology.clock_offset_ms or 0
+            final = await self._take_round() or self._propose(self._clock.release(offset_ms))
             while final and timeline.last and timeline.last.time_ms < final.time_ms:
                 await trio.sleep(ROUND_S / 10)
                 await self._recorder.log_checkpoints(skip_idle=False)
@@ -209,16 +256,26 @@ class Archiver:
                 self._on_event(
                     Problem(f"the backup failed: {error.text}", f"Trying again in {span(wait_s)}.")
                 )
+                await self._writer.prune()  # the disk may be full
                 await trio.sleep(wait_s)
 
     async def _wait_until_due(self) -> None:
         with trio.move_on_after(due_in_s(self._job.schedule.folder, self._job.every_s)):
             while not await self._needs_early_backup():
-                await trio.sleep(60)
+                with trio.move_on_after(60):
+                    while not self._is_log_damaged():
+                        await trio.sleep(1)
+
+    def _is_log_damaged(self) -> bool:
+        """Whether --verify has found damage that only a new starting point can get past."""
+        points, damaged = self._writer.index.starting_points[-1:], read_damage(self._job.schedule.folder)
+        return any(each.segment >= point.segment for point in points for each in damaged)
 
     async def _needs_early_backup(self) -> bool:
-        latest = _latest_backup(self._job, self._writer)
+        latest = _latest_backup(self._job.schedule.folder, self._writer.index)
         if latest is None or latest.name not in [each.backup for each in await self._writer.usable_points()]:
+            return True
+        if self._is_log_damaged():
             return True
         if self._job.schedule.store.store and not latest.record.stored:
             return True  # the stored changes are useless without it

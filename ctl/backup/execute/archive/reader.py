@@ -20,21 +20,17 @@ from ctl.backup.execute.files import partial_directory, read_manifest, verify_fi
 from ctl.backup.execute.segments.folder import (
     has_archive,
     read_catalog,
+    read_damage,
     read_file,
     require_current,
     scan_open_segment,
     usable_points,
     writing,
 )
+from ctl.backup.execute.segments.stored_index import latest_catalog
 from ctl.backup.execute.series import read_record
 from ctl.backup.execute.store import HINTS, ObjectStore
-from ctl.backup.plan.archive.catalog import (
-    INDEX,
-    ArchiveCatalog,
-    decode_catalog,
-    is_archive_name,
-    is_file_name,
-)
+from ctl.backup.plan.archive.catalog import ArchiveCatalog, is_archive_name, is_file_name
 from ctl.backup.plan.archive.index import CHANGES, ArchiveIndex, StartingPoint
 from ctl.backup.plan.archive.records import Checkpoint, Record
 from ctl.backup.plan.archive.segment import DAMAGED, SegmentCodec, segment_name
@@ -49,26 +45,34 @@ class NotFetchedError(UsageError):
 
 
 @asynccontextmanager
-async def open_archive(folder: Path, store: ObjectStore, now_ms: int = 0) -> AsyncIterator[Archive]:
+async def open_archive(
+    folder: Path, store: ObjectStore, now_ms: int = 0, *, with_damaged: bool = False
+) -> AsyncIterator[Archive]:
     """Opens the folder's archive. If it has none, opens the stored archive that has the folder's name, or
     else the latest stored one. Fetched files are removed on exit. Raises CtlError.
 
-    A running archiver gets a moment to reach `now_ms`.
+    A running archiver gets a moment to reach `now_ms`. The times that --verify has found damaged are left
+    out, unless `with_damaged`.
     """
     with ExitStack() as stack:
         copies = _Copies(folder, store, stack)
         if has_archive(folder):
-            yield await _open_caught_up(folder, copies, now_ms)
+            archive = await _open_caught_up(folder, copies, now_ms)
+            if not with_damaged:
+                archive.index = archive.index.without(read_damage(folder))
+            yield archive
             return
         hint = "Give the folder of `ctl cluster backup --follow`, or --fetch-with COMMAND if it is lost."
         if not store.fetch:
             raise UsageError(f"{folder} has no archive of changes", hint)
         try:
-            path = await copies.fetch(folder.name if is_archive_name(folder.name) else CHANGES, INDEX)
+            catalog = await latest_catalog(
+                copies.fetch, folder.name if is_archive_name(folder.name) else CHANGES
+            )
+        except BackupError:
+            raise
         except CtlError as error:
             raise CtlError(f"{folder} has no archive of changes, and {error.text}") from error
-        hint = f"The store has two copies: give `{CHANGES}`, or its directory `{CHANGES}-…`, as the folder."
-        catalog = decode_catalog(read_file(path) or b"", hint)
         yield Archive(folder, copies, catalog, catalog.index, None)
 
 
@@ -216,6 +220,16 @@ class Archive:
         segment = self.catalog.resyncs.get(shard.file, self.catalog.open_segment)
         path = self._copies.pin(self._folder / CHANGES / shard.file) or await self._fetch(shard.file, segment)
         return await _verified(path, shard, CHANGES, DAMAGED)
+
+    async def has_unindexed_changes(self) -> bool:
+        """Whether the store has a segment beyond the index that was found. A failed fetch may have hidden a
+        later index.
+        """
+        try:
+            await self._copies.fetch(self.catalog.name, segment_name(self.catalog.open_segment))
+        except CtlError:
+            return False
+        return True
 
     def has_expired(self, segment: int) -> bool:
         """Whether retention has overtaken this reader."""

@@ -1,4 +1,7 @@
-"""Reads a whole archive, and says which times each damaged file costs."""
+"""Reads a whole archive, and says which times each damaged file costs.
+
+The findings are recorded in the folder, where `history`, `restore` and the archiver read them.
+"""
 
 from __future__ import annotations
 
@@ -9,10 +12,12 @@ from pathlib import Path
 import trio
 
 from ctl.backup.execute.archive.reader import Archive, NotFetchedError, open_archive
-from ctl.backup.execute.segments.folder import read_catalog
+from ctl.backup.execute.files import write_atomically
+from ctl.backup.execute.segments.folder import read_catalog, read_damage, writing
 from ctl.backup.execute.store import ObjectStore
 from ctl.backup.execute.take import TransferMeter
-from ctl.backup.plan.archive.index import StartingPoint
+from ctl.backup.plan.archive.catalog import DAMAGE, encode_damage
+from ctl.backup.plan.archive.index import CHANGES, Damage, StartingPoint
 from ctl.backup.plan.archive.lineage import Lineage
 from ctl.backup.plan.archive.records import Checkpoint, Chunk, Resync
 from ctl.backup.plan.archive.summary import ArchiveSummary
@@ -32,13 +37,14 @@ async def summarize(folder: Path) -> ArchiveSummary:
             catalog, index = archive.catalog, archive.index
     except BackupError as error:
         return ArchiveSummary(damage=(f"{error.text}. {error.hint}",))
+    damage += [each.text for each in read_damage(folder) if each.segment >= catalog.first_segment]
     until_ms = catalog.archived_until_ms(index.periods[-1].last_ms) if index.periods else None
     return ArchiveSummary(
         index,
-        None if until_ms is None else max(0.0, round(time.time() - until_ms / 1000, 3)),
+        None if until_ms is None else round(abs(time.time() - until_ms / 1000), 3),
         catalog.stored_ms if catalog.store_every_ms else None,
         catalog.previous,
-        tuple(filter(None, [*damage, index.damage])),
+        tuple(dict.fromkeys(filter(None, [*damage, index.damage]))),
     )
 
 
@@ -49,23 +55,38 @@ async def verify_archive(
     for damage.
     """
     try:
-        async with open_archive(folder, store) as archive:
-            check = _Check(archive, meter)
+        async with open_archive(folder, store, with_damaged=True) as archive:
+            check = _Check(archive, meter, read_damage(folder))
             read_catalog(folder, check.damage.append)
             await check.run()
     except BackupError:
         return await summarize(folder), 0
     verified = not check.damage and not check.unchecked
+    if check.confirmed != read_damage(folder):
+        try:
+            with writing(folder / CHANGES):
+                write_atomically(folder / CHANGES / DAMAGE, encode_damage(check.confirmed))
+        except CtlError as error:
+            check.damage.append(f"the result was not recorded for `history` and `restore`: {error.text}")
     return replace(await summarize(folder), damage=tuple(check.damage), verified=verified), check.unchecked
 
 
 class _Check:
-    def __init__(self, archive: Archive, meter: TransferMeter) -> None:
+    def __init__(self, archive: Archive, meter: TransferMeter, known: list[Damage]) -> None:
         self.damage: list[str] = []
         self.unchecked = 0
         self._archive, self._meter = archive, meter
         self._lineages: dict[StartingPoint, Lineage] = {}
         self._intact_ms = 0
+        self._known = {each.segment: each for each in known}
+        self._found: list[Damage] = []
+        self._unfetched: list[Damage] = []
+
+    @property
+    def confirmed(self) -> list[Damage]:
+        """A failed fetch counts only if a later one has worked, or an outage would block restores."""
+        doubtful = [self._known[each.segment] for each in self._unfetched if each.segment in self._known]
+        return sorted([*self._found, *doubtful], key=lambda each: each.segment)
 
     async def run(self) -> None:
         """Raises CtlError if the store keeps failing."""
@@ -75,8 +96,14 @@ class _Check:
             try:
                 await self._check(number)
                 failures = 0
+                if number < catalog.first_local:
+                    self._found, self._unfetched = self._found + self._unfetched, []
             except NotFetchedError:
                 self.unchecked += 1
+                self._intact_ms = max(self._intact_ms, catalog.stored_ms)
+                if known := self._known.get(number):
+                    self._found.append(known)
+                    self.damage.append(known.text)
                 self._lineages.clear()
             except CtlError as error:
                 self._lineages.clear()
@@ -86,6 +113,8 @@ class _Check:
                 if failures == CONSECUTIVE_FAILURES_MAX:
                     raise
                 self.damage.append(f"{error.text}; {self._cost(number)}")
+                findings = self._found if isinstance(error, BackupError) else self._unfetched
+                findings.append(Damage(number, self._intact_ms, error.text))
             await trio.to_thread.run_sync(self._archive.discard_copies)
 
     async def _check(self, number: int) -> None:

@@ -111,7 +111,10 @@ class ArchiveWriter:
             self._report(f"The archive continues from its last intact record: {damage}.")
             if data:
                 write_atomically(path.with_suffix(f".damaged-{secrets.token_hex(4)}"), data)
-        write_atomically(path, (data or b"")[: codec.size_bytes] or codec.header())
+        if codec.size_bytes:
+            os.truncate(path, codec.size_bytes)  # the next flush makes it durable
+        else:
+            write_atomically(path, codec.header())
         resyncs = {*catalog.resyncs, *self._unsealed_resyncs}
         for pattern in (".*.json*", ".*.log.*", "resync-*.rdb"):
             for leftover in self._directory.glob(pattern):
@@ -243,11 +246,8 @@ class ArchiveWriter:
 
     async def prune(self) -> None:
         """Applies the retention. A failure is only reported, since the next call catches up."""
-        keep_s, since_ms = self._settings.keep_changes_s, 0
-        if keep_s is not None:
-            since_ms = self._flushed_ms - round(keep_s * 1000)
         try:
-            await self._sealed.prune(since_ms)
+            await self._sealed.prune(self._settings.keep_changes_s, self._flushed_ms)
         except CtlError as error:
             self._report(f"Old changes were not removed: {error.text}")
 

@@ -6,17 +6,19 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 
-from ctl.backup.execute.files import write_atomically
+from ctl.backup.execute.files import write_atomically, write_error
 from ctl.backup.execute.series import is_here, locked, read_all
 from ctl.backup.plan.archive.catalog import (
+    DAMAGE,
     INDEX,
     REPLACE_INDEX,
     SPARE_INDEX,
     ArchiveCatalog,
     decode_catalog,
+    decode_damage,
     encode_catalog,
 )
-from ctl.backup.plan.archive.index import CHANGES, ArchiveIndex, StartingPoint
+from ctl.backup.plan.archive.index import CHANGES, ArchiveIndex, Damage, StartingPoint
 from ctl.backup.plan.archive.records import Record
 from ctl.backup.plan.archive.segment import NewerFormatError, SegmentCodec
 from ctl.backup.plan.backup import BackupError
@@ -35,8 +37,7 @@ def writing(directory: Path) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        reason = (error.strerror or str(error)).lower()
-        raise CtlError(f"cannot write to {directory}: {reason}", "What was archived is intact.") from error
+        raise write_error(f"cannot write to {directory}", error, "What was archived is intact.") from error
 
 
 def read_file(path: Path) -> bytes | None:
@@ -91,6 +92,11 @@ def usable_points(folder: Path, index: ArchiveIndex, *, stored_only: bool = Fals
         if not each.record.failure and (each.record.stored or (not stored_only and is_here(folder, each)))
     }
     return [each for each in index.starting_points if each.backup in good]
+
+
+def read_damage(folder: Path) -> list[Damage]:
+    """What the last --verify found. Raises CtlError."""
+    return decode_damage(read_file(folder / CHANGES / DAMAGE) or b"[]")
 
 
 def scan_open_segment(

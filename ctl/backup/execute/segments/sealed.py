@@ -1,7 +1,6 @@
 """What happens to sealed segments: they move to the store, and are removed when no backup needs them.
 
-    changes-2026-07-01T030000Z-5f3a9c1e/FILE   an archive in the store, with its index
-    changes/index.json                         a copy of the latest archive's index
+    changes-2026-07-01T030000Z-5f3a9c1e/FILE   an archive in the store, with its indexes (`stored_index.py`)
 
 A store cannot be listed, and a failed fetch does not prove that an object is absent. So each archive has a
 directory of its own, where no later one can overwrite it. An index is stored after the files that it adds,
@@ -10,23 +9,29 @@ and before the removal of those that it drops.
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
 import trio
 
-from ctl.backup.execute.files import write_atomically
-from ctl.backup.execute.segments.folder import SEGMENTS, read_file, usable_points, write_catalog, writing
+from ctl.backup.execute.files import DiskFullError, write_atomically
+from ctl.backup.execute.segments.folder import SEGMENTS, read_damage, usable_points, write_catalog, writing
+from ctl.backup.execute.segments.stored_index import latest_catalog
 from ctl.backup.execute.store import ObjectStore
 from ctl.backup.plan.archive.catalog import (
     INDEX,
+    NEXT_INDEX,
     ArchiveCatalog,
     decode_catalog,
     encode_catalog,
+    numbered_index,
     oldest_needed,
     previous_archive_note,
+    signposts,
 )
 from ctl.backup.plan.archive.index import CHANGES, ArchiveIndex, StartingPoint
 from ctl.errors import CtlError
@@ -39,21 +44,40 @@ class SealedSegments:
     """Owns the catalog. The caller holds the archive's lock. Methods raise CtlError, and can be retried."""
 
     def __init__(self, folder: Path, catalog: ArchiveCatalog, store: ObjectStore, report: Report) -> None:
-        self.catalog = catalog
+        self.catalog = self._written = catalog
         self._folder = folder
         self._directory = folder / CHANGES
         self._store = store
         self._report = report
         self._stored_index: ArchiveIndex | None = None
-        self._is_old_copy = False
+        self._is_old_copy = self._keeps_shortcuts = False
         self._committing, self._uploading, self._pruning = trio.Lock(), trio.Lock(), trio.Lock()
 
     async def commit(self, change: Callable[[ArchiveCatalog], ArchiveCatalog]) -> None:
         async with self._committing:
-            if (catalog := change(self.catalog)) != self.catalog:
-                with writing(self._directory):
-                    await trio.to_thread.run_sync(write_catalog, self._directory, catalog)
-                self.catalog = catalog
+            if (catalog := change(self.catalog)) != self._written:
+                await self._write(catalog)
+
+    async def _release(self, change: Callable[[ArchiveCatalog], ArchiveCatalog]) -> None:
+        """Commits a change after which some local files are not needed.
+
+        On a full disk they go first, and the change waits for a later commit if there is still no room.
+        """
+        try:
+            await self.commit(change)
+        except DiskFullError:
+            async with self._committing:
+                self.catalog = catalog = change(self.catalog)
+                await trio.to_thread.run_sync(
+                    self._drop_local, max(catalog.first_segment, catalog.first_local)
+                )
+                with suppress(DiskFullError):
+                    await self._write(catalog)
+
+    async def _write(self, catalog: ArchiveCatalog) -> None:
+        with writing(self._directory):
+            await trio.to_thread.run_sync(write_catalog, self._directory, catalog)
+        self.catalog = self._written = catalog
 
     async def upload(self) -> None:
         """Moves the sealed segments to the store, if there is one."""
@@ -78,39 +102,78 @@ class SealedSegments:
             first = catalog.first_stored if catalog.first_stored < catalog.first_local else segment
             return replace(catalog, first_stored=first, first_local=segment + 1)
 
-        await self.commit(stored)
+        await self._release(stored)
 
     async def _upload_index(self, catalog: ArchiveCatalog) -> None:
+        await self.commit(lambda latest: latest)  # or the folder would pass for an old copy of the store
+        if await trio.Path(self._next_index_path()).exists():
+            await self._put_next_index()  # it may be there in part, and no number gets two contents
         points = await self._usable_points(catalog.index)
-        index = catalog.index.restricted_to(points)
+        index = catalog.index.restricted_to(points).without(read_damage(self._folder))
         if not index.periods or index == self._stored_index:
             return
-        path = self._directory / f".stored-{INDEX}"
         if not catalog.stored_backup:
             await self._note_previous()
         stored = replace(
-            catalog, previous=self.catalog.previous, index=index, first_local=catalog.open_segment
+            catalog,
+            previous=self.catalog.previous,
+            index=index,
+            first_local=catalog.open_segment,
+            index_number=self.catalog.index_number + 1,
         )
         with writing(self._directory):
-            await trio.to_thread.run_sync(write_atomically, path, encode_catalog(stored))
-        for name in (catalog.name, CHANGES):
-            await self._store.put_file(name, INDEX, path)
-        await trio.Path(path).unlink(missing_ok=True)
+            await trio.to_thread.run_sync(write_atomically, self._next_index_path(), encode_catalog(stored))
+        await self._put_next_index()
+
+    def _next_index_path(self) -> Path:
+        return self._directory / numbered_index(self.catalog.index_number + 1)
+
+    async def _put_next_index(self) -> None:
+        path = self._next_index_path()
+        stored = decode_catalog(await trio.Path(path).read_bytes(), f"Remove {path}.")
+        await self._store.put_file(stored.name, path.name, path)
+        if stored.previous and not stored.stored_backup:
+            await self._store.put_file(stored.previous, NEXT_INDEX, path)
+        for name in (stored.name, CHANGES):
+            await self._put_shortcut(name, path)
         await self.commit(
             lambda latest: replace(
-                latest, stored_ms=index.periods[-1].last_ms, stored_backup=points[-1].backup
+                latest,
+                stored_ms=stored.index.periods[-1].last_ms,
+                stored_backup=stored.index.starting_points[-1].backup,
+                index_number=stored.index_number,
             )
         )
-        self._stored_index = index
+        self._stored_index = stored.index
+        for each in self._directory.glob(numbered_index(0).replace("0", "[0-9]")):
+            each.unlink()
+
+    async def _put_shortcut(self, name: str, path: Path) -> None:
+        """A store may refuse to replace one. Only the very first is essential."""
+        try:
+            await self._store.put_file(name, INDEX, path)
+        except CtlError as error:
+            if not self.catalog.stored_backup and not self.catalog.previous:
+                raise
+            if not self._keeps_shortcuts:
+                self._keeps_shortcuts = True
+                self._report(
+                    f"The store keeps an old {name}/{INDEX}, which only slows restores: {error.text}"
+                )
 
     async def _fetch_catalog(self, name: str) -> ArchiveCatalog | None:
         """None if it cannot be had, which usually means that there is none."""
         if not self._store.fetch:
             return None
         path = self._directory / f".fetched-{INDEX}"
+
+        async def fetch(directory: str, file: str) -> Path:
+            path.unlink(missing_ok=True)
+            await self._store.get_file(directory, file, path)
+            return path
+
         try:
-            await self._store.get_file(name, INDEX, path)
-            return decode_catalog(read_file(path) or b"")
+            return await latest_catalog(fetch, name)
         except CtlError:
             return None
         finally:
@@ -126,7 +189,10 @@ class SealedSegments:
         """A folder that was restored from a disk snapshot would overwrite the later segments in the store."""
         if self._stored_index is None and self.catalog.stored_backup and not self._is_old_copy:
             stored = await self._fetch_catalog(self.catalog.name)
-            self._is_old_copy = stored is not None and stored.open_segment > self.catalog.first_local
+            self._is_old_copy = stored is not None and (
+                stored.open_segment > self.catalog.first_local
+                or stored.index_number > self.catalog.index_number + 1
+            )
         if self._is_old_copy:
             raise CtlError(f"{self._folder} is an old copy of the archive in the store; use an empty folder")
 
@@ -144,8 +210,9 @@ class SealedSegments:
             for path in paths:
                 path.unlink(missing_ok=True)
 
-    async def prune(self, since_ms: int = 0) -> None:
-        """Removes the changes before the oldest backup, and those needed only for times before `since_ms`."""
+    async def prune(self, keep_changes_s: float | None, flushed_ms: int = 0) -> None:
+        """Removes the changes before the oldest backup, and those that `keep_changes_s` does not need."""
+        since_ms = self.catalog.kept_since_ms(keep_changes_s, round(time.time() * 1000), flushed_ms)
         async with self._pruning:
             await self.upload()  # an interrupted upload may have stored more than the catalog says
             async with self._uploading:
@@ -154,7 +221,7 @@ class SealedSegments:
                 usable = await self._usable_points(index)
                 if (point := oldest_needed(present, usable, since_ms)) is None:
                     return
-                await self.commit(lambda catalog: catalog.cut_at(point))
+                await self._release(lambda catalog: catalog.cut_at(point))
                 await trio.to_thread.run_sync(self._drop_local, point.segment)
             if self._store.store:
                 await self.upload()
@@ -181,8 +248,25 @@ class SealedSegments:
                     errors.append(error.text)
         if first > catalog.first_stored:
             await self.commit(lambda latest: replace(latest, first_stored=first))
+        if self._store.remove:
+            errors += await self._remove_stored_indexes()
         if errors:
             self._report(f"{count(len(errors), 'old file')} may still be in the store: {errors[0]}")
+
+    async def _remove_stored_indexes(self) -> list[str]:
+        """Returns the errors. As with segments, those before the last removal are tolerated."""
+        first, last = self.catalog.pruned_number, self.catalog.index_number
+        errors, has_worked = [], True
+        for number in sorted(signposts(first).union(range(first + 1, last)) - signposts(last)):
+            try:
+                await self._store.remove_file(self.catalog.name, numbered_index(number))
+                has_worked = True
+            except CtlError as error:
+                has_worked = False
+                errors.append(error.text)
+        if has_worked:
+            await self.commit(lambda latest: replace(latest, pruned_number=last))
+        return errors
 
 
 def _without_removed_resyncs(catalog: ArchiveCatalog) -> ArchiveCatalog:

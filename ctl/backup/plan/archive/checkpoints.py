@@ -11,14 +11,13 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 
+from ctl.backup.plan.archive.index import GAP_MS
 from ctl.backup.plan.archive.records import Checkpoint, Position, ShardState
 from ctl.backup.plan.backup import slots_text
 from ctl.snapshot import NodeView
 from ctl.text import slots_named, span
 from gossip.slots import SlotSet
 
-GAP_MS = 2000
-"""A restore is never further than this behind the requested time."""
 IDLE_MS = 800
 """How often a checkpoint is logged while nothing changes."""
 PENDING_MAX = 300
@@ -83,7 +82,7 @@ class Timeline:
     """Holds checkpoints until the log has their bytes, and marks the gaps between them.
 
     If the clock goes back, times advance by a millisecond per checkpoint until it has caught up. So they stay
-    in order, and every write can still be restored.
+    in order, and every write can still be restored. Their `within_ms` reaches back to the clock's time.
     """
 
     def __init__(self, last: Checkpoint | None) -> None:
@@ -110,6 +109,7 @@ class Timeline:
         self._is_clock_behind = has_stepped or (self._is_clock_behind and behind_ms > 0)
         if has_stepped:
             self.force_gap(f"the clock went back by {span(behind_ms / 1000)}")
+        within_ms += behind_ms if self._is_clock_behind else 0
         self._latest = Checkpoint(now_ms + behind_ms, within_ms, shards)
         self._pending.append(self._latest)
         self._thin_out()

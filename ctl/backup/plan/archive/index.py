@@ -2,18 +2,21 @@
 
 FOLDER/2026-07-01T030000Z/          the ordinary backups of the series
 FOLDER/changes/index.json
+FOLDER/changes/damage.json          what the last --verify found
 FOLDER/changes/000000000017.log     a segment of the log; only the last one still grows
 FOLDER/changes/resync-5f3a9c1e.rdb  the file of a Resync record
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from ctl.backup.plan.archive.records import Checkpoint
 
 CHANGES = "changes"
+GAP_MS = 2000
+"""A restore is never further than this behind the requested time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,18 +42,54 @@ class Period:
 
 
 @dataclass(frozen=True, slots=True)
+class Damage:
+    """The log is intact up to `intact_ms`, and then not until the end of `segment`."""
+
+    segment: int
+    intact_ms: int
+    text: str
+
+
+@dataclass(frozen=True, slots=True)
 class ArchiveIndex:
-    """Both lists are in the order of time. `damage` says why the log cannot be read after the last period."""
+    """The lists are in the order of time. `damage` says why the log cannot be read after the last period.
+
+    `ambiguous` has the ranges of time that the archiver's clock passed twice, because it went back.
+    """
 
     starting_points: tuple[StartingPoint, ...] = ()
     periods: tuple[Period, ...] = ()
     damage: str = ""
+    ambiguous: tuple[tuple[int, int], ...] = ()
 
     def with_checkpoint(self, checkpoint: Checkpoint) -> ArchiveIndex:
-        time_ms = checkpoint.time_ms
+        time_ms, ambiguous = checkpoint.time_ms, self.ambiguous
+        if checkpoint.within_ms > GAP_MS:
+            since_ms = time_ms - checkpoint.within_ms
+            earlier = [each for each in ambiguous if each[1] < since_ms]
+            since_ms = min([since_ms, *(each[0] for each in ambiguous[len(earlier) :])])
+            ambiguous = (*earlier, (since_ms, time_ms))
         if checkpoint.gap or not self.periods:
-            return replace(self, periods=(*self.periods, Period(time_ms, time_ms, checkpoint.gap)))
-        return replace(self, periods=(*self.periods[:-1], replace(self.periods[-1], last_ms=time_ms)))
+            periods = (*self.periods, Period(time_ms, time_ms, checkpoint.gap))
+        else:
+            periods = (*self.periods[:-1], replace(self.periods[-1], last_ms=time_ms))
+        return replace(self, periods=periods, ambiguous=ambiguous)
+
+    def is_ambiguous(self, time_ms: int) -> bool:
+        return any(first_ms <= time_ms <= last_ms for first_ms, last_ms in self.ambiguous)
+
+    def without(self, damaged: Sequence[Damage]) -> ArchiveIndex:
+        """Each damage costs the time up to the first starting point whose log begins after it."""
+        index, points = self, self.starting_points
+        for damage in damaged:
+            if not points or damage.segment < points[0].segment:
+                continue
+            periods = _before(index.periods, damage.intact_ms + 1)
+            if later := [each for each in points if each.segment > damage.segment]:
+                index = replace(index, periods=periods + _since(index.periods, later[0].time_ms, damage.text))
+            else:
+                index = replace(index, periods=periods, damage=index.damage or damage.text)
+        return index
 
     def restricted_to(self, starting_points: Iterable[StartingPoint]) -> ArchiveIndex:
         """What can be restored from these starting points alone."""

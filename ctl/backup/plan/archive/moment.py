@@ -10,6 +10,7 @@ from ctl.backup.plan.archive.index import ArchiveIndex
 from ctl.backup.plan.archive.records import Checkpoint, ShardState
 from ctl.backup.plan.archive.times import TimeRange, format_time, gaps_in, restorable_range
 from ctl.backup.plan.backup import slots_of, slots_text
+from ctl.errors import CtlError
 from ctl.text import count, span
 from gossip.slots import SlotSet
 
@@ -30,9 +31,22 @@ class Moment:
     databases: tuple[int, ...] = ()
 
 
-def moment_at(checkpoint: Checkpoint) -> Moment:
+def moment_at(checkpoint: Checkpoint, notes: tuple[str, ...]) -> Moment:
     line = f"as of {format_time(checkpoint.time_ms)}, all shards within {max(checkpoint.within_ms, 1):,} ms"
-    return Moment(checkpoint.time_ms, checkpoint.shards, (line,))
+    return Moment(checkpoint.time_ms, checkpoint.shards, (line,), notes)
+
+
+def clock_notes(index: ArchiveIndex, time_ms: int, checkpoint: Checkpoint) -> tuple[str, ...]:
+    """Where the clock went back, only a checkpoint's own time is unambiguous. Raises CtlError for others."""
+    if not index.is_ambiguous(time_ms):
+        return ()
+    if checkpoint.time_ms != time_ms:
+        raise CtlError(
+            f"{format_time(time_ms)} is ambiguous, because the archiver's clock went back",
+            "Use --at latest, or a time that `ctl cluster history --key` or --flushes lists. The archive's "
+            f"last checkpoint before that time is {format_time(checkpoint.time_ms)}.",
+        )
+    return ("The archiver's clock went back, so this time may differ from the real one.",)
 
 
 def moment_before(flush: Flush, nearby: Sequence[Flush], now_ms: int, *, only_flushed: bool) -> Moment:

@@ -2,19 +2,27 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
 
+import pytest
+
+from archive_folders import shard_file
 from ctl.backup.plan.backup import Manifest
 from ctl.backup.plan.series import (
     BackupStatus,
     Retention,
     SavedBackup,
+    before_losses,
+    choose_for_restore,
     latest_good,
     name_at,
     next_number,
     outdated,
     series_of,
 )
+from ctl.errors import CtlError
 
 START = datetime(2026, 1, 1, 3, tzinfo=UTC)  # a Thursday
 NODES = ("a", "b", "c", "d")
@@ -93,3 +101,40 @@ def test_only_backups_that_were_made_for_this_cluster_are_of_the_series() -> Non
     assert found == list(reversed(own))
     assert series_of([*own, *others], ("x", "y", "z")) == list(reversed(others))
     assert series_of(own, ("k", "l", "m", "n")) == []
+
+
+def with_keys(day: int, *keys: int, nodes: tuple[str, ...] = NODES) -> SavedBackup:
+    backup = taken(day, START + timedelta(days=day), nodes)
+    shards = tuple(replace(shard_file("", 0), slots=str(at), keys=each) for at, each in enumerate(keys))
+    return replace(backup, manifest=replace(backup.manifest, shards=shards))
+
+
+@pytest.mark.parametrize(
+    ("keys_by_day", "days"),
+    [
+        ({1: [100], 2: [60], 3: [40]}, [1]),
+        ({1: [100], 2: [90], 3: [0], 4: [0]}, [2]),
+        ({1: [100], 2: [10], 3: [0]}, [2, 1]),
+        ({1: [100], 2: [0], 3: [50]}, []),
+        ({1: [100], 8: [1]}, [1]),
+        ({1: [100], 9: [1]}, []),
+        ({1: [100], 999: [0]}, [1]),
+        ({1: [50, 50, 50], 2: [50, 0, 50]}, [1]),
+    ],
+)
+def test_a_backup_with_less_than_half_the_keys_supersedes_none(
+    keys_by_day: dict[int, list[int]], days: list[int]
+) -> None:
+    backups = [with_keys(day, *keys) for day, keys in keys_by_day.items()]
+    assert [each.manifest.number for each in before_losses(backups)] == days
+
+
+def test_a_restore_from_a_folder_does_not_pass_over_a_loss_in_silence() -> None:
+    good, rebuilt = with_keys(1, 100), ("w", "x", "y", "z")
+    for latest in (with_keys(2, 0), with_keys(2, 3, nodes=rebuilt)):
+        with pytest.raises(CtlError, match="but 001 has 100"):
+            choose_for_restore(Path(), [good, latest])
+    for latest, note in ((with_keys(2, 3), "001 has 100"), (with_keys(2, 99, nodes=rebuilt), "up to 001")):
+        chosen, [text] = choose_for_restore(Path(), [good, latest])
+        assert (chosen, note in text) == (latest, True)
+    assert choose_for_restore(Path(), [good, with_keys(2, 99)])[1] == []

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
+import time
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
@@ -17,6 +18,7 @@ from archive_folders import (
     DirectoryStore,
     advance,
     back_up,
+    checkpoint,
     restorable,
     resync,
 )
@@ -118,3 +120,53 @@ def test_stored_segments_are_verified_if_they_can_be_fetched(ctl: Any, tmp_path:
     assert ctl.json(*verify, *fetch)["changes"]["verified"]
     next(store.root.glob("*/*4.log")).unlink()
     assert "4.log failed" in ctl.json(*verify, *fetch, status=1)["changes"]["damaged"][0]
+
+
+def test_history_and_restore_know_what_verify_has_found(ctl: Any, folder: Path) -> None:
+    def periods() -> list[tuple[str, str]]:
+        return [
+            (each["from"][17:19], each["to"][17:19]) for each in ctl.json("history", str(folder))["periods"]
+        ]
+
+    path, intact = folder / "changes/000000000002.log", periods()
+    data = path.read_bytes()
+    path.write_bytes(data[:-40])
+    ctl("backup", "--verify", str(folder), status=1)
+    assert periods() == [("01", "01"), ("04", "05")]
+    assert path.name in ctl("backup", "--list", str(folder), status=1)
+    at = ("--at", "1970-01-01T00:00:03Z", "--addr", "127.0.0.1:1", "--dry-run")
+    assert f"in a gap of the archive: segment {path.name}" in ctl("restore", str(folder), *at, status=1)
+    path.write_bytes(data)
+    ctl("backup", "--verify", str(folder))
+    assert periods() == intact
+
+
+def test_damage_after_the_last_backup_does_not_make_an_earlier_time_the_latest(
+    ctl: Any, folder: Path
+) -> None:
+    (folder / "changes/000000000004.log").unlink()
+    ctl("backup", "--verify", str(folder), status=1)
+    assert "4.log is missing" in ctl("history", str(folder), status=1)
+    assert "4.log is missing" in ctl(
+        "restore", str(folder), "--at", "latest", "--addr", "127.0.0.1:1", status=1
+    )
+
+
+def test_an_outage_of_the_store_during_verify_blocks_no_restore(ctl: Any, tmp_path: Path) -> None:
+    folder, store = tmp_path / "folder", DirectoryStore(root=tmp_path / "store")
+    trio.run(fill, folder, store)
+    fetch = f'case $BACKUP_NAME in *.log) exit 1;; esac; cp "{store.root}/$BACKUP_NAME" "$BACKUP_FILE"'
+    ctl("backup", "--verify", str(folder), "--fetch-with", fetch, status=1)
+    assert trio.run(restorable, folder, store) == [1, 3, 4, 5]
+
+
+def test_an_archive_that_ends_in_the_future_fails_max_lag(ctl: Any, tmp_path: Path) -> None:
+    async def write() -> None:
+        async with open_writer(tmp_path, NO_STORE, pytest.fail) as writer:
+            await back_up(writer, tmp_path)
+            writer.append(replace(checkpoint(1), time_ms=round(time.time() + 3600) * 1000))
+
+    trio.run(write)
+    assert "ahead of this machine's clock" in ctl(
+        "backup", "--list", str(tmp_path), "--max-lag", "1m", status=1
+    )

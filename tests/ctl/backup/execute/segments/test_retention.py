@@ -34,10 +34,14 @@ async def folder(tmp_path: Path) -> Path:
     return tmp_path
 
 
-async def keep_last(folder: Path, count: int, store: ObjectStore = NO_STORE) -> ScheduleResult:
+async def keep_last(
+    folder: Path, count: int, store: ObjectStore = NO_STORE, keep_changes_s: float | None = None
+) -> ScheduleResult:
     series = series_of(read_all(folder)[0], ["node"])
     result = ScheduleResult(series[0].name, series[0].manifest)
-    await schedule._remove_old(series, schedule.Schedule(folder, Retention(count), store, None, 0), result)
+    settings = schedule.Schedule(folder, Retention(count), store, None, 0, keep_changes_s)
+    result.removed = await schedule.remove_old(series, settings, result.notes.append)
+    result.kept = len(series) - len(result.removed)
     return result
 
 
@@ -78,6 +82,13 @@ async def test_keep_changes_keeps_at_least_that_much(folder: Path, keep_s: int, 
     async with open_writer(folder, NO_STORE, pytest.fail, ArchiveSettings(keep_s)) as writer:
         await writer.prune()
     assert (await restorable(folder), first_segment(folder)) == (list(range(first, 7)), first)
+
+
+@pytest.mark.parametrize(("keep_s", "first"), [(1, 5), (2, 3), (4, 1), (99, 1)])
+async def test_keep_changes_keeps_the_one_backup_that_it_needs(folder: Path, keep_s: int, first: int) -> None:
+    await keep_last(folder, 1, keep_changes_s=keep_s)
+    assert await restorable(folder) == list(range(first, 7))
+    assert {each.name for each in read_all(folder)[0]} == {f"at-{first}", "at-5"}
 
 
 async def test_an_earlier_backup_stands_in_for_removed_and_failed_ones(folder: Path) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import shutil
 from dataclasses import replace
 from pathlib import Path
@@ -16,7 +17,9 @@ from archive_folders import (
     restorable,
     resync,
 )
+from ctl.backup.execute.archive.reader import open_archive
 from ctl.backup.execute.archive.writer import ArchiveSettings, open_writer
+from ctl.backup.plan.backup import checksum_of
 from ctl.errors import CtlError, UsageError
 from waiting import wait_until_async
 
@@ -110,7 +113,8 @@ async def test_a_failed_removal_is_finished_later(tmp_path: Path) -> None:
     assert warnings == ["2 old files may still be in the store: access denied"]
     async with open_writer(folder, store, pytest.fail) as writer:
         await writer.prune()
-    assert sorted(each.name for each in store.root.glob("changes-*/*")) == ["000000000002.log", "index.json"]
+    stored = sorted(each.name for each in store.root.glob("changes-*/*"))
+    assert stored == ["000000000002.log", "index-000000000001.json", "index-000000000002.json", "index.json"]
 
 
 async def test_a_missing_remove_command_is_reported_once_changes_expire(tmp_path: Path) -> None:
@@ -136,3 +140,40 @@ async def test_stored_files_are_fetched_once_and_cleaned_up(tmp_path: Path) -> N
     assert set(folder.rglob("*")) == before
     with pytest.raises(UsageError, match="is in a store"):
         await restorable(folder)
+
+
+@pytest.mark.parametrize("on_existing", ["skip", "refuse"])
+async def test_a_store_need_not_replace_any_file(tmp_path: Path, on_existing: str) -> None:
+    store = DirectoryStore(root=tmp_path / "store", on_existing=on_existing)
+    for name, first in (("old", 1), ("new", 21)):
+        async with open_writer(tmp_path / name, store, print) as writer:
+            await advance(writer, first - 1)
+            await back_up(writer, tmp_path / name, store)
+            for second in range(first + 1, first + 12):
+                await advance(writer)
+                await writer.upload()
+                if second % 4 == 3:
+                    await writer.prune()
+                async with open_archive(tmp_path / "lost", store) as archive:
+                    assert archive.index.periods[-1].last_ms == 1000 * second
+    assert await restorable(tmp_path / "lost", store) == list(range(21, 33))
+    old = min(store.root.glob("changes-*/next.json")).parent
+    assert await restorable(tmp_path / old.name, store) == list(range(1, 13))
+    assert [int(each.stem[6:]) for each in sorted(old.glob("index-*"))] == [1, 2, 4, 8, 10, 11]
+
+
+async def test_the_stored_archive_of_an_earlier_release_is_read_and_continued(tmp_path: Path) -> None:
+    folder, store = tmp_path / "folder", DirectoryStore(root=tmp_path / "store", on_existing="skip")
+    async with open_writer(folder, store, pytest.fail) as writer:
+        await back_up(writer, folder, store)
+        await advance(writer)
+    for path in store.root.glob("*/index-*"):
+        path.unlink()
+    for path in tmp_path.glob("**/index*.json"):
+        document = json.loads(path.read_bytes())
+        del document["index_number"], document["pruned_number"], document["index"]["ambiguous"]
+        path.write_text(json.dumps(document | {"checksum": checksum_of(document)}))
+    assert await restorable(tmp_path / "lost", store) == [1, 2]
+    async with open_writer(folder, store, pytest.fail) as writer:
+        await advance(writer)
+    assert await restorable(tmp_path / "lost", store) == [1, 2, 3]

@@ -8,7 +8,13 @@ from itertools import product
 import pytest
 
 from archive_folders import checkpoint
-from ctl.backup.plan.archive.catalog import ArchiveCatalog, decode_catalog, encode_catalog
+from ctl.backup.plan.archive.catalog import (
+    ArchiveCatalog,
+    decode_catalog,
+    encode_catalog,
+    later_numbers,
+    signposts,
+)
 from ctl.backup.plan.archive.index import ArchiveIndex, Period, StartingPoint
 from ctl.backup.plan.backup import BackupError
 
@@ -35,3 +41,10 @@ def test_a_newer_format_is_not_called_damage() -> None:
 def test_names_cannot_leave_the_folder() -> None:
     with pytest.raises(BackupError, match="invalid file name"):
         decode_catalog(encode_catalog(replace(CATALOG, resyncs={"../notes": 1})))
+
+
+def test_signposts_lead_from_any_index_to_the_latest() -> None:
+    for latest in range(1, 130):
+        assert signposts(latest + 1) <= signposts(latest) | {latest + 1}
+        for number in range(latest):
+            assert number < max(signposts(latest).intersection(later_numbers(number))) <= latest

@@ -12,7 +12,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from ctl.backup.plan.archive.checkpoints import (
-    GAP_MS,
     IDLE_MS,
     PENDING_MAX,
     InvalidRoundError,
@@ -20,6 +19,7 @@ from ctl.backup.plan.archive.checkpoints import (
     imports_in,
     shard_states,
 )
+from ctl.backup.plan.archive.index import GAP_MS
 from ctl.backup.plan.archive.records import Checkpoint, Position, ShardState
 from ctl.backup.plan.backup import slots_of
 from ctl.snapshot import Address, NodeView, parse_cluster_nodes

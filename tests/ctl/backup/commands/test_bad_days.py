@@ -1,0 +1,295 @@
+"""Backups and restores after a loss, on a full disk, with a wrong clock, and with values above all limits."""
+
+from __future__ import annotations
+
+import errno
+import os
+import random
+import threading
+from collections.abc import Awaitable, Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+import trio
+from redis import Redis
+
+from archiving import Archiver, as_argument, now_ms
+from connections import redis_client
+from ctl.backup.execute import series
+from ctl.backup.execute.archive import archiver
+from ctl.backup.execute.archive.writer import ArchiveSettings
+from ctl.backup.execute.schedule import Schedule
+from ctl.backup.execute.store import ObjectStore
+from ctl.backup.execute.take import BackupRequest
+from ctl.backup.plan.archive.events import Archiving, Event, Problem
+from ctl.backup.plan.series import Retention, ScheduleResult
+from ctl.execute.fleet import Credentials
+from ctl.snapshot import Address
+from programs import server_program
+from shoal.testing import Cluster, Server
+from waiting import TIMEOUT_S, wait_until, wait_until_async
+
+pytestmark = pytest.mark.extended
+
+LIMITS = {"proto-max-bulk-len": "1048576", "client-query-buffer-limit": "1048576"}
+
+
+@pytest.fixture(scope="module")
+def shared() -> Iterator[tuple[Cluster, Cluster]]:
+    with Cluster(shards=1, replicas=0) as first, Cluster(shards=1, replicas=0) as second:
+        yield first, second
+
+
+@pytest.fixture
+def source(shared: tuple[Cluster, Cluster]) -> Server:
+    shared[0].reset()
+    return shared[0].nodes[0]
+
+
+@pytest.fixture
+def target(shared: tuple[Cluster, Cluster]) -> Server:
+    shared[1].reset()
+    return shared[1].nodes[0]
+
+
+def back_up(ctl: Any, node: Server, folder: Path, *options: str) -> str:
+    return str(ctl.json("backup", str(folder), "--addr", node.address, *options)["name"])
+
+
+def restore(ctl: Any, node: Server, folder: Path, *options: str, status: int = 0) -> str:
+    return " ".join(
+        ctl("restore", str(folder), "--addr", node.address, "--yes", *options, status=status).split()
+    )
+
+
+def names(folder: Path) -> list[str]:
+    return [each.name for each in series.read_all(folder)[0]]
+
+
+def test_a_flush_on_the_first_day_can_be_undone(
+    ctl: Any, source: Server, target: Server, tmp_path: Path
+) -> None:
+    source.call("SET", "key", "value")
+    options = ("--addr", source.address, "--keep-daily", 7, "--keep-changes", "2d", "--every", "1s")
+    with Archiver(tmp_path / "backups", *options) as running:
+        source.call("FLUSHALL")
+        source.call("SET", "other", "refilled")
+        flushed_ms = running.moment()
+        wait_until(lambda: sum(each.time_ms > flushed_ms for each in running.index().starting_points) > 1)
+    restore(ctl, target, running.folder, "--before-flush")
+    assert target.call("GET", "key") == b"value"
+
+
+def test_an_empty_backup_neither_replaces_nor_hides_the_good_one(
+    ctl: Any, source: Server, target: Server, tmp_path: Path
+) -> None:
+    folder = tmp_path / "backups"
+    source.call("SET", "key", "value")
+    good = back_up(ctl, source, folder, "--keep-last", "1")
+    source.call("FLUSHALL")
+    for _ in range(2):
+        empty = back_up(ctl, source, folder, "--keep-last", "1")
+        assert set(names(folder)) == {good, empty}
+    assert f"but {good} has 1" in restore(ctl, target, folder, status=1)
+    restore(ctl, target, folder / empty)
+    back_up(ctl, target, folder, "--keep-last", "1")
+    for options in ((), ("--dry-run",)):
+        assert f"{good} has 1 of another cluster" in restore(ctl, target, folder, *options, status=1)
+
+
+def limit_disk(monkeypatch: pytest.MonkeyPatch, folder: Path, spare_bytes: int) -> None:
+    """Writes fail once the folder has grown by `spare_bytes`."""
+
+    def size_bytes() -> int:
+        return sum(path.stat().st_size for path in folder.rglob("*") if path.is_file())
+
+    def fsync(_descriptor: int) -> None:
+        if size_bytes() > limit_bytes:
+            raise OSError(errno.ENOSPC, "No space left on device")
+
+    limit_bytes = size_bytes() + spare_bytes
+    monkeypatch.setattr(os, "fsync", fsync)
+
+
+@pytest.mark.parametrize("has_store", [False, True])
+def test_a_series_makes_room_on_a_full_disk(
+    ctl: Any, source: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, has_store: bool
+) -> None:
+    folder = tmp_path / "backups"
+    source.call("SET", "key", random.randbytes(100_000))
+    old = [back_up(ctl, source, folder, "--keep-last", "9") for _ in range(3)]
+    limit_disk(monkeypatch, folder, 10_000)
+    assert "no space" in ctl("backup", str(folder), "--addr", source.address, "--keep-last", "3", status=1)
+    assert names(folder) == old
+    store = ("--store-with", f'install -D "$BACKUP_FILE" "{tmp_path}/store/$BACKUP_NAME"')
+    back_up(ctl, source, folder, *(store if has_store else ("--keep-last", "2")))
+    assert len(names(folder)) == (4 if has_store else 2)
+
+
+def archive_while(
+    node: Server,
+    folder: Path,
+    work: Callable[[list[Event]], Awaitable[None]],
+    keep_changes_s: float | None = None,
+) -> None:
+    """Runs the archiver in this process. `work` begins after its first checkpoint."""
+    ask = BackupRequest((Address(node.host, node.port),), Credentials(), folder, False, TIMEOUT_S)
+    schedule = Schedule(folder, Retention(), ObjectStore(), None, 3600, keep_changes_s)
+    job = archiver.ArchiveJob(lambda: ask, schedule, 3600, ArchiveSettings(keep_changes_s))
+    events: list[Event] = []
+
+    async def run() -> None:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(archiver.archive, job, events.append, stop := trio.Event())
+            await wait_until_async(lambda: any(isinstance(each, Archiving) for each in events))
+            await work(events)
+            stop.set()
+
+    trio.run(run)
+
+
+def test_an_archiver_starts_and_prunes_on_a_full_disk(
+    ctl: Any, source: Server, target: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with Archiver(folder := tmp_path / "backups", "--addr", source.address, "--every", "1s") as running:
+        source.call("SET", "key", random.randbytes(200_000))
+        source.call("SET", "key", "old")
+        written_ms = running.moment()
+        wait_until(lambda: sum(each.time_ms > written_ms for each in running.index().starting_points) > 1)
+        assert running.stop() == 0
+    limit_disk(monkeypatch, folder, -20_000)
+    refusal = ctl("backup", str(folder), "--follow", "--addr", source.address, status=1)
+    assert "lower --keep-… options" in refusal
+    wrong = ("--follow", "--addr", target.address, "--keep-changes", "0.001s")
+    assert "another cluster" in ctl("backup", str(folder), *wrong, status=2)
+
+    async def write(_: list[Event]) -> None:
+        source.call("SET", "key", "new")
+
+    archive_while(source, folder, write, keep_changes_s=0.001)
+    restore(ctl, target, folder, "--at", "latest")
+    assert target.call("GET", "key") == b"new"
+
+
+def test_a_clock_that_is_ahead_for_a_moment_costs_nothing(
+    ctl: Any, source: Server, target: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    folder, moments, readings = tmp_path / "backups", list[int](), list[int]()
+
+    def clock_ms() -> int:
+        readings.append(now_ms() + 3_600_000 * (len(readings) < 10))
+        return readings[-1]
+
+    async def work(events: list[Event]) -> None:
+        await wait_until_async(lambda: any(isinstance(each, ScheduleResult) for each in events))
+        monkeypatch.setattr(archiver, "_now_ms", clock_ms)
+        await wait_until_async(lambda: len(readings) > 10)
+        for value in ("wanted", "later"):
+            source.call("SET", "key", value)
+            goal = len(readings) + 3
+            await wait_until_async(lambda goal=goal: len(readings) > goal)
+            moments.append(now_ms())
+        assert any(isinstance(each, Problem) and "ahead" in each.text for each in events)
+
+    archive_while(source, folder, work)
+    restore(ctl, target, folder, "--at", as_argument(moments[0]))
+    assert target.call("GET", "key") == b"wanted"
+    assert ctl.json("history", str(folder))["periods"][-1]["to"] < as_argument(now_ms() + 1000)
+
+
+def test_a_backup_closes_the_gap_of_a_damaged_segment(
+    ctl: Any, source: Server, target: Server, tmp_path: Path
+) -> None:
+    with Archiver(folder := tmp_path / "backups", "--addr", source.address) as running:
+        source.call("SET", "key", "damaged value")
+        damaged_ms = running.moment()
+        running.stop()
+        [segment] = [each for each in folder.glob("changes/*.log") if b"damaged value" in each.read_bytes()]
+        segment.write_bytes(segment.read_bytes().replace(b"damaged value", b"Damaged value"))
+        running.start()
+        running.moment()
+        ctl("backup", "--verify", str(folder), status=1)
+        running.moment()
+        assert "in a gap" in restore(ctl, target, folder, "--at", as_argument(damaged_ms), status=1)
+        restore(ctl, target, folder, "--at", "latest")
+    assert (target.call("GET", "key"), len(names(folder))) == (b"damaged value", 2)
+
+
+def limits_of(node: Server) -> dict[str, str]:
+    with redis_client(node) as client:
+        return {name: client.config_get(name)[name] for name in LIMITS}
+
+
+@pytest.mark.parametrize("server", ["shoal", "redis-server"])
+def test_values_above_the_limits_of_a_request(ctl: Any, source: Server, tmp_path: Path, server: str) -> None:
+    parts, backup = [random.randbytes(100_000) for _ in range(15)], tmp_path / "backup"
+    source.call("RPUSH", "list", *parts)
+    source.call("PEXPIREAT", "list", 4_000_000_000_000)
+    source.call("SET", "string", b"".join(parts))
+    source.call("SET", "small", "value")
+    for part in parts:
+        source.call("XADD", "stream", "*", "field", part)
+    ctl("backup", str(backup), "--addr", source.address)
+    with Cluster(shards=1, replicas=0, server=server_program(server), config=LIMITS) as cluster:
+        [node] = cluster.nodes
+        node.call("ACL", "SETUSER", "limited", "on", ">secret", "~*", "+@all", "-config|set")
+        login = ("--user", "limited", "--password", "secret")
+        assert "which ctl cannot raise" in restore(ctl, node, backup, *login, status=1)
+        node.call("CONFIG", "SET", "proto-max-bulk-len", 2**50 + 2**20)  # as a killed ctl leaves it
+        for verb, origin in (("restore", str(backup)), ("import", source.address)):
+            node.call("FLUSHALL")
+            ctl(verb, origin, "--addr", node.address, "--yes")
+            for read in ("LRANGE list 0 -1", "PEXPIRETIME list", "GET string", "XRANGE stream - +", "DBSIZE"):
+                assert node.call(*read.split()) == source.call(*read.split())
+            assert limits_of(node) == LIMITS
+
+
+def test_a_dry_run_of_a_backup_refuses_what_the_run_refuses(ctl: Any, source: Server, tmp_path: Path) -> None:
+    def refusal(folder: Path, *options: str, status: int) -> str:
+        command = ("backup", str(folder), "--addr", source.address, "--keep-last", "1", *options)
+        text: str = ctl(*command, "--dry-run", status=status)
+        assert text == ctl(*command, status=status)
+        return text
+
+    (tmp_path / "file").touch()
+    assert "is not a directory" in refusal(tmp_path / "missing/backups", status=2)
+    assert "is a file" in refusal(tmp_path / "file", status=2)
+    with series.locked(folder := tmp_path / "backups"):
+        assert "is adding a backup" in refusal(folder, status=1)
+    for command in ("psync", "replconf"):
+        source.call("ACL", "SETUSER", "limited", "on", ">secret", "+@all", f"-{command}")
+        assert "NOPERM" in refusal(folder, "--user", "limited", "--password", "secret", status=1)
+
+
+@pytest.mark.parametrize("workers", [1, 2])
+def test_no_cut_goes_through_a_transaction_across_shards(
+    ctl: Any, target: Server, tmp_path: Path, workers: int
+) -> None:
+    def transfer() -> None:
+        with Redis(cluster.nodes[0].host, cluster.proxy_port) as client:
+            while not done.is_set():
+                client.pipeline().incr("a").incr("b").incr("c").execute()
+
+    def restored(folder: Path, *options: str) -> set[object]:
+        restore(ctl, target, folder, "--replace", *options)
+        return {target.call("GET", key) for key in "abc"}
+
+    done, config = threading.Event(), {"worker-threads": workers}
+    with Cluster(shards=3, replicas=1, proxy=True, config=config) as cluster:
+        seed, client = ("--addr", cluster.nodes[0].address), threading.Thread(target=transfer)
+        client.start()
+        try:
+            wait_until(lambda: cluster.primary_of("a").call("GET", "a"))
+            for number in range(6):
+                taken = ctl.json(
+                    "backup", str(tmp_path / str(number)), *seed, *["--from-replicas"] * (number % 2)
+                )
+                assert len(restored(tmp_path / str(number))) == 1 or "in part" in taken["notes"][0]
+            with Archiver(tmp_path / "backups", *seed) as running:
+                moments = [running.moment() for _ in range(4)]
+        finally:
+            done.set()
+            client.join()
+    for moment in moments:
+        assert len(restored(running.folder, "--at", as_argument(moment))) == 1

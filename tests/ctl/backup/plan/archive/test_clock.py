@@ -1,0 +1,54 @@
+"""The times of rounds while the archiver's clock jumps."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import pytest
+
+from archive_folders import checkpoint
+from ctl.backup.plan.archive.checkpoints import Timeline
+from ctl.backup.plan.archive.clock import Round, RoundClock
+from ctl.backup.plan.archive.index import ArchiveIndex
+from ctl.backup.plan.archive.moment import clock_notes
+from ctl.errors import CtlError
+
+HOUR_MS = 3_600_000
+
+
+def errors_ms(own: Callable[[int], int], nodes: Callable[[int], int]) -> list[int]:
+    """How wrong each of 200 rounds is dated, given how wrong the clocks are at each second."""
+    clock = RoundClock()
+    dated = [each for s in range(200) for each in clock.add(Round((), 1000 * s, 1), own(s), nodes(s))]
+    assert len(dated) == 200
+    return [each.time_ms - 1000 * second for second, each in enumerate(dated)]
+
+
+@pytest.mark.parametrize("jump_ms", [HOUR_MS, -HOUR_MS])
+@pytest.mark.parametrize(
+    ("seconds", "nodes_jump"), [(range(5, 7), True), (range(5, 150), False), (range(2), False)]
+)
+def test_a_passing_jump_leaves_no_trace(jump_ms: int, seconds: range, nodes_jump: bool) -> None:
+    def own(second: int) -> int:
+        return jump_ms * (second in seconds)
+
+    assert set(errors_ms(own, lambda second: own(second) * nodes_jump)) == {0}
+
+
+def test_a_corrected_clock_counts_from_its_correction() -> None:
+    assert errors_ms(lambda second: -HOUR_MS * (second < 50), lambda _: 0) == [-HOUR_MS] * 50 + [0] * 150
+
+
+def test_wrong_clocks_of_the_nodes_only_delay_the_start() -> None:
+    assert set(errors_ms(lambda _: 0, lambda _: HOUR_MS)) == {0}
+
+
+def test_times_that_the_clock_passed_twice_are_ambiguous() -> None:
+    timeline, index, shards = Timeline(None), ArchiveIndex(), checkpoint(1).shards
+    logged = [timeline.propose(shards, 1000 * second, 1) for second in (10, 11, 3600, 12, 13, 3700)]
+    for each in logged:
+        index = index.with_checkpoint(each)
+    assert clock_notes(index, 10_500, logged[0]) == clock_notes(index, 3_700_000, logged[-1]) == ()
+    assert clock_notes(index, logged[4].time_ms, logged[4])
+    with pytest.raises(CtlError, match="ambiguous"):
+        clock_notes(index, 13_000, logged[1])
