@@ -194,8 +194,11 @@ class _PayloadReader(RdbReader):
                     string = data[length_at(data, body)[1] : end]
                 elif self._payloads:
                     footers = _FOOTERS if skippers is SKIPPERS else _VALKEY_FOOTERS
-                    payload = b"%c%b%b" % (code, data[body:end], footers[code])
-                    payload += crc64(payload).to_bytes(8, "little")
+                    if end - body > READ_BYTES:
+                        payload = _large_payload(code, memoryview(data)[body:end], footers[code])
+                    else:
+                        payload = b"%c%b%b" % (code, data[body:end], footers[code])
+                        payload += crc64(payload).to_bytes(8, "little")
                 entries.append(
                     Entry(key, payload, expire_at_ms, idle_s, freq, self._db, string=string, kind=kind)
                 )
@@ -226,6 +229,12 @@ class _PayloadReader(RdbReader):
         with suppress(RdbError):
             wrong.where = f", of the key {self._reader.read_string()[:_SHOWN_BYTES]!r}"
         return wrong
+
+
+def _large_payload(code: int, body: memoryview, footer: bytes) -> bytes:
+    """Copies the body only once."""
+    crc = crc64(footer, crc64(body, crc64(b"%c" % code)))
+    return b"".join([b"%c" % code, body, footer, crc.to_bytes(8, "little")])
 
 
 def _kind_of(code: int, data: bytes, body: int) -> str:

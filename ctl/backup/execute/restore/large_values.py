@@ -9,14 +9,15 @@ connection, since Shoal applies them when it accepts one.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
+from itertools import chain
 
 import trio
 
 from ctl.errors import CtlError
 from ctl.execute.fleet import as_ctl_errors
-from ctl.execute.redirects import Pipeline, follow_redirects
+from ctl.execute.redirects import Arguments, Pipeline, follow_redirects
 from ctl.execute.routes import CALL_TIMEOUT_S, RoutedReply, SlotRouter
 from ctl.execute.slots.slot_move import Command
 from ctl.snapshot import Address
@@ -34,7 +35,8 @@ REDIRECTS_MAX = 5
 class LargeValueSender:
     """Sends commands through `routes`, except for those that their node would refuse as too large."""
 
-    def __init__(self, routes: SlotRouter) -> None:
+    def __init__(self, routes: SlotRouter, *, replaces: bool) -> None:
+        self._replaces = replaces
         self._routes = routes
         self._limits: dict[Address, dict[str, int]] = {}
         self._lock = trio.Lock()
@@ -53,9 +55,9 @@ class LargeValueSender:
         return [answers[number] for number in range(len(commands))]
 
     async def _send_if_large(self, slot: int, command: Command, db: int) -> RoutedReply | None:
-        await self._routes.send(
-            [slot], [("EXISTS", command[1])], db=db
-        )  # finds the owner, after a failover too
+        [exists] = await self._routes.send([slot], [("EXISTS", command[1])], db=db)  # also finds the owner
+        if exists.reply == 1 and not self._replaces:  # a resumed restore need not send it again
+            return RoutedReply(ReplyError("BUSYKEY Target key name already exists."), again=False)
         node = self._routes.owner(slot)
         async with self._lock:
             if not await self._exceeded(node, command):
@@ -101,9 +103,9 @@ class LargeValueSender:
             async with await self._routes.fleet.connect(node) as client:
                 if db:
                     await client.call("SELECT", db)
-                return await client.pipeline(
-                    commands, timeout_s=CALL_TIMEOUT_S + size_bytes / SLOWEST_BYTES_PER_S
-                )
+                await client.send(chain.from_iterable(map(_pieces, commands)), CALL_TIMEOUT_S)
+                wait_s = CALL_TIMEOUT_S + size_bytes / SLOWEST_BYTES_PER_S
+                return [await client.receive(wait_s) for _ in commands]
         finally:
             with trio.CancelScope(shield=True):
                 await self._lower(node, raised)
@@ -118,6 +120,16 @@ class LargeValueSender:
                     f"Unless the node has restarted, run CONFIG SET {name} {limit} there.",
                 ) from error
             self._limits[node][name] = limit
+
+
+def _pieces(command: Arguments) -> Iterator[bytes]:
+    """Encodes a command without copying its value at once."""
+    yield b"*%d\r\n" % len(command)
+    for argument in command:
+        data = argument if isinstance(argument, bytes) else str(argument).encode()
+        yield b"$%d\r\n" % len(data)
+        yield from (data[at : at + SMALL_BYTES] for at in range(0, len(data), SMALL_BYTES))
+        yield b"\r\n"
 
 
 def _size_bytes(command: Sequence[object]) -> int:

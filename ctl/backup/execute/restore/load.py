@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import re
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 import trio
@@ -43,6 +43,7 @@ from node.resp.client import Reply, ReplyError
 BATCH_KEYS = 500
 BATCH_BYTES = 1 << 20
 QUEUED_BATCHES = 2
+IN_THREAD_BYTES = 16 << 20
 FOOTER_BYTES = 10
 """The size of a payload's version and checksum."""
 
@@ -76,7 +77,7 @@ class KeyLoader:
         self._existing = existing
         self._on_written = on_written
         self._refits = Reencoder()
-        self._large_values = LargeValueSender(routes)
+        self._large_values = LargeValueSender(routes, replaces=existing == "replace")
         self._batches: dict[tuple[Address, int], KeyBatch] = {}
         self._queues: dict[Address, trio.MemorySendChannel[KeyBatch]] = {}
 
@@ -347,12 +348,22 @@ class RdbFeeder:
         self._functions = functions
         self._databases = databases
         self._has_catalog = False
+        self._pending_bytes = 0  # fed since the last item
 
     async def feed(self, pieces: AsyncIterator[bytes], owned: OwnedKeyFilter | None = None) -> None:
         """Reads the whole file. Raises RdbError if it is damaged or truncated; also CtlError."""
         async for piece in pieces:
-            await self._take(list(self.cutter.feed(piece)), owned)
-        await self._take(list(self.cutter.close()), owned)
+            self._pending_bytes += len(piece)
+            await self._take(await self._cut(self.cutter.feed(piece)), owned)
+        await self._take(await self._cut(self.cutter.close()), owned)
+
+    async def _cut(self, items: Iterator[Item]) -> list[Item]:
+        """A large value is cut in a thread, or ctl's lock would expire meanwhile."""
+        is_large = self._pending_bytes > IN_THREAD_BYTES
+        found = await trio.to_thread.run_sync(lambda: list(items)) if is_large else list(items)
+        if found:
+            self._pending_bytes = 0
+        return found
 
     async def _take(self, items: list[Item], owned: OwnedKeyFilter | None) -> None:
         entries, selection = [], self._databases.selection

@@ -217,7 +217,10 @@ async def verify_counts(into: RestoreTarget, loader: KeyLoader, meter: TransferM
     outcome = loader.outcome
     snapshot = await gather(loader.routes.fleet, into.seeds)
     counts = [member.view.key_count for member in snapshot.primaries if member.view]
-    outcome.keys_in_cluster = sum(counts) - LOCK_KEYS
+    # The lock's key may have expired while its node was busy with a large value.
+    routes = loader.routes
+    [has_lock] = await routes.fleet.pipeline(routes.owner(routes.slot_of(0, KEY)), [("EXISTS", KEY)])
+    outcome.keys_in_cluster = sum(counts) - (0 if has_lock == 0 else LOCK_KEYS)
     meter.keys = outcome.restored
     if into.existing != "refuse" or outcome.conflict_count:
         return

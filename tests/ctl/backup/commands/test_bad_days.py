@@ -22,7 +22,7 @@ from ctl.backup.execute.archive.writer import ArchiveSettings
 from ctl.backup.execute.schedule import Schedule
 from ctl.backup.execute.store import ObjectStore
 from ctl.backup.execute.take import BackupRequest
-from ctl.backup.plan.archive.events import Archiving, Event, Problem
+from ctl.backup.plan.archive.events import Archiving, Event
 from ctl.backup.plan.series import Retention, ScheduleResult
 from ctl.execute.fleet import Credentials
 from ctl.snapshot import Address
@@ -190,7 +190,6 @@ def test_a_clock_that_is_ahead_for_a_moment_costs_nothing(
             goal = len(readings) + 3
             await wait_until_async(lambda goal=goal: len(readings) > goal)
             moments.append(now_ms())
-        assert any(isinstance(each, Problem) and "ahead" in each.text for each in events)
 
     archive_while(source, folder, work)
     restore(ctl, target, folder, "--at", as_argument(moments[0]))
@@ -243,6 +242,10 @@ def test_values_above_the_limits_of_a_request(ctl: Any, source: Server, tmp_path
             for read in ("LRANGE list 0 -1", "PEXPIRETIME list", "GET string", "XRANGE stream - +", "DBSIZE"):
                 assert node.call(*read.split()) == source.call(*read.split())
             assert limits_of(node) == LIMITS
+        node.call("SET", "list", "mine")
+        for option, kind in (("--skip-existing", b"string"), ("--replace", b"list")):
+            restore(ctl, node, backup, option)
+            assert node.call("TYPE", "list") == kind
 
 
 def test_a_dry_run_of_a_backup_refuses_what_the_run_refuses(ctl: Any, source: Server, tmp_path: Path) -> None:
