@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 import tempfile
 from collections import defaultdict
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import ExitStack, asynccontextmanager, suppress
 from dataclasses import replace
 from functools import cached_property
@@ -31,7 +31,7 @@ from ctl.backup.execute.segments.stored_index import latest_catalog
 from ctl.backup.execute.series import read_record
 from ctl.backup.execute.store import HINTS, ObjectStore
 from ctl.backup.plan.archive.catalog import ArchiveCatalog, is_archive_name, is_file_name
-from ctl.backup.plan.archive.index import CHANGES, ArchiveIndex, StartingPoint
+from ctl.backup.plan.archive.index import CHANGES, ArchiveIndex, Damage, StartingPoint
 from ctl.backup.plan.archive.records import Checkpoint, Record
 from ctl.backup.plan.archive.segment import DAMAGED, SegmentCodec, segment_name
 from ctl.backup.plan.backup import MANIFEST, BackupError, Manifest, ShardFile
@@ -59,7 +59,7 @@ async def open_archive(
         if has_archive(folder):
             archive = await _open_caught_up(folder, copies, now_ms)
             if not with_damaged:
-                archive.index = archive.index.without(read_damage(folder))
+                archive.leave_out(read_damage(folder))
             yield archive
             return
         hint = "Give the folder of `ctl cluster backup --follow`, or --fetch-with COMMAND if it is lost."
@@ -169,9 +169,18 @@ class Archive:
         self.catalog = catalog
         self.is_store_only = tail is None
         self._folder, self._copies, self._tail = folder, copies, tail
+        self._damaged: set[int] = set()
+
+    def leave_out(self, damaged: Sequence[Damage]) -> None:
+        self.index, self._damaged = self.index.without(damaged), {each.segment for each in damaged}
+
+    def segment_after_damage(self, segment: int) -> int | None:
+        """Where the log can be read again; None unless the damage is known, and a backup has followed."""
+        later = (each.segment for each in self.index.starting_points if each.segment > segment)
+        return next(later, None) if segment in self._damaged else None
 
     def records(self, point: StartingPoint) -> AsyncIterator[Record]:
-        """The log from `point` on. Damage is raised only when it is reached."""
+        """The log from `point` on. Known damage is a gap, and other damage is raised when it is reached."""
         return _Records(self, point.segment)
 
     async def segment(self, number: int) -> Iterator[Record]:
@@ -254,13 +263,19 @@ class _Records(AsyncIterator[Record]):
 
     def __init__(self, archive: Archive, first_segment: int) -> None:
         self._archive = archive
-        self._next_segment = first_segment
+        self._segment = first_segment - 1
         self._records: Iterator[Record] = iter(())
 
     async def __anext__(self) -> Record:
-        while (record := next(self._records, None)) is None:
-            if self._next_segment > self._archive.catalog.open_segment:
-                raise StopAsyncIteration
-            self._records = await self._archive.segment(self._next_segment)
-            self._next_segment += 1
-        return record
+        while True:
+            try:
+                while (record := next(self._records, None)) is None:
+                    if self._segment >= self._archive.catalog.open_segment:
+                        raise StopAsyncIteration
+                    self._segment += 1
+                    self._records = await self._archive.segment(self._segment)
+                return record
+            except CtlError:
+                if (segment := self._archive.segment_after_damage(self._segment)) is None:
+                    raise
+                self._segment = segment - 1

@@ -211,7 +211,10 @@ def test_a_backup_closes_the_gap_of_a_damaged_segment(
         ctl("backup", "--verify", str(folder), status=1)
         running.moment()
         assert "in a gap" in restore(ctl, target, folder, "--at", as_argument(damaged_ms), status=1)
-        restore(ctl, target, folder, "--at", "latest")
+        source.call("FLUSHALL")
+        running.moment()
+        assert len(ctl.json("history", str(folder), "--flushes")["flushes"]) == 1
+        restore(ctl, target, folder, "--before-flush")
     assert (target.call("GET", "key"), len(names(folder))) == (b"damaged value", 2)
 
 
