@@ -467,6 +467,16 @@ async def claimed(
         nursery.cancel_scope.cancel()
 
 
+async def require_unlocked(fleet: Fleet, seeds: tuple[Address, ...]) -> None:
+    """Raises what `locked` would raise for another ctl's lock, but writes nothing: for a dry run."""
+    key, left_ms = LockKey(fleet, seeds, LEASE_S), math.inf
+    while lease := await key.lease() or next(iter(await key.claims()), None):
+        if lease.left_ms > left_ms or lease.left_ms < 0:
+            raise _held_by(lease.owner)
+        left_ms = lease.left_ms
+        await trio.sleep(LOOK_EVERY_S)
+
+
 def _held_by(holder: LockOwner) -> LockedError:
     error = LockedError(
         f"another ctl is running here: {holder.verb}, by {holder.who}",

@@ -13,7 +13,7 @@ from ctl.backup.commands.options import fetch_option, store_of
 from ctl.backup.commands.point_in_time import is_point_in_time, point_in_time_options, rebuilt
 from ctl.backup.commands.selection import selection_of, selection_options
 from ctl.backup.execute.files import partial_directory, read_manifest
-from ctl.backup.execute.restore.run import RestoreTarget, look_at, restore, with_selection
+from ctl.backup.execute.restore.run import RestoreTarget, look_at, require_writable, restore, with_selection
 from ctl.backup.execute.series import is_folder_of_backups, is_here, read_all, read_record
 from ctl.backup.execute.store import ObjectStore
 from ctl.backup.plan.archive.index import CHANGES
@@ -72,6 +72,8 @@ def command(where: Path, replace: bool, skip_existing: bool, dry_run: bool, **op
         with show.transfer_progress(quiet=as_json) as on_progress:
             source = run(lambda: with_selection(source, selection, on_progress), ends=ENDS)
     plan = run(lambda: look_at(into, source, selection))
+    if dry_run:
+        run(lambda: require_writable(into))
     if not wanted(plan, dry_run=dry_run, yes=options["yes"], as_json=as_json):
         return
     with show.transfer_progress(quiet=as_json) as on_progress:

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import statistics
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass, field
 from typing import Any, TypeAlias
@@ -225,6 +226,12 @@ def changed(before: ClusterSnapshot, after: ClusterSnapshot) -> str | None:
         if earlier[node_id].line.config_epoch != later[node_id].line.config_epoch:
             return f"the epoch of {member.name} has changed"
     return None
+
+
+def median_time_ms(snapshot: ClusterSnapshot) -> int | None:
+    """The Unix time by the nodes' clocks when they answered; None if none has reported it."""
+    times_us = [int(time) for view in snapshot.views if (time := view.info.get("server_time_usec"))]
+    return statistics.median_low(times_us) // 1000 if times_us else None
 
 
 def cluster_of(snapshot: ClusterSnapshot) -> str:

@@ -7,7 +7,6 @@ out of the rounds until then, so that a frozen node delays only one of them.
 from __future__ import annotations
 
 import re
-import statistics
 from collections.abc import Iterable
 from functools import partial
 
@@ -17,6 +16,7 @@ from ctl.backup.execute.fence import fenced
 from ctl.backup.plan.archive.checkpoints import InvalidRoundError, imports_in, shard_states
 from ctl.backup.plan.archive.following import data_primaries, own_cluster
 from ctl.backup.plan.archive.records import ShardState
+from ctl.backup.plan.backup import median_time_ms
 from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.gather import gather, pause_after, reply_text
@@ -56,10 +56,8 @@ class Topology:
 
     def _adopt(self, snapshot: ClusterSnapshot) -> None:
         self.snapshot = snapshot
-        times_us = [int(time) for view in snapshot.views if (time := view.info.get("server_time_usec"))]
-        self.clock_offset_ms = (
-            round(statistics.median_low(times_us) / 1000 - trio.current_time() * 1000) if times_us else None
-        )
+        time_ms = median_time_ms(snapshot)
+        self.clock_offset_ms = None if time_ms is None else time_ms - round(trio.current_time() * 1000)
         self.primaries = data_primaries(snapshot)
         self.reports = {node_id: each.view for node_id, each in self.primaries.items() if each.view}
 

@@ -73,6 +73,7 @@ class KeyLoader:
         self.outcome = outcome
         self.expiring = 0
         self.keeps_expired = False
+        self.clock_offset_ms = 0  # how far the cluster's clock is ahead of ours
         self.series = RuleTracker()
         self._existing = existing
         self._on_written = on_written
@@ -97,11 +98,15 @@ class KeyLoader:
         for queue in self._queues.values():
             await queue.aclose()
 
+    def expired_until_ms(self) -> float:
+        """Keys that expire by this time are left out."""
+        return 0 if self.keeps_expired else time.time() * 1000 + self.clock_offset_ms
+
     async def add(self, entries: Iterable[Entry]) -> None:
         """Queues the entries, and waits while too many are pending. Each key goes into the database that its
         entry names.
         """
-        now_ms = 0 if self.keeps_expired else time.time() * 1000
+        now_ms = self.expired_until_ms()
         outcome = self.outcome
         for entry in entries:
             if entry.expire_at_ms is not None and entry.expire_at_ms <= now_ms:

@@ -6,6 +6,7 @@ import errno
 import os
 import random
 import threading
+import time
 from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -15,7 +16,7 @@ import trio
 from redis import Redis
 
 from archiving import Archiver, as_argument, now_ms
-from connections import redis_client
+from connections import raw_client, redis_client
 from ctl.backup.execute import series
 from ctl.backup.execute.archive import archiver
 from ctl.backup.execute.archive.writer import ArchiveSettings
@@ -25,6 +26,7 @@ from ctl.backup.execute.take import BackupRequest
 from ctl.backup.plan.archive.events import Archiving, Event
 from ctl.backup.plan.series import Retention, ScheduleResult
 from ctl.execute.fleet import Credentials
+from ctl.execute.lock import locked
 from ctl.snapshot import Address
 from programs import server_program
 from shoal.testing import Cluster, Server
@@ -268,6 +270,48 @@ def test_a_dry_run_of_a_backup_refuses_what_the_run_refuses(ctl: Any, source: Se
         assert "NOPERM" in refusal(folder, "--user", "limited", "--password", "secret", status=1)
 
 
+def test_a_dry_run_of_a_restore_refuses_what_the_run_refuses(
+    ctl: Any, source: Server, target: Server, tmp_path: Path
+) -> None:
+    def refusals(*options: str) -> list[str]:
+        return [
+            restore(ctl, target, backup, "--replace", *options, *dry, status=1) for dry in ([], ["--dry-run"])
+        ]
+
+    source.call("RPUSH", "list", "value")
+    ctl("backup", str(backup := tmp_path / "backup"), "--addr", source.address)
+    target.call("ACL", "SETUSER", "limited", "on", ">secret", "~*", "+@all", "-restore")
+    assert all("NOPERM" in each for each in refusals("--user", "limited", "--password", "secret"))
+    for name, code in (("maxmemory", "OOM"), ("min-replicas-to-write", "NOREPLICAS")):
+        target.call("CONFIG", "SET", name, 1)
+        assert all(code in each for each in refusals())
+        target.call("CONFIG", "SET", name, 0)
+
+    async def hold_lock() -> None:
+        async with locked(Credentials(), (Address(target.host, target.port),), "reshard", node_count=1):
+            await trio.to_thread.run_sync(done.wait, TIMEOUT_S)
+
+    done, other_ctl = threading.Event(), threading.Thread(target=trio.run, args=[hold_lock])
+    other_ctl.start()
+    try:
+        wait_until(lambda: target.call("DBSIZE"))
+        assert all("another ctl is running" in each for each in refusals())
+    finally:
+        done.set()
+        other_ctl.join()
+    assert target.call("DBSIZE") == 0
+
+
+def test_the_clusters_clock_decides_which_keys_have_expired(
+    ctl: Any, source: Server, target: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    source.call("SET", "key", "value", "EX", 1800)
+    ctl("backup", str(backup := tmp_path / "backup"), "--addr", source.address)
+    monkeypatch.setattr(time, "time", lambda: now_ms() / 1000 + 3600)
+    restore(ctl, target, backup)
+    assert target.call("GET", "key") == b"value"
+
+
 @pytest.mark.parametrize("workers", [1, 2])
 def test_no_cut_goes_through_a_transaction_across_shards(
     ctl: Any, target: Server, tmp_path: Path, workers: int
@@ -299,3 +343,14 @@ def test_no_cut_goes_through_a_transaction_across_shards(
             client.join()
     for moment in moments:
         assert len(restored(running.folder, "--at", as_argument(moment))) == 1
+
+
+def test_a_fence_holds_back_transactions_until_its_lease_ends() -> None:
+    with Cluster(shards=2, replicas=0, proxy=True) as cluster:
+        holder = raw_client(cluster.nodes[1])
+        assert holder.call("REPLCONF", "FENCE", 60_000) == b"OK"
+        assert [holder.call("REPLCONF", "FENCE", 0) for _ in range(2)] == [1, 0]
+        holder.call("REPLCONF", "FENCE", 300)
+        with Redis(cluster.nodes[0].host, cluster.proxy_port) as client:
+            assert client.pipeline().incr("a").incr("b").execute() == [1, 1]
+        assert holder.call("REPLCONF", "FENCE", 0) == 0
