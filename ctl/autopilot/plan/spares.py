@@ -87,9 +87,12 @@ def _faulty(survey: Survey) -> list[Address]:
 
 
 def reliable(survey: Survey, candidates: Sequence[Candidate], needed: int = 1) -> list[Candidate]:
-    """Passes over the candidates that keep failing. If too few are left, those take turns."""
+    """Passes over the candidates that keep failing or have flapped. If too few are left, those take turns."""
     failing = [each for each in candidates if survey.keeps_failing(each.address)]
     failing.sort(key=lambda each: survey.history.failures[str(each.address)].last_s)
+    failing[:0] = [
+        each for each in candidates if each not in failing and survey.history.has_flapped(each.address)
+    ]
     others = [each for each in candidates if each not in failing]
     return others + failing[: max(0, needed - len(others))]
 
@@ -125,7 +128,7 @@ def add(survey: Survey, candidate: Candidate, title: str, reason: str, *then: St
     address, view = candidate.address, candidate.view
     if candidate.member and view and view.others:
         return survey.act(title, reason, then)
-    users = plan_user_copy(survey.inspection, candidate.node_id or None)
+    users = plan_user_copy(survey.inspection, view)
     steps: list[Step] = [] if view else [Start(address, users.unsure, candidate.location.zone)]
     if view and users.users:
         steps.append(CopyUsers(address, users.users, users.added))

@@ -27,10 +27,27 @@ from ctl.backup.plan.selection import EVERYTHING, KeySelection
 from ctl.errors import CtlError
 from ctl.execute.lock import KEY as LOCK_KEY
 from ctl.snapshot import keys_by_database
+from ctl.sources.execute.clocks import AGREEING_MS, shifted_payload, shifted_time
 from ctl.verify.execute.content import content_of
-from ctl.verify.execute.reading import BATCH_BYTES, State, ask_keys, in_batches, read_definitions, read_states
+from ctl.verify.execute.reading import (
+    BATCH_BYTES,
+    State,
+    ask_keys,
+    in_batches,
+    read_definitions,
+    read_documents,
+    read_states,
+)
 from ctl.verify.execute.side import ServerReader
-from ctl.verify.plan import Difference, Mismatch, ValueSummary, VerifyReport, compare, compare_expiry
+from ctl.verify.plan import (
+    Difference,
+    Mismatch,
+    ValueSummary,
+    VerifyReport,
+    compare,
+    compare_documents,
+    compare_expiry,
+)
 from node.formats.rdb.errors import RdbError
 from node.formats.rdb.primitives import Reader
 from node.formats.rdb.value import FOOTER_BYTES, TYPE_NAMES
@@ -74,6 +91,8 @@ class Comparison:
     `caught_up` returns once the copy has applied every write that the source had taken when it was called.
     `ignores` takes a source's database and a key, and excludes keys beyond what `selection` does. With
     `allows_extra`, the copy may have keys and definitions of its own. `node` names the copy in differences.
+    `shift_of` says for a key by how many milliseconds the copy's clock is ahead of the source's.
+    Unless the source `is_whole`, it is one shard of several, and its indexes have only some documents.
     """
 
     source: ServerReader
@@ -84,7 +103,10 @@ class Comparison:
     ttl_tolerance_ms: int = 0
     ignores: Callable[[int, bytes], bool] | None = None
     node: str = ""
+    shift_of: Callable[[int, bytes], int] | None = None
+    is_whole: bool = True
     report: VerifyReport = field(default_factory=VerifyReport)
+    indexes: list[bytes] = field(default_factory=list, init=False)
     _is_idle: bool = field(default=True, init=False)
     _chunk: list[Location] = field(default_factory=list, init=False)
     _suspects: dict[Location, _SuspectKey] = field(default_factory=dict, init=False)
@@ -101,6 +123,8 @@ class Comparison:
             await self._scan(self.copy, self.selection.source_db, self._on_copy_keys, meter)
         await self._recheck()
         await self._compare_definitions()
+        if self.is_whole:
+            await self.compare_indexes(partial(read_documents, self.source))
         self.report.undecided += self._undecided.values()
         return self.report
 
@@ -235,12 +259,13 @@ class Comparison:
         suspects = {}
         for at, (original, copy) in enumerate(zip(originals, copies, strict=True)):
             is_stable = first_read is None or first_read[at] == self._fingerprint(original)
-            if is_stable and original[1] == copy[1] and _same_bytes(original[0], copy[0]):
+            shift_ms = self.shift_of(db, keys[at]) if self.shift_of else 0
+            if is_stable and not shift_ms and original[1] == copy[1] and _same_bytes(original[0], copy[0]):
                 continue
             before = self._suspects.get((db, keys[at])) or _SuspectKey()
             suspect = _SuspectKey(before.rounds + 1, is_huge=len(original[0] or b"") > BATCH_BYTES)
             if is_stable:
-                suspect.mismatch = await self._mismatch(original, copy, tolerated)
+                suspect.mismatch = await self._mismatch(original, copy, shift_ms, tolerated)
                 if suspect.mismatch is None:
                     continue
                 suspect.seen = self._fingerprint(original), self._fingerprint(copy)
@@ -248,9 +273,14 @@ class Comparison:
             suspects[db, keys[at]] = suspect
         return suspects
 
-    async def _mismatch(self, original: State, copy: State, tolerated: list[str]) -> Mismatch | None:
+    async def _mismatch(
+        self, original: State, copy: State, shift_ms: int, tolerated: list[str]
+    ) -> Mismatch | None:
         """What has expired by the clock of either side counts as absent on both."""
-        now_ms = max(self.source.now_ms, self.copy.now_ms)
+        if self.shift_of is None:
+            now_ms = max(self.source.now_ms, self.copy.now_ms)
+        else:
+            now_ms, original = self.copy.now_ms + AGREEING_MS, _shifted(original, shift_ms)
         expected, found = await _content(original, now_ms), await _content(copy, now_ms)
         mismatch = compare(expected, found, exact=self._is_exact)
         if mismatch or expected is None or found is None:
@@ -292,7 +322,8 @@ class Comparison:
         await self.caught_up()
         copies = await self.copy.on_each(partial(read, self.copy))
         expected = {name: content for each in sources.values() for name, content in each.contents.items()}
-        self.report.indexes = sum(subject == "index" for subject, _ in expected)
+        self.indexes = [name for subject, name in expected if subject == "index"]
+        self.report.indexes = len(self.indexes)
         self.report.libraries = sum(subject == "library" for subject, _ in expected)
         names = set(expected).union(*(each.contents for each in copies.values()))
         if silent := [node for node, each in (sources | copies).items() if not each.is_complete]:
@@ -311,6 +342,33 @@ class Comparison:
                     differences.append(Difference(name[0], name[1], each.kind, each.detail, node=node))
         return differences
 
+    async def compare_indexes(self, documents_in_source: Callable[[bytes], Awaitable[int | None]]) -> None:
+        """Reports the indexes whose numbers of documents differ in every round. An index may lack keys that
+        are there, as after SKIPINITIALSCAN. Other differences would show here too, so those come first.
+        """
+        if self.indexes and self.selection.filters_keys:
+            self.report.notes.append(
+                "The documents of search indexes are not counted, because of the filter."
+            )
+            return
+        if any(each.subject == "key" for each in self.report.differences):
+            return
+        reported = {each.name for each in self.report.differences if each.subject == "index"}
+        for name in sorted({*self.indexes} - reported):
+            for _ in range(ROUNDS):
+                before = await documents_in_source(name)
+                await self.caught_up()
+                found, after = await read_documents(self.copy, name), await documents_in_source(name)
+                if before is None or found is None or after is None:  # it has just been dropped
+                    break
+                mismatch = compare_documents((before, after), found)
+                if mismatch is None or (self.allows_extra and mismatch.kind == "extra"):
+                    break
+                await trio.sleep(DEFINITIONS_PAUSE_S)
+            else:
+                assert mismatch is not None
+                self.report.add(Difference("index", name, *mismatch, node=self.node))
+
 
 def _same_bytes(one: object, other: object) -> bool:
     """Whether two payloads are equal apart from their footers and the compression of a single string."""
@@ -323,6 +381,14 @@ def _same_bytes(one: object, other: object) -> bool:
         return is_single and Reader(one, 1).read_string() == Reader(other, 1).read_string()
     except RdbError:
         return False
+
+
+def _shifted(state: State, by_ms: int) -> State:
+    value, expiry_ms = state
+    return (
+        shifted_payload(value, by_ms) if isinstance(value, bytes) else value,
+        expiry_ms if expiry_ms < 0 else shifted_time(expiry_ms, by_ms),
+    )
 
 
 async def _content(state: State, now_ms: int) -> ValueSummary | None:

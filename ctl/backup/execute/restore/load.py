@@ -361,6 +361,9 @@ class RdbFeeder:
             self._pending_bytes += len(piece)
             await self._take(await self._cut(self.cutter.feed(piece)), owned)
         await self._take(await self._cut(self.cutter.close()), owned)
+        self._loader.outcome.skipped |= self._databases.selection.lost_member_ttls(
+            self.cutter.with_member_ttls
+        )
 
     async def _cut(self, items: Iterator[Item]) -> list[Item]:
         """A large value is cut in a thread, or ctl's lock would expire meanwhile."""
