@@ -15,7 +15,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sized
 from dataclasses import dataclass, field
 from functools import cached_property, lru_cache
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 from ctl.node_names import Identity, matching
 from gossip.node_lines import NodeFields, parse_slots, split_reply
@@ -30,11 +30,40 @@ LINES_PER_S = 30_000
 """How many lines of CLUSTER NODES a polling loop reads. One poll of N nodes has N * N."""
 
 
+class Expected(NamedTuple):
+    """Who should answer at an address; `ctl.execute.identity` checks it.
+
+    `id` is the ID of a `node` or a `sentinel`, the replication ID of a `replica`, or the run ID of a server
+    that is `watched` by `sentinels`. The target of a redirection has only the `sender` of that.
+    """
+
+    kind: Literal["node", "sentinel", "replica", "watched", "redirected"]
+    id: str = ""
+    sentinels: frozenset[str] = frozenset()
+    sender: Address | None = None
+
+
 class Address(NamedTuple):
-    """Where a node listens for clients."""
+    """Where a node listens for clients.
+
+    An address that ctl has learned also says who is `expected` there. Comparisons ignore that.
+    """
 
     host: str
     port: int
+
+    @property
+    def expected(self) -> Expected | None:
+        return None
+
+    def expecting(self, expected: Expected | None) -> Address:
+        """The same address, at which a `Fleet` accepts only `expected`; with None, anybody."""
+        address = _LearnedAddress(*self)
+        address.who = expected
+        return address
+
+    def of_node(self, node_id: str) -> Address:
+        return self.expecting(Expected("node", node_id))
 
     @classmethod
     def parse(cls, text: str) -> Address:
@@ -46,6 +75,14 @@ class Address(NamedTuple):
 
     def __str__(self) -> str:
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+
+
+class _LearnedAddress(Address):
+    who: Expected | None = None
+
+    @property
+    def expected(self) -> Expected | None:
+        return self.who
 
 
 @dataclass(slots=True)  # frozen instances are slow to create, and N nodes report N * N lines
@@ -552,9 +589,10 @@ def _parse_description(node_id: str, where: str, flags: str, primary: str, slot_
     if "slave" in flag_set:
         # Valkey and Shoal replicas mirror their primary's open slots, but only the primary can close them.
         migrating, importing = {}, {}
+    has_address = not ("noaddr" in flag_set or host_port.startswith(":"))
     return NodeLine(
         node_id=node_id,
-        address=None if "noaddr" in flag_set or host_port.startswith(":") else Address.parse(host_port),
+        address=Address.parse(host_port).of_node(node_id) if has_address else None,
         bus_port=int(bus_port or 0),
         hostname=hostname.partition(",")[0],
         flags=flag_set,

@@ -11,7 +11,7 @@ from ctl.commands.common import Addresses, json_option, run, target, target_opti
 from ctl.commands.passthrough import PassthroughVerb
 from ctl.errors import EXIT_FAILED
 from ctl.execute.call import NodeReply, call_each
-from ctl.execute.gather import gather
+from ctl.execute.gather import gather, require_own_addresses
 from ctl.execute.redirects import REDIRECTS
 from ctl.plan.failover import find_one
 from ctl.render import json_output, replies
@@ -48,6 +48,7 @@ def command(
     async def ask() -> list[NodeReply]:
         async with where.fleet() as fleet:
             chosen = select(await gather(fleet, where.seeds), node)
+            require_own_addresses(chosen)
             return await call_each(fleet, [member.address for member in chosen if member.address], args)
 
     answers = run(ask)
@@ -66,7 +67,10 @@ def select(snapshot: ClusterSnapshot, name: str) -> list[Member]:
     """The members that --node selects. Raises PlanError for an unknown name."""
     primaries = tuple(member for member in snapshot.primaries if member not in snapshot.witnesses)
     groups = {"all": snapshot.members, "primaries": primaries, "replicas": snapshot.replicas}
-    return list(groups[name]) if name in groups else [find_one(snapshot, name)]
+    if name not in groups:
+        return [find_one(snapshot, name)]
+    answering = {view.address for view in snapshot.views}  # a lost member's address may be another's now
+    return [member for member in groups[name] if member.reachable or member.address not in answering]
 
 
 def _show(answer: NodeReply, *, alone: bool) -> None:

@@ -27,7 +27,7 @@ from ctl.execute.change import ChangeResult, ChangeTarget, check_may_begin, run_
 from ctl.execute.deployment import Deployment
 from ctl.execute.durable import required_replicas
 from ctl.execute.fleet import Fleet
-from ctl.execute.gather import gather
+from ctl.execute.gather import gather, require_own_addresses
 from ctl.execute.journal import at_work, unfinished
 from ctl.execute.slots.capacity import find_shortages
 from ctl.execute.slots.estimate import costs_of
@@ -149,7 +149,9 @@ def make_change(opts: ChangeOptions, planner: Planner) -> None:
 
     async def plan() -> Change:
         async with opts.where.fleet() as fleet:
-            return await planner(fleet, await gather(fleet, opts.where.seeds))
+            snapshot = await gather(fleet, opts.where.seeds)
+            require_own_addresses(snapshot.members)
+            return await planner(fleet, snapshot)
 
     propose(opts, run(plan))
 
@@ -167,6 +169,7 @@ def propose(opts: ChangeOptions, change: Change) -> None:
 def ask_and_run(change: Change, opts: ChangeOptions) -> None:
     """Checks that the change may start before asking for confirmation, then runs it. Raises CtlError."""
     snapshot = run(opts.location.look)
+    require_own_addresses(snapshot.members)
     # The lock rejects a change that is still running, and can name who runs it.
     stopped = [each for each in unfinished(opts.location.journals, snapshot) if not at_work(each)]
     check_may_begin(change, snapshot, stopped)

@@ -21,6 +21,7 @@ from ctl.commands.common import (
 from ctl.errors import CtlError, UsageError
 from ctl.execute.failover import FailoverReport, run_failover
 from ctl.execute.fleet import Fleet
+from ctl.execute.gather import require_own_addresses
 from ctl.plan.failover import (
     Failover,
     Mode,
@@ -77,6 +78,7 @@ def command(
     where = target(addr, directory, user, password)
 
     snapshot = run(lambda: look(where))
+    require_own_addresses(snapshot.members)
     if mode != "graceful" and (promoted := already_promoted(snapshot, node)):
         if snapshot.voter_set.is_named:
             _require_serving(snapshot, promoted)

@@ -22,6 +22,7 @@ from ctl.commands.common import (
 )
 from ctl.errors import EXIT_FAILED
 from ctl.execute.fix import carry_out, collisions_of, stable_inspection
+from ctl.execute.gather import require_own_addresses
 from ctl.inspection import Inspection
 from ctl.plan.check import check
 from ctl.plan.findings.stopped import suggest_start
@@ -123,6 +124,7 @@ async def _diagnose(
 ) -> tuple[Inspection, Diagnosis]:
     async with where.fleet() as fleet:
         looked = await stable_inspection(fleet, where.seeds, patience_s=patience_s)
+        require_own_addresses(looked.snapshot.members)
         return looked, plan_fix(looked, await collisions_of(fleet, looked), wishes)
 
 

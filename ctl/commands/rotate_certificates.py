@@ -12,6 +12,7 @@ from ctl.commands.change import ChangeOptions, change_options, propose
 from ctl.commands.common import Verb, run
 from ctl.commands.rotate_password import counted
 from ctl.errors import UsageError
+from ctl.execute.gather import require_own_addresses
 from ctl.execute.local.cluster import AUTHORITIES
 from ctl.execute.tls import bundle, check_certificate
 from ctl.plan.certificates import AUTHORITY, DIRECTIVES, plan_certificates
@@ -80,6 +81,7 @@ def rotate(
     async def plan() -> Change:
         async with opts.location.deployment() as deployment:
             snapshot = await deployment.look(opts.location.seeds)
+            require_own_addresses(snapshot.members)
             changed = snapshot if sentinels else snapshot.without_sentinels
             current = await deployment.settings(changed, DIRECTIVES)
         steps = plan_certificates(changed, current, pair, authority, both or "", opts.program)

@@ -16,6 +16,7 @@ from ctl.commands.change import NEW_PASSWORD, ChangeOptions, change_options, pro
 from ctl.commands.common import Verb, run
 from ctl.errors import UsageError
 from ctl.execute.deployment import Deployment
+from ctl.execute.gather import require_own_addresses
 from ctl.execute.passwords import PATIENCE_S, holdings_of
 from ctl.plan.change import Change, Roster
 from ctl.plan.passwords import (
@@ -132,6 +133,7 @@ async def _found(
     affected (nodes, sentinels). Raises CtlError if the user's password cannot be changed.
     """
     snapshot = await deployment.look(opts.location.seeds, patience_s=patience_s)
+    require_own_addresses(snapshot.members)
     known = await holdings_of(deployment, snapshot, user, (only,) if only else (NODES, SENTINELS))
     among = kinds_to_rotate(snapshot, known, only)
     theirs = [member.node_id for member in snapshot.members if is_among(member, among)]

@@ -12,6 +12,7 @@ from ctl.commands.common import Verb, confirm, look, run
 from ctl.errors import CtlError, UsageError
 from ctl.execute import runner
 from ctl.execute.fleet import Fleet
+from ctl.execute.gather import require_own_addresses
 from ctl.execute.voters import force_voters
 from ctl.inspection import Inspection
 from ctl.plan.change import Change, Roster, SetVoters
@@ -83,6 +84,7 @@ def command(nodes: tuple[str, ...], auto: bool, primaries: bool, force: bool, **
         return
     snapshot = run(lambda: look(opts.where))
     if force:
+        require_own_addresses(snapshot.members)
         _override(opts, snapshot, plan_override(snapshot, chosen(snapshot)))
     else:
         _show(snapshot, as_json=opts.as_json)

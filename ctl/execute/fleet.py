@@ -2,14 +2,15 @@
 
 Blocking commands that must run concurrently on one node each get a `lane`, which is a separate connection.
 Each database gets its own connection too, so a connection never changes its selected database.
+No connection is handed out before `ctl.execute.identity` has checked who answers on it.
 """
 
 from __future__ import annotations
 
 import os
 import resource
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
+from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass, replace
 from types import TracebackType
 from typing import Self
@@ -17,9 +18,10 @@ from typing import Self
 import trio
 
 from ctl.errors import CtlError, UnreachableError
+from ctl.execute.identity import IdentityCheck, IdentityError
 from ctl.execute.tls import TlsOptions, tls_client
 from ctl.snapshot import Address
-from node.resp.client import Client, LinkError, Reply, ReplyError
+from node.resp.client import Client, LinkError, Reply, ReplyError, TimedOut
 
 DEFAULT_TIMEOUT_S = 5.0
 OPEN_FILES = 8192
@@ -54,8 +56,8 @@ def allow_connections() -> None:
 
 
 class Fleet:
-    """Sends commands to nodes by address. Raises the errors of `node.resp.client.Client`. A broken connection
-    is reopened on the next call.
+    """Sends commands to nodes by address. Raises the errors of `node.resp.client.Client`; IdentityError is
+    one of its LinkErrors. A broken connection is reopened on the next call.
     """
 
     def __init__(self, credentials: Credentials, *, timeout_s: float = DEFAULT_TIMEOUT_S) -> None:
@@ -67,6 +69,7 @@ class Fleet:
         self._tls = tls_client(credentials.tls) if credentials.tls else None
         self._clients: dict[tuple[Address, int, int], Client] = {}
         self._locks: dict[tuple[Address, int, int], trio.Lock] = {}
+        self._identities = IdentityCheck(self.connect)
 
     @property
     def credentials(self) -> Credentials:
@@ -87,19 +90,37 @@ class Fleet:
 
         Also raises ReplyError if the node has no such database.
         """
+        return await self._client(address, lane, db, self._timeout_s)
+
+    async def _client(self, address: Address, lane: int, db: int, timeout_s: float) -> Client:
         where = (address, lane, db)
         self._addresses.add(address)
         async with self._locks.setdefault(where, trio.Lock()):
             known = self._clients.get(where)
-            if known is None or known.closed:
-                known = await self.connect(address)
+            if known is not None and not known.closed:
+                await self._identify(known, address, timeout_s)  # it may have been opened for anybody
+                return known
+            async with _closed_on_error(await self.connect(address.expecting(None))) as client:
+                await self._identify(client, address, timeout_s)
                 if db:
-                    await _select(known, db)
-                self._clients[where] = known
-            return known
+                    await client.call("SELECT", db)
+            self._clients[where] = client
+            return client
 
     async def connect(self, address: Address) -> Client:
         """A new, unshared connection, which the caller must close."""
+        async with _closed_on_error(await self._log_in_at(address)) as client:
+            await self._identify(client, address, self._timeout_s)
+            return client
+
+    async def _identify(self, client: Client, address: Address, timeout_s: float) -> None:
+        if self._identities.is_due(client, address):
+            with trio.move_on_after(timeout_s) as silence:
+                await self._identities.require(client, address)
+            if silence.cancelled_caught:
+                raise TimedOut(client.peer, f"no answer within {timeout_s:g} s")
+
+    async def _log_in_at(self, address: Address) -> Client:
         try:
             return await self._connect(address, self._credentials.password)
         except ReplyError as error:
@@ -138,8 +159,14 @@ class Fleet:
     async def call(
         self, address: Address, *args: str | int | bytes, timeout_s: float | None = None, db: int = 0
     ) -> Reply:
-        client = await self.client(address, db=db)
-        return await client.call(*args, timeout_s=self._timeout_s if timeout_s is None else timeout_s)
+        limit_s = self._timeout_s if timeout_s is None else timeout_s
+        try:
+            client = await self._client(address, 0, db, limit_s)
+        except IdentityError as error:
+            if not error.permits(args):
+                raise
+            client = await self.client(address.expecting(None), db=db)
+        return await client.call(*args, timeout_s=limit_s)
 
     async def pipeline(
         self,
@@ -150,8 +177,8 @@ class Fleet:
         lane: int = 0,
         db: int = 0,
     ) -> list[Reply]:
-        client = await self.client(address, lane, db)
-        return await client.pipeline(commands, timeout_s=self._timeout_s if timeout_s is None else timeout_s)
+        limit_s = self._timeout_s if timeout_s is None else timeout_s
+        return await (await self._client(address, lane, db, limit_s)).pipeline(commands, timeout_s=limit_s)
 
     async def __aenter__(self) -> Self:
         return self
@@ -162,9 +189,10 @@ class Fleet:
         await self.disconnect()
 
 
-async def _select(client: Client, db: int) -> None:
+@asynccontextmanager
+async def _closed_on_error(client: Client) -> AsyncIterator[Client]:
     try:
-        await client.call("SELECT", db)
+        yield client
     except BaseException:
         await client.aclose()
         raise

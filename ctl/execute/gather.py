@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping, Set
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from ipaddress import ip_address
@@ -12,7 +13,19 @@ import trio
 
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.fleet import Fleet, concurrently
-from ctl.snapshot import Address, ClusterSnapshot, NodeView, parse_cluster_nodes, parse_info, poll_period_s
+from ctl.execute.identity import OTHER_NODE
+from ctl.plan.clusters import clusters_in
+from ctl.snapshot import (
+    Address,
+    ClusterSnapshot,
+    Expected,
+    Member,
+    NodeView,
+    parse_cluster_nodes,
+    parse_info,
+    poll_period_s,
+)
+from ctl.text import listed
 from node.resp.client import LinkError, Reply, ReplyError
 
 MISSED_SHARE = 0.2
@@ -30,47 +43,128 @@ NO_CLUSTER = "cluster support disabled"
 NO_PASSWORD = "called without any password configured"
 NO_COMMAND = "unknown command 'CLUSTER'"
 STRANGER = "it has no CLUSTER command"
+PROXY = "it is the proxy port of"
 
 
 async def ask(fleet: Fleet, address: Address, *info_sections: str) -> NodeView:
-    """One node's view. Raises LinkError, or ReplyError for what the node refused.
+    """One node's view; for a proxy port, that of the node which serves it.
 
-    INFO's cluster section is always read, because it names the voters.
+    INFO's cluster section is always read, because it names the voters. Raises LinkError, or ReplyError for
+    what the node refused.
     """
     infos = [("INFO", *info_sections), *([("INFO", "cluster")] if info_sections else [])]
     replies = await fleet.pipeline(address, [("CLUSTER", "NODES"), ("CLUSTER", "INFO"), *infos])
+    if isinstance(replies[0], ReplyError) and (
+        node := behind_proxy(address, replies[-1], secure=fleet.secure)
+    ):
+        try:
+            return await ask(fleet, node, *info_sections)
+        except LinkError as error:
+            raise LinkError(str(address), f"{PROXY} {error}") from error
     nodes, state, *info = map(reply_text, replies)
-    return NodeView(address, parse_cluster_nodes(nodes), parse_info(state), parse_info("\n".join(info)))
+    view = NodeView(address, parse_cluster_nodes(nodes), parse_info(state), parse_info("\n".join(info)))
+    return replace(view, address=address.of_node(view.myself.node_id))
+
+
+def behind_proxy(address: Address, info: Reply, *, secure: bool) -> Address | None:
+    """The node's own address, if `info` comes from its proxy port."""
+    text = parse_info(info.decode(errors="replace")).get("proxy_node") if isinstance(info, bytes) else None
+    if text is None:
+        return None
+    node = dict(pair.partition("=")[::2] for pair in text.split(","))
+    port = int(node["tls_port" if secure else "port"])
+    return Address(node["ip"] or address.host, port).of_node(node["id"])
+
+
+async def past_proxy(fleet: Fleet, address: Address) -> Address:
+    """For a proxy port, the node's own address if that answers. Otherwise `address`, as a single server."""
+    with suppress(LinkError, ReplyError):
+        info = await fleet.call(address, "INFO", "cluster")
+        if node := behind_proxy(address, info, secure=fleet.secure):
+            await fleet.client(node)
+            return node
+    return address
 
 
 async def gather(
     fleet: Fleet, seeds: Iterable[Address], *, patience_s: float | None = None
 ) -> ClusterSnapshot:
-    """The views of the seeds and of every node that they know, and that those know. For `patience_s` see
-    `gather_only`.
+    """The views of the seeds and of every node that they know, and that those know. A member is unreachable
+    if another node answers at its address. For `patience_s` see `gather_only`.
 
-    Raises UnreachableError when none answers.
+    Raises UnreachableError when none answers, or the seeds are in different clusters.
     """
+    seeds = list(seeds)
+    found = await _explore(fleet, seeds, patience_s, lambda address: address)
+    return _one_cluster(found, {seed.expected.id for seed in seeds if seed.expected})
+
+
+async def survey(
+    fleet: Fleet, seeds: Iterable[Address], *, patience_s: float | None = None
+) -> ClusterSnapshot:
+    """Like `gather`, but with whoever answers at each address. `clusters_in` tells them apart."""
+    return await _explore(fleet, seeds, patience_s, lambda address: address.expecting(None))
+
+
+async def _explore(
+    fleet: Fleet, seeds: Iterable[Address], patience_s: float | None, to_ask: Callable[[Address], Address]
+) -> ClusterSnapshot:
     views: dict[str, NodeView] = {}
     unreachable: dict[Address, str] = {}
-    asked: set[Address] = set()
-    wanted = set(seeds)
+    named: dict[tuple[Address, str], Address] = {}
+    asked: dict[Address, set[Expected | None]] = {}
+
+    def is_open(address: Address) -> bool:
+        """A node that was refused may be another member, which has taken over the address."""
+        is_refused = unreachable.get(address, "").startswith(OTHER_NODE)
+        return address not in asked or (is_refused and address.expected not in asked[address])
+
+    wanted = set(map(to_ask, seeds))
     while wanted:
-        asked |= wanted
+        for address in wanted:
+            asked.setdefault(address, set()).add(address.expected)
+            unreachable.pop(address, None)
         found = await gather_only(fleet, wanted, patience_s=patience_s, known=list(views.values()))
         unreachable.update(found.unreachable)
         for view in found.views:
             views.setdefault(view.myself.node_id, view)
+            lines = (line for line in view.others if not line.in_handshake)
+            named.update(((line.address, line.node_id), line.address) for line in lines if line.address)
         # A node that answered under one address is not asked again under the one that others know it by.
-        wanted = {
-            line.address
-            for view in found.views
-            for line in view.others
-            if line.address and line.node_id not in views and not line.in_handshake
-        } - asked
+        missing = (to_ask(address) for (_, node_id), address in named.items() if node_id not in views)
+        wanted = set(filter(is_open, missing))
     if not views:
         raise nobody_answers(unreachable)
     return ClusterSnapshot(tuple([await _by_ip(fleet, view) for view in views.values()]), unreachable)
+
+
+def _one_cluster(found: ClusterSnapshot, known: Set[str]) -> ClusterSnapshot:
+    """Keeps the cluster with the `known` nodes, if the seeds have led to several. Raises UnreachableError."""
+    if all(view.myself.node_id in found.views[0].by_id for view in found.views):
+        return found
+    # A lone node that starts with old keys claims their slots, but that does not make it a cluster.
+    clusters = [each for each in clusters_in(found) if len(each.members) > 1 or not each.uncovered]
+    if len(clusters) < 2:
+        return found
+    ours = [each for each in clusters if not each.identities.isdisjoint(known)]
+    if len(ours) == 1:
+        return ours[0]
+    nodes = sorted(str(each.views[0].address) for each in clusters)
+    raise UnreachableError(f"{listed(nodes)} are in different clusters", "Name the nodes of only one.")
+
+
+def require_own_addresses(members: Iterable[Member]) -> None:
+    """Raises UnreachableError if ctl finds another node at the address of a member that the cluster has not
+    lost. ctl's addresses lead elsewhere then, so it must not take that member for dead.
+    """
+    misled = {
+        member.address: member.reason
+        for member in members
+        if member.address and member.reason.startswith(OTHER_NODE)
+        if not (member.failed_by or member.suspected_by)
+    }
+    if misled:
+        raise some_are_silent(misled)
 
 
 async def _by_ip(fleet: Fleet, view: NodeView) -> NodeView:
@@ -86,10 +180,10 @@ async def _by_ip(fleet: Fleet, view: NodeView) -> NodeView:
     hosts = {str(entry[4][0]): entry[0] for entry in found}
     own = view.myself.address
     if own is not None and own.host in hosts:
-        return replace(view, address=Address(own.host, port))
-    if len(hosts) > len(set(hosts.values())):
-        return view
-    return replace(view, address=Address(min(hosts, key=lambda ip: hosts[ip] != trio.socket.AF_INET), port))
+        host = own.host
+    elif len(hosts) == len(set(hosts.values())):
+        host = min(hosts, key=lambda ip: hosts[ip] != trio.socket.AF_INET)
+    return replace(view, address=Address(host, port).expecting(view.address.expected))
 
 
 def _is_ip(host: str) -> bool:
@@ -219,10 +313,12 @@ def refused(address: Address, what: str, error: ReplyError) -> CtlError:
 
 def hint_for(reason: str, program: str = "ctl cluster") -> str:
     """A hint for this failure; `program` is the command that precedes the verbs in it."""
+    if reason.startswith(PROXY) or OTHER_NODE in reason:
+        return "ctl must reach each node at the address that it announces. Is there a tunnel or NAT between?"
     if NO_CLUSTER in reason:
         return (
             "Start it with --cluster-enabled yes. If sentinels watch it, use `ctl sentinel`. "
-            "If it is a proxy port, give a node's own port."
+            "If it is a proxy port before Shoal 0.11, give a node's own port."
         )
     if STRANGER in reason or NO_COMMAND in reason:
         return "Is it a sentinel? Then use `ctl sentinel`."

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from typing import NamedTuple
 
-from ctl.snapshot import Address
+from ctl.snapshot import Address, Expected
 from node.resp.client import Reply, ReplyError
 
 REDIRECTS = ("MOVED", "ASK")
@@ -34,7 +34,7 @@ def parse_redirect(node: Address, reply: Reply) -> Redirect | None:
         return None
     where = reply.text.split()[2]
     target = Address(node.host, int(where[1:])) if where.startswith(":") else Address.parse(where)
-    return Redirect(target, reply.code == "ASK")
+    return Redirect(target.expecting(Expected("redirected", sender=node)), reply.code == "ASK")
 
 
 async def follow_redirects(

@@ -307,8 +307,8 @@ class _NodeUpgrade:
     # Conditions to wait for
 
     async def _others(self) -> tuple[NodeView, ...]:
-        seats = self._context.roster.seats
-        addresses = [Address.parse(seat.address) for seat in seats if seat.node != self._step.node]
+        seats = (seat for seat in self._context.roster.seats if seat.node != self._step.node)
+        addresses = [Address.parse(seat.address).of_node(seat.node) for seat in seats]
         return (await gather_only(self._context.fleet, addresses, "server")).views
 
     def _unwell(self, snapshot: ClusterSnapshot) -> str:

@@ -17,7 +17,7 @@ from ctl.commands.common import (
     target_options,
 )
 from ctl.errors import CtlError
-from ctl.execute.gather import gather
+from ctl.execute.gather import gather, require_own_addresses
 from ctl.hot_keys.execute import track
 from ctl.hot_keys.plan import CostlyKey, costliest
 from ctl.hot_keys.render import key_document, print_costly_keys
@@ -81,6 +81,7 @@ async def _track(
 ) -> tuple[ClusterSnapshot, tuple[CostlyKey, ...]]:
     async with where.fleet() as fleet:
         snapshot = await gather(fleet, where.seeds)
+        require_own_addresses(snapshot.primaries)
         primaries = [member for member in snapshot.primaries if member.view and member.line.slots]
         tracked = await track(fleet, primaries, duration_s=seconds, most=count, sample_ratio=sample)
     if not tracked:

@@ -11,11 +11,11 @@ REPLICAS and SENTINELS, and the page of INFO.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 
-from ctl.snapshot import SENTINEL, Address, ClusterSnapshot, Member, NodeLine, NodeView
+from ctl.snapshot import SENTINEL, Address, ClusterSnapshot, Expected, Member, NodeLine, NodeView
 from gossip.slots import SlotSet
 
 Fields = Mapping[str, str]
@@ -24,6 +24,11 @@ Fields = Mapping[str, str]
 def address_of(fields: Fields) -> Address:
     """An instance's address, as a sentinel reports it."""
     return Address(fields["ip"], int(fields["port"]))
+
+
+def peer_address(peer: Fields) -> Address:
+    """The address of a sentinel, as another one reports it."""
+    return address_of(peer).expecting(Expected("sentinel", peer["runid"]) if peer.get("runid") else None)
 
 
 def flags_of(fields: Fields) -> frozenset[str]:
@@ -123,7 +128,7 @@ class DeploymentSnapshot(ClusterSnapshot):
         servers = snapshot.servers
         known = {f"{snapshot.name}@{view.sentinel_id}": view.address for view in snapshot.sentinels}
         for peer in (each for view in snapshot.sentinels for each in view.peers if each.get("runid")):
-            known.setdefault(f"{snapshot.name}@{peer['runid']}", address_of(peer))
+            known.setdefault(f"{snapshot.name}@{peer['runid']}", peer_address(peer))
         lines = [_member_line(each, at, frozenset((SENTINEL,))) for each, at in known.items()]
         views = [
             NodeView(
@@ -153,10 +158,23 @@ class DeploymentSnapshot(ClusterSnapshot):
         return frozenset(each.node_id for each in self.members if SENTINEL in each.line.flags)
 
 
-def primary_address(views: Iterable[SentinelView]) -> Address:
+def server_addresses(views: Collection[SentinelView]) -> dict[Address, Address]:
+    """Maps the address of each server to one that expects it, unless no sentinel has ever reached it."""
+    peers = (peer["runid"] for view in views for peer in view.peers if peer.get("runid"))
+    sentinels = frozenset({*peers, *(view.sentinel_id for view in views)})
+    found: dict[Address, Address] = {}
+    for server in (each for view in views for each in view.instances()):
+        address = address_of(server)
+        found.setdefault(address, address)
+        if server.get("runid"):
+            found[address] = address.expecting(Expected("watched", server["runid"], sentinels))
+    return found
+
+
+def primary_address(views: Collection[SentinelView]) -> Address:
     """The primary's address in the newest configuration. At least one sentinel must watch the primary."""
     newest = max((view for view in views if view.primary), key=lambda view: view.config_epoch)
-    return address_of(newest.primary)
+    return server_addresses(views)[address_of(newest.primary)]
 
 
 @dataclass(frozen=True, slots=True)

@@ -54,7 +54,7 @@ class Sampler:
             self._last = replace(self._last, at_s=at_s, clock_s=clock_s, silent=error.text)
             return self._last
         # All members become seeds, so that any one that is still up next time leads to the others.
-        self._seeds |= {member.address for member in snapshot.members if member.address}
+        self._seeds = {member.address for member in snapshot.members if member.address} | self._seeds
         moving = await self._moving(snapshot)
         migrations = await self._migrations(snapshot)
         times = await self._times(snapshot) if self._asks_times else {}

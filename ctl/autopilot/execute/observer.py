@@ -17,7 +17,7 @@ from ctl.autopilot.plan.discovery import choose_cluster, is_half_formed, ordered
 from ctl.autopilot.plan.spec import Spec
 from ctl.errors import UnreachableError
 from ctl.execute.fleet import Fleet, concurrently
-from ctl.execute.gather import gather
+from ctl.execute.gather import survey
 from ctl.execute.inspection import inspection_of
 from ctl.execute.local.cluster import LocalCluster
 from ctl.execute.local.membership import free_ports
@@ -68,7 +68,7 @@ class Observer:
         asked = declared | self._members | self._addresses(lost)
         skipped = self._silent if not facts_age_s else {}
         try:
-            found = await gather(fleet, asked - skipped.keys() or asked, patience_s=self.patience_s)
+            found = await survey(fleet, asked - skipped.keys() or asked, patience_s=self.patience_s)
             found = replace(found, unreachable={**skipped, **found.unreachable})
         except UnreachableError as error:
             if local is None and "local cluster" in error.hint:

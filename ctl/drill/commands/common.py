@@ -16,7 +16,7 @@ from ctl.drill.plan.drill import Drill, Kind, outage_risks, plan_drill, refusal_
 from ctl.drill.plan.report import DrillLimits
 from ctl.drill.render.report import print_plan
 from ctl.execute.durable import required_replicas
-from ctl.execute.gather import gather
+from ctl.execute.gather import gather, require_own_addresses
 from ctl.execute.settings import node_timeout
 from ctl.plan.durable import restart_risks
 from ctl.plan.steps import PlanError
@@ -160,6 +160,7 @@ def _opts(
 async def _plan(where: ClusterTarget, kind: Kind, planning: dict[str, Any]) -> tuple[Drill, int]:
     async with where.fleet() as fleet:
         snapshot = await gather(fleet, where.seeds)
+        require_own_addresses(snapshot.members)
         node_timeout_ms = await node_timeout(fleet, [view.address for view in snapshot.views])
         planned = plan_drill(snapshot, kind, node_timeout_ms=node_timeout_ms, **planning)
         if kind == "restart-rolling":

@@ -39,8 +39,9 @@ async def _cluster_slots(client: Client, node: Address) -> Owners:
     owners = []
     for each in ranges if isinstance(ranges, list) else []:
         assert isinstance(each, list), "a range of CLUSTER SLOTS"
-        first, last, [host, port, *_] = each[0], each[1], each[2]  # type: ignore[misc]
-        owners.append((first, last, Address(host.decode() if host else node.host, port)))  # type: ignore[union-attr, arg-type]
+        first, last, [host, port, node_id, *_] = each[0], each[1], each[2]  # type: ignore[misc]
+        owner = Address(host.decode() if host else node.host, port).of_node(node_id.decode())  # type: ignore[union-attr, arg-type]
+        owners.append((first, last, owner))
     return owners  # type: ignore[return-value]
 
 

@@ -25,6 +25,7 @@ import fcntl
 import json
 import math
 import os
+import re
 import shlex
 import shutil
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -45,7 +46,7 @@ from ctl.execute.local.processes import Process, is_running, spawn, spawn_forks,
 from ctl.execute.tls import TlsOptions
 from ctl.node_names import Identity, matching
 from ctl.plan.log_lines import parse_line
-from ctl.snapshot import FEW_NODES, Address
+from ctl.snapshot import FEW_NODES, Address, Expected
 from ctl.text import listed
 from node.resp.client import LinkError, ReplyError, TlsFailed
 
@@ -151,6 +152,20 @@ class LocalCluster:
     @property
     def running(self) -> list[LocalNode]:
         return [node for node in self.nodes if node.running]
+
+    def seeds(self, nodes: Iterable[LocalNode]) -> tuple[Address, ...]:
+        """Where to look for `nodes`. Another cluster may have taken the ports of those that are stopped."""
+        return tuple(self.address(node).expecting(self._expected(node)) for node in nodes)
+
+    def _expected(self, node: LocalNode) -> Expected | None:
+        if node.running:
+            return None
+        if not node.is_sentinel:
+            return Expected("node", node_id) if (node_id := self.node_id(node)) else None
+        with suppress(OSError):
+            if found := re.search(rb'(?m)^sentinel myid "?(\w+)', self.conf_path(node).read_bytes()):
+                return Expected("sentinel", found[1].decode())
+        return None
 
     def server_of(self, node: LocalNode) -> tuple[str, ...]:
         """The command that starts the node. Shoal's own nodes run in ctl's current Python environment, since

@@ -23,8 +23,8 @@ import trio
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.call import call_each
 from ctl.execute.fleet import Credentials, Fleet, concurrently
-from ctl.execute.gather import gather, hint_for, refused
-from ctl.snapshot import Address, parse_info
+from ctl.execute.gather import gather, hint_for, past_proxy, refused
+from ctl.snapshot import Address, Expected, parse_info
 from node.resp.client import LinkError, ReplyError
 
 REFUSING = 2_000_000_000
@@ -178,6 +178,7 @@ class SourceWrites:
 async def reopen(credentials: Credentials, node: Address) -> tuple[Address, ...]:
     """Lets a server, or its whole cluster, accept writes again. Raises CtlError if a node is unreachable."""
     async with Fleet(credentials) as fleet:
+        node = await past_proxy(fleet, node)
         try:
             reply = await fleet.call(node, "INFO")
             assert isinstance(reply, bytes), reply
@@ -209,4 +210,7 @@ def replicas_of(info: Mapping[str, str]) -> tuple[Address, ...]:
         for name, value in info.items()
         if name.startswith("slave") and value.startswith("ip=")
     )
-    return tuple(Address(line["ip"], int(line["port"])) for line in lines if int(line["port"]))
+    expected = Expected("replica", info.get("master_replid", ""))
+    return tuple(
+        Address(each["ip"], int(each["port"])).expecting(expected) for each in lines if int(each["port"])
+    )

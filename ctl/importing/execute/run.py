@@ -31,7 +31,7 @@ from ctl.errors import CtlError, UnreachableError
 from ctl.execute.call import call_each
 from ctl.execute.context import primary_addresses
 from ctl.execute.fleet import Credentials, Fleet, concurrently
-from ctl.execute.gather import gather, hint_for, refused
+from ctl.execute.gather import gather, hint_for, past_proxy, refused
 from ctl.execute.rdb import Entry, Library, kind_in
 from ctl.execute.redirects import REDIRECTS
 from ctl.execute.replication_link import link_errors, open_link
@@ -95,6 +95,7 @@ class ImportOptions:
 async def inspect_server(order: ImportOptions, node: Address) -> DataSource:
     """Describes the source: a standalone server, or the cluster that it belongs to. Raises CtlError."""
     async with Fleet(order.credentials) as fleet:
+        node = await past_proxy(fleet, node)
         try:
             reply = await fleet.call(node, "INFO")
             assert isinstance(reply, bytes), reply

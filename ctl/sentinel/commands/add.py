@@ -9,6 +9,7 @@ import click
 from ctl.commands.addresses import address
 from ctl.commands.common import Verb, confirm, json_option, run, yes_option
 from ctl.errors import UsageError
+from ctl.execute.gather import require_own_addresses
 from ctl.plan.steps import OnEvent
 from ctl.render.console import say
 from ctl.render.progress import progress
@@ -42,6 +43,7 @@ def command(
     if where is None and target.local is None:
         raise UsageError("no address given", "ctl can only start new processes in a local setup.")
     before = run(lambda: look(target.watch))
+    require_own_addresses(before.servers.members)
     what = "watch" if sentinel else "replicate"
     if where is not None:
         confirm(f"Have {where} {what} {before.primary.name}?", yes=yes, as_json=as_json)

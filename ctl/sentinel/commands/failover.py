@@ -7,6 +7,7 @@ from typing import Any
 import click
 
 from ctl.commands.common import Verb, confirm, json_option, run, yes_option
+from ctl.execute.gather import require_own_addresses
 from ctl.plan.steps import OnEvent
 from ctl.render import json_output
 from ctl.render.console import say
@@ -35,6 +36,7 @@ def command(timeout: float, yes: bool, as_json: bool, **options: Any) -> None:
     """
     where = sentinel_target(options)
     snapshot = run(lambda: look(where.watch))
+    require_own_addresses(snapshot.servers.members)
     if not hands_over(best_leader(snapshot)):
         question = f"Replace {snapshot.primary.name}? The most recent writes may be lost."
         confirm(question, yes=yes, as_json=as_json)

@@ -10,6 +10,7 @@ import click
 from ctl.commands.addresses import node_name
 from ctl.commands.common import Verb, confirm, json_option, run, yes_option
 from ctl.errors import CtlError
+from ctl.execute.gather import require_own_addresses
 from ctl.plan.steps import OnEvent
 from ctl.render.progress import progress
 from ctl.sentinel.commands.common import SentinelTarget, sentinel_target, watch_options
@@ -36,6 +37,7 @@ def command(node: str, timeout: float, yes: bool, as_json: bool, **options: Any)
     """
     target = sentinel_target(options)
     before = run(lambda: look(target.watch))
+    require_own_addresses(before.servers.members)
     leaver = plan_removal(before, node)
     own = target.local is not None and leaver.address in target.local.addresses
     if leaver.answers and not own:

@@ -16,11 +16,12 @@ from ctl.sentinel.snapshot import (
     Fields,
     SentinelSnapshot,
     SentinelView,
-    address_of,
+    peer_address,
     primary_address,
+    server_addresses,
     servers_of,
 )
-from ctl.snapshot import Address, parse_info
+from ctl.snapshot import Address, Expected, parse_info
 from node.resp.client import ConnectionLost, LinkError, Reply, ReplyError
 
 PROGRAM = "ctl sentinel"
@@ -124,7 +125,7 @@ class SentinelConnections:
             await concurrently(partial(one, address) for address in wanted)
             # A sentinel that has answered is not asked again under another address that its peers use.
             known = [peer for view in views.values() for peer in view.peers if peer.get("runid") not in views]
-            wanted = {address_of(peer) for peer in known} - asked
+            wanted = {peer_address(peer) for peer in known} - asked
         if not views:
             raise no_sentinel_answers(silent)
         return tuple(sorted(views.values(), key=lambda view: view.address)), silent
@@ -141,8 +142,7 @@ class SentinelConnections:
             except (LinkError, ReplyError) as error:
                 unreachable[address] = reason_of(error)
 
-        addresses = {address_of(each) for view in views for each in view.instances()}
-        await concurrently(partial(one, address) for address in addresses)
+        await concurrently(partial(one, address) for address in server_addresses(views).values())
         return infos, unreachable
 
 
@@ -174,7 +174,7 @@ async def ask_sentinel(fleet: Fleet, address: Address, name: str) -> SentinelVie
         raise my_id
     watched = not isinstance(primary, ReplyError)
     return SentinelView(
-        address=address,
+        address=address.expecting(Expected("sentinel", _text(my_id))),
         sentinel_id=_text(my_id),
         info=parse_info(_text(info)),
         primary=_fields(primary) if watched else {},

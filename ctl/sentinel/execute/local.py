@@ -47,7 +47,7 @@ class SentinelSpec:
 
 def watch_of(cluster: LocalCluster) -> MonitoredPrimary:
     """The `MonitoredPrimary` for the primary in a local record."""
-    seeds = tuple(cluster.address(node) for node in cluster.sentinels)
+    seeds = cluster.seeds(cluster.sentinels)
     return MonitoredPrimary(seeds, cluster.watched, cluster.credentials, cluster.sentinel_credentials)
 
 

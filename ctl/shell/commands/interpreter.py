@@ -67,7 +67,7 @@ class Interpreter:
             elif request.spec.name == "node":
                 if argument:
                     await self.session.topology.refresh()
-                self.session.pin(node_name(argument) if argument else None)
+                await self.session.pin(node_name(argument) if argument else None)
         except CtlError as error:
             return ReplyError(f"ERR {error.text}. {error.hint}".removesuffix(". "))
         except click.BadParameter as error:

@@ -14,6 +14,7 @@ import hiredis
 import trio
 
 from ctl.execute.fleet import DEFAULT_TIMEOUT_S, Credentials, Fleet
+from ctl.execute.identity import Arguments, IdentityCheck, IdentityError
 from ctl.shell.plan.table import Argv
 from ctl.snapshot import Address
 from node.resp.client import BufferedStream, ConnectionLost, ReplyError, TimedOut, encode_command
@@ -81,11 +82,14 @@ class Connection:
             await self.aclose()
         return self.is_idle
 
-    async def call(self, *commands: Sequence[str | int | bytes]) -> list[Value]:
+    async def call(self, *commands: Arguments) -> list[Value]:
+        return await self.pipeline(commands)
+
+    async def pipeline(self, commands: Sequence[Arguments]) -> list[Value]:
         await self.send(commands)
         return [await self.reply() for _ in commands]
 
-    async def send(self, commands: Sequence[Sequence[str | int | bytes]]) -> None:
+    async def send(self, commands: Sequence[Arguments]) -> None:
         self._unanswered += len(commands)
         await self._stream.send(b"".join(map(encode_command, commands)))
 
@@ -126,6 +130,7 @@ class Pool:
             login = [credentials.user, credentials.password] if credentials.user else [credentials.password]
             self.settings["auth"] = [b"AUTH", *(each.encode(errors="surrogateescape") for each in login)]
         self._fleet = Fleet(replace(credentials, password=None))
+        self._identities = IdentityCheck(self.connect)
         self._on_silence = on_silence
         self._connections: dict[Address, Connection] = {}
 
@@ -148,30 +153,43 @@ class Pool:
         self.settings |= changed
         connection.settings |= changed
 
-    async def get(self, node: Address) -> Connection:
-        """Raises LinkError, or ReplyError if the node refuses a setting."""
+    async def get(self, node: Address, command: Sequence[bytes] = ()) -> Connection:
+        """Raises LinkError, or ReplyError if the node refuses a setting. `command` is what will be sent."""
         connection = self._connections.get(node)
-        if connection is not None and await connection.is_usable():
-            await self.configure(connection)
-            return connection
-        if connection is not None:
-            await connection.aclose()
-        self._connections[node] = await self.connect(node)
-        return self._connections[node]
+        if connection is None or not await connection.is_usable():
+            if connection is not None:
+                await connection.aclose()
+            connection = self._connections[node] = await self._open(node)
+        try:
+            await self._prepare(connection, node)
+        except IdentityError as error:
+            if not error.permits(command):
+                raise
+        return connection
 
     async def connect(self, node: Address) -> Connection:
         """Like `get`, but the connection is new, and the caller must close it."""
-        connection = Connection(node, (await self._fleet.connect(node)).stream, self.pushes)
+        connection = await self._open(node)
         try:
-            await self.configure(connection)
+            await self._prepare(connection, node)
         except BaseException:
             await connection.aclose()
             raise
-        connection.on_silence = self._on_silence
         return connection
 
-    async def configure(self, connection: Connection) -> None:
-        for name in sorted(self.settings):  # AUTH comes first
+    async def _open(self, node: Address) -> Connection:
+        """The fleet cannot check who answers, since the login is one of the settings."""
+        return Connection(node, (await self._fleet.connect(node.expecting(None))).stream, self.pushes)
+
+    async def _prepare(self, connection: Connection, node: Address) -> None:
+        await self.configure(connection, ["auth"] if "auth" in self.settings else [])
+        await self._identities.require(connection, node)
+        await self.configure(connection)
+        connection.on_silence = self._on_silence
+
+    async def configure(self, connection: Connection, names: Sequence[str] | None = None) -> None:
+        """Applies the settings with these `names`, or all."""
+        for name in sorted(self.settings) if names is None else names:  # AUTH comes first
             if connection.settings.get(name) != (argv := self.settings[name]):
                 [reply] = await connection.call(argv)
                 if isinstance(reply, ReplyError):

@@ -7,6 +7,7 @@ from dataclasses import replace
 from functools import partial
 
 from ctl.execute.fleet import concurrently
+from ctl.execute.identity import OTHER_NODE
 from ctl.shell.execute.connections import Value, not_run, unconfirmed
 from ctl.shell.execute.router import Request, Retries, Router
 from ctl.shell.plan.policies import CHOOSE_NODE, DATABASE_WIDE, SPLIT, WAITS, ByNode, Policy
@@ -67,11 +68,22 @@ async def _recipients(router: Router, request: Request, policy: Policy) -> Seque
         primaries = await reachable_primaries(router)
         return [node for node in primaries if request.spec.name not in WAITS or topology.nodes[node].slots]
     await _list_nodes(router)
-    if not policy.with_replicas:
-        return topology.primaries
-    if failed := [node for node, line in topology.nodes.items() if line.failed and not line.slots]:
-        router.notify(f"skipping {listed(map(str, failed))}, which failed")
-    return [node for node in topology.nodes if node not in failed]
+    nodes = topology.primaries
+    if policy.with_replicas:
+        if failed := [node for node, line in topology.nodes.items() if line.failed and not line.slots]:
+            router.notify(f"skipping {listed(map(str, failed))}, which failed")
+        nodes = [node for node in topology.nodes if node not in failed]
+    await concurrently(partial(_require_own, router, node) for node in nodes if not topology.has_failed(node))
+    return nodes
+
+
+async def _require_own(router: Router, node: Address) -> None:
+    """Raises NoAnswerError if another node answers. Any other failure becomes this node's reply later."""
+    try:
+        await router.pool.get(node)
+    except (LinkError, ReplyError) as error:
+        if isinstance(error, LinkError) and error.reason.startswith(OTHER_NODE):
+            raise not_run(error) from error
 
 
 async def _list_nodes(router: Router) -> None:
@@ -106,7 +118,7 @@ async def reachable_primaries(router: Router, retries: Retries | None = None) ->
 async def call_node(router: Router, node: Address, request: Request) -> Value:
     connection = None
     try:
-        connection = await router.pool.get(node)
+        connection = await router.pool.get(node, request.argv)
         if node in router.topology.owners:  # a witness has no replica to wait for
             router.note_write(request.spec, connection)
         return (await connection.call(request.argv))[0]

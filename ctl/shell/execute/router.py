@@ -136,7 +136,7 @@ class Router:
             node = redirect.target if redirect else self.node_for(self.slot_of(request))
             connection = None
             try:
-                connection = await self.pool.get(node)
+                connection = await self.pool.get(node, argv)
                 *_, reply = await connection.call(*(redirect.pipeline(argv) if redirect else [argv]))
             except LinkError as error:
                 if connection and spec.name == "shutdown" and isinstance(error, ConnectionLost):

@@ -56,7 +56,7 @@ class Session:
     async def start(self, *, node: str | None, db: int, resp3: bool) -> None:
         """Raises CtlError."""
         await self.topology.refresh()
-        self.pin(node)
+        await self.pin(node)
         await self.topology.update()
         for is_wanted, command in ((resp3, "HELLO 3"), (db, f"SELECT {db}")):
             if is_wanted:
@@ -68,17 +68,18 @@ class Session:
         await self.router.pool.disconnect()
         await self.topology.aclose()
 
-    def pin(self, name: str | None) -> None:
+    async def pin(self, name: str | None) -> None:
         """Sends all commands to the node `name`; None ends that. Raises CtlError."""
         if self.transaction.is_open or self.transaction.is_watching:
             raise CtlError("cannot change nodes after MULTI or WATCH")
         if name is None:
             self.router.pinned = None
-        elif view := self.topology.view:
+        elif view := await self.topology.members():
             member = find_one(ClusterSnapshot((view,), {}), name)
             if member.address is None:
                 raise CtlError(f"{name} has no known address")
-            self.router.pinned = member.address
+            given = (seed for seed in self.topology.seeds if seed == member.address)
+            self.router.pinned = next(given, member.address)  # a busy node cannot say who it is
         else:
             try:
                 home = self.topology.home

@@ -14,9 +14,10 @@ import trio
 
 from ctl.errors import UnreachableError
 from ctl.execute.fleet import Credentials
-from ctl.execute.gather import nobody_answers
-from ctl.sentinel.execute.gather import MonitoredPrimary
-from ctl.sentinel.snapshot import primary_address
+from ctl.execute.gather import behind_proxy, hint_for, nobody_answers, reply_text
+from ctl.execute.identity import OTHER_NODE, IdentityError
+from ctl.sentinel.execute.gather import MonitoredPrimary, ask_sentinel
+from ctl.sentinel.snapshot import primary_address, server_addresses
 from ctl.shell.execute.connections import Pool, Value
 from ctl.shell.plan.table import Argv, CommandTable, fields_of
 from ctl.snapshot import Address, NodeLine, NodeView, parse_cluster_nodes, parse_info
@@ -99,6 +100,20 @@ class Topology:
         async with self._lock:
             await self._ask_any(list(self._candidates))
 
+    async def members(self) -> NodeView | None:
+        """The cluster's nodes, also behind a proxy port; None if they are not known. Raises CtlError."""
+        if self.is_cluster:
+            return self.view
+        try:
+            [info] = await (await self._pool.get(self.home)).call(("INFO", "cluster"))
+            if node := behind_proxy(self.home, info, secure=self.credentials.tls is not None):
+                [lines] = await (await self._pool.get(node)).call(("CLUSTER", "NODES"))
+                return NodeView(node, parse_cluster_nodes(reply_text(lines)), {}, {})
+        except (LinkError, ReplyError) as error:
+            if OTHER_NODE in str(error):
+                raise UnreachableError(str(error), hint_for(str(error))) from error
+        return None
+
     async def docs(self) -> list[Value]:
         """The reply to COMMAND DOCS; empty if it is not available."""
         try:
@@ -134,7 +149,10 @@ class Topology:
             [commands] = await connection.call(("COMMAND",))
             self.table = CommandTable(commands if isinstance(commands, list) else ())
         if isinstance(hello, list):
-            self.is_cluster = fields_of(hello).get(b"mode") == b"cluster"
+            is_cluster = fields_of(hello).get(b"mode") == b"cluster"
+            if self.view and not is_cluster:
+                raise IdentityError(str(node), f"{OTHER_NODE}: a single server instead of a member")
+            self.is_cluster = is_cluster
             if not self.is_cluster:
                 self.home = node
                 self._candidates = [node]  # the other seeds may have other data
@@ -146,24 +164,29 @@ class Topology:
             self.is_stale = lines.code in ("BUSY", "LOADING")
             return
         facts = parse_info(info.decode(errors="replace")) if isinstance(info, bytes) else {}
-        self._learn(NodeView(node, parse_cluster_nodes(lines.decode(errors="replace")), {}, facts))
+        view = NodeView(node, parse_cluster_nodes(lines.decode(errors="replace")), {}, facts)
+        if self.view and self.view.by_id.keys().isdisjoint(view.by_id):  # a seed may lead elsewhere by now
+            raise IdentityError(str(node), f"{OTHER_NODE}: {view.myself.node_id[:8]} instead of a member")
+        self._learn(view)
 
     def _learn(self, view: NodeView) -> None:
         self.is_cluster, self.view = True, view
         self.unsharded = view.unsharded or self.unsharded
         nodes = {line.address: line for line in view.others if line.address and not line.in_handshake}
         # A seed may be a load balancer, so it stands only for a node that is alone.
-        myself = (view.myself.address if nodes else None) or view.address
+        myself = (view.myself.address if nodes else None) or view.address.of_node(view.myself.node_id)
         self.nodes = dict(sorted({**nodes, myself: view.myself}.items()))
         self.owners = [None] * SLOT_COUNT
         for node, line in self.nodes.items():
             for first, last in line.slots.ranges():
                 self.owners[first : last + 1] = [node] * (last + 1 - first)
         unknown = sorted(self.nodes.keys() - self._candidates)
-        self._candidates = list(dict.fromkeys([view.address, *unknown, *self._candidates]))
-        serving = {node for node, line in self.nodes.items() if line.slots and not line.failed}
-        if not (self._keeps_home and self.home in serving):  # a search cursor lives on one node
-            self.home = next((node for node in (myself, *self._candidates) if node in serving), myself)
+        latest = {node: node for node in (*self.nodes, *self.seeds)}  # an address may have a new owner
+        order = dict.fromkeys([view.address, *unknown, *self._candidates])
+        self._candidates = [latest.get(node, node) for node in order]
+        serving = {node: node for node, line in self.nodes.items() if line.slots and not line.failed}
+        kept = [self.home] if self._keeps_home else []  # a search cursor lives on one node
+        self.home = next((serving[node] for node in (*kept, myself, *order) if node in serving), myself)
         self._keeps_home = True
 
 
@@ -207,8 +230,10 @@ class SentinelTopology(Topology):
                     sentinel, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", self._name
                 ):
                     case [bytes(host), bytes(port)]:
-                        self.home = Address(host.decode(), int(port))
-                        break
+                        view = await ask_sentinel(self._party.sentinels, sentinel, self._name)
+                        if home := server_addresses([view]).get(Address(host.decode(), int(port))):
+                            self.home = home
+                            break
             self._sentinels.sort(key=sentinel.__eq__)
         self._asked_at = trio.current_time()
 

@@ -65,7 +65,7 @@ async def comparing(
         with at_source(credentials):
             source = await open_source(theirs, node, job.timeout_s)
         cluster = await open_cluster(ours, job.seeds, job.timeout_s)
-        if isinstance(source, ClusterReader) and set(source.nodes) & set(cluster.nodes):
+        if isinstance(source, ClusterReader) and source.snapshot.identities & cluster.snapshot.identities:
             raise UsageError(
                 "source and target are the same cluster",
                 "Name the target with --addr or --dir. Leave the source out to verify replicas.",

@@ -13,7 +13,7 @@ import trio
 
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.fleet import PASSING_ERRORS, Fleet, concurrently
-from ctl.execute.gather import gather, hint_for, refused
+from ctl.execute.gather import gather, hint_for, past_proxy, refused
 from ctl.execute.redirects import REDIRECTS
 from ctl.execute.routes import SlotRouter
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info, server_name
@@ -273,6 +273,7 @@ async def open_cluster(fleet: Fleet, seeds: Iterable[Address], timeout_s: float)
 
 async def open_source(fleet: Fleet, node: Address, timeout_s: float) -> ServerReader:
     """The server at `node`, or the cluster that it belongs to."""
+    node = await past_proxy(fleet, node)
     if (await ServerReader(fleet, node, timeout_s).infos())[node].get("cluster_enabled") == "1":
         return await open_cluster(fleet, [node], timeout_s)
     return await open_server(fleet, node, timeout_s)

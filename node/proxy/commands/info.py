@@ -16,6 +16,7 @@ import trio
 
 from gossip.member import Member
 from node.client.blocks import POSTPONED, Block
+from node.cluster.endpoints import audience
 from node.config import table as directives
 from node.observe.info import GATHERED, SHARE, title_of
 from node.proxy.commands import info_fields
@@ -226,8 +227,12 @@ class InfoCollector:
 
     def _cluster(self) -> Section:
         missing = self._missing | {each for each in self._survey.members if each.unreachable}
+        me = self._survey.deps.state.me
+        endpoints = audience(self._survey.deps.config, self._survey.client.address)
+        port, tls_port = endpoints.ports(me)
         return self._own("cluster") | {
             "cluster_enabled": "0",
+            "proxy_node": f"id={me.node_id},ip={endpoints.ip(me)},port={port},tls_port={tls_port}",
             "proxy_missing_shards": str(len(missing & self._primaries)),
             "proxy_missing_nodes": str(len(missing)),
         }

@@ -17,7 +17,7 @@ from ctl.backup.plan.archive.following import data_primaries, own_cluster
 from ctl.backup.plan.archive.records import ShardState
 from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet, concurrently
-from ctl.execute.gather import gather, pause_after, reply_text
+from ctl.execute.gather import pause_after, reply_text, survey
 from ctl.snapshot import Address, ClusterSnapshot, NodeView, parse_cluster_nodes, parse_info, poll_period_s
 from node.resp.client import LinkError, ReplyError
 
@@ -76,7 +76,7 @@ class Topology:
     async def _gather(self) -> ClusterSnapshot:
         addresses = {*self.seeds, *(each.address for each in self.snapshot.members if each.address)}
         await self.fleet.retain(addresses)
-        found = await gather(self.fleet, addresses, patience_s=PATIENCE_S)
+        found = await survey(self.fleet, addresses, patience_s=PATIENCE_S)
         snapshot = own_cluster(found, self.snapshot.identities)
         if not snapshot.views:
             raise CtlError("the nodes that answer are not members of the archived cluster")
