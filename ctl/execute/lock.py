@@ -50,7 +50,7 @@ import trio
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.fleet import PASSING_ERRORS, Credentials, Fleet
 from ctl.execute.gather import refused
-from ctl.execute.redirects import follow_redirects
+from ctl.execute.redirects import REDIRECTS_MAX, RetryPolicy, route, send
 from ctl.snapshot import Address
 from node.resp.client import LinkError, Reply, ReplyError
 from node.resp.stream import TimedOut
@@ -61,7 +61,6 @@ CREATION_LEASE_S = 30.0
 LEASE_NODES = 50
 """With more nodes the lease grows in proportion, because ctl renews nothing while it reads their replies."""
 LOOK_EVERY_S = 0.1
-REDIRECTIONS_MAX = 8
 MARK = "shoal-ctl-lock"
 WRITE_REFUSALS = ("NOREPLICAS", "UNCONFIRMED", "OOM", "MISCONF")
 CLAIM_LANE = 1  # a write that times out closes its own connection
@@ -377,17 +376,14 @@ class LockKey:
             raise
 
     async def _follow(self, name: str, args: tuple[str | int | bytes, ...]) -> Reply:
-        async def remember(owner: Address) -> None:
-            self._at = owner
+        async def exchange(node: Address, _numbers: list[int], asking: bool) -> list[Reply]:
+            if not asking:
+                self._at = node
+            pipeline = partial(self.fleet.pipeline, node, timeout_s=self._timeout_s)
+            return await send(pipeline, [(name, KEY, *args)], asking=asking)
 
-        send = partial(self.fleet.pipeline, timeout_s=self._timeout_s)
-        for _ in range(REDIRECTIONS_MAX):
-            answer = await follow_redirects(
-                self._at, (name, KEY, *args), send=send, on_moved=remember, attempts=REDIRECTIONS_MAX
-            )
-            if answer is None:
-                break
-            reply = answer[0]
+        for _ in range(REDIRECTS_MAX):
+            reply: Reply = (await route(1, lambda _: self._at, exchange, RetryPolicy()))[0]
             if not isinstance(reply, ReplyError):
                 return reply
             if reply.code != "READONLY" or len(self.seeds) <= 1:

@@ -1,8 +1,7 @@
 """Routes commands to the node that serves their slot, while the cluster keeps changing.
 
-MOVED updates the local slot map and the command is resent. After ASK it goes once to the other node, with
-ASKING. TRYAGAIN, LOADING, CLUSTERDOWN and a lost link are retried for up to `patience_s`, after refreshing
-the map (a replica may have taken over). All other replies go to the caller.
+TRYAGAIN, LOADING, CLUSTERDOWN and a lost link are retried for up to `patience_s`, after refreshing the slot
+map (a replica may have taken over). All other replies but redirections go to the caller.
 
 A command whose link was lost may or may not have run. It is sent again, so it must be safe to run twice;
 `RoutedReply.again` tells the caller which commands were.
@@ -17,14 +16,14 @@ from typing import NamedTuple
 import trio
 
 from ctl.errors import UnreachableError
-from ctl.execute.fleet import PASSING_ERRORS, Fleet, concurrently
+from ctl.execute.fleet import PASSING_ERRORS, Fleet
 from ctl.execute.gather import gather, refused
-from ctl.execute.redirects import REDIRECTS, parse_redirect
+from ctl.execute.redirects import Redirect, RetryPolicy, parse_redirect, route, send
 from ctl.execute.slots.capacity import EvictionWatch
 from ctl.execute.slots.slot_move import Command
 from ctl.snapshot import Address, ClusterSnapshot
 from gossip.slots import SLOT_COUNT, slot_in
-from node.resp.client import LinkError, Reply, ReplyError
+from node.resp.client import ConnectError, LinkError, Reply, ReplyError
 
 PATIENCE_S = 30.0
 CALL_TIMEOUT_S = 60.0
@@ -88,79 +87,42 @@ class SlotRouter:
         Commands for one slot run in order unless the slot is being moved. Raises UnreachableError if a node
         neither answers nor is replaced in time.
         """
-        answers: dict[int, RoutedReply] = {}
         again: set[int] = set()
         deadline, pause_s = trio.current_time() + self._patience_s, PAUSE_S
-        while len(answers) < len(commands):
-            left = [number for number in range(len(commands)) if number not in answers]
-            results: list[tuple[int, RoutedReply | str]] = []
-            by_node: dict[Address, list[int]] = {}
-            for number in left:
-                by_node.setdefault(self._owners[slots[number]], []).append(number)
-            await concurrently(
-                partial(self._ask, node, numbers, slots, commands, again, results, db)
-                for node, numbers in by_node.items()
-            )
-            answers.update((number, result) for number, result in results if type(result) is RoutedReply)
-            reasons = [result for _, result in results if type(result) is str]
-            if reasons and trio.current_time() > deadline:
-                raise UnreachableError(next(filter(None, reasons), "nodes redirect a slot to each other"))
-            if any(reasons):
-                await trio.sleep(pause_s)
-                pause_s = min(2 * pause_s, PAUSE_MAX_S)
-                await self._look()
-        if again:
-            return [RoutedReply(answers[number].reply, number in again) for number in range(len(commands))]
-        return [answers[number] for number in range(len(commands))]
 
-    async def _ask(
-        self,
-        node: Address,
-        numbers: Sequence[int],
-        slots: Sequence[int],
-        commands: Sequence[Command],
-        again: set[int],
-        results: list[tuple[int, RoutedReply | str]],
-        db: int,
-    ) -> None:
-        """Adds each command's answer to `results`, or the reason to resend it (empty after MOVED)."""
-        self._check_lock()
-        some = [commands[number] for number in numbers]
-        if self._watch is not None:
-            await self._watch.check(node, some)
-        try:
-            replies = await self.fleet.pipeline(node, some, timeout_s=CALL_TIMEOUT_S, db=db)
-        except LinkError as error:
-            results += [(number, str(error)) for number in numbers]
-            again.update(numbers)
-            return
-        except ReplyError as error:
-            raise refused(node, f"the password, or database {db}" if db else "the password", error) from error
-        for number, reply in zip(numbers, replies, strict=True):
-            if isinstance(reply, ReplyError):
-                try:
-                    results.append(
-                        (number, await self._judge(slots[number], node, commands[number], reply, db))
-                    )
-                except LinkError as error:
-                    results.append((number, str(error)))
-                    again.add(number)
-            else:
-                results.append((number, RoutedReply(reply, again=False)))
+        async def exchange(node: Address, numbers: list[int], asking: bool) -> list[Reply]:
+            self._check_lock()
+            some = [commands[number] for number in numbers]
+            if self._watch is not None:
+                await self._watch.check(node, some)
+            try:
+                pipeline = partial(self.fleet.pipeline, node, timeout_s=CALL_TIMEOUT_S, db=db)
+                return await send(pipeline, some, asking=asking)
+            except LinkError as error:
+                again.update(() if isinstance(error, ConnectError) else numbers)
+                raise
+            except ReplyError as error:
+                raise refused(
+                    node, f"the password, or database {db}" if db else "the password", error
+                ) from error
 
-    async def _judge(
-        self, slot: int, node: Address, command: Command, error: ReplyError, db: int
-    ) -> RoutedReply | str:
-        """The answer, or the reason to resend the command (empty after MOVED). Raises LinkError."""
-        reply: Reply = error
-        if redirect := parse_redirect(node, error):
-            if not redirect.is_ask:  # resent with the new owner's next batch
-                self._owners[slot] = redirect.target
-                return ""
-            reply = (await self.fleet.pipeline(redirect.target, redirect.pipeline(command), db=db))[-1]
-        if isinstance(reply, ReplyError) and reply.code in (*PASSING_ERRORS, *REDIRECTS):
-            return f"{node}: {reply.text}"
-        return RoutedReply(reply, again=False)
+        async def pause(failure: LinkError) -> None:
+            nonlocal pause_s
+            if trio.current_time() > deadline:
+                raise UnreachableError(str(failure))
+            await trio.sleep(pause_s)
+            pause_s = min(2 * pause_s, PAUSE_MAX_S)
+            await self._look()
+
+        policy = RetryPolicy(pause, PASSING_ERRORS, self._follow)
+        replies = await route(len(commands), lambda at: self._owners[slots[at]], exchange, policy)
+        return [RoutedReply(reply, number in again) for number, reply in enumerate(replies)]
+
+    def _follow(self, node: Address, reply: Reply) -> Redirect | None:
+        redirect = parse_redirect(node, reply)
+        if redirect and not redirect.is_ask:
+            self._owners[redirect.slot] = redirect.target
+        return redirect
 
     async def _look(self) -> None:
         try:

@@ -21,6 +21,7 @@ import trio
 
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.redirects import REDIRECTS
+from ctl.execute.scan import Scan
 from ctl.memory.plan import MemoryScan, NodeScan, ScannedKey
 from ctl.snapshot import ClusterSnapshot, NodeView, keys_by_database
 from node.resp.client import LinkError, Reply, ReplyError
@@ -114,21 +115,20 @@ class _Scanner:
 
     async def _database(self, view: NodeView, db: int) -> bool:
         """Whether the scan reached its end."""
-        cursor = b"0"
+
+        async def call(*command: str | int | bytes) -> Reply:
+            return (await self._ask(view, db, [command]))[0]
+
+        scan = Scan(call, KEYS_AT_ONCE)
         while self.scope.keys is None or self.seen < self.scope.keys:
-            [reply] = await self._ask(view, db, [("SCAN", cursor, "COUNT", KEYS_AT_ONCE)])
-            match reply:
-                case [bytes(cursor), list(listed)]:
-                    names = [name for name in dict.fromkeys(listed) if isinstance(name, bytes)]
-                case _:
-                    raise reply if isinstance(reply, ReplyError) else ReplyError("invalid reply to SCAN")
+            names = list(dict.fromkeys(await anext(scan)))
             wanted = names if self.scope.keys is None else names[: self.scope.keys - self.seen]
             # COUNT is only a hint. The parts are even, since most replies exceed it by a few keys.
             parts = math.ceil(len(wanted) / (2 * KEYS_AT_ONCE))
             for part in range(parts):
                 self.scan.add(self.node, await self._measure(view, db, wanted[part::parts]))
                 self.on_progress()
-            if cursor == b"0":
+            if scan.is_done:
                 return len(wanted) == len(names)
             if self.node.problem and not self.node.keys and self.seen >= FEW_KEYS:
                 break

@@ -22,13 +22,13 @@ from ctl.drill.execute.discovery import Discovery
 from ctl.drill.plan.history import FOREIGN, Read, Write, WriteOutcome
 from ctl.drill.plan.records import ClientError, CompletedWrite, DrillRecords, FinalValue
 from ctl.execute.fleet import Credentials, Fleet
-from ctl.execute.redirects import REDIRECTS, Pipeline, follow_redirects
+from ctl.execute.identity import OTHER_NODE, IdentityError
+from ctl.execute.redirects import REDIRECTS, NotServedError, RetryPolicy, route, send
 from ctl.snapshot import Address
 from gossip.slots import SLOT_COUNT, SlotSet, key_slot
 from node.resp.client import Client, ConnectError, LinkError, Reply, ReplyError, TimedOut
 
 KEY_TTL_S = 3600
-REDIRECTIONS_MAX = 5
 PAUSE_AFTER_ERROR_S = 0.01
 MAP_AGE_MIN_S = 0.05
 READ_EACH = 4  # one read per this many writes
@@ -127,30 +127,29 @@ class RoutingClient:
     async def call(self, slot: int, *args: str | bytes | int) -> tuple[Reply, Address]:
         """The reply and the node that gave it. Raises RequestError."""
 
-        async def remember(owner: Address) -> None:
-            await self._group.learn()  # if one slot has moved, others have too
-            self._group.redirected(slot, owner)
-
         if (owner := self._group.owner(slot)) is None:
             raise RequestError("no owner", f"no node knows the owner of slot {slot}", sent=False)
-        answer = await follow_redirects(
-            owner, args, send=self._send, on_moved=remember, attempts=REDIRECTIONS_MAX
-        )
-        if answer is None:
-            raise RequestError("redirections", f"nodes redirect slot {slot} to each other", sent=False)
-        reply, node = answer
-        if isinstance(reply, ReplyError):
-            raise RequestError(reply.code, f"{node}: {reply.text}", sent=reply.code not in _NOT_DONE)
-        return answer
+        asked = [owner]
 
-    async def _send(self, node: Address, commands: Pipeline) -> list[Reply]:
+        async def exchange(node: Address, _numbers: list[int], asking: bool) -> list[Reply]:
+            if not asking and node != asked[-1]:
+                await self._group.learn()  # if one slot has moved, others have too
+                self._group.redirected(slot, node)
+            asked.append(node)
+            try:
+                return await send((await self._client(node)).pipeline, [args], asking=asking)
+            except ReplyError as refused:
+                raise RequestError(refused.code, f"{node}: {refused.text}", sent=False) from refused
+
         try:
-            client = await self._client(node)
-            return await client.pipeline(commands)
-        except ReplyError as refused:
-            raise RequestError(refused.code, f"{node}: {refused.text}", sent=False) from refused
+            [reply] = await route(1, lambda _: owner, exchange, RetryPolicy())
+        except NotServedError as loop:
+            raise RequestError("redirections", loop.reason, sent=False) from loop
         except LinkError as error:
             raise RequestError(_kind_of(error), str(error), sent=True) from error
+        if isinstance(reply, ReplyError):
+            raise RequestError(reply.code, f"{asked[-1]}: {reply.text}", sent=reply.code not in _NOT_DONE)
+        return reply, asked[-1]
 
     async def _client(self, node: Address) -> Client:
         known = self._clients.get(node)
@@ -166,6 +165,8 @@ class RoutingClient:
 
 
 def _kind_of(error: LinkError) -> str:
+    if isinstance(error, IdentityError):
+        return "another node" if error.reason.startswith(OTHER_NODE) else error.reason.partition(" ")[0]
     if isinstance(error, TimedOut) or (isinstance(error, ConnectError) and "no answer" in error.reason):
         return "no answer"
     return "connection refused" if isinstance(error, ConnectError) else "connection lost"

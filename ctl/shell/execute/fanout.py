@@ -103,13 +103,13 @@ async def reachable_primaries(router: Router, retries: Retries | None = None) ->
         await _list_nodes(router)
         primaries = router.topology.primaries
         if router.topology.lacks_address:
-            await retries.pause(router.topology.home, "a primary has no known address")
+            await retries.pause(LinkError(str(router.topology.home), "a primary has no known address"))
             continue
         for node in primaries:
             try:
                 await router.pool.get(node)
             except LinkError as error:
-                await retries.pause(node, error)
+                await retries.pause(error)
                 break
         else:
             return primaries

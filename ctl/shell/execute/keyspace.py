@@ -46,7 +46,7 @@ async def on_all_keys(router: Router, request: Request) -> Value:
         try:
             layout = await _layout(router, nodes)
         except LinkError as error:
-            await retries.pause(Address.parse(error.peer), error)
+            await retries.pause(error)
             continue
         if layout:
             if policy := policy_of(spec):

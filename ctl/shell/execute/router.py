@@ -1,20 +1,19 @@
 """Sends commands to the node that serves their key, through redirections and failovers.
 
-A command is sent again only if it is known not to have run, or if it only reads. That sets this router apart
-from `SlotRouter`, whose commands are all safe to repeat.
+A command is sent again only if it is known not to have run, or if it only reads. That sets this policy apart
+from that of `SlotRouter`, whose commands are all safe to repeat.
 """
 
 from __future__ import annotations
 
-import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from functools import partial
 from typing import NamedTuple
 
 import trio
 
 from ctl.execute.fleet import concurrently
-from ctl.execute.redirects import Redirect, parse_redirect
+from ctl.execute.redirects import Redirect, RetryPolicy, parse_redirect, route, send
 from ctl.shell.execute.connections import Connection, NoAnswerError, Pool, Value, not_run, unconfirmed
 from ctl.shell.execute.topology import Topology
 from ctl.shell.plan.policies import BY_SLOT_NUMBER, DATABASE_WIDE, WRITING_SCRIPTS
@@ -25,8 +24,6 @@ from node.resp.client import ConnectionLost, LinkError, ReplyError, TimedOut, Tl
 
 PAUSE_S = 0.1
 NOTICE_AFTER_S = 1.0
-REDIRECTS_MAX = 5
-_REDIRECT = re.compile(r"(?:MOVED|ASK) (\d{1,5}) \S*:[1-9]\d{0,4}").fullmatch
 _TRANSIENT = frozenset({"CLUSTERDOWN", "LOADING", "MASTERDOWN", "READONLY", "TRYAGAIN"})
 _OVERTAKEN = "TRYAGAIN the cluster changed, and a later command on the key was sent; this one did not run"
 
@@ -44,11 +41,11 @@ class Retries:
         self._since: float | None = None
         self._has_notified = False
 
-    async def pause(self, node: Address, reason: object) -> None:
-        """Waits after `node` has failed an attempt. Raises NoAnswerError if there is to be no other."""
-        self._router.topology.suspect(node)
-        if type(reason) is TlsFailed or not await self.wait(reason):
-            raise not_run(reason)
+    async def pause(self, failure: LinkError) -> None:
+        """Waits after a node has failed an attempt. Raises NoAnswerError if there is to be no other."""
+        self._router.topology.suspect(Address.parse(failure.peer))
+        if type(failure) is TlsFailed or not await self.wait(failure):
+            raise not_run(failure)
         await self._router.topology.update()
 
     async def wait(self, reason: object) -> bool:
@@ -102,11 +99,9 @@ class Router:
 
     def redirect_in(self, node: Address, reply: Value) -> Redirect | None:
         """The redirection to follow, if `reply` is one. Remembers a slot's new owner."""
-        if not (self.is_sharded and isinstance(reply, ReplyError) and (found := _REDIRECT(reply.text))):
-            return None
-        redirect = parse_redirect(node, reply)
+        redirect = parse_redirect(node, reply) if self.is_sharded else None
         if redirect and not redirect.is_ask:
-            self.topology.owners[int(found[1]) % SLOT_COUNT] = redirect.target
+            self.topology.owners[redirect.slot] = redirect.target
             self.topology.is_stale |= bool(self.topology.nodes)  # slots rarely move alone
         return redirect
 
@@ -131,28 +126,24 @@ class Router:
     async def deliver(self, request: Request) -> tuple[Value, Connection]:
         """Returns the reply and the connection that it came on. Raises ReplyError if there is no reply."""
         spec, argv = request
-        retries, redirect, hops = Retries(self), None, 0
-        while True:
-            node = redirect.target if redirect else self.node_for(self.slot_of(request))
-            connection = None
+        used: list[Connection] = []
+
+        async def exchange(node: Address, _numbers: list[int], asking: bool) -> list[Value]:
+            used.append(connection := await self.pool.get(node, argv))
             try:
-                connection = await self.pool.get(node, argv)
-                *_, reply = await connection.call(*(redirect.pipeline(argv) if redirect else [argv]))
+                return await send(connection.pipeline, [argv], asking=asking)
             except LinkError as error:
-                if connection and spec.name == "shutdown" and isinstance(error, ConnectionLost):
-                    return b"OK", connection
-                if connection and not _is_repeatable(spec):
-                    self.topology.suspect(node)
-                    raise unconfirmed(error) from error
-                redirect = None
-                await retries.pause(node, error)
-                continue
-            redirect, hops = self.redirect_in(node, reply), hops + 1
-            if self._is_transient(spec, reply) or (redirect and hops > REDIRECTS_MAX):
-                await retries.pause(node, f"{node}: {reply.text}")
-            elif redirect is None:
-                self.note_write(spec, connection)
-                return reply, connection
+                if spec.name == "shutdown" and isinstance(error, ConnectionLost):
+                    return [b"OK"]
+                if _is_repeatable(spec):
+                    raise
+                self.topology.suspect(node)
+                raise unconfirmed(error) from error
+
+        policy = RetryPolicy(Retries(self).pause, self._transient(spec), self.redirect_in)
+        [reply] = await route(1, lambda _: self.node_for(self.slot_of(request)), exchange, policy)
+        self.note_write(spec, used[-1])
+        return reply, used[-1]
 
     async def pipeline(self, requests: Sequence[Request]) -> list[Value]:
         """Sends each node its share at once. In a cluster, each request must have exactly one key."""
@@ -179,7 +170,8 @@ class Router:
             for at in share:
                 reply, spec = await connection.reply(), requests[at].spec
                 answered += 1
-                if not (self.redirect_in(node, reply) or self._is_transient(spec, reply)):
+                is_refused = isinstance(reply, ReplyError) and reply.code in self._transient(spec)
+                if not (self.redirect_in(node, reply) or is_refused):
                     replies[at] = reply
                     self.note_write(spec, connection)
         except LinkError as error:
@@ -203,10 +195,9 @@ class Router:
                 replies[at] = await self.call(request)
                 gave_up = isinstance(replies[at], NoAnswerError)
 
-    def _is_transient(self, spec: Spec, reply: Value) -> bool:
+    def _transient(self, spec: Spec) -> Container[str]:
         """A script can return any error after it has written, so its errors are final."""
-        is_refusal = isinstance(reply, ReplyError) and reply.code in _TRANSIENT
-        return is_refusal and self.fails_over and spec.name not in WRITING_SCRIPTS
+        return _TRANSIENT if self.fails_over and spec.name not in WRITING_SCRIPTS else ()
 
     async def _check_silent(self, node: Address) -> None:
         """A command may block for any time, so only the other nodes can tell that this one hangs."""

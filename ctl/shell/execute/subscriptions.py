@@ -63,7 +63,7 @@ class Subscription:
                     retries = Retries(self._router)
                 # Without a slot map, the redirection is all there is to go by.
                 if self._router.topology.nodes or not isinstance(error, _RedirectedError):
-                    await retries.pause(Address.parse(error.peer), error)
+                    await retries.pause(error)
 
     async def _shares(self) -> dict[Address, list[Argv]]:
         """The commands for each node, with one channel each."""

@@ -11,9 +11,9 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from ctl.execute.redirects import REDIRECTS, Redirect
+from ctl.execute.redirects import REDIRECTS, REDIRECTS_MAX, Redirect
 from ctl.shell.execute.connections import SETTINGS, Connection, Value, not_run, unconfirmed
-from ctl.shell.execute.router import REDIRECTS_MAX, Request, Retries, Router
+from ctl.shell.execute.router import Request, Retries, Router
 from ctl.shell.plan.table import Argv
 from node.resp.client import LinkError, ReplyError
 
@@ -127,7 +127,7 @@ class Transaction:
                     return reply
                 if self.is_watching:
                     break
-                await self._move(redirect, int(reply.text.split()[1]))
+                await self._move(redirect)
             raise ReplyError(_SPREAD)
         except BaseException:
             await self._abandon()
@@ -144,18 +144,19 @@ class Transaction:
         except LinkError as error:
             raise (unconfirmed if argv == [b"EXEC"] else not_run)(error) from error
 
-    async def _move(self, redirect: Redirect, slot: int) -> None:
+    async def _move(self, redirect: Redirect) -> None:
         await self._leave()
         retries = Retries(self._router)
         while self._connection is None:
             try:
                 self._connection = await self._router.pool.get(redirect.target)
             except LinkError as error:
-                await retries.pause(redirect.target, error)
-                redirect = Redirect(self._router.node_for(slot), is_ask=False)
+                await retries.pause(error)
+                redirect = redirect._replace(target=self._router.node_for(redirect.slot), is_ask=False)
         try:
             # Two steps: if MULTI were refused, commands sent along with it would run at once.
-            for commands in (redirect.pipeline([b"MULTI"]), [argv for _, argv in self._queued]):
+            begin = [[b"ASKING"]] * redirect.is_ask + [[b"MULTI"]]
+            for commands in (begin, [argv for _, argv in self._queued]):
                 for reply in await self._connection.call(*commands):
                     if isinstance(reply, ReplyError):
                         raise ReplyError(_SPREAD) if reply.code in REDIRECTS else reply

@@ -13,9 +13,10 @@ import trio
 
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.fleet import PASSING_ERRORS, Fleet, concurrently
-from ctl.execute.gather import gather, hint_for, past_proxy, refused
+from ctl.execute.gather import ask, gather, hint_for, past_proxy, refused
 from ctl.execute.redirects import REDIRECTS
 from ctl.execute.routes import SlotRouter
+from ctl.execute.scan import Cursor, Scan
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info, server_name
 from ctl.text import slots_named
 from gossip.slots import SLOT_COUNT, SlotSet
@@ -139,9 +140,7 @@ class ServerReader:
 
     async def _scan_node(self, node: Address, wants: Callable[[int], bool], on_keys: OnKeys) -> None:
         for db in filter(wants, keys_by_database(await self._info(["keyspace"], node))):
-            cursor = None
-            while cursor != b"0":
-                cursor, keys = await self.call(node, "SCAN", cursor or 0, "COUNT", SCAN_KEYS, db=db)
+            async for keys in Scan(partial(self.call, node, db=db), SCAN_KEYS):
                 await on_keys(db, keys)
 
 
@@ -183,70 +182,50 @@ class ClusterReader(ServerReader):
         for key, node in zip(keys, map(self._routes.owner, slots), strict=True):
             by_node[node].append(key)
         found: list[dict[bytes, Any]] = [{} for _ in names]
-        redirected: list[bytes] = []
 
         async def one(node: Address, some: list[bytes]) -> None:
+            columns = None
             with suppress(NodeLostError):
                 columns = await self._for_keys_at(node, db, names, some)
-                if not any(error.code in _REDIRECTIONS for column in columns for error in errors_in(column)):
-                    for replies, column in zip(found, columns, strict=True):
-                        replies.update(zip(some, column, strict=True))
-                    return
-            redirected.extend(some)
+            if columns is None or any(e.code in _REDIRECTIONS for each in columns for e in errors_in(each)):
+                await self._refresh()
+                columns = [
+                    await self.send(db, some, [(*name.split(), key) for key in some]) for name in names
+                ]
+            for replies, column in zip(found, columns, strict=True):
+                replies.update(zip(some, column, strict=True))
 
         await concurrently(partial(one, *each) for each in by_node.items())
-        if redirected:
-            await self._refresh()
-            for replies, name in zip(found, names, strict=True):
-                column = await self.send(db, redirected, [(*name.split(), key) for key in redirected])
-                replies.update(zip(redirected, column, strict=True))
         return [[replies[key] for key in keys] for replies in found]
 
     async def scan(self, wants: Callable[[int], bool], on_keys: OnKeys) -> None:
-        """A key that moves may escape the scans of both nodes, so slots that moved are scanned again."""
-        left, deadline = self.slots, trio.current_time() + self.timeout_s
+        cursor, deadline = Cursor(self.slots), trio.current_time() + self.timeout_s
+        visited: set[str] = set()
 
-        async def on_some(db: int, keys: list[bytes]) -> None:
-            if left != self.slots:
-                keys = [key for key in keys if self._routes.slot_of(db, key) in left]
-            await on_keys(db, keys)
+        async def on_wanted(db: int, keys: list[bytes]) -> None:
+            await on_keys(db, [key for key in keys if self._routes.slot_of(db, key) in cursor.slots])
 
-        await self._refresh()
-        while True:
-            scanned = {}
-            for owner, slots in _stable_slots(self.snapshot).items():
-                if slots & left:
-                    try:
-                        await self._scan_node(owner[0], wants, on_some)
-                        scanned[owner] = slots
-                    except NodeLostError:
-                        if trio.current_time() > deadline + self.timeout_s:
-                            raise
+        while cursor.pending:
             await self._refresh()
-            for owner, slots in _stable_slots(self.snapshot).items():
-                if owner in scanned:
-                    left -= slots & scanned[owner]
-            if not left:
-                return
-            if scanned:
-                deadline = trio.current_time() + self.timeout_s
-            elif trio.current_time() > deadline:
+            why = ""
+            for node_id in cursor.holders(self.snapshot):
+                if (member := self.snapshot.member(node_id)) is None or (node := member.address) is None:
+                    continue
+                try:
+                    if cursor.enter(await ask(self._fleet, node, "server")):
+                        await self._scan_node(node, wants, on_wanted if node_id in visited else on_keys)
+                        visited.add(node_id)
+                        cursor.leave(await ask(self._fleet, node, "server"))
+                        deadline = trio.current_time() + self.timeout_s
+                except (NodeLostError, LinkError, ReplyError) as error:
+                    cursor.abandon()
+                    why = f" ({error})"
+            if cursor.pending and trio.current_time() > deadline:
                 raise CtlError(
-                    f"{slots_named(left, 'is')} being moved or not served in the cluster of {self.nodes[0]}",
+                    f"{slots_named(cursor.pending, 'is')} not served in the cluster of {self.nodes[0]}{why}",
                     "`ctl cluster check` says more.",
                 )
-            await trio.sleep(RETRY_S)
-
-
-def _stable_slots(snapshot: ClusterSnapshot) -> dict[tuple[Address, str, int], SlotSet]:
-    """The slots that are not being moved, by their owner's address, run ID and config epoch."""
-    moving = {slot for view in snapshot.views for slot in (*view.myself.migrating, *view.myself.importing)}
-    opened = SlotSet.from_ranges((slot, slot) for slot in sorted(moving))
-    return {
-        (view.address, view.info.get("run_id", ""), view.myself.config_epoch): view.myself.slots - opened
-        for view in snapshot.views
-        if view.myself.is_primary
-    }
+            await trio.sleep(RETRY_S if cursor.pending else 0)
 
 
 def errors_in(replies: list[Any]) -> list[ReplyError]:

@@ -15,7 +15,7 @@ from ctl.dashboard.plan.key_edits import Command
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather
-from ctl.execute.redirects import parse_redirect
+from ctl.execute.redirects import REDIRECTS, NotServedError, RetryPolicy, route, send
 from ctl.snapshot import Address, ClusterSnapshot, Member, owners
 from gossip.slots import SlotSet, slot_in
 from node.resp.client import LinkError, ReplyError
@@ -77,6 +77,7 @@ class Session:
                 return member.view.address
             if not await self.refresh():
                 why = f"is on {member.name}, which does not answer" if member else "has no owner"
+                why += f" ({member.reason})" if member and member.reason else ""
                 raise UnreachableError(f"slot {slot} {why}", "Try again when the shard has recovered.")
 
 
@@ -98,28 +99,26 @@ class RoutedKey:
 
     async def pipeline(self, commands: Sequence[Command]) -> list[Any]:
         """Sends reads, all of them again if one is redirected. Raises CtlError, LinkError."""
-        for attempt in range(ATTEMPTS):
-            node = self.node = self.node or await self.session.owner(self.slot)
-            try:
-                self.connection = await self.session.connection(node)
-                replies = await send(self.connection, commands, asking=self.asking)
-            except LinkError:
-                if not await self.session.refresh() or await self.session.owner(self.slot) == node:
-                    raise
-                self.node, self.asking = None, False
-                continue
-            errors = [reply for reply in replies if isinstance(reply, ReplyError)]
-            if redirect := next(filter(None, (parse_redirect(node, error) for error in errors)), None):
-                self.node, self.asking = redirect
-            elif not any(error.code == "TRYAGAIN" for error in errors):
-                return replies
+        first = self.node = self.node or await self.session.owner(self.slot)
+        attempts = iter(range(ATTEMPTS))
+
+        async def exchange(node: Address, _numbers: list[int], asking: bool) -> list[Any]:
+            self.node, self.asking = node, asking or (self.asking and node == self.node)
+            self.connection = await self.session.connection(node)
+            replies = await send(self.connection.pipeline, commands, asking=self.asking)
+            errors = (each for each in replies if isinstance(each, ReplyError))
+            return [next((each for each in errors if each.code in (*REDIRECTS, "TRYAGAIN")), replies)]
+
+        async def pause(failure: LinkError) -> None:
+            if not isinstance(failure, NotServedError):
+                if not await self.session.refresh() or await self.session.owner(self.slot) == self.node:
+                    raise failure
+                self.node = await self.session.owner(self.slot)
+                self.asking = False
+            if (attempt := next(attempts, None)) is None:
+                raise CtlError(f"slot {self.slot} is moving, and no node serves the key yet", "Try again.")
             await trio.sleep(attempt * PAUSE_S)
-        raise CtlError(f"slot {self.slot} is moving, and no node serves the key yet", "Try again.")
 
-
-async def send(connection: BoundedConnection, commands: Sequence[Command], *, asking: bool) -> list[Any]:
-    """Sends `commands`; with `asking`, to a node that is importing their slot."""
-    if not asking:
-        return await connection.pipeline(commands)
-    replies = await connection.pipeline([each for command in commands for each in (("ASKING",), command)])
-    return replies[1::2]
+        return list(
+            (await route(1, lambda _: self.node or first, exchange, RetryPolicy(pause, ["TRYAGAIN"])))[0]
+        )

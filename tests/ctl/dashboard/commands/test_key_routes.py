@@ -21,6 +21,7 @@ from ctl.dashboard.commands.key_routes import KeyRoutes
 from ctl.dashboard.execute.keys import connection, documents, edits, scan, series, session, values
 from ctl.dashboard.plan.notation import VALUE_BYTES, escape, unescape
 from ctl.errors import CtlError
+from ctl.execute import redirects
 from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.gather import gather
 from ctl.plan.optional_types import TYPES
@@ -205,9 +206,9 @@ def check_move(page: Page) -> None:
 
 def test_a_key_that_moves_while_it_is_listed_has_a_type(ours: Page, monkeypatch: pytest.MonkeyPatch) -> None:
     async def moving(*arguments: Any, asking: bool) -> Any:
-        monkeypatch.setattr(scan, "send", session.send)
+        monkeypatch.setattr(scan, "send", redirects.send)
         await trio.to_thread.run_sync(stack.enter_context, half_moved(ours))
-        return await session.send(*arguments, asking=asking)
+        return await redirects.send(*arguments, asking=asking)
 
     ours.fill()
     monkeypatch.setattr(scan, "send", moving)
