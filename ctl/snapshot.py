@@ -24,6 +24,9 @@ from gossip.slots import SLOT_COUNT, SlotSet, slot_in
 SENTINEL = "sentinel"
 """The flag that marks a member as a sentinel."""
 
+OTHER_NODE = "another node answers"
+"""How the reason starts if a member is unreachable because its address leads to another node."""
+
 FEW_NODES = 30
 """A cluster with more nodes is large: they join by gossip, and are summarised instead of listed."""
 LINES_PER_S = 30_000
@@ -394,10 +397,16 @@ class ClusterSnapshot:
             line=best,
             address=address,
             view=own,
-            reason="" if own or address is None else self.unreachable.get(address, "not asked"),
+            reason="" if own or address is None else self._why_silent(best.node_id, address),
             failed_by=frozenset(view.myself.node_id for view, line in seen if line.failed),
             suspected_by=frozenset(view.myself.node_id for view, line in seen if line.suspected),
         )
+
+    def _why_silent(self, node_id: str, address: Address) -> str:
+        if address in self.unreachable:
+            return self.unreachable[address]
+        others = (view.myself.node_id for view in self.views if view.address == address)
+        return next((other_node(other, node_id) for other in others), "not asked")
 
     @cached_property
     def primaries(self) -> tuple[Member, ...]:
@@ -517,6 +526,11 @@ class ClusterSnapshot:
     @cached_property
     def uncovered(self) -> SlotSet:
         return SlotSet.all() - self.covered
+
+
+def other_node(found_id: str, expected_id: str) -> str:
+    """The reason why a node is unreachable if another answers at its address."""
+    return f"{OTHER_NODE}: {found_id[:8]} instead of {expected_id[:8]}"
 
 
 def majority_of(voters: Sized) -> int:

@@ -49,7 +49,9 @@ def command(
         async with where.fleet() as fleet:
             chosen = select(await gather(fleet, where.seeds), node)
             require_own_addresses(chosen)
-            return await call_each(fleet, [member.address for member in chosen if member.address], args)
+            # A lost member's address may be another member's now.
+            nodes = {m.address: m.address for m in sorted(chosen, key=lambda m: m.reachable) if m.address}
+            return await call_each(fleet, [nodes.pop(m.address) for m in chosen if m.address in nodes], args)
 
     answers = run(ask)
     if as_json:
@@ -67,10 +69,7 @@ def select(snapshot: ClusterSnapshot, name: str) -> list[Member]:
     """The members that --node selects. Raises PlanError for an unknown name."""
     primaries = tuple(member for member in snapshot.primaries if member not in snapshot.witnesses)
     groups = {"all": snapshot.members, "primaries": primaries, "replicas": snapshot.replicas}
-    if name not in groups:
-        return [find_one(snapshot, name)]
-    answering = {view.address for view in snapshot.views}  # a lost member's address may be another's now
-    return [member for member in groups[name] if member.reachable or member.address not in answering]
+    return list(groups[name]) if name in groups else [find_one(snapshot, name)]
 
 
 def _show(answer: NodeReply, *, alone: bool) -> None:

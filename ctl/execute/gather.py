@@ -13,14 +13,15 @@ import trio
 
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.fleet import Fleet, concurrently
-from ctl.execute.identity import OTHER_NODE
 from ctl.plan.clusters import clusters_in
 from ctl.snapshot import (
+    OTHER_NODE,
     Address,
     ClusterSnapshot,
     Expected,
     Member,
     NodeView,
+    other_node,
     parse_cluster_nodes,
     parse_info,
     poll_period_s,
@@ -131,8 +132,15 @@ async def _explore(
             lines = (line for line in view.others if not line.in_handshake)
             named.update(((line.address, line.node_id), line.address) for line in lines if line.address)
         # A node that answered under one address is not asked again under the one that others know it by.
-        missing = (to_ask(address) for (_, node_id), address in named.items() if node_id not in views)
-        wanted = set(filter(is_open, missing))
+        missing = {key: address for key, address in named.items() if key[1] not in views}
+        swapped = [
+            address.of_node(node_id)
+            for address, reason in unreachable.items()
+            if reason.startswith(OTHER_NODE)
+            for _, node_id in missing
+            if reason.startswith(other_node(node_id, ""))
+        ]
+        wanted = set(filter(is_open, map(to_ask, [*swapped, *missing.values()])))
     if not views:
         raise nobody_answers(unreachable)
     return ClusterSnapshot(tuple([await _by_ip(fleet, view) for view in views.values()]), unreachable)

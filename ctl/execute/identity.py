@@ -21,11 +21,9 @@ from contextlib import aclosing
 from typing import Protocol
 from weakref import WeakKeyDictionary
 
-from ctl.snapshot import Address, Expected, parse_info
+from ctl.snapshot import OTHER_NODE, Address, Expected, other_node, parse_info
 from node.resp.client import ConnectError, Reply, ReplyError
 
-OTHER_NODE = "another node answers"
-"""How the reason for a mismatch starts."""
 _NOT_NOW = ("BUSY", "LOADING", "NOAUTH")
 _HARMLESS = re.compile(r"(AUTH|HELLO|INFO|PING|(SCRIPT|FUNCTION) KILL|FUNCTION STATS)\b", re.IGNORECASE).match
 _NODE_ID = re.compile(r"\b[0-9a-f]{40}\b")
@@ -72,7 +70,7 @@ class IdentityCheck:
         except ReplyError as error:
             raise IdentityError(str(address), error.text) from error
         if mismatch:
-            raise IdentityError(str(address), f"{OTHER_NODE}: {mismatch}")
+            raise IdentityError(str(address), mismatch)
         self._passed.setdefault(peer, set()).add(expected)
 
     async def _mismatch(self, peer: Peer, expected: Expected) -> str:
@@ -100,12 +98,12 @@ class IdentityCheck:
         self._members |= ours
         if ours and ours.isdisjoint(theirs):
             found = await _ask_if_allowed(peer, "CLUSTER", "MYID") or "unnamed"
-            return f"{found[:8]} instead of a node that {sender} knows"
+            return f"{OTHER_NODE}: {found[:8]} instead of a node that {sender} knows"
         return ""
 
 
 def _unless_among(expected: Expected, found: Sequence[str]) -> str:
-    return "" if expected.id in found else f"{found[0][:8]} instead of {expected.id[:8]}"
+    return "" if expected.id in found else other_node(found[0], expected.id)
 
 
 async def _unless_watched(peer: Peer, expected: Expected) -> str:

@@ -95,7 +95,7 @@ def plan_add(
         raise PlanError(f"{address} is already a member of the cluster")
     steps: list[Step] = [] if view else [Start(address, equipment.unsure, zone)]
     if view and equipment.users:
-        steps.append(CopyUsers(address, equipment.users, equipment.added))
+        steps.append(CopyUsers(address.of_node(node), equipment.users, equipment.added))
     steps += before_joining(snapshot, view)
     steps.append(Join(node, address))
     if primary is not None:

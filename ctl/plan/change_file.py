@@ -7,7 +7,8 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import TypeAlias
 
 from ctl.plan.change import (
@@ -110,11 +111,22 @@ def change_of(document: object) -> Change:
             PlannedNode(seat["node"], seat["address"], seat["primary"], _slots(seat["slots"]))
             for seat in document["roster"]
         ]
-        steps = tuple(parse_step(step) for step in document["steps"])
+        steps = _with_newcomers([parse_step(step) for step in document["steps"]])
         roster = Roster(tuple(seats), tuple(document.get("voters", ())))
         return Change(document["verb"], document["title"], roster, steps, tuple(document["risks"]))
     except (KeyError, TypeError, ValueError, AttributeError) as error:
         raise damaged(repr(error)) from error
+
+
+def _with_newcomers(steps: Sequence[Step]) -> tuple[Step, ...]:
+    """Users go only to the node that is to join, whoever has its address by now."""
+    ids = {step.address: step.node for step in steps if isinstance(step, Join) and step.node}
+    return tuple(
+        replace(step, address=step.address.of_node(ids[step.address]))
+        if isinstance(step, CopyUsers) and step.address in ids
+        else step
+        for step in steps
+    )
 
 
 def damaged(why: str) -> PlanError:

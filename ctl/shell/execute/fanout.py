@@ -7,12 +7,11 @@ from dataclasses import replace
 from functools import partial
 
 from ctl.execute.fleet import concurrently
-from ctl.execute.identity import OTHER_NODE
 from ctl.shell.execute.connections import Value, not_run, unconfirmed
 from ctl.shell.execute.router import Request, Retries, Router
 from ctl.shell.plan.policies import CHOOSE_NODE, DATABASE_WIDE, SPLIT, WAITS, ByNode, Policy
 from ctl.shell.plan.table import fields_of
-from ctl.snapshot import Address
+from ctl.snapshot import OTHER_NODE, Address
 from ctl.text import listed
 from node.resp.client import LinkError, ReplyError
 

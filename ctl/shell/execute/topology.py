@@ -15,12 +15,12 @@ import trio
 from ctl.errors import UnreachableError
 from ctl.execute.fleet import Credentials
 from ctl.execute.gather import behind_proxy, hint_for, nobody_answers, reply_text
-from ctl.execute.identity import OTHER_NODE, IdentityError
+from ctl.execute.identity import IdentityError
 from ctl.sentinel.execute.gather import MonitoredPrimary, ask_sentinel
 from ctl.sentinel.snapshot import primary_address, server_addresses
 from ctl.shell.execute.connections import Pool, Value
 from ctl.shell.plan.table import Argv, CommandTable, fields_of
-from ctl.snapshot import Address, NodeLine, NodeView, parse_cluster_nodes, parse_info
+from ctl.snapshot import OTHER_NODE, Address, NodeLine, NodeView, parse_cluster_nodes, parse_info
 from gossip.slots import SLOT_COUNT
 from node.resp.client import LinkError, ReplyError
 
@@ -64,7 +64,8 @@ class Topology:
     @property
     def lacks_address(self) -> bool:
         """Whether a primary with slots is missing from `nodes`."""
-        return self.view is not None and any(line.slots and not line.address for line in self.view.others)
+        listed = {line.node_id for line in self.nodes.values()}
+        return self.view is not None and not listed.issuperset(self.view.owners())
 
     def has_failed(self, node: Address) -> bool:
         return node in self.nodes and self.nodes[node].failed
@@ -172,9 +173,14 @@ class Topology:
     def _learn(self, view: NodeView) -> None:
         self.is_cluster, self.view = True, view
         self.unsharded = view.unsharded or self.unsharded
-        nodes = {line.address: line for line in view.others if line.address and not line.in_handshake}
+        nodes: dict[Address, NodeLine] = {}
+        # A lost member's address may be another member's now.
+        for line in sorted(view.others, key=lambda line: (line.failed, not line.link_up, not line.slots)):
+            if line.address and not line.in_handshake:
+                nodes.setdefault(line.address, line)
         # A seed may be a load balancer, so it stands only for a node that is alone.
         myself = (view.myself.address if nodes else None) or view.address.of_node(view.myself.node_id)
+        nodes.pop(myself, None)
         self.nodes = dict(sorted({**nodes, myself: view.myself}.items()))
         self.owners = [None] * SLOT_COUNT
         for node, line in self.nodes.items():

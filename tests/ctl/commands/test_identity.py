@@ -64,6 +64,12 @@ def untouched(*nodes: Any) -> Iterator[None]:
         assert commands_at(node) <= QUESTIONS
 
 
+def announce(node: Any, port: int, observer: Any) -> None:
+    node.call("CONFIG", "SET", "cluster-announce-port", port)
+    line = f"{node.node_id} 127.0.0.1:{port}@"
+    wait_until(lambda: line in str(observer.call("CLUSTER", "NODES")), "the new address")
+
+
 @dataclass
 class Tunnel:
     """`seed` leads to our cluster, and the address of its node `far` to `stranger`, a node of `theirs`."""
@@ -79,11 +85,6 @@ class Tunnel:
         self.seed.call("SET", "b", "ours")
         self.stranger.call("SET", "a", "theirs")
 
-    def announce(self, port: int) -> None:
-        self.far.call("CONFIG", "SET", "cluster-announce-port", port)
-        line = f"{self.far.node_id} 127.0.0.1:{port}@"
-        wait_until(lambda: line in str(self.seed.call("CLUSTER", "NODES")), "the new address")
-
     def state(self) -> object:
         """Our keys, settings, users and slots."""
         questions = ("KEYS *", "CONFIG GET maxmemory", "ACL LIST", "CLUSTER SLOTS")
@@ -98,7 +99,7 @@ def opened(server: str) -> Iterator[Tunnel]:
         for node in (tunnel.seed, tunnel.far, tunnel.stranger):
             node.call("ACL", "SETUSER", "slots", "on", ">pw", "~*", "+@write", "+cluster|slots")
             node.call("ACL", "SETUSER", "nodes", "on", ">pw", "~*", "+@all", "-cluster|myid")
-        tunnel.announce(tunnel.stranger.port)
+        announce(tunnel.far, tunnel.stranger.port, tunnel.seed)
         yield tunnel
 
 
@@ -237,6 +238,37 @@ def test_the_key_browser_shows_no_other_cluster(tunnel: Tunnel) -> None:
 def test_seeds_of_two_clusters_are_not_joined(tunnel: Tunnel, proxied: Cluster) -> None:
     output = ctl(f"cluster fix --yes --addr {tunnel.stranger.address},{proxied.nodes[0].address}")
     assert "are in different clusters" in output
+
+
+def test_members_that_announce_one_address(tunnel: Tunnel) -> None:
+    """Neither may pass for the other, or be left out of a command for all."""
+    announce(tunnel.far, tunnel.seed.port, tunnel.seed)
+    try:
+        for line in ("cluster call", "shell --timeout 0"):
+            ctl(f"{line} --addr {tunnel.seed.address} FLUSHALL")
+        assert tunnel.seed.call("GET", "b") == b"ours"
+    finally:
+        announce(tunnel.far, tunnel.stranger.port, tunnel.seed)
+
+
+def test_a_member_is_found_at_the_address_of_another() -> None:
+    """As when pods return with each other's addresses."""
+    with Cluster(shards=3, replicas=0) as cluster:
+        seed, first, second = cluster.nodes
+        announce(first, second.port, seed)
+        announce(second, first.port, seed)
+        replies = json.loads(ctl(f"cluster call --json --addr {seed.address} CLUSTER MYID", status=0))
+        assert replies == {node.address: node.node_id for node in cluster.nodes}
+
+
+def test_a_saved_plan_gives_users_only_to_its_own_newcomer(tmp_path: Path) -> None:
+    with Cluster(shards=1, replicas=0) as cluster:
+        seed, spare, plan = cluster.nodes[0], cluster.start_node(), tmp_path / "plan"
+        seed.call("ACL", "SETUSER", "app", "on", ">pw")
+        ctl(f"cluster add-node {spare.address} --addr {seed.address} --out {plan}", status=0)
+        spare.call("CLUSTER", "RESET", "HARD")
+        ctl(f"cluster apply {plan} --yes --addr {seed.address}")
+        assert spare.call("ACL", "USERS") == [b"default"]
 
 
 async def test_each_new_connection_is_checked(tunnel: Tunnel) -> None:
