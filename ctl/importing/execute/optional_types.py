@@ -12,6 +12,7 @@ from functools import partial
 import trio
 
 from ctl.execute.fleet import Fleet, concurrently
+from ctl.execute.scan import Scan
 from ctl.plan.optional_types import EXPIRING_FIELDS, TYPES, TypeCount
 from ctl.snapshot import Address
 from node.resp.client import ReplyError
@@ -52,16 +53,12 @@ async def count_rare(
             if db:
                 await client.call("SELECT", db)
             for kind in found:
-                cursor, end = b"", trio.current_time() + LOOK_S
-                while cursor != b"0":
-                    args = ("SCAN", cursor or b"0", "COUNT", SCAN_KEYS, "TYPE", kind.rpartition(" ")[2])
-                    match await client.call(*args):
-                        case [bytes(cursor), [bytes(first), *others]]:
-                            found[kind] += TypeCount(1 + len(others), first)
-                        case [bytes(cursor), _]:
-                            pass
+                end = trio.current_time() + LOOK_S
+                async for names in (scan := Scan(client.call, SCAN_KEYS, ("TYPE", kind.rpartition(" ")[2]))):
+                    if names:
+                        found[kind] += TypeCount(len(names), names[0])
                     if trio.current_time() > end:
-                        found[kind] += TypeCount(0, more=cursor != b"0")
+                        found[kind] += TypeCount(0, more=not scan.is_done)
                         break
 
     try:

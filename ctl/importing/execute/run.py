@@ -35,6 +35,7 @@ from ctl.execute.gather import gather, hint_for, past_proxy, refused
 from ctl.execute.rdb import Entry, Library, kind_in
 from ctl.execute.redirects import REDIRECTS
 from ctl.execute.replication_link import link_errors, open_link
+from ctl.execute.scan import Scan
 from ctl.importing.execute.cutover import SourceWrites, refusing, replicas_of
 from ctl.importing.execute.journal import ImportJournal
 from ctl.importing.execute.optional_types import count_rare, rare_at
@@ -358,22 +359,15 @@ async def _scan_database(
 ) -> None:
     """Copies the database that `client` has selected."""
     absolute = await knows_deadlines(client)
-    cursor: Reply = b"0"
     seen: set[bytes] = set()  # SCAN may return a key twice
-    while True:
-        reply = await client.call("SCAN", _bulk(cursor), "COUNT", SCAN_KEYS)
-        assert isinstance(reply, list), reply
-        cursor, keys = reply
-        assert isinstance(keys, list), keys
-        names = [key for key in dict.fromkeys(keys) if isinstance(key, bytes) and key not in seen]
+    async for keys in Scan(client.call, SCAN_KEYS):
+        names = [key for key in dict.fromkeys(keys) if key not in seen]
         seen.update(names)
         wanted = list(filter(order.selection.matches, names))
         loader.outcome.filtered += len(names) - len(wanted)
         entries = await _dumped(client, wanted, order, goal, absolute=absolute)
         meter.add(sum(len(entry.payload) for entry in entries))
         await loader.add(entries)
-        if cursor == b"0":
-            return
 
 
 def _bulk(reply: Reply) -> bytes:

@@ -26,8 +26,9 @@ from ctl.execute.databases import filled_databases
 from ctl.execute.fleet import PASSING_ERRORS, Fleet, concurrently
 from ctl.execute.lock import KEY
 from ctl.execute.rdb import Entry
-from ctl.execute.redirects import REDIRECTS
+from ctl.execute.redirects import REDIRECTS, RetryPolicy, route
 from ctl.execute.routes import CALL_TIMEOUT_S, RoutedReply, SlotRouter
+from ctl.execute.scan import Scan
 from ctl.execute.slots.slot_move import Command
 from ctl.importing.execute.journal import ImportJournal
 from ctl.snapshot import Address, ClusterSnapshot
@@ -129,18 +130,11 @@ class LiveTarget(SlotRouter):
 
     async def run(self, db: int, slots: Sequence[int], commands: Sequence[Command]) -> list[Reply]:
         """Sends each command to its slot's owner, and returns the replies in order."""
-        by_node: dict[Address, list[int]] = defaultdict(list)
-        for number, slot in enumerate(slots):
-            by_node[self._owners[slot]].append(number)
-        replies: list[Reply] = [None] * len(commands)
 
-        async def one(node: Address, numbers: list[int]) -> None:
-            some = await self.pipeline(node, db, [commands[number] for number in numbers])
-            for number, reply in zip(numbers, some, strict=True):
-                replies[number] = reply
+        async def exchange(node: Address, numbers: list[int], _asking: bool) -> list[Reply]:
+            return await self.pipeline(node, db, [commands[number] for number in numbers])
 
-        await concurrently(partial(one, *each) for each in by_node.items())
-        return replies
+        return await route(len(commands), lambda number: self._owners[slots[number]], exchange, RetryPolicy())
 
     async def send(
         self, slots: Sequence[int], commands: Sequence[Command], *, db: int = 0
@@ -157,16 +151,14 @@ class LiveTarget(SlotRouter):
                 await self.pipeline(node, 0, [tuple(arguments)])
 
     async def find_own_keys(self, selection: KeySelection) -> None:
+        async def call(node: Address, db: int, *command: bytes | str | int) -> Reply:
+            return (await self.pipeline(node, db, [command]))[0]
+
         async def one(node: Address) -> None:
             for db in await filled_databases(self.fleet, node):
-                cursor = b""
-                while cursor != b"0" and selection.source_db(db) is not None:
-                    match await self.pipeline(node, db, [("SCAN", cursor or b"0", "COUNT", SCAN_KEYS)]):
-                        case [[bytes(cursor), list(keys)]]:
-                            names = (key for key in keys if isinstance(key, bytes) and key != KEY)
-                            self.own_keys[db].update(filter(selection.matches, names))
-                        case [ReplyError() as error]:
-                            raise error
+                if selection.source_db(db) is not None:
+                    async for keys in Scan(partial(call, node, db), SCAN_KEYS):
+                        self.own_keys[db].update(key for key in keys if key != KEY and selection.matches(key))
 
         await concurrently(partial(one, node) for node in self.primaries)
 
