@@ -18,7 +18,6 @@ from typing import NoReturn
 import trio
 
 from ctl.autopilot.execute.loop import Autopilot
-from ctl.autopilot.plan.discovery import known_cluster
 from ctl.autopilot.plan.log import Entry
 from ctl.autopilot.plan.spec import Spec
 from ctl.drill.plan.drill import Drill
@@ -44,7 +43,6 @@ from ctl.execute.local.node_files import remove_tree
 from ctl.execute.local.processes import send_signal
 from ctl.execute.restart import local_node, run_command
 from ctl.plan.autopilot_status import AutopilotStatus
-from ctl.plan.clusters import clusters_in
 from ctl.plan.steps import Note, OnEvent, Waiting
 from ctl.snapshot import Member
 
@@ -235,13 +233,9 @@ class NodeReplacement:
         """Takes a snapshot, and returns what its redundancy lacks."""
         seeds = [member.address for member in self._snapshot.members if member.address]
         try:
-            found = await gather(self._fleet, seeds, patience_s=PATIENCE_S)
+            ours = await gather(self._fleet, seeds, patience_s=PATIENCE_S)
         except UnreachableError as error:
             return error.text
-        # An empty node may answer at the address of a destroyed one.
-        ours = known_cluster(clusters_in(found), self._snapshot.identities)
-        if ours is None:
-            return "no member answers"
         self._snapshot = ours
         self._on_members([member for member in ours.members if member.reachable])
         return missing_redundancy(ours, self._shape, self._destroyed)

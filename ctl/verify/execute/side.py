@@ -19,13 +19,12 @@ from ctl.execute.routes import SlotRouter
 from ctl.execute.scan import Cursor, Scan
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info, server_name
 from ctl.text import slots_named
-from gossip.slots import SLOT_COUNT, SlotSet
+from gossip.slots import SlotSet
 from node.engine.core.crc16 import key_slot
 from node.resp.client import LinkError, ReplyError, encode_command
 
 SCAN_KEYS = 2000
 RETRY_S = 0.1
-ALL_SLOTS = SlotSet.from_ranges([(0, SLOT_COUNT - 1)])
 _REDIRECTIONS = (*REDIRECTS, *PASSING_ERRORS)
 
 Command = tuple[bytes | str | int, ...]
@@ -149,7 +148,7 @@ class ClusterReader(ServerReader):
 
     def __init__(self, fleet: Fleet, snapshot: ClusterSnapshot, timeout_s: float) -> None:
         super().__init__(fleet, snapshot.views[0].address, timeout_s)
-        self.slots = ALL_SLOTS
+        self.slots = SlotSet.all()
         self._learn(snapshot)
 
     def _learn(self, snapshot: ClusterSnapshot) -> None:
