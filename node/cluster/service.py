@@ -260,6 +260,10 @@ class Cluster:
         self._turn_is_open = True
         return self._ask(what)
 
+    def sync_with_turn(self) -> None:
+        """For `order_slot`: syncs nodes.conf before the turn's replies or the next acknowledgement."""
+        self._save = Persist(fsync=True)
+
     def publish_slots(self) -> None:
         """Announces pending slot changes before a client reads the slot map, as it may ask peers next."""
         if not self.core.slots_concluded:
@@ -407,6 +411,7 @@ class Cluster:
 
     def carry_out(self) -> None:
         """Runs the pending effects in order, and arms the next deadline."""
+        self._replication.follower.recheck()
         if self._busy or not self._running:
             return  # the outer call, or the start, does what is left
         self._busy = True
@@ -562,7 +567,7 @@ class Cluster:
         return knows
 
     def may_confirm(self) -> bool:
-        """Whether this replica may acknowledge its data now."""
+        """Whether this replica may acknowledge its data, until the next `carry_out`."""
         self.core.keep_whole()
         self.carry_out()
         return self.core.may_confirm

@@ -196,6 +196,8 @@ class Follower:
         record or those directives change.
         """
         self._may_differ |= self.is_up and (self.may_evict or not self.is_read_only)
+        # After a restart or a failover, a later record would take a partial resync for a true copy.
+        self._stream.is_torn |= self._may_differ and self.cluster is not None
         if self._may_differ and self.has_record and not self.stuck:
             self.stuck = "this replica could write or evict before its shard had a record"
             self._log.notice(f"Asking for a full sync, because {self.stuck}.")
@@ -237,10 +239,10 @@ class Follower:
         data_ms = self._data_ms if self.applier is None else self.applier.last_io_ms
         return None if data_ms is None else max(0, now_ms - data_ms)
 
-    def more_is_synced(self) -> None:
-        """Called when more of the append-only file is synced; sends an ACK if the primary has asked."""
+    def recheck(self) -> None:
+        """Call when the cluster or the append-only file may have changed, before any further ACK."""
         if self.applier is not None:
-            self.applier.more_is_synced()
+            self.applier.recheck()
 
     def hurry_up(self) -> None:
         """Ends the pause before the next connection attempt."""
@@ -533,7 +535,7 @@ class Follower:
 
     def _get_stuck(self, bad: StreamError) -> None:
         self.stuck = str(bad)
-        self._stream.is_torn = bad.is_half_done
+        self._stream.is_torn |= bad.is_half_done
 
     async def _read(self, connection: BufferedStream) -> bytes:
         """The next bytes of a snapshot. Raises LinkError, also after repl-timeout without any."""
