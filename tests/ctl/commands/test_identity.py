@@ -299,6 +299,10 @@ def test_a_busy_node_can_be_told_to_kill_its_script() -> None:
                 wait_until(lambda: is_busy(busy), "the script")
                 ctl(f"{line} --addr {seed.address} SCRIPT KILL", status=0)
                 assert b"killed" in client.recv(1000)
+        with socket.create_connection((busy.host, busy.port)) as client:
+            client.sendall(b'EVAL "while true do end" 0\r\n')
+            wait_until(lambda: is_busy(busy), "the script")
+            ctl(f"shell --addr {busy.address} --node {busy.port} SHUTDOWN NOSAVE", status=0)
 
 
 def test_a_stopped_local_cluster_is_not_the_one_on_its_ports(tmp_path: Path, free_run: Any) -> None:
