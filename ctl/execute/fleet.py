@@ -96,7 +96,8 @@ class Fleet:
         where = (address, lane, db)
         self._addresses.add(address)
         async with self._locks.setdefault(where, trio.Lock()):
-            known = self._clients.get(where)
+            if (known := self._clients.get(where)) is not None:
+                await known.close_if_hung_up()
             if known is not None and not known.closed:
                 await self._identify(known, address, timeout_s)  # it may have been opened for anybody
                 return known

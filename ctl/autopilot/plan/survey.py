@@ -2,7 +2,7 @@
 
 A member is *absent* while the cluster considers it down. It is *lost* if it has also been silent for the
 grace period, or an emptied node has taken its place. A replica that cannot connect to its primary for long is
-lost too.
+lost too, and so is one that keeps dropping out.
 """
 
 from __future__ import annotations
@@ -111,6 +111,8 @@ class Survey:
             patience_s = UNLINKED_MAX_S if may_be_syncing else PATIENCE_S
             if self.has_lasted(max(grace_s, patience_s), "unlinked", member):
                 lost[member] = f"{member.name} cannot connect to its primary"
+            elif member.node_id in self.history.flapping:
+                lost[member] = f"{member.name} keeps dropping out"
             elif not self.has_lasted(0, "down", member):
                 continue
             elif any(took_place_of(view, member) for view in views):
