@@ -29,12 +29,12 @@ from ctl.execute.gather import gather, hint_for, past_proxy, refused
 from ctl.execute.rdb import Cutter, Entry, Item, Library, kind_in
 from ctl.execute.redirects import REDIRECTS
 from ctl.execute.replication_link import link_errors, open_link
+from ctl.execute.scan import Scan
 from ctl.execute.slots.slot_move import Command
 from ctl.importing.execute.cutover import refusing, replicas_of
 from ctl.importing.execute.optional_types import rare_at
 from ctl.importing.execute.users import copy_users
 from ctl.importing.plan import Mode
-from ctl.execute.scan import Scan
 from ctl.plan.engines import SHOAL_AS_REPLICA
 from ctl.plan.steps import PlanError
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info
@@ -108,6 +108,7 @@ async def inspect_server(order: ImportOptions, node: Address) -> DataSource:
         raise PlanError(
             f"{node} is a replica, but a cut-over must stop writes on the primary", f"Import from {primary}."
         )
+    node = node.expecting(None)  # a replica that has taken over gets new replication IDs from now on
     counts = keys_by_database(info)
     keys = sum(keys for db, keys in counts.items() if order.selection.target_db(db) is not None)
     watched = isinstance(listening, list) and listening[1:] not in ([], [0])
