@@ -17,7 +17,8 @@ import trio
 
 from ctl.errors import CtlError
 from ctl.execute.fleet import as_ctl_errors
-from ctl.execute.redirects import Arguments, Pipeline, follow_redirects
+from ctl.execute.identity import Arguments
+from ctl.execute.redirects import RetryPolicy, route, send
 from ctl.execute.routes import CALL_TIMEOUT_S, RoutedReply, SlotRouter
 from ctl.execute.slots.slot_move import Command
 from ctl.snapshot import Address
@@ -29,7 +30,6 @@ SMALL_BYTES = 1 << 19
 FRAMING_BYTES = 1 << 16
 RAISED_BY = 1 << 50
 SLOWEST_BYTES_PER_S = 1 << 20
-REDIRECTS_MAX = 5
 
 
 class LargeValueSender:
@@ -63,10 +63,12 @@ class LargeValueSender:
             if not await self._exceeded(node, command):
                 return None
             await self._routes.check_capacity(node, [command])
-            answer = await follow_redirects(
-                node, command, send=partial(self._pipeline, db), on_moved=_ignore, attempts=REDIRECTS_MAX
-            )
-        return RoutedReply(answer[0] if answer else ReplyError("TRYAGAIN its slot keeps moving"), again=False)
+
+            async def exchange(at: Address, _numbers: list[int], asking: bool) -> list[Reply]:
+                return await send(partial(self._pipeline, db, at), [command], asking=asking)
+
+            [reply] = await route(1, lambda _: node, exchange, RetryPolicy())
+        return RoutedReply(reply, again=False)
 
     async def _exceeded(self, node: Address, command: Sequence[object]) -> dict[str, int]:
         """The limits to raise, with their proper values. Those that a killed ctl has raised are included."""
@@ -87,7 +89,7 @@ class LargeValueSender:
             if limit < needed or RAISED_BY < limit < 2 * RAISED_BY
         }
 
-    async def _pipeline(self, db: int, node: Address, commands: Pipeline) -> list[Reply]:
+    async def _pipeline(self, db: int, node: Address, commands: Sequence[Arguments]) -> list[Reply]:
         size_bytes, limits = _size_bytes(commands[-1]), await self._exceeded(node, commands[-1])
         raised: dict[str, int] = {}
         try:
@@ -134,7 +136,3 @@ def _pieces(command: Arguments) -> Iterator[bytes]:
 
 def _size_bytes(command: Sequence[object]) -> int:
     return sum(len(argument) for argument in command if isinstance(argument, bytes))
-
-
-async def _ignore(_owner: Address) -> None:
-    """The router learns of a move by itself."""
