@@ -11,7 +11,7 @@ from ctl.commands.common import Addresses, json_option, run, target, target_opti
 from ctl.commands.passthrough import PassthroughVerb
 from ctl.errors import EXIT_FAILED
 from ctl.execute.call import NodeReply, call_each
-from ctl.execute.gather import gather
+from ctl.execute.gather import gather, require_own_addresses
 from ctl.execute.redirects import REDIRECTS
 from ctl.plan.failover import find_one
 from ctl.render import json_output, replies
@@ -48,7 +48,10 @@ def command(
     async def ask() -> list[NodeReply]:
         async with where.fleet() as fleet:
             chosen = select(await gather(fleet, where.seeds), node)
-            return await call_each(fleet, [member.address for member in chosen if member.address], args)
+            require_own_addresses(chosen)
+            # A lost member's address may be another member's now.
+            nodes = {m.address: m.address for m in sorted(chosen, key=lambda m: m.reachable) if m.address}
+            return await call_each(fleet, [nodes.pop(m.address) for m in chosen if m.address in nodes], args)
 
     answers = run(ask)
     if as_json:

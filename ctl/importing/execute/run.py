@@ -25,10 +25,11 @@ from ctl.backup.plan.restore import DatabaseMap, RestoreResult
 from ctl.backup.plan.selection import KeySelection
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.fleet import Credentials, Fleet, concurrently
-from ctl.execute.gather import gather, hint_for, refused
+from ctl.execute.gather import gather, hint_for, past_proxy, refused
 from ctl.execute.rdb import Cutter, Entry, Item, Library, kind_in
 from ctl.execute.redirects import REDIRECTS
 from ctl.execute.replication_link import link_errors, open_link
+from ctl.execute.scan import Scan
 from ctl.execute.slots.slot_move import Command
 from ctl.importing.execute.cutover import refusing, replicas_of
 from ctl.importing.execute.optional_types import rare_at
@@ -85,6 +86,7 @@ class ImportOptions:
 async def inspect_server(order: ImportOptions, node: Address) -> DataSource:
     """Describes the source: a standalone server, or the cluster that it belongs to. Raises CtlError."""
     async with Fleet(order.credentials) as fleet:
+        node = await past_proxy(fleet, node)
         try:
             reply = await fleet.call(node, "INFO")
             assert isinstance(reply, bytes), reply
@@ -106,6 +108,7 @@ async def inspect_server(order: ImportOptions, node: Address) -> DataSource:
         raise PlanError(
             f"{node} is a replica, but a cut-over must stop writes on the primary", f"Import from {primary}."
         )
+    node = node.expecting(None)  # a replica that has taken over gets new replication IDs from now on
     counts = keys_by_database(info)
     keys = sum(keys for db, keys in counts.items() if order.selection.target_db(db) is not None)
     watched = isinstance(listening, list) and listening[1:] not in ([], [0])
@@ -276,22 +279,15 @@ async def _scan_database(
 ) -> None:
     """Copies the database that `client` has selected."""
     absolute = await knows_deadlines(client)
-    cursor: Reply = b"0"
     seen: set[bytes] = set()  # SCAN may return a key twice
-    while True:
-        reply = await client.call("SCAN", _bulk(cursor), "COUNT", SCAN_KEYS)
-        assert isinstance(reply, list), reply
-        cursor, keys = reply
-        assert isinstance(keys, list), keys
-        names = [key for key in dict.fromkeys(keys) if isinstance(key, bytes) and key not in seen]
+    async for keys in Scan(client.call, SCAN_KEYS):
+        names = [key for key in dict.fromkeys(keys) if key not in seen]
         seen.update(names)
         wanted = list(filter(order.selection.matches, names))
         loader.outcome.filtered += len(names) - len(wanted)
         entries = await dumped(client, wanted, order, goal, shift, absolute=absolute)
         meter.add(sum(len(entry.payload) for entry in entries))
         await loader.add(entries)
-        if cursor == b"0":
-            return
 
 
 def _bulk(reply: Reply) -> bytes:

@@ -15,13 +15,14 @@ from __future__ import annotations
 
 import re
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 import trio
 
 from ctl.backup.execute.restore.compaction_rules import NEEDS_ONE_SLOT, SERIES, RuleTracker, source_of
 from ctl.backup.execute.restore.indexes import IndexLoader
+from ctl.backup.execute.restore.large_values import SMALL_BYTES, LargeValueSender
 from ctl.backup.execute.restore.reencode import WAYS, Reencoder, is_unreadable, rewritten
 from ctl.backup.plan.backup import OwnedKeyFilter
 from ctl.backup.plan.restore import CHOOSE_DATABASE, DatabaseMap, Existing, RestoreResult
@@ -42,6 +43,7 @@ from node.resp.client import Reply, ReplyError
 BATCH_KEYS = 500
 BATCH_BYTES = 1 << 20
 QUEUED_BATCHES = 2
+IN_THREAD_BYTES = 16 << 20
 FOOTER_BYTES = 10
 """The size of a payload's version and checksum."""
 
@@ -76,6 +78,7 @@ class KeyLoader:
         self._existing = existing
         self._on_written = on_written
         self._refits = Reencoder()
+        self._large_values = LargeValueSender(routes, replaces=existing == "replace")
         self._batches: dict[tuple[Address, int], KeyBatch] = {}
         self._queues: dict[Address, trio.MemorySendChannel[KeyBatch]] = {}
 
@@ -159,6 +162,8 @@ class KeyLoader:
 
     async def _send(self, slots: Sequence[int], entries: Sequence[Entry], db: int) -> list[RoutedReply]:
         commands = [restore_command(entry, replace=self._existing == "replace") for entry in entries]
+        if max(map(_size_bytes, entries)) > SMALL_BYTES:
+            return await self._large_values.send(slots, commands, db)
         return await self.routes.send(slots, commands, db=db)
 
     async def _send_anew(self, batch: KeyBatch, answers: list[RoutedReply], dialect: RdbDialect) -> None:
@@ -348,15 +353,25 @@ class RdbFeeder:
         self._functions = functions
         self._databases = databases
         self._has_catalog = False
+        self._pending_bytes = 0  # fed since the last item
 
     async def feed(self, pieces: AsyncIterator[bytes], owned: OwnedKeyFilter | None = None) -> None:
         """Reads the whole file. Raises RdbError if it is damaged or truncated; also CtlError."""
         async for piece in pieces:
-            await self._take(list(self.cutter.feed(piece)), owned)
-        await self._take(list(self.cutter.close()), owned)
+            self._pending_bytes += len(piece)
+            await self._take(await self._cut(self.cutter.feed(piece)), owned)
+        await self._take(await self._cut(self.cutter.close()), owned)
         self._loader.outcome.skipped |= self._databases.selection.lost_member_ttls(
             self.cutter.with_member_ttls
         )
+
+    async def _cut(self, items: Iterator[Item]) -> list[Item]:
+        """A large value is cut in a thread, or ctl's lock would expire meanwhile."""
+        is_large = self._pending_bytes > IN_THREAD_BYTES
+        found = await trio.to_thread.run_sync(lambda: list(items)) if is_large else list(items)
+        if found:
+            self._pending_bytes = 0
+        return found
 
     async def _take(self, items: list[Item], owned: OwnedKeyFilter | None) -> None:
         entries, selection = [], self._databases.selection
