@@ -135,10 +135,14 @@ class BusLinks:
         self._ctx.timers.cancel(member)
 
     def stale_at_ms(self, member: Member) -> int:
-        """When the member's outbound link counts as dead."""
+        """When the member's outbound link counts as dead.
+
+        Only a PONG on it ends a suspicion. What a suspected member sends may come from a new process, on a
+        machine that lost power with our PING unanswered.
+        """
         assert member.link is not None
         timeout_ms = self._ctx.settings.node_timeout_ms
-        quiet_since_ms = max(member.ping_sent_ms, member.data_received_ms)
+        quiet_since_ms = max(member.ping_sent_ms, 0 if member.unreachable else member.data_received_ms)
         return max(member.link.created_ms + timeout_ms, quiet_since_ms + timeout_ms // 2) + 1
 
     def _new(self, *, inbound: bool) -> Link:

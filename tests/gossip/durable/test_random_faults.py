@@ -23,6 +23,11 @@ def test_a_voter_saves_the_promises_that_it_collects_from_others() -> None:
 
 
 @pytest.mark.extended
+def test_a_node_that_hangs_and_then_loses_power_is_not_suspected_for_good() -> None:
+    assert play(505734).ledger.written_ms
+
+
+@pytest.mark.extended
 def test_a_seed_has_a_replica_stand_in_and_hand_back() -> None:
     decisions = play(400033).decisions()
     assert decisions["stand-in elected"]
