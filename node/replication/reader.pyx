@@ -37,7 +37,8 @@ cdef class StreamReader(CompiledSource):
 
     `is_awaited`: the primary has asked for our offset, and with `wants_sync` to fsync first. `long_restore` is a
     request that has not run yet, because it can be prepared in slices. `key_saved` is None, or the event that the next
-    request waits for (`node.dispatch.snapshot_waits`). `is_cleared`: nothing has changed since `may_acknowledge` agreed.
+    request waits for (`node.dispatch.snapshot_waits`). `is_cleared`: nothing has changed since `may_acknowledge`
+    agreed.
     """
 
     def __init__(self, Client client not None, Stream stream not None, AofBuffer file not None, Policy policy not None, Dispatcher dispatcher not None):
