@@ -1,6 +1,7 @@
 """Plain commands on a durable shard are linearizable through faults that follow each other closely.
 
 Each client stays with one node, whatever its role. So a primary that was replaced goes on getting requests.
+With two shards the keys' slot moves back and forth, and each request follows its redirects from that node.
 SHOAL_FAULTS sets the number of faults of the slow test.
 """
 
@@ -18,25 +19,25 @@ from random import Random
 
 import pytest
 
-from shoal.testing import Cluster
+from gossip.slots import key_slot
+from shoal.testing import Cluster, Error
 from waiting import TIMEOUT_S, wait_until
-from whole_cluster.connection import Connection, parsed
+from whole_cluster.connection import parsed
 from whole_cluster.history import Operation, counter_faults, register_faults
+from whole_cluster.moving_slot import Connections, Redirected, RefusedError, SlotMover
 
 PAUSE_S = 0.01
 NODE_TIMEOUT_MS = 600
 FAULTS_PER_ROUND = 4
-NOT_EXECUTED = (b"-MOVED", b"-CLUSTERDOWN", b"-NOREPLICAS", b"-TRYAGAIN", b"-LOADING", b"-EXECABORT")
+NOT_EXECUTED = (b"-MOVED", b"-ASK", b"-CLUSTERDOWN", b"-NOREPLICAS", b"-TRYAGAIN", b"-LOADING", b"-EXECABORT")
 SHAPES = {
-    "three copies": ({"replicas": 2, "voters": True}, "refuse"),
-    "two copies": ({"replicas": 1, "witness": True}, "refuse"),
-    "a survivor writes alone": ({"replicas": 1, "witness": True}, "shrink"),
+    "three copies": ({"shards": 1, "replicas": 2, "voters": True}, "refuse"),
+    "two copies": ({"shards": 1, "replicas": 1, "witness": True}, "refuse"),
+    "a survivor writes alone": ({"shards": 1, "replicas": 1, "witness": True}, "shrink"),
+    "a moving slot": ({"shards": 2, "replicas": 2, "voters": True, "proxy": True}, "refuse"),
+    "a moving slot, and survivors write alone": ({"shards": 2, "replicas": 1, "witness": True}, "shrink"),
 }
 _values = count()
-
-
-class RefusedError(Exception):
-    pass
 
 
 def ask(connection, *requests):
@@ -53,19 +54,23 @@ def ask(connection, *requests):
 class Round:
     """The clients and their histories, on keys of their own."""
 
-    def __init__(self, number):
+    def __init__(self, number, shards, rng):
         self.register, self.lock, self.counter = (
-            f"{name}:{number}" for name in ("register", "lock", "counter")
+            f"{name}:{{{number}}}" for name in ("register", "lock", "counter")
         )
+        self.mover = SlotMover(key_slot(b"%d" % number), shards, rng) if len(shards) > 1 else None
         self.histories = defaultdict(list)
         self.stop = threading.Event()
 
+    def _way(self, connections, port):
+        return Redirected(connections, port, self.mover) if self.mover else connections.to(port)
+
     def run_client(self, port, rng, steps):
         while not self.stop.wait(5 * PAUSE_S):
-            with suppress(OSError), Connection(port, None, {}, TIMEOUT_S) as connection:
+            with suppress(OSError), Connections(TIMEOUT_S) as connections:
                 while not self.stop.wait(PAUSE_S):
                     try:
-                        rng.choice(steps)(connection)
+                        rng.choice(steps)(self._way(connections, port))
                     except RefusedError:
                         self.stop.wait(5 * PAUSE_S)
 
@@ -117,16 +122,18 @@ class Round:
         """Reads every key once more, which also shows that the shard has recovered."""
 
         def read_all(port):
-            with suppress(OSError, RefusedError), Connection(port, None, {}, TIMEOUT_S) as connection:
+            with suppress(OSError, RefusedError), Connections(TIMEOUT_S) as connections:
                 for step in (self.get, self.get_lock, self.increment):
-                    step(connection)
+                    step(self._way(connections, port))
                 return True
 
+        if self.mover:
+            wait_until(lambda: self.mover.proceed(may_begin=False), "the slot is closed")
         wait_until(lambda: any(read_all(node.port) for node in nodes), "the shard accepts writes")
         increments = self.histories[self.counter]
-        assert not list(counter_faults(increments, increments[-1].result))
+        assert not (faults := list(counter_faults(increments, increments[-1].result))), faults[:3]
         for key in (self.register, self.lock):
-            assert not list(register_faults(self.histories[key])), key
+            assert not (faults := list(register_faults(self.histories[key]))), (key, faults)
 
 
 def strike(cluster, rng, kind):
@@ -141,6 +148,10 @@ def strike(cluster, rng, kind):
         cluster.partition(first)
         time.sleep(for_s)
         cluster.reconnect()
+    elif kind == "failover":
+        with suppress(Error):
+            first.call("CLUSTER", "FAILOVER")
+        time.sleep(for_s)
     elif kind in ("cut the bus", "cut the stream"):  # lasts into the next fault
         peer = second.node_id if kind == "cut the bus" else f"127.0.0.1:{second.port}"
         first.call("DEBUG", "FAULT", "CUT-OFF", int(2000 * for_s) + 1, peer)
@@ -158,10 +169,19 @@ def play(shape, faults):
     rng, totals = Random(f"{shape} {os.environ.get('SHOAL_SEED', '1')}"), Counter()
     options, policy = SHAPES[shape]
     config = {"min-replicas-to-acknowledge": 1, "min-replicas-policy": policy, "appendonly": "yes"}
-    kinds = ("kill", "pause", "partition") * 2 + ("kill two", "kill all", "cut the bus", "cut the stream")
-    with Cluster(shards=1, config={**config, "cluster-node-timeout": NODE_TIMEOUT_MS}, **options) as cluster:
-        nodes = cluster.nodes[: 1 + options["replicas"]]
-        for clients in map(Round, range(faults // FAULTS_PER_ROUND)):
+    kinds = ("kill", "pause", "partition", "failover") * 2 + (
+        "kill two",
+        "kill all",
+        "cut the bus",
+        "cut the stream",
+    )
+    with Cluster(config={**config, "cluster-node-timeout": NODE_TIMEOUT_MS}, **options) as cluster:
+        shards = [[cluster.primary_of(key), *cluster.replicas_of(key)] for key in "ab"[: options["shards"]]]
+        nodes = [node for shard in shards for node in shard]
+        ports = [[node.port for node in shard] for shard in shards]
+        entries = [node.port for node in nodes] + ([cluster.proxy_port] * 2 if "proxy" in options else [])
+        for number in range(faults // FAULTS_PER_ROUND):
+            clients = Round(number, ports, Random(rng.random()))
             reads = [clients.get, clients.get_lock]
             writes = [
                 clients.set,
@@ -170,12 +190,14 @@ def play(shape, faults):
                 clients.acquire,
                 clients.release,
             ]
-            with ThreadPoolExecutor(3 * len(nodes)) as pool:
+            with ThreadPoolExecutor(3 * len(entries) + 1) as pool:
                 running = [
-                    pool.submit(clients.run_client, node.port, Random(rng.random()), steps)
-                    for node in nodes
+                    pool.submit(clients.run_client, port, Random(rng.random()), steps)
+                    for port in entries
                     for steps in (reads, writes, reads + writes)
                 ]
+                if clients.mover:
+                    running.append(pool.submit(clients.mover.run, clients.stop))
                 try:
                     for kind in rng.choices(kinds, k=FAULTS_PER_ROUND):
                         strike(cluster, rng, kind)
@@ -185,6 +207,7 @@ def play(shape, faults):
             for client in running:
                 client.result()
             clients.check(nodes)
+            totals.update(clients.mover.moves if clients.mover else ())
             totals.update(
                 "answered" if o.is_known else "unknown" for h in clients.histories.values() for o in h
             )

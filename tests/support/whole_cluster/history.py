@@ -82,8 +82,11 @@ def _states_after(
         if ended in done:
             after.add((value, done - {ended}))
             continue
+        # GETDELs without a reply are interchangeable, so one is tried, and only where it has an effect.
+        spare = [o for o in pending if o.word == "GETDEL" and not o.is_known and o not in done]
+        skipped = done.union(spare[value is not None :])
         for operation in pending:
-            if operation in done or (operation.is_known and operation.result != value):
+            if operation in skipped or (operation.is_known and operation.result != value):
                 continue
             left = {"SET": operation.argument, "GETDEL": None}.get(operation.word, value)
             state = left, done | {operation}
