@@ -447,6 +447,7 @@ class Services:
             self.context,
             propagation=self.propagation,
             watches=self.watches,
+            blocking=self.blocking,
             effects=self.effects,
             faults=self.faults,
             tls=self.tls,

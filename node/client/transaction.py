@@ -25,7 +25,7 @@ class CombinedCommand(Command):
         self.flags = flags
         self.positions: list[tuple[int, KeyFlag]] = []
         self.databases: list[Database] = []
-        self.spans = False
+        self.spans = self.has_patterns = False
 
     def keys_of(self, argv: list[bytes]) -> list[tuple[int, KeyFlag]]:  # noqa: ARG002  those of as_one
         return self.positions
@@ -49,6 +49,7 @@ def as_one(client: Client, execute: Command, flags: int) -> tuple[Command, list[
                 combined.databases.append(database)
                 argv.append(request[position])
         combined.spans |= spans_databases(command, request)
+        combined.has_patterns |= reads_by_pattern(command, request)
     combined.has_keys = bool(combined.positions)
     return combined, argv
 
@@ -58,3 +59,10 @@ def spans_databases(command: Command, argv: list[bytes]) -> bool:
     if command.name == b"COPY":
         return any(argument.upper() == b"DB" for argument in argv[3:])
     return command.name == b"MOVE" or (isinstance(command, CombinedCommand) and command.spans)
+
+
+def reads_by_pattern(command: Command, argv: list[bytes]) -> bool:
+    """Whether a request may read keys that it does not name, as SORT does with BY or GET."""
+    if command.name in (b"SORT", b"SORT_RO"):
+        return any(b"*" in argument for argument in argv[2:])
+    return isinstance(command, CombinedCommand) and command.has_patterns

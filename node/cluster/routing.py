@@ -18,7 +18,7 @@ from gossip.member import Member
 from gossip.slots import SLOT_COUNT, SlotSet
 from gossip.state import slots_of
 from node.client.client import Client
-from node.client.transaction import key_databases, spans_databases
+from node.client.transaction import key_databases, reads_by_pattern, spans_databases
 from node.cluster.endpoints import audience
 from node.config import table as directives
 from node.config.config import Config
@@ -138,10 +138,14 @@ class Router:
             return None  # keys of an open slot may be moved from wherever they are
         if owner.myself:
             target = state.migrating.get(slot)
-            return None if target is None else self._migrating(client, command, argv, slot, keys, target)
+            if target is None or (
+                self._is_admitted(client, asking) and not _spans(client, command, argv, keys)
+            ):
+                return None
+            return self._migrating(client, command, argv, slot, keys, target)
         may_import = state.me.is_primary or client.readonly  # ASK may have named a primary that is replaced
         if slot in state.importing and may_import and (asking or command.flags & Flag.ASKING):
-            several = len(set(keys)) > 1
+            several = len(set(keys)) > 1 and not self._is_admitted(client, asking)
             missing = several and self._count_keys(client, command, keys, client.now_ms) < len(keys)
             return TRYAGAIN if missing or _spans(client, command, argv, keys) else None
         if client.readonly and command.flags & Flag.READONLY and owner is state.me.primary:
@@ -153,6 +157,14 @@ class Router:
             self.moved += [None] * (at + 1 - len(self.moved))
             self.moved[at] = reply
         return reply
+
+    def _is_admitted(self, client: Client, asking: bool) -> bool:
+        """Whether the keys were routed here with the running script, which may have deleted them since.
+
+        With a record, a script's call is `asking` only if the script has declared its keys.
+        """
+        record = self._core.record
+        return asking and client.in_unit and record is not None and record.is_active
 
     def _route_channel(self, client: Client, slot: int, owner: Member, asking: bool) -> bytes | None:
         """Every node of the shard that owns the slot serves its shard channels, wherever its keys are.
@@ -203,13 +215,12 @@ class Router:
             return TRYAGAIN
         # With a record, an expired key gets no ASK before it is deleted: a successor would still have it.
         here = self._count_keys(client, command, keys, client.now_ms if self._core.record is None else 0)
-        sent = [
-            (db, key)
-            for db, key in zip(key_databases(client, command, len(keys)), keys, strict=True)
-            if slot in self.in_doubt or (db.index, key) in self.in_flight
-        ]
-        if here == len(keys):  # the copy of an expired key may outlive it
-            return TRYAGAIN if any(0 < (db.expiry(key) or 0) <= client.now_ms for db, key in sent) else None
+        named = list(zip(key_databases(client, command, len(keys)), keys, strict=True))
+        sent = [(db, key) for db, key in named if slot in self.in_doubt or (db.index, key) in self.in_flight]
+        if here == len(keys):
+            # The copy of an expired key may outlive it, and a watch on one would not see it leave.
+            due = named if command.name == b"WATCH" else sent
+            return TRYAGAIN if any(0 < (db.expiry(key) or 0) <= client.now_ms for db, key in due) else None
         return TRYAGAIN if here or sent else self._redirect(b"ASK", client, slot, target)
 
     def _redirect(self, kind: bytes, client: Client, slot: int, owner: Member) -> bytes:
@@ -223,7 +234,8 @@ def _spans(client: Client, command: Command, argv: list[bytes], keys: list[bytes
 
     One that has a slot without naming a key is for a whole unsharded database.
     """
-    return not keys or (len(client.databases) > 1 and spans_databases(command, argv))
+    in_two_databases = len(client.databases) > 1 and spans_databases(command, argv)
+    return not keys or in_two_databases or reads_by_pattern(command, argv)
 
 
 def _change(served: bytearray, old: SlotSet, new: SlotSet) -> None:

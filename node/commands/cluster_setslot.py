@@ -13,7 +13,8 @@ if they do not do so in time. Such a change also survives the loss of the machin
 
 In a shard with a record, confirmed writes depend on its open slots. So every node of the shard syncs each
 change. A slot is opened or closed at the moment that the command enters the stream, also in a transaction,
-and TIMEOUT then only delays the reply.
+and TIMEOUT then only delays the reply. A tool moves keys on the strength of the reply to MIGRATING, so that
+waits as a read does, until every possible successor has the slot open.
 
 Source: https://valkey.io/commands/cluster-setslot/; error texts are those of Redis 7.2 and Valkey 8.
 """
@@ -83,8 +84,10 @@ def setslot(
 
     def carry_out(core: Core, now_ms: int) -> None:
         concerns_shard = core.set_slot(slot, action, node_id, now_ms, told=from_primary, synced=order.waits)
-        if action is SlotAction.MIGRATING and not from_primary:
+        if concerns_shard and action is not SlotAction.NODE and not from_primary:
             access.migrations.recorded.end_watches(SlotSet([slot]))
+        if action is SlotAction.MIGRATING and not from_primary:
+            open_slots.hold_reply(client)
         if concerns_shard and has_record:
             cluster.sync_with_turn()
         if concerns_shard and informed is not None and not waits_first:

@@ -1,7 +1,11 @@
 from collections.abc import Callable
 
+from node.client.blocks import Block
 from node.client.client import Client
 from node.client.table import ClientTable
+
+class Waiter(Block):
+    def request(self) -> list[bytes]: ...
 
 class Blocking:
     def __init__(self, clients: ClientTable) -> None: ...

@@ -10,6 +10,7 @@ Source: the Redis cluster specification, "MOVED redirection"; the order and the 
 cimport cython
 from cpython.object cimport PyObject
 from libc.stdint cimport uint64_t
+from libc.string cimport strncmp
 
 from node.base.atomics cimport peek_size
 from node.base.borrowed cimport bytearray_data, bytes_data, bytes_len, list_item, list_len
@@ -404,11 +405,13 @@ cdef inline bint _is_served(Call call, int slot, bint is_exec) noexcept nogil:
 
 
 cdef bint _has_all_keys(Call call) noexcept nogil:
-    """Whether the request's keys are all here; False if they may be in several databases, or if it names none."""
+    """Whether the request's keys are all here; False if they may be in several databases, or if it may not name them all."""
     cdef const Located* key
     cdef uint64_t* entry
     cdef int number, arg
     if call.client.transaction != NULL or call.command.identity == MOVE_OR_COPY or not call.key_count:
+        return False
+    if not strncmp(bytes_data(call.command.name), b"SORT", 4):
         return False
     for number in range(call.key_count):
         arg = call.keys()[number]

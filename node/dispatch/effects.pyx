@@ -119,6 +119,11 @@ cdef class Effects:
             for slot in (ALL_SLOTS,) if slots is None else slots:
                 self.mark(slot)
 
+    def hold_reply(self, Client client not None):
+        """Treats the running command as a read of all changes so far, whether or not it names keys."""
+        if self.guard.is_on:
+            client.shown_offset = LATEST
+
     cdef int assign_offsets(self) except -1 nogil:
         """Logs the changes of the marked slots, and records their offset. A worker does so before it unlocks them."""
         cdef size_t at

@@ -95,6 +95,9 @@ class MoveGuard(Protocol):
     def doubt(self, ticket: Ticket, db: Database, keys: list[bytes]) -> None:
         """These keys have not left, but the target may have them or still get them."""
 
+    def left(self, db: Database, keys: list[bytes]) -> None:
+        """These keys have been deleted here. Call it before that is signalled."""
+
 
 class _Job:
     """A MIGRATE in progress. `keys` are still in flight; `refusal` is the error to reply, if any."""
@@ -372,6 +375,8 @@ class KeyMigrator:
                 removed.append(key)
                 changes.log.append((EventClass.GENERIC, b"del", key, db.index))
         if removed:
+            if self._guard and job.ticket:
+                self._guard.left(db, removed)
             changes.expired_logged += len(removed)
             changes.expired.append((db.index, [b"DEL", *removed]))
             self._apply_removed()

@@ -25,10 +25,12 @@ from gossip.slots import SlotSet
 from node.base.errors import CommandError
 from node.client.blocks import Block
 from node.client.client import Client
+from node.cluster.routing import TRYAGAIN
 from node.cluster.service import Cluster
 from node.config import table as directives
 from node.context import NodeContext
 from node.dataset.database import Database
+from node.dispatch.blocking import Blocking, Waiter
 from node.key_migration.service import Ticket, naming
 from node.replication.service import Replication
 from node.resp.client import Client as Connection
@@ -64,6 +66,7 @@ class KeyMoves:
         replication: Replication,
         open_slots: OpenSlots,
         slot_pause: SlotPause,
+        blocking: Blocking,
         peers: Peers,
         start: Callable[[Callable[[], Awaitable[None]]], None],
     ) -> None:
@@ -76,6 +79,7 @@ class KeyMoves:
         self._replication = replication
         self._open_slots = open_slots
         self._slot_pause = slot_pause
+        self._blocking = blocking
         self._peers = peers
         self._start_task = start
         self._epoch = 0  # in which we lead a shard with an active record, or 0
@@ -117,11 +121,25 @@ class KeyMoves:
         if self._is_valid(ticket):
             self._doubt(ticket.slot, [(db.index, keys)])
 
+    def left(self, db: Database, keys: list[bytes]) -> None:
+        """Has the clients that are blocked on these keys try again, or they would take them for deleted."""
+        gone = set(keys)
+
+        def verdict(client: Client, _first_key: bytes) -> bytes | None:
+            assert isinstance(client.blocked, Waiter)
+            return TRYAGAIN if client.db is db and gone.intersection(client.blocked.request()) else None
+
+        if self._blocking.count_keys():
+            self._blocking.recheck(verdict)
+
     # For other commands
 
     def report_empty(self, client: Client, slot: int) -> bytes | Block:
         """The reply of GETKEYSINSLOT without keys. A tool ends the move on it, so no key may come back."""
         replication, offset = self._replication, self._replication.stream.data_offset
+        core = self._cluster.core
+        if core.record and core.record.is_active and not self._epoch and slot in core.state.migrating:
+            return _NOT_EMPTY_YET  # the leader may have keys that this node lacks
         if not self._is_leaving(slot) or replication.is_confirmed(offset):
             return bulks([])
         if not client.may_block or replication.primary.offset_held:

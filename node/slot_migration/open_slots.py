@@ -15,6 +15,7 @@ from collections.abc import Iterator
 from gossip.admin_options import SlotAction
 from gossip.core import Core
 from node.base.errors import CommandError
+from node.client.client import Client
 from node.cluster.service import Cluster
 from node.dispatch.effects import Effects
 from node.formats.rdb.file import RdbWriter
@@ -52,6 +53,10 @@ class OpenSlots:
         stream.feed(stream.selected_db, bulks([b"CLUSTER", b"SETSLOT", b"%d" % slot, *args]))
         self._effects.slots_replaced([slot])
         primary.flush(with_next=with_next)
+
+    def hold_reply(self, client: Client) -> None:
+        """With a record, the running command is answered once no successor can lack an open slot."""
+        self._effects.hold_reply(client)
 
     def replica_online(self) -> None:
         self._is_due = True

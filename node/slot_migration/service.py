@@ -25,6 +25,7 @@ from node.client.blocks import POSTPONED, Block
 from node.client.client import Client
 from node.cluster.service import Cluster
 from node.context import NodeContext
+from node.dispatch.blocking import Blocking
 from node.dispatch.effects import Effects
 from node.dispatch.propagation import PropagationLog
 from node.dispatch.reservations import Reservations
@@ -73,6 +74,7 @@ class Migrations:
         *,
         propagation: PropagationLog,
         watches: Watches,
+        blocking: Blocking,
         effects: Effects,
         faults: Faults,
         tls: Tls,
@@ -108,6 +110,7 @@ class Migrations:
             replication=replication,
             open_slots=self.open_slots,
             slot_pause=slot_pause,
+            blocking=blocking,
             peers=peers,
             start=self.start,
         )

@@ -538,3 +538,110 @@ def test_a_restricted_masteruser_removes_copies(cluster: Cluster) -> None:
     cluster.failover(replica)
     assert eventually(lambda: replica.call("INCR", "b")) == 2
     assert target.call("DBSIZE") == 0
+
+
+def test_a_replica_syncs_an_open_slot_that_arrives_with_a_write(cluster: Cluster) -> None:
+    source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    (replica,) = cluster.replicas_of("a")
+    for node in (target, replica):
+        node.call("CONFIG", "SET", "appendfsync", "no", "min-replicas-acknowledge-timeout", 60_000)
+    replica.call("DEBUG", "FAULT", "SLOW-SYNC", 300, 600_000)
+    with Connection(target.port, None, {}, TIMEOUT_S) as connection:
+        for slot in range(4):
+            for _ in range(3):  # until the replica has nothing else to do
+                connection.call("SET", "a", 1)
+            started_s = monotonic()
+            connection.ask([("CLUSTER", "SETSLOT", slot, "IMPORTING", source.node_id), ("SET", "a", 1)])
+            assert monotonic() - started_s >= 0.3
+
+
+def test_a_slot_is_reported_open_only_once_every_successor_knows(cluster: Cluster) -> None:
+    """Otherwise a tool would go on to move the keys of a slot that a successor serves as usual."""
+    source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    source.call("CONFIG", "SET", "min-replicas-acknowledge-timeout", 50)
+    cluster.partition(source)
+    for _ in ("opened", "unchanged"):
+        with pytest.raises(Error, match="TRYAGAIN"):
+            open_slot(source, target)
+    cluster.replicas_of("b")[0].pause()
+    source.kill()
+    source.restart()
+    with pytest.raises(Error, match="TRYAGAIN"):
+        source.call("CLUSTER", "SETSLOT", SLOT + 1, "MIGRATING", target.node_id)
+
+
+def test_a_replaced_source_does_not_report_its_slot_empty(cluster: Cluster) -> None:
+    """A tool would give the slot to the target, while the successor has its last key."""
+    source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    (replica,) = cluster.replicas_of("b")
+    set_voters(cluster, [replica, target, *cluster.replicas_of("a")])
+    open_slot(source, target)
+    source.call("EXPIRE", "b", 100)
+    replica.call("DEBUG", "FAULT", "CUT-OFF", 600_000, source.address)
+    source.call("DEBUG", "CLOCK-OFFSET", 200_000)
+    wait_until(lambda: not source.call("CLUSTER", "COUNTKEYSINSLOT", SLOT))
+    source.kill()
+    wait_until(lambda: replica.call("ROLE")[0] == b"master")
+    for node in (replica, target, *cluster.replicas_of("a")):
+        node.call("DEBUG", "FAULT", "CUT-OFF", 600_000, source.node_id)
+    source.restart()
+    with pytest.raises(Error, match="TRYAGAIN"):
+        source.call("CLUSTER", "GETKEYSINSLOT", SLOT, 1)
+    assert replica.call("CLUSTER", "GETKEYSINSLOT", SLOT, 1) == [b"b"]
+
+
+def test_requests_that_depend_on_keys_which_may_leave_are_refused(cluster: Cluster) -> None:
+    """SORT reads keys that it does not name. WATCH does not see the removal of a key that has expired."""
+    source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    source.call("DEBUG", "SET-ACTIVE-EXPIRE", 0)
+    source.call("SET", "{b}lock", 1, "EX", 100)
+    source.call("SET", "{b}weight:1", 5)
+    source.call("RPUSH", "{b}old", 1)
+    open_slot(source, target)
+    source.call("MIGRATE", target.host, target.port, "{b}weight:1", 0, 60_000)
+    source.call("DEBUG", "CLOCK-OFFSET", 200_000)
+    follow(source, target, "RPUSH", "{b}new", 1)
+    assert follow(source, target, "SORT", "{b}old", "GET", "#") == [b"1"]
+    sort = ("SORT_RO", "{b}old", "GET", "{b}weight:*")
+    with (
+        Connection(source.port, None, {}, TIMEOUT_S) as here,
+        Connection(target.port, None, {}, TIMEOUT_S) as there,
+    ):
+        replies = [
+            here.exchange(sort),
+            here.exchange(("MULTI",), sort, ("EXEC",))[:-1],
+            there.exchange(("ASKING",), ("SORT", "{b}new", "BY", "{b}size:*", "STORE", "{b}new")),
+            here.exchange(("WATCH", "{b}lock")),
+        ]
+    assert [each[-1][:9] for each in replies] == [b"-TRYAGAIN"] * 4
+
+
+def test_a_watch_on_the_target_ends_with_an_abandoned_move(cluster: Cluster) -> None:
+    source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    open_slot(source, target)
+    with Connection(target.port, None, {}, TIMEOUT_S) as watcher:
+        watcher.ask([("ASKING",), ("WATCH", "{b}lock")])
+        for node in (target, source):
+            node.call("CLUSTER", "SETSLOT", SLOT, "STABLE")
+        source.call("SET", "{b}lock", 1)
+        assert watcher.ask([("MULTI",), ("INCR", "a"), ("EXEC",)])[-1] is None
+
+
+def test_a_key_that_moves_does_not_look_deleted_to_its_readers(cluster: Cluster) -> None:
+    source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    for key in ("{b}stays", "{b}leaves"):
+        source.call("XGROUP", "CREATE", key, "group", "$", "MKSTREAM")
+    open_slot(source, target)
+    with Connection(source.port, None, {}, TIMEOUT_S) as reader:
+        streams = ("STREAMS", "{b}stays", "{b}leaves", ">", ">")
+        reader.send(("XREADGROUP", "GROUP", "group", "consumer", "BLOCK", 0, *streams))
+        wait_until(lambda: b"blocked_clients:1" in source.call("INFO", "clients"))
+        source.call("MIGRATE", target.host, target.port, "{b}leaves", 0, 60_000)
+        assert reader.replies()[0].startswith(b"-TRYAGAIN")
+
+
+def test_a_script_may_delete_and_rebuild_its_key_in_an_open_slot(cluster: Cluster) -> None:
+    source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    open_slot(source, target)
+    script = "redis.call('DEL', KEYS[1]) return redis.call('RPUSH', KEYS[1], 'new')"
+    assert source.call("EVAL", script, 1, "b") == 1
