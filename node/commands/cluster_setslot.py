@@ -12,9 +12,9 @@ more: the change is applied, synced to disk and answered once all replicas have 
 if they do not do so in time. Such a change also survives the loss of the machine.
 
 In a shard with a record, confirmed writes depend on its open slots. So every node of the shard syncs each
-change. A slot is opened or closed at the moment that the command enters the stream, also in a transaction,
-and TIMEOUT then only delays the reply. A tool moves keys on the strength of the reply to MIGRATING, so that
-waits as a read does, until every possible successor has the slot open.
+change. A slot is opened, closed or taken at the moment that the command enters the stream, also in a
+transaction, and TIMEOUT then only delays the reply. A tool acts on the source's reply to MIGRATING, and on
+the target's to NODE. So those wait as a read does, until every possible successor has the change.
 
 Source: https://valkey.io/commands/cluster-setslot/; error texts are those of Redis 7.2 and Valkey 8.
 """
@@ -73,7 +73,8 @@ def setslot(
     has_record = cluster.core.record is not None
     informed = None if from_primary or (client.in_unit and not has_record) else open_slots.readers()
     waits = order.waits and not client.in_unit
-    waits_first = waits and (action is SlotAction.NODE or not has_record)
+    is_claim = action is SlotAction.NODE and node_id == cluster.core.state.me.node_id
+    waits_first = waits and (not has_record or (action is SlotAction.NODE and not is_claim))
     if informed is not None and replication.primary.offset_held:
         raise CommandError(_FAILING_OVER)
 
@@ -86,7 +87,7 @@ def setslot(
         concerns_shard = core.set_slot(slot, action, node_id, now_ms, told=from_primary, synced=order.waits)
         if concerns_shard and action is not SlotAction.NODE and not from_primary:
             access.migrations.recorded.end_watches(SlotSet([slot]))
-        if action is SlotAction.MIGRATING and not from_primary:
+        if (action is SlotAction.MIGRATING or is_claim) and not from_primary:
             open_slots.hold_reply(client)
         if concerns_shard and has_record:
             cluster.sync_with_turn()
@@ -108,7 +109,8 @@ def setslot(
     else:
         cluster.order_slot(slot, carry_out)
     then = partial(_answer, clients, client, go_on)
-    forget = replication.when_confirmed(replication.stream.offset, then, count=len(informed))
+    count = 0 if has_record and is_claim else len(informed)  # a replica that hangs leaves the record
+    forget = replication.when_confirmed(replication.stream.offset, then, count=count)
     return Block(b"wait", order.deadline_ms, lambda: _NO_REPLICAS if waits_first else _UNCONFIRMED, forget)
 
 

@@ -55,7 +55,7 @@ class OpenSlots:
         primary.flush(with_next=with_next)
 
     def hold_reply(self, client: Client) -> None:
-        """With a record, the running command is answered once no successor can lack an open slot."""
+        """With a record, the running command is answered once no successor can lack its change."""
         self._effects.hold_reply(client)
 
     def replica_online(self) -> None:

@@ -645,3 +645,44 @@ def test_a_script_may_delete_and_rebuild_its_key_in_an_open_slot(cluster: Cluste
     open_slot(source, target)
     script = "redis.call('DEL', KEYS[1]) return redis.call('RPUSH', KEYS[1], 'new')"
     assert source.call("EVAL", script, 1, "b") == 1
+
+
+def test_a_target_that_may_be_replaced_does_not_report_the_slot_taken(cluster: Cluster) -> None:
+    """A tool would tell the source to give the slot to a node that is out of the cluster."""
+    source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    move_key(source, target)
+    target.call("CONFIG", "SET", "min-replicas-acknowledge-timeout", 50)
+    cluster.partition(target)
+    with pytest.raises(Error, match="TRYAGAIN"):
+        target.call("CLUSTER", "SETSLOT", SLOT, "NODE", target.node_id)
+
+
+def test_a_replica_that_comes_online_during_the_last_step_reopens_no_slot(cluster: Cluster) -> None:
+    source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    (replica,) = cluster.replicas_of("a")
+    move_key(source, target)
+    replica.pause()
+    with (
+        Connection(target.port, None, {}, TIMEOUT_S) as tool,
+        Connection(target.port, None, {}, TIMEOUT_S) as newcomer,
+    ):
+        tool.send(("CLUSTER", "SETSLOT", SLOT, "NODE", target.node_id, "TIMEOUT", 60_000))
+        wait_until(lambda: b"blocked_clients:1" in target.call("INFO", "clients"))
+        newcomer.send(("SYNC",))
+        wait_until(lambda: target.call("INFO", "replication").count(b"state=online") == 2)
+        replica.resume()
+        assert tool.replies() == [b"+OK\r\n"]
+    eventually(lambda: target.call("SET", "a", 1))
+    assert b"[" not in own_line(replica)
+
+
+def test_a_target_and_its_replica_agree_after_the_last_step_has_timed_out(cluster: Cluster) -> None:
+    source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    (replica,) = cluster.replicas_of("a")
+    move_key(source, target)
+    replica.pause()
+    with pytest.raises(Error, match=r"NOREPLICAS|UNCONFIRMED"):
+        target.call("CLUSTER", "SETSLOT", SLOT, "NODE", target.node_id, "TIMEOUT", 1)
+    replica.resume()
+    eventually(lambda: target.call("SET", "a", 1))
+    assert (b"[" in own_line(replica)) == (b"[" in own_line(target))

@@ -85,15 +85,19 @@ def _states_after(
         # GETDELs without a reply are interchangeable, so one is tried, and only where it has an effect.
         spare = [o for o in pending if o.word == "GETDEL" and not o.is_known and o not in done]
         skipped = done.union(spare[value is not None :])
-        for operation in pending:
-            if operation in skipped or (operation.is_known and operation.result != value):
-                continue
-            left = {"SET": operation.argument, "GETDEL": None}.get(operation.word, value)
+        possible = [o for o in pending if o not in skipped and (o.result == value or not o.is_known)]
+        reads = [o for o in possible if _value_after(o, value) == value and o.is_known]
+        for operation in reads[:1] or possible:  # nothing is gained by putting off a read that fits
+            left = _value_after(operation, value)
             state = left, done | {operation}
             if state not in reached:
                 reached.add(state)
                 open_states.append(state)
     return after
+
+
+def _value_after(operation: Operation, value: Value) -> Value:
+    return {"SET": operation.argument, "GETDEL": None}.get(operation.word, value)
 
 
 # --- counters and lists ------------------------------------------------------------------------------------

@@ -47,7 +47,9 @@ class _Primary:
         line = next(
             line for line in split_reply(self.call("CLUSTER", "NODES").decode()) if "myself" in line.flags
         )
-        self.id, self.rank = line.node, ("master" in line.flags, int(line.config_epoch))
+        # A replaced primary may call itself one while its successor is down, and import what it has lost.
+        is_recorded = f"shard_record_primary:{line.node}".encode() in self.call("CLUSTER", "INFO")
+        self.id, self.rank = line.node, ("master" in line.flags and is_recorded, int(line.config_epoch))
         self.owns, self.migrates, self.imports = (slot in slots for slots in parse_slots(line.slots))
 
     def call(self, *request: bytes | str | int) -> Any:
