@@ -97,6 +97,8 @@ class Cutter:
         """The database that is selected when the replication stream after this snapshot starts."""
         self.importing: set[int] = set()
         """The slots that Valkey was importing atomically; known before the first key."""
+        self.with_member_ttls: set[tuple[int, bytes]] = set()
+        """The databases and keys whose members have TTLs in KeyDB. Their payloads lack those."""
 
     @property
     def version(self) -> int:
@@ -140,6 +142,8 @@ class Cutter:
                 yield Catalog(item.value)
             elif type(item) is Aux and item.name == b"repl-stream-db" and item.value.isdigit():
                 self.stream_db = int(item.value)
+            elif type(item) is Aux and item.name == foreign.MEMBER_TTL:
+                self.with_member_ttls.update((last.db, last.key) for last in self._reader.entries[-1:])
             elif type(item) is SlotImport:
                 self.importing |= item.slots
             elif type(item) is ModuleAux:
@@ -194,8 +198,11 @@ class _PayloadReader(RdbReader):
                     string = data[length_at(data, body)[1] : end]
                 elif self._payloads:
                     footers = _FOOTERS if skippers is SKIPPERS else _VALKEY_FOOTERS
-                    payload = b"%c%b%b" % (code, data[body:end], footers[code])
-                    payload += crc64(payload).to_bytes(8, "little")
+                    if end - body > READ_BYTES:
+                        payload = _large_payload(code, memoryview(data)[body:end], footers[code])
+                    else:
+                        payload = b"%c%b%b" % (code, data[body:end], footers[code])
+                        payload += crc64(payload).to_bytes(8, "little")
                 entries.append(
                     Entry(key, payload, expire_at_ms, idle_s, freq, self._db, string=string, kind=kind)
                 )
@@ -226,6 +233,12 @@ class _PayloadReader(RdbReader):
         with suppress(RdbError):
             wrong.where = f", of the key {self._reader.read_string()[:_SHOWN_BYTES]!r}"
         return wrong
+
+
+def _large_payload(code: int, body: memoryview, footer: bytes) -> bytes:
+    """Copies the body only once."""
+    crc = crc64(footer, crc64(body, crc64(b"%c" % code)))
+    return b"".join([b"%c" % code, body, footer, crc.to_bytes(8, "little")])
 
 
 def _kind_of(code: int, data: bytes, body: int) -> str:

@@ -29,8 +29,8 @@ from ctl.execute.local.node_files import (
     data_files,
     read_directives,
     save_data,
+    settings_files,
     translate,
-    users_file,
 )
 from ctl.execute.local.save_state import save_state
 from ctl.execute.local.versions import servers_of, version_of
@@ -237,9 +237,7 @@ class _NodeUpgrade:
     async def _launch(self, server: tuple[str, ...], name: str) -> None:
         cluster, node = self._local()
         self._context.say(f"start {self._name}")
-        directives, conf = read_directives(cluster.conf_path(node)), cluster.conf_path(node)
-        users = users_file(cluster.node_directory(node), directives)
-        translate([conf, *([users] if users else [])], name)
+        translate(settings_files(cluster.conf_path(node)), name)
         cluster = self._context.local = local.launch(cluster, [node], server)
         [node] = [each for each in cluster.nodes if each.port == node.port]
         await local.wait_ready(cluster, [node], self._context.fleet, timeout_s=self._context.timeout_s)
@@ -329,8 +327,8 @@ class _NodeUpgrade:
     # Conditions to wait for
 
     async def _others(self) -> tuple[NodeView, ...]:
-        seats = self._context.roster.seats
-        addresses = [Address.parse(seat.address) for seat in seats if seat.node != self._step.node]
+        seats = (seat for seat in self._context.roster.seats if seat.node != self._step.node)
+        addresses = [Address.parse(seat.address).of_node(seat.node) for seat in seats]
         return (await gather_only(self._context.fleet, addresses, "server")).views
 
     def _unwell(self, snapshot: ClusterSnapshot) -> str:

@@ -13,14 +13,13 @@ from ctl.backup.commands.options import fetch_option, store_of
 from ctl.backup.commands.point_in_time import is_point_in_time, point_in_time_options, rebuilt
 from ctl.backup.commands.selection import selection_of, selection_options
 from ctl.backup.execute.files import partial_directory, read_manifest
-from ctl.backup.execute.restore.run import RestoreTarget, look_at, restore, with_selection
+from ctl.backup.execute.restore.run import RestoreTarget, look_at, require_writable, restore, with_selection
 from ctl.backup.execute.series import is_folder_of_backups, is_here, read_all, read_record
 from ctl.backup.execute.store import ObjectStore
 from ctl.backup.plan.archive.index import CHANGES
-from ctl.backup.plan.backup import BackupError
 from ctl.backup.plan.restore import Existing, RestorePlan, RestoreResult, RestoreSource, backup_source
 from ctl.backup.plan.selection import EVERYTHING
-from ctl.backup.plan.series import SavedBackup, latest_good
+from ctl.backup.plan.series import SavedBackup, choose_for_restore
 from ctl.backup.render import report as show
 from ctl.commands.common import (
     ENDS,
@@ -73,6 +72,8 @@ def command(where: Path, replace: bool, skip_existing: bool, dry_run: bool, **op
         with show.transfer_progress(quiet=as_json) as on_progress:
             source = run(lambda: with_selection(source, selection, on_progress), ends=ENDS)
     plan = run(lambda: look_at(into, source, selection))
+    if dry_run:
+        run(lambda: require_writable(into))
     if not wanted(plan, dry_run=dry_run, yes=options["yes"], as_json=as_json):
         return
     with show.transfer_progress(quiet=as_json) as on_progress:
@@ -88,25 +89,29 @@ def command(where: Path, replace: bool, skip_existing: bool, dry_run: bool, **op
 
 
 def _checked_backup(where: Path, store: ObjectStore, *, as_json: bool) -> RestoreSource:
-    directory = found(where, store)
+    backup, notes = chosen(where)
+    directory = found(backup, store)
     source = backup_source(directory, check(directory, as_json=as_json))
     if (where / CHANGES).is_dir():
-        note = "The folder also has an archive of changes. To include them, add --at TIME or --at latest."
-        return dataclasses.replace(source, notes=(*source.notes, note))
-    return source
+        notes.append(
+            "The folder also has an archive of changes. To include them, add --at TIME or --at latest."
+        )
+    return dataclasses.replace(source, notes=(*source.notes, *notes))
+
+
+def chosen(where: Path) -> tuple[Path, list[str]]:
+    """`where`, or the backup to restore from that folder, with notes on the choice. Raises CtlError."""
+    if not is_folder_of_backups(where):
+        return where, []
+    backups, damaged = read_all(where)
+    taken, notes = choose_for_restore(where, backups)
+    return where / taken.name, [*notes, *(f"Damaged, and passed over: {each}." for each in damaged)]
 
 
 def found(where: Path, store: ObjectStore) -> Path:
-    """The directory with the backup's files: `where`, the latest good backup in it, or a copy fetched from
-    the store. The copy is removed when ctl exits. Raises CtlError.
+    """The directory with the backup's files: `where`, or a copy fetched from the store. The copy is removed
+    when ctl exits. Raises CtlError.
     """
-    if is_folder_of_backups(where):
-        taken = latest_good(read_all(where)[0])
-        if taken is None:
-            raise BackupError(
-                f"every backup in {where} is damaged", "`ctl cluster backup --list` shows the damage."
-            )
-        where /= taken.name
     if where.is_dir():
         taken = SavedBackup(where.name, read_manifest(where), read_record(where))
         if not taken.record.stored or is_here(where.parent, taken):

@@ -6,6 +6,7 @@ use for the primary, and marks which nodes are sentinels.
     DIR/cluster.json         the record: what was started, how, and as which process
     DIR/7000/node.conf       the node's redis.conf, made by ctl; a sentinel's is sentinel.conf
     DIR/7000/node.log        its log
+    DIR/7000/.*.baseline     see ctl.execute.local.baseline
     DIR/ctl-journal/         journals of changes, see ctl.execute.journal
     DIR/authorities.crt      both certificate authorities, while one replaces the other
     DIR/trial/               a program that is tried before an upgrade, see ctl.execute.upgrade_trial
@@ -25,6 +26,7 @@ import fcntl
 import json
 import math
 import os
+import re
 import shlex
 import shutil
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -38,6 +40,7 @@ import trio
 
 from ctl.errors import CtlError, UsageError
 from ctl.execute.fleet import Credentials, Fleet, concurrently
+from ctl.execute.local.baseline import record_start
 from ctl.execute.local.node_conf import ZONE, Directive, directory_of, render, shifted
 from ctl.execute.local.node_files import remove_tree
 from ctl.execute.local.prefork import OWN_SERVER, begun
@@ -45,7 +48,7 @@ from ctl.execute.local.processes import Process, is_running, spawn, spawn_forks,
 from ctl.execute.tls import TlsOptions
 from ctl.node_names import Identity, matching
 from ctl.plan.log_lines import parse_line
-from ctl.snapshot import FEW_NODES, Address
+from ctl.snapshot import FEW_NODES, Address, Expected
 from ctl.text import listed
 from node.resp.client import LinkError, ReplyError, TlsFailed
 
@@ -151,6 +154,20 @@ class LocalCluster:
     @property
     def running(self) -> list[LocalNode]:
         return [node for node in self.nodes if node.running]
+
+    def seeds(self, nodes: Iterable[LocalNode]) -> tuple[Address, ...]:
+        """Where to look for `nodes`. Another cluster may have taken the ports of those that are stopped."""
+        return tuple(self.address(node).expecting(self._expected(node)) for node in nodes)
+
+    def _expected(self, node: LocalNode) -> Expected | None:
+        if node.running:
+            return None
+        if not node.is_sentinel:
+            return Expected("node", node_id) if (node_id := self.node_id(node)) else None
+        with suppress(OSError):
+            if found := re.search(rb'(?m)^sentinel myid "?(\w+)', self.conf_path(node).read_bytes()):
+                return Expected("sentinel", found[1].decode())
+        return None
 
     def server_of(self, node: LocalNode) -> tuple[str, ...]:
         """The command that starts the node. Shoal's own nodes run in ctl's current Python environment, since
@@ -472,6 +489,9 @@ def require_original(cluster: LocalCluster) -> None:
 def launch(cluster: LocalCluster, nodes: Sequence[LocalNode], server: tuple[str, ...] = ()) -> LocalCluster:
     """Starts all `nodes` with `server` or their recorded command, and records them. Raises CtlError."""
     require_original(cluster)
+    for node in nodes:
+        if not node.is_sentinel:
+            record_start(cluster.conf_path(node))
     own = [node for node in nodes if (server or cluster.server_of(node)) == OWN_SERVER]
     if len(own) > 1 and fork_own is None:
         cluster = _launch_forked(cluster, own)

@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 import tempfile
 from collections import defaultdict
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import ExitStack, asynccontextmanager, suppress
 from dataclasses import replace
 from functools import cached_property
@@ -20,22 +20,18 @@ from ctl.backup.execute.files import partial_directory, read_manifest, verify_fi
 from ctl.backup.execute.segments.folder import (
     has_archive,
     read_catalog,
+    read_damage,
     read_file,
     require_current,
     scan_open_segment,
     usable_points,
     writing,
 )
+from ctl.backup.execute.segments.stored_index import latest_catalog
 from ctl.backup.execute.series import read_record
 from ctl.backup.execute.store import HINTS, ObjectStore
-from ctl.backup.plan.archive.catalog import (
-    INDEX,
-    ArchiveCatalog,
-    decode_catalog,
-    is_archive_name,
-    is_file_name,
-)
-from ctl.backup.plan.archive.index import CHANGES, ArchiveIndex, StartingPoint
+from ctl.backup.plan.archive.catalog import ArchiveCatalog, is_archive_name, is_file_name
+from ctl.backup.plan.archive.index import CHANGES, ArchiveIndex, Damage, StartingPoint
 from ctl.backup.plan.archive.records import Checkpoint, Record
 from ctl.backup.plan.archive.segment import DAMAGED, SegmentCodec, segment_name
 from ctl.backup.plan.backup import MANIFEST, BackupError, Manifest, ShardFile
@@ -49,26 +45,34 @@ class NotFetchedError(UsageError):
 
 
 @asynccontextmanager
-async def open_archive(folder: Path, store: ObjectStore, now_ms: int = 0) -> AsyncIterator[Archive]:
+async def open_archive(
+    folder: Path, store: ObjectStore, now_ms: int = 0, *, with_damaged: bool = False
+) -> AsyncIterator[Archive]:
     """Opens the folder's archive. If it has none, opens the stored archive that has the folder's name, or
     else the latest stored one. Fetched files are removed on exit. Raises CtlError.
 
-    A running archiver gets a moment to reach `now_ms`.
+    A running archiver gets a moment to reach `now_ms`. The times that --verify has found damaged are left
+    out, unless `with_damaged`.
     """
     with ExitStack() as stack:
         copies = _Copies(folder, store, stack)
         if has_archive(folder):
-            yield await _open_caught_up(folder, copies, now_ms)
+            archive = await _open_caught_up(folder, copies, now_ms)
+            if not with_damaged:
+                archive.leave_out(read_damage(folder))
+            yield archive
             return
         hint = "Give the folder of `ctl cluster backup --follow`, or --fetch-with COMMAND if it is lost."
         if not store.fetch:
             raise UsageError(f"{folder} has no archive of changes", hint)
         try:
-            path = await copies.fetch(folder.name if is_archive_name(folder.name) else CHANGES, INDEX)
+            catalog = await latest_catalog(
+                copies.fetch, folder.name if is_archive_name(folder.name) else CHANGES
+            )
+        except BackupError:
+            raise
         except CtlError as error:
             raise CtlError(f"{folder} has no archive of changes, and {error.text}") from error
-        hint = f"The store has two copies: give `{CHANGES}`, or its directory `{CHANGES}-…`, as the folder."
-        catalog = decode_catalog(read_file(path) or b"", hint)
         yield Archive(folder, copies, catalog, catalog.index, None)
 
 
@@ -165,9 +169,18 @@ class Archive:
         self.catalog = catalog
         self.is_store_only = tail is None
         self._folder, self._copies, self._tail = folder, copies, tail
+        self._damaged: set[int] = set()
+
+    def leave_out(self, damaged: Sequence[Damage]) -> None:
+        self.index, self._damaged = self.index.without(damaged), {each.segment for each in damaged}
+
+    def segment_after_damage(self, segment: int) -> int | None:
+        """Where the log can be read again; None unless the damage is known, and a backup has followed."""
+        later = (each.segment for each in self.index.starting_points if each.segment > segment)
+        return next(later, None) if segment in self._damaged else None
 
     def records(self, point: StartingPoint) -> AsyncIterator[Record]:
-        """The log from `point` on. Damage is raised only when it is reached."""
+        """The log from `point` on. Known damage is a gap, and other damage is raised when it is reached."""
         return _Records(self, point.segment)
 
     async def segment(self, number: int) -> Iterator[Record]:
@@ -217,6 +230,16 @@ class Archive:
         path = self._copies.pin(self._folder / CHANGES / shard.file) or await self._fetch(shard.file, segment)
         return await _verified(path, shard, CHANGES, DAMAGED)
 
+    async def has_unindexed_changes(self) -> bool:
+        """Whether the store has a segment beyond the index that was found. A failed fetch may have hidden a
+        later index.
+        """
+        try:
+            await self._copies.fetch(self.catalog.name, segment_name(self.catalog.open_segment))
+        except CtlError:
+            return False
+        return True
+
     def has_expired(self, segment: int) -> bool:
         """Whether retention has overtaken this reader."""
         points = usable_points(self._folder, (read_catalog(self._folder) or self.catalog).index)
@@ -240,13 +263,19 @@ class _Records(AsyncIterator[Record]):
 
     def __init__(self, archive: Archive, first_segment: int) -> None:
         self._archive = archive
-        self._next_segment = first_segment
+        self._segment = first_segment - 1
         self._records: Iterator[Record] = iter(())
 
     async def __anext__(self) -> Record:
-        while (record := next(self._records, None)) is None:
-            if self._next_segment > self._archive.catalog.open_segment:
-                raise StopAsyncIteration
-            self._records = await self._archive.segment(self._next_segment)
-            self._next_segment += 1
-        return record
+        while True:
+            try:
+                while (record := next(self._records, None)) is None:
+                    if self._segment >= self._archive.catalog.open_segment:
+                        raise StopAsyncIteration
+                    self._segment += 1
+                    self._records = await self._archive.segment(self._segment)
+                return record
+            except CtlError:
+                if (segment := self._archive.segment_after_damage(self._segment)) is None:
+                    raise
+                self._segment = segment - 1
