@@ -258,12 +258,12 @@ class Cluster:
         """
         self.router.suspend(slot)
         self._turn_is_open = True
+        self._replication.follower.recheck()  # so that an acknowledgement carries it out first
         return self._ask(what)
 
     def sync_with_turn(self) -> None:
         """For `order_slot`: syncs nodes.conf before the turn's replies or the next acknowledgement."""
         self._save = Persist(fsync=True)
-        self._replication.follower.recheck()
 
     def publish_slots(self) -> None:
         """Announces pending slot changes before a client reads the slot map, as it may ask peers next."""
