@@ -202,10 +202,9 @@ class Services:
         return not self.replication.is_primary
 
     def _snapshot_position(self) -> StreamPosition | None:
+        if self.cluster is not None:
+            self.cluster.sync_slots()
         return None if self.is_importing() else self.replication.position()
-
-    def _fail(self, why: str) -> None:
-        self.lifecycle.request_shutdown(why, exit_status=1)
 
     def _role_letter(self) -> str:
         if self.as_sentinel:
@@ -431,7 +430,6 @@ class Services:
             host=host,
             aof_writer=self.aof.writer,
             rng=rng,
-            fatal=self._fail,
         )
         for database in self.databases:
             database.on_slots_replaced.append(self.effects.slots_replaced)

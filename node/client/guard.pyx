@@ -48,6 +48,10 @@ cdef class ReplyGuard:
     def turn_off(self):
         self.is_on = False
 
+    def last_change_of(self, int slot):
+        """The offset of the slot's last change; only while the guard is on."""
+        return max(self.changed_at[slot], self.changed_at[<int> ALL_SLOTS])
+
     cdef int64_t use_lease(self) except -1 nogil:
         """Returns the time, and asks for a new lease if little of it is left."""
         cdef int64_t now_ms = lease_clock_ms()

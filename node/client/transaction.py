@@ -25,7 +25,7 @@ class CombinedCommand(Command):
         self.flags = flags
         self.positions: list[tuple[int, KeyFlag]] = []
         self.databases: list[Database] = []
-        self.spans = self.has_patterns = False
+        self.spans = self.has_patterns = self.has_links = False
 
     def keys_of(self, argv: list[bytes]) -> list[tuple[int, KeyFlag]]:  # noqa: ARG002  those of as_one
         return self.positions
@@ -50,6 +50,7 @@ def as_one(client: Client, execute: Command, flags: int) -> tuple[Command, list[
                 argv.append(request[position])
         combined.spans |= spans_databases(command, request)
         combined.has_patterns |= reads_by_pattern(command, request)
+        combined.has_links |= follows_links(command)
     combined.has_keys = bool(combined.positions)
     return combined, argv
 
@@ -66,3 +67,10 @@ def reads_by_pattern(command: Command, argv: list[bytes]) -> bool:
     if command.name in (b"SORT", b"SORT_RO"):
         return any(b"*" in argument for argument in argv[2:])
     return isinstance(command, CombinedCommand) and command.has_patterns
+
+
+def follows_links(command: Command) -> bool:
+    """Whether a request may use the keys that its time series are linked to by compaction rules."""
+    if isinstance(command, CombinedCommand):
+        return command.has_links
+    return command.runs_script or command.name.startswith((b"TS.", b"RENAME"))

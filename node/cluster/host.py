@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from functools import cache
 
@@ -10,9 +10,10 @@ from gossip.records import SavedPosition
 from gossip.settings import StreamState
 from node.base.platform import boot_id
 from node.client.client import Client
-from node.client.transaction import key_databases
+from node.client.transaction import follows_links, key_databases
 from node.context import NodeContext
-from node.dataset.database import count_in_slots
+from node.dataset.database import Database, count_in_slots
+from node.engine.timeseries.files import TimeSeries
 from node.persistence.aof.positions import ShardPosition
 from node.persistence.aof.service import Aof
 from node.persistence.snapshot import StreamPosition
@@ -38,7 +39,10 @@ def history_of(replid: bytes) -> int:
 
 
 class DataHost:
-    """Answers the gossip core's questions about the node's data (`Host` and `DurableHost`)."""
+    """Answers the gossip core's questions about the node's data (`Host` and `DurableHost`).
+
+    The cluster service sets `redirecting_slots`, which returns the slots whose missing keys get ASK.
+    """
 
     def __init__(
         self,
@@ -57,6 +61,7 @@ class DataHost:
         self._replication = replication
         self._aof = aof
         self._saved: SavedPosition | None = None
+        self.redirecting_slots: Callable[[], Iterable[int]] = tuple
         replication.on_data_replaced.append(self.forget_position)
 
     def loaded(self, snapshot: StreamPosition | None) -> None:
@@ -123,9 +128,15 @@ class DataHost:
         return {node: link.proven_offset for node, link in links.items()}
 
     def has_held_reads(self) -> bool:
-        """Ours may be the only copy of what they will see, so it is synced first."""
-        aof = self._aof
-        if not self._replication.primary.confirmation.has_held_reads:
+        """Ours may be the only copy of what they will see, so it is synced first.
+
+        The floor must release no ASK: it may be lost with our files, but the target's writes are confirmed.
+        """
+        aof, confirmation = self._aof, self._replication.primary.confirmation
+        if not confirmation.has_held_reads:
+            return False
+        changes = map(confirmation.guard.last_change_of, self.redirecting_slots())
+        if any(offset > confirmation.confirmed_offset for offset in changes):
             return False
         aof.writer.hurry()
         return not aof.is_on or aof.is_safe(aof.writer.fed)
@@ -150,3 +161,16 @@ def count_keys(client: Client, command: Command, keys: list[bytes], now_ms: int)
         database.peek(key, database.key_slot(key), now_ms) is not None
         for database, key in zip(key_databases(client, command, len(keys)), keys, strict=True)
     )
+
+
+def linked_keys(client: Client, command: Command, keys: list[bytes]) -> list[tuple[Database, bytes]]:
+    """The keys of the same slot that a request may use through the compaction rules of its own keys."""
+    if not follows_links(command):
+        return []
+    return [
+        (database, other)
+        for database, key in zip(key_databases(client, command, len(keys)), keys, strict=True)
+        if isinstance(series := database.peek(key, database.key_slot(key), 0), TimeSeries)
+        for other in series.linked_keys()
+        if database.key_slot(other) == database.key_slot(key)
+    ]

@@ -22,6 +22,7 @@ from node.client.transaction import key_databases, reads_by_pattern, spans_datab
 from node.cluster.endpoints import audience
 from node.config import table as directives
 from node.config.config import Config
+from node.dataset.database import Database
 from node.dispatch.checks import SlotMark, moved_index
 from node.registry.command import Command
 from node.registry.spec import Flag
@@ -39,6 +40,8 @@ _ENDPOINT_DIRECTIVES = (
 
 CountKeys = Callable[[Client, Command, list[bytes], int], int]
 """How many of the keys of a request exist here, at the given Unix time in milliseconds."""
+LinkedKeys = Callable[[Client, Command, list[bytes]], list[tuple[Database, bytes]]]
+"""The keys that a request may use because its own keys refer to them."""
 
 
 def copy_error(core: Core) -> bytes:
@@ -49,10 +52,11 @@ def copy_error(core: Core) -> bytes:
 class Router:
     """Keys that MIGRATE may still deliver get no ASK: those `in_flight`, and those of slots `in_doubt`."""
 
-    def __init__(self, core: Core, config: Config, count_keys: CountKeys) -> None:
+    def __init__(self, core: Core, config: Config, count_keys: CountKeys, linked_keys: LinkedKeys) -> None:
         self._core = core
         self._config = config
         self._count_keys = count_keys
+        self._linked_keys = linked_keys
         self.moved: list[bytes | None] = []
         self.on_change: list[Callable[[], None]] = []  # called in the middle of a change, and often
         self._moved_version = core.version
@@ -111,6 +115,10 @@ class Router:
             self._moved_version = self._core.version
             self._changed()
 
+    def redirecting_slots(self) -> set[int]:
+        """The slots whose missing keys get ASK."""
+        return self._core.state.migrating.keys() - self.in_doubt
+
     def route(
         self,
         client: Client,
@@ -145,8 +153,10 @@ class Router:
             return self._migrating(client, command, argv, slot, keys, target)
         may_import = state.me.is_primary or client.readonly  # ASK may have named a primary that is replaced
         if slot in state.importing and may_import and (asking or command.flags & Flag.ASKING):
-            several = len(set(keys)) > 1 and not self._is_admitted(client, asking)
-            missing = several and self._count_keys(client, command, keys, client.now_ms) < len(keys)
+            missing = not self._is_admitted(client, asking) and (
+                (len(set(keys)) > 1 and self._count_keys(client, command, keys, client.now_ms) < len(keys))
+                or self._lacks_linked_key(client, command, slot, keys)
+            )
             return TRYAGAIN if missing or _spans(client, command, argv, keys) else None
         if client.readonly and command.flags & Flag.READONLY and owner is state.me.primary:
             return None
@@ -165,6 +175,13 @@ class Router:
         """
         record = self._core.record
         return asking and client.in_unit and record is not None and record.is_active
+
+    def _lacks_linked_key(self, client: Client, command: Command, slot: int, keys: list[bytes]) -> bool:
+        """Whether a key that the request's keys refer to may be on the other side, or on its way there."""
+        return any(
+            db.peek(key, slot, 0) is None or (db.index, key) in self.in_flight
+            for db, key in self._linked_keys(client, command, keys)
+        )
 
     def _route_channel(self, client: Client, slot: int, owner: Member, asking: bool) -> bytes | None:
         """Every node of the shard that owns the slot serves its shard channels, wherever its keys are.
@@ -211,7 +228,7 @@ class Router:
         keys: list[bytes],
         target: Member,
     ) -> bytes | None:
-        if _spans(client, command, argv, keys):
+        if _spans(client, command, argv, keys) or self._lacks_linked_key(client, command, slot, keys):
             return TRYAGAIN
         # With a record, an expired key gets no ASK before it is deleted: a successor would still have it.
         here = self._count_keys(client, command, keys, client.now_ms if self._core.record is None else 0)

@@ -2,8 +2,8 @@
 
 There is one driver and no concurrency. Every event (a frame, a deadline, an operator's command, a wake-up) is
 passed to the core, and then `carry_out` runs its effects in order. Local effects and nodes.conf come before
-anything is sent. A node that cannot write nodes.conf exits, since it must not give a vote that it cannot
-remember.
+anything is sent. A node that cannot write nodes.conf exits at once, since it must send no vote, reply or
+acknowledgement that it cannot remember.
 
 The events of one round of the bus share their slow effects: after all of them, routes are rebuilt and
 nodes.conf is written once, and each link gets its frames together. So the further a node is behind, the less
@@ -56,7 +56,7 @@ from node.base.errors import CommandError
 from node.base.faults import Faults
 from node.cluster.bus import Bus
 from node.cluster.durability import Durability
-from node.cluster.host import DataHost, count_keys, history_of
+from node.cluster.host import DataHost, count_keys, history_of, linked_keys
 from node.cluster.link import BusLink, Traffic
 from node.cluster.nodes_file import NodesFile, NodesFileError
 from node.cluster.publisher import Publisher
@@ -82,8 +82,8 @@ class Cluster:
 
     Raises NodesFileError at construction when nodes.conf cannot be used.
 
-    `fatal` shuts the node down with a reason. The services above register callbacks in `on_routes_changed`,
-    `on_slots_lost`, `on_old_keys`, `on_flushed` and `on_note`.
+    The services above register callbacks in `on_routes_changed`, `on_slots_lost`, `on_old_keys`, `on_flushed`
+    and `on_note`.
     """
 
     def __init__(
@@ -99,7 +99,6 @@ class Cluster:
         host: DataHost,
         aof_writer: AofWriter,
         rng: Random,
-        fatal: Callable[[str], None],
     ) -> None:
         self._config = context.config
         self._log = context.log
@@ -110,7 +109,7 @@ class Cluster:
         self._watches = watches
         self._runs = scripting.runs
         self._replication = replication
-        self._fatal = fatal
+        self._aof_writer = aof_writer
         self.on_routes_changed: list[Callable[[], None]] = []
         self.on_slots_lost: list[Callable[[SlotSet], None]] = []
         self.on_old_keys: list[Callable[[SlotSet], None]] = []
@@ -169,7 +168,8 @@ class Cluster:
         )
         self.cut: frozenset[str] = frozenset()  # fault injection: the ids of nodes we are cut off from
         self._dropped_type = -1  # see `drop_type`
-        self.router = Router(self.core, context.config, count_keys)
+        self.router = Router(self.core, context.config, count_keys, linked_keys)
+        host.redirecting_slots = self.router.redirecting_slots
         context.config.on_change_of(FOLLOWED, self._settings_changed)
         context.config.store(directives.CLUSTER_LAST_BACKUP, state.last_backup or ())
         context.config.on_change(directives.CLUSTER_LAST_BACKUP, self._record_backup)
@@ -262,8 +262,18 @@ class Cluster:
         return self._ask(what)
 
     def sync_with_turn(self) -> None:
-        """For `order_slot`: syncs nodes.conf before the turn's replies or the next acknowledgement."""
+        """For a slot order: syncs nodes.conf before the turn's replies, an acknowledgement or a position.
+
+        The append-only file gets a new position although no data has changed, so older files count as such.
+        """
         self._save = Persist(fsync=True)
+        self._aof_writer.before_position = self.sync_slots
+        self._aof_writer.is_position_due |= bool(self._aof_writer.position_epoch)
+
+    def sync_slots(self) -> None:
+        """Call before a position is saved: after a restart, it also vouches for each SETSLOT before it."""
+        if self._aof_writer.before_position is not None:
+            self._write_file()
 
     def publish_slots(self) -> None:
         """Announces pending slot changes before a client reads the slot map, as it may ask peers next."""
@@ -387,7 +397,7 @@ class Cluster:
                 self._cannot_keep(failed)
 
     def _cannot_keep(self, failed: NodesFileError) -> None:
-        self._fatal(f"{failed}; exiting, because this node cannot persist its cluster state")
+        self._log.die(f"{failed}; exiting, because this node cannot persist its cluster state")
 
     def _settings_changed(self) -> None:
         self.core.settings = core_settings(self._config, self._bus_port)
@@ -425,8 +435,6 @@ class Cluster:
             ):
                 self._finish()
                 self._drain()
-        except NodesFileError as failed:
-            self._cannot_keep(failed)
         finally:
             self._busy, self._publisher.is_stale = False, True
             self.router.check_version()
@@ -468,12 +476,16 @@ class Cluster:
         save, slots, epochs = self._save, self._slots_to_save, self._saves_epochs
         self._save, self._slots_to_save, self._saves_epochs = None, [], False
         fsync = epochs or (save is not None and save.fsync)
-        if save or (slots and (epochs or self.core.unsaved)):
-            self._file.save(self._state, fsync=fsync)
-        elif slots:
-            self._file.add(self._state, slots)
-        else:
-            self._file.save_epochs(self._state)
+        try:
+            if save or (slots and (epochs or self.core.unsaved)):
+                self._file.save(self._state, fsync=fsync)
+            elif slots:
+                self._file.add(self._state, slots)
+            else:
+                self._file.save_epochs(self._state)
+        except NodesFileError as failed:
+            self._cannot_keep(failed)
+        self._aof_writer.before_position = None
         if not fsync:
             self._written.set()
 

@@ -26,7 +26,7 @@ from node.dispatch.reservations cimport reserves_for_writing
 from node.dispatch.snapshot_waits cimport AwaitedKey, find_awaited_key
 from node.engine.core.buffer cimport append
 from node.engine.core.memory cimport counted_bytes
-from node.engine.core.records cimport TIMED, expiry_of
+from node.engine.core.records cimport TIMED, big_value, expiry_of, is_big
 from node.engine.core.table cimport record_at
 from node.engine.keyspace.slots cimport SLOTS
 from node.engine.permissions cimport Patterns
@@ -418,6 +418,8 @@ cdef bint _has_all_keys(Call call) noexcept nogil:
         key = call.locate(arg)
         entry = call.db.entry_of(call.argv[arg], call.sizes[arg], key.slot, key.hashed)
         if entry == NULL or (record_at(entry)[0] & TIMED and expiry_of(record_at(entry)) <= call.now_ms):
+            return False
+        if is_big(record_at(entry)) and big_value(record_at(entry)).type.links_other_slots != NULL:
             return False
     return True
 

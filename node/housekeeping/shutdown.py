@@ -1,9 +1,9 @@
 """Shutdown: requesting it, waiting for replicas, saving, and aborting it.
 
-A shutdown is requested by a signal, by SHUTDOWN, or by a part of the node that cannot continue. Unless it is
-immediate, it first drains the proxy ports, and then pauses writes and waits for lagging replicas, for at most
-`shutdown-timeout` seconds; SHUTDOWN ABORT can cancel it meanwhile. Then the data set is saved, if required.
-If that fails, the node keeps serving, unless the shutdown is forced.
+A shutdown is requested by a signal or by SHUTDOWN. Unless it is immediate, it first drains the proxy ports,
+and then pauses writes and waits for lagging replicas, for at most `shutdown-timeout` seconds; SHUTDOWN ABORT
+can cancel it meanwhile. Then the data set is saved, if required. If that fails, the node keeps serving,
+unless the shutdown is forced.
 
 An initial append-only file, as after a full sync, holds nothing until it is written, so the shutdown waits
 for it. redis-server refuses to shut down instead, and the sender of the SIGTERM eventually kills it.
@@ -95,15 +95,12 @@ class ShutdownManager:
     def is_ending(self) -> bool:
         return self._requested.is_set()
 
-    def request_shutdown(
-        self, why: str, exit_status: int = 0, options: ShutdownOptions | None = None
-    ) -> None:
-        """Requests a shutdown; only the first request counts. A non-zero exit status makes it immediate."""
+    def request_shutdown(self, why: str, options: ShutdownOptions | None = None) -> None:
+        """Requests a shutdown; only the first request counts."""
         if self.is_ending:
             return
         self._log.notice(why)
-        self.exit_status = exit_status
-        self._options = options or ShutdownOptions(now=exit_status != 0, force=exit_status != 0)
+        self._options = options or ShutdownOptions()
         self._requested.set()
 
     def abort(self) -> bool:

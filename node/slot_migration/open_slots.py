@@ -106,6 +106,7 @@ class OpenSlots:
                 core.set_slot(slot, SlotAction.STABLE, "", now_ms, told=True)
             for slot, action, peer in listed:
                 core.set_slot(slot, SlotAction[action], peer, now_ms, told=True)
+            self._cluster.sync_with_turn()
 
         try:
             self._cluster.order(replace)

@@ -60,6 +60,15 @@ cdef const char* BAD_CHUNK = b"a time series with an invalid chunk"
 cdef class TimeSeries(ModuleValue):
     """Samples in order of time."""
 
+    def linked_keys(self):
+        """The names of its rules' targets and of its source, whether or not those rules are in force."""
+        cdef const Series* series = series_in(self.record)
+        cdef list names = [] if series.source.start == NULL else [series.source.start[:series.source.size]]
+        cdef size_t at
+        for at in range(series.rule_count):
+            names.append(series.rules[at].target.start[:series.rules[at].target.size])
+        return names
+
 
 # Saving
 

@@ -30,6 +30,7 @@ cdef class AofBuffer(Sink):
     cdef public bytes position_prefix  # unless empty, each write ends with this and the stream's offset
     cdef readonly int64_t position_offset  # the last of those offsets
     cdef public bint is_position_due  # even without a change
+    cdef public object before_position  # unless None, it is called first
 
     cdef int _write(self, bint force) except -1 nogil
     cdef int _append(self, size_t* written_bytes) noexcept nogil

@@ -27,6 +27,7 @@ class AofBuffer(Sink):
     position_prefix: bytes
     position_offset: int
     is_position_due: bool
+    before_position: Callable[[], None] | None
     buffer_bytes: int
     shared_bytes: int
     def __init__(self, clock: Clock, stream: Sink, policy: Policy, faults: Faults) -> None: ...

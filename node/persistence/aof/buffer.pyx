@@ -98,6 +98,9 @@ cdef class AofBuffer(Sink):
                 if self.postpone():
                     return 0
         if bytes_len(self.position_prefix) and (self._has_news or self.is_position_due):
+            if self.before_position is not None:
+                with gil:
+                    self.before_position()
             _add_position(self)
         self._has_news, fed, offset = False, self.fed, self._stream.offset
         error = self._append(&size)

@@ -5,14 +5,15 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
+from pathlib import Path
 from select import select
+from shutil import copytree, rmtree
 from socket import create_connection, create_server
 from threading import Event, Thread
 from time import monotonic
 
 import pytest
 
-from gossip.records import ShardRecord
 from gossip.slots import key_slot
 from shoal.testing import Cluster, Error, Server
 from waiting import TIMEOUT_S, wait_until
@@ -132,11 +133,14 @@ def test_ask_waits_until_every_successor_knows_that_the_slot_is_open(cluster: Cl
     source, target = cluster.primary_of("b"), cluster.primary_of("a")
     (replica,) = cluster.replicas_of("b")
     set_voters(cluster, [source, target, *cluster.replicas_of("a")])
+    source.call("CONFIG", "SET", "min-replicas-acknowledge-timeout", 1_000)
     replica.pause()
-    open_slot(source, target)
-    with pytest.raises(Error, match=f"ASK {SLOT} "):
+    with pytest.raises(Error, match="TRYAGAIN"):
+        open_slot(source, target)
+    with pytest.raises(Error, match="TRYAGAIN"):
         source.call("GET", "{b}new")
-    assert ShardRecord.parse(record_of(source).split()[-1]).floor.offset  # the replica can no longer win
+    replica.resume()
+    assert eventually(lambda: follow(source, target, "INCR", "{b}new")) == 1
 
 
 def test_a_replaced_primary_follows_a_successor_that_has_given_all_slots_away(cluster: Cluster) -> None:
@@ -686,3 +690,94 @@ def test_a_target_and_its_replica_agree_after_the_last_step_has_timed_out(cluste
     replica.resume()
     eventually(lambda: target.call("SET", "a", 1))
     assert (b"[" in own_line(replica)) == (b"[" in own_line(target))
+
+
+def draft_of_nodes_conf(node: Server) -> Path:
+    return node.directory / f"nodes.conf.{node.pid}.tmp"
+
+
+def test_a_replica_that_cannot_save_an_open_slot_confirms_nothing(cluster: Cluster) -> None:
+    source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    (replica,) = cluster.replicas_of("b")
+    set_voters(cluster, [source, target, *cluster.replicas_of("a")])
+    source.call("INCR", "f")
+    draft_of_nodes_conf(replica).mkdir()
+    with Connection(source.port, None, {}, TIMEOUT_S) as connection:
+        replies = connection.exchange(
+            ("CLUSTER", "SETSLOT", SLOT, "MIGRATING", target.node_id), ("INCR", "f")
+        )
+    assert [reply.split()[0] for reply in replies] == [b"-TRYAGAIN", b"-UNCONFIRMED"]
+    assert "cannot persist its cluster state" in replica.log
+
+
+def test_no_position_on_disk_is_past_a_slot_that_is_not_saved(cluster: Cluster) -> None:
+    source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    for node, action, peer, request in (
+        (source, "MIGRATING", target, ("SET", "f", "later")),
+        (target, "IMPORTING", source, ("SAVE",)),
+    ):
+        node.call("CONFIG", "SET", "appendfsync", "no")
+        node.call("DEBUG", "FAULT", "SLOW-SYNC", 60_000, 600_000)
+        with Connection(node.port, None, {}, TIMEOUT_S) as connection:
+            connection.send(("CLUSTER", "SETSLOT", SLOT, action, peer.node_id), request)
+            wait_until(draft_of_nodes_conf(node).exists)
+            node.kill()
+        assert not any(b"later" in file.read_bytes() for file in node.directory.rglob("*.aof"))
+        assert not (node.directory / "dump.rdb").exists()
+
+
+@pytest.mark.parametrize("first", ["{b}raw", "{b}sum"])
+def test_a_compaction_rule_skips_no_bucket_while_its_keys_move(cluster: Cluster, first: str) -> None:
+    source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    for key in ("{b}raw", "{b}sum"):
+        source.call("TS.CREATE", key)
+    source.call("TS.CREATERULE", "{b}raw", "{b}sum", "AGGREGATION", "sum", 10)
+    open_slot(source, target)
+    source.call("TS.ADD", "{b}raw", 1, 5)
+    source.call("MIGRATE", target.host, target.port, first, 0, 60_000)
+    add = ("TS.ADD", "{b}raw", 11, 1)
+    script = ("EVAL", "return redis.call('TS.ADD', KEYS[1], 11, 1)", 1, "{b}raw")
+    for request in (add, script, ("TS.GET", "{b}sum", "LATEST")):
+        try:
+            reply = follow(source, target, *request)
+        except Error as error:
+            reply = error
+        assert str(reply).startswith("TRYAGAIN")
+    source.call("MIGRATE", target.host, target.port, "", 0, 60_000, "KEYS", "{b}raw", "{b}sum")
+    follow(source, target, *add)
+    assert follow(source, target, "TS.GET", "{b}sum")[0] == 0
+
+
+@pytest.mark.parametrize("files", ["kept", "lost"])
+def test_no_write_depends_on_a_slot_that_only_its_source_has_opened(cluster: Cluster, files: str) -> None:
+    source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    (replica,) = cluster.replicas_of("b")
+    set_voters(cluster, [replica, target, *cluster.replicas_of("a")])
+    replica.call("DEBUG", "FAULT", "CUT-OFF", 600_000, source.address)
+    written = None
+    with suppress(Error):
+        open_slot(source, target)
+    with suppress(Error):
+        written = b"%d" % follow(source, target, "INCR", "{b}new")
+    source.kill()
+    if files == "lost":
+        rmtree(source.directory / "appendonlydir")
+    source.restart()
+    replica.call("DEBUG", "FAULT", "HEAL")
+    assert eventually(lambda: [follow(cluster.primary_of("b"), target, "GET", "{b}new")]) == [written]
+
+
+def test_files_from_before_a_slot_was_opened_count_as_older(cluster: Cluster, tmp_path: Path) -> None:
+    source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    (replica,) = cluster.replicas_of("b")
+    set_voters(cluster, [replica, target, *cluster.replicas_of("a")])
+    eventually(lambda: source.call("INCR", "b"))
+    copytree(source.directory, tmp_path / "old")
+    open_slot(source, target)
+    assert follow(source, target, "INCR", "{b}new") == 1
+    for node in (source, replica):
+        node.kill()
+    copytree(tmp_path / "old", source.directory, dirs_exist_ok=True)
+    for node in (source, replica):
+        node.restart()
+    assert eventually(lambda: [follow(cluster.primary_of("b"), target, "GET", "{b}new")]) == [b"1"]

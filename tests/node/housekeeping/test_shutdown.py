@@ -108,18 +108,14 @@ async def test_a_forced_one_does_not_wait_for_the_first_file(services, lifecycle
     assert trio.current_time() == pytest.approx(0, abs=0.01)
 
 
-@pytest.mark.parametrize("how", ["now", "no timeout", "failure"])
+@pytest.mark.parametrize("how", ["now", "no timeout"])
 async def test_it_does_not_wait_when_it_is_not_to(services, lifecycle, autojump_clock, how):
     services.lagging = ["127.0.0.1:7"]
     if how == "no timeout":
         services.config.store(SHUTDOWN_TIMEOUT, 0)
-    if how == "failure":
-        lifecycle.request_shutdown("the disk is full", exit_status=1)
-    else:
-        lifecycle.request_shutdown("because", options=ShutdownOptions(now=how == "now"))
+    lifecycle.request_shutdown("because", options=ShutdownOptions(now=how == "now"))
     await lifecycle.wait()
     assert trio.current_time() == pytest.approx(0, abs=0.01)
-    assert lifecycle.exit_status == (1 if how == "failure" else 0)
 
 
 async def test_abort_while_it_waits(services, lifecycle, autojump_clock):
@@ -149,11 +145,12 @@ async def test_a_failing_save_keeps_the_node_alive_unless_forced(services, lifec
     await lifecycle.wait()
 
 
-async def test_the_first_request_counts(lifecycle, autojump_clock):
-    lifecycle.request_shutdown("first", exit_status=3)
-    lifecycle.request_shutdown("second", exit_status=4)
+async def test_the_first_request_counts(services, lifecycle, autojump_clock):
+    services.lagging = ["127.0.0.1:7"]
+    lifecycle.request_shutdown("first", options=ShutdownOptions(now=True))
+    lifecycle.request_shutdown("second")
     await lifecycle.wait()
-    assert lifecycle.exit_status == 3
+    assert trio.current_time() == pytest.approx(0, abs=0.01)
 
 
 async def test_a_safe_one_leaves_a_voting_primary_alone_unless_forced(services, lifecycle, autojump_clock):
