@@ -507,7 +507,7 @@ class Services:
         self.clients.on_pause.append(self.eviction.start_afresh)
 
     def _make_moving(self) -> KeyMigrator:
-        flight = KeysInFlight(self.context, watchers=self.effects.slot_watchers)
+        flight = self.cron.in_flight = KeysInFlight(self.context, watchers=self.effects.slot_watchers)
         if self.cluster is not None:
             self.cluster.router.in_flight = flight
         return KeyMigrator(

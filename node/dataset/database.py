@@ -14,7 +14,7 @@ removed.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Container, Callable, Iterable, Iterator
 from itertools import chain, islice
 from typing import Any
 
@@ -292,14 +292,15 @@ class Database(Keyspace):
         """Every key, including expired ones. The database must not change during iteration."""
         return chain.from_iterable(self.partitions())
 
-    def expire_due_fields(self, now_ms: int, limit: int) -> int:
+    def expire_due_fields(self, now_ms: int, limit: int, spared: Container[tuple[int, bytes]] = ()) -> int:
         """Removes up to `limit` expired fields from each of up to `limit` hashes; returns the hash count.
 
-        Hashes that a snapshot must write first stay due, and are not counted.
+        Hashes that a snapshot must write first stay due, and are not counted. So do those that are `spared`,
+        by database index and key.
         """
         visited, skipped = 0, []
         for key in islice(self.field_expiries.due(now_ms), limit):
-            if expire_fields(self, key, now_ms, limit, may_skip=True):
+            if (self.index, key) not in spared and expire_fields(self, key, now_ms, limit, may_skip=True):
                 visited += 1
             else:
                 skipped.append(key)

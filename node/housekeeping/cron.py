@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Container
 
 import trio
 
@@ -57,6 +57,7 @@ class Cron:
         self._end_turn = context.loop.end_turn
         self.round_ms = ROUND_MS
         self.expire_slice_s = SLICE_S
+        self.in_flight: Container[tuple[int, bytes]] = ()  # keys whose fields must not expire now
         self.paused = False  # by DEBUG PAUSE-CRON
         self.on_expired: list[Callable[[float], None]] = []  # called with each round's time in milliseconds
         self.every_round: list[Callable[[], None]] = []
@@ -192,7 +193,7 @@ class Cron:
         now_ms = self._clock.update()
         due_ms = self._reservations.expiry_time_ms(now_ms)
         for database in self._databases:
-            while database.count and _expire_some(database, due_ms):
+            while database.count and _expire_some(database, due_ms, self.in_flight):
                 self._gather_until_ms = now_ms + EXPIRE_GATHER_MS
                 self._apply_expired()
                 if time.monotonic() > end_s:
@@ -201,9 +202,9 @@ class Cron:
         return False
 
 
-def _expire_some(database: Database, now_ms: int) -> bool:
+def _expire_some(database: Database, now_ms: int, in_flight: Container[tuple[int, bytes]]) -> bool:
     """Removes a batch; False when nothing was due."""
     found = bool(database.expiries and database.expire_due(now_ms, EXPIRE_KEYS_BATCH))
-    if database.field_expiries.at and database.expire_due_fields(now_ms, EXPIRE_BATCH):
+    if database.field_expiries.at and database.expire_due_fields(now_ms, EXPIRE_BATCH, in_flight):
         found = True
     return found

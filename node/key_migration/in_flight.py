@@ -4,6 +4,9 @@ While a key is in flight, reads are served and writes to it wait. The writes run
 once the key has landed: either it is gone and the client is redirected, or it has stayed. So no write is lost
 or applied twice. Only requests for the slots of these keys are checked (`ServerState.hold_slot`).
 
+No field of such a hash expires, or a big one might never leave. The cron skips it, and once a field is due,
+reads wait too.
+
 Some changes pass no check: a key expires, a database is flushed, or a client that was blocked on another key
 moves an element to this one. Such changes are recorded (`changed`), and the key is sent again.
 In a shard with a record a flush waits too, since a successor removes only the copies of keys that it has.
@@ -70,10 +73,10 @@ class KeysInFlight:
     ) -> Block | None:
         """A Block if the request would write or reserve a key in flight: it waits, and is then run again."""
         reads_now = command.flags & Flag.READONLY and command.name != b"_RESERVE"
-        if not self._waiting or reads_now or (client.in_transaction and command.is_queued):
+        if not self._waiting or (client.in_transaction and command.is_queued):
             return None
         if not command.has_keys:
-            may_flush = command.flags & Flag.WRITE and self._clients.guard.is_on
+            may_flush = command.flags & Flag.WRITE and not reads_now and self._clients.guard.is_on
             return _wait(client, next(iter(self._waiting.values()))) if may_flush else None
         try:
             keys = command.keys_of(argv)
@@ -81,7 +84,10 @@ class KeysInFlight:
             return None  # the handler reports what is wrong with the request
         for db, (position, flags) in zip(key_databases(client, command, len(keys)), keys, strict=True):
             waiting = self._waiting.get((db.index, argv[position]))
-            if waiting is not None and not flags & KeyFlag.RO:
+            if waiting is None:
+                continue
+            due_ms = db.field_expiries.at.get(argv[position])
+            if not (reads_now or flags & KeyFlag.RO) or (due_ms is not None and due_ms <= client.now_ms):
                 return _wait(client, waiting)
         return None
 

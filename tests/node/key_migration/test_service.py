@@ -373,3 +373,24 @@ async def test_a_key_that_expires_before_it_is_sent_is_deleted_on_replicas_at_on
     await target.accept_selected()
     assert await _settled(client) == b"+OK\r\n"
     assert propagated[-1] == [b"UNLINK", b"k"]
+
+
+async def test_no_field_expires_in_a_hash_that_is_in_flight(
+    moving_node: Node, client: Any, target: Any, new_client: Callable[[], Any]
+) -> None:
+    """Otherwise a hash whose fields expire all the time would be sent again and again."""
+    client.call("HSET", "k", "brief", 1, "lasting", 2)
+    client.call("HPEXPIRE", "k", 5000, "FIELDS", 1, "brief")
+    client.raw(*MOVE, "k", 0, 60_000)
+    conversation = await target.accept_selected()
+    await conversation.request()
+    await conversation.say(b"-NOPERM no\r\n")
+    await conversation.request()
+    reader = new_client()
+    assert reader.call("HLEN", "k") == 2
+    moving_node.clock.now_ms += 6000
+    moving_node.cron.expire(1)
+    assert reader.raw("HGET", "k", "brief") is None
+    await conversation.say(b"+OK\r\n")
+    assert await _settled(client) == b"+OK\r\n"
+    assert await _settled(reader) == b"$-1\r\n"
