@@ -150,8 +150,8 @@ def check_folder(
                 failure = ""
             except BackupError as error:
                 failure = error.text
-        if failure != taken.record.failure:
-            write_record(where, replace(taken.record, failure=failure))
+        if failure != taken.record.failure and not taken.record.failed_test:  # only a test can clear that
+            write_record(where, replace(taken.record, failure=failure, tested_at=""))
         if test is not None and not failure:
             with suppress(BackupError):  # the backup's record reports the failure
                 _test(where, test, as_json=as_json)

@@ -244,13 +244,13 @@ async def _store(
 async def _drop_stored(
     folder: Path, series: Sequence[SavedBackup], test: RestoreTest | None, tested: str = ""
 ) -> list[str]:
-    """Deletes the local files of stored backups, and returns a note for each that keeps them.
+    """Deletes the local files of good, stored backups, and returns a note for each that keeps them.
 
     `test` has just fetched `tested`. Those that earlier runs left here must come back unchanged too.
     """
     notes = []
-    for each in (each for each in series if each.record.stored):
-        if test is not None and each.name != tested and not each.record.failure and is_here(folder, each):
+    for each in (each for each in series if each.record.stored and not each.record.failure):
+        if test is not None and each.name != tested and is_here(folder, each):
             try:
                 await test.check_stored(folder, each)
             except CtlError as error:

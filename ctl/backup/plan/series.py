@@ -51,6 +51,10 @@ class BackupStatus:
     def passed(self) -> bool:
         return bool(self.tested_at) and not self.failure
 
+    @property
+    def failed_test(self) -> bool:
+        return bool(self.tested_at and self.failure)
+
 
 @dataclass(frozen=True, slots=True)
 class SavedBackup:

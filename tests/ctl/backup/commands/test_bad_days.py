@@ -253,6 +253,24 @@ def test_values_above_the_limits_of_a_request(ctl: Any, source: Server, tmp_path
             assert node.call("TYPE", "list") == kind
 
 
+def test_a_failed_restore_test_stands_until_one_passes(ctl: Any, source: Server, tmp_path: Path) -> None:
+    source.call("JSON.SET", "document", "$", "{}")
+    folder, store = tmp_path / "backups", tmp_path / "store"
+    options = (
+        *("--store-with", f'install -D "$BACKUP_FILE" "{store}/$BACKUP_NAME"'),
+        *("--fetch-with", f'cp "{store}/$BACKUP_NAME" "$BACKUP_FILE"'),
+    )
+    without_json = ("--test-restore", "--server", server_program("redis-server"))
+    ctl("backup", str(folder), "--addr", source.address, *options, *without_json, status=1)
+    [file] = folder.glob("*/*.rdb")
+    back_up(ctl, source, folder, *options)
+    content = file.read_bytes()
+    for each in (content, b"damaged", content):
+        file.write_bytes(each)
+        assert "tested" not in ctl("backup", "--verify", str(folder), status=1)
+    ctl("backup", "--verify", str(folder), "--test-restore", *options[2:])
+
+
 def test_a_dry_run_of_a_backup_refuses_what_the_run_refuses(ctl: Any, source: Server, tmp_path: Path) -> None:
     def refusal(folder: Path, *options: str, status: int) -> str:
         command = ("backup", str(folder), "--addr", source.address, "--keep-last", "1", *options)
