@@ -18,6 +18,7 @@ import trio
 from ctl.errors import UnreachableError
 from ctl.execute.fleet import PASSING_ERRORS, Fleet
 from ctl.execute.gather import gather, refused
+from ctl.execute.large_requests import pipeline_of_any_size
 from ctl.execute.redirects import Redirect, RetryPolicy, parse_redirect, route, send
 from ctl.execute.slots.capacity import EvictionWatch
 from ctl.execute.slots.slot_move import Command
@@ -74,12 +75,6 @@ class SlotRouter:
     def owner(self, slot: int) -> Address:
         return self._owners[slot]
 
-    async def check_capacity(self, node: Address, commands: Sequence[Command]) -> None:
-        """Raises CtlError if ctl has lost its lock, or `node` would evict keys for `commands`."""
-        self._check_lock()
-        if self._watch is not None:
-            await self._watch.check(node, commands)
-
     async def check_evictions(self) -> None:
         """Raises CtlError if a node has evicted keys since it was first sent something, and may not."""
         if self._watch is not None:
@@ -98,9 +93,12 @@ class SlotRouter:
 
         async def exchange(node: Address, numbers: list[int], asking: bool) -> list[Reply]:
             some = [commands[number] for number in numbers]
-            await self.check_capacity(node, some)
+            self._check_lock()
+            if self._watch is not None:
+                await self._watch.check(node, some)
             try:
-                pipeline = partial(self.fleet.pipeline, node, timeout_s=CALL_TIMEOUT_S, db=db)
+                client = await self.fleet.client(node, db=db, timeout_s=CALL_TIMEOUT_S)
+                pipeline = partial(pipeline_of_any_size, client, timeout_s=CALL_TIMEOUT_S)
                 return await send(pipeline, some, asking=asking)
             except LinkError as error:
                 again.update(() if isinstance(error, ConnectError) else numbers)

@@ -18,7 +18,7 @@ from node.acl.user import DEFAULT
 from node.client.client import Client
 from node.client.lines import client_line, not_at_rest
 from node.config import table as directives
-from node.config.limits import replica_output_limit
+from node.config.limits import argument_limit, replica_output_limit
 from node.config.special_kinds import BufferLimit
 from node.context import NodeContext
 from node.net.accepting import Admission
@@ -86,7 +86,7 @@ class Server:
     def _follow(self) -> None:
         config, admission, default = self._config, self._admission, self._acl.users[DEFAULT]
         admission.max_clients = config[directives.MAXCLIENTS]
-        admission.max_bulk_bytes = config[directives.PROTO_MAX_BULK_LEN]
+        admission.max_bulk_bytes = argument_limit(config)
         admission.needs_login = self._acl.required
         admission.is_protected = config[directives.PROTECTED_MODE] and not self._acl.required
         admission.permissions = default.permissions if default.is_restricted else None

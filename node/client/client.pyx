@@ -16,6 +16,7 @@ Source: https://redis.io/docs/reference/protocol-spec/, "RESP3 Pushes"; redis.co
 """
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
+from libc.stdint cimport INT64_MAX
 
 from node.base.parallel cimport Thread, assert_node_locked, is_parallel, this_thread
 from node.client.guard cimport LATEST, NO_ACCESS, READS, WRITES
@@ -27,12 +28,9 @@ from node.client.topics cimport Interest, add_interest
 from node.engine.core.buffer cimport append, close as close_buffer
 
 from node.resp.encode import RESP2, RESP3
-from node.resp.request import MAX_BULK_BYTES
 
 cdef enum:
     LONG_PUSH_BYTES = 16384  # the output limit is checked at once for such a message; else when it is sent
-
-cdef int64_t _MAX_BULK_BYTES = MAX_BULK_BYTES
 
 
 cdef class ClientLoop:
@@ -85,7 +83,7 @@ cdef class Client:
         self.user, self.authenticated = b"default", True
         self.protocol = self.reply_version = 2
         self.fd = -1
-        self.parser.max_bulk_bytes, self.parser.is_trusted = _MAX_BULK_BYTES, True
+        self.parser.max_bulk_bytes, self.parser.is_trusted = INT64_MAX, True
 
     def __dealloc__(self):
         close_buffer(&self.input)
@@ -241,10 +239,12 @@ cdef class Client:
         self.permissions = user.permissions if user.is_restricted else None
 
     def trust(self):
-        """The client has authenticated, or `moves_slots` now: the tighter bounds on requests are lifted."""
+        """The client has authenticated: the tighter bounds on requests are lifted."""
         self.parser.is_trusted = True
-        if self.moves_slots:
-            self.parser.max_bulk_bytes = max(self.parser.max_bulk_bytes, _MAX_BULK_BYTES)
+
+    def limit_requests(self, int64_t max_bulk_bytes):
+        """INT64_MAX also lifts the query buffer limit. Only clients that connect start with less."""
+        self.parser.max_bulk_bytes = max_bulk_bytes
 
     cdef size_t take_replies(self, const char* data, size_t size) except? 0 nogil:
         """Handles the input of a link; returns the bytes consumed."""

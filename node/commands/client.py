@@ -17,6 +17,7 @@ from node.client.long_replies import LongReplies
 from node.client.registry import Clients
 from node.commands.client_filters import NOT_POSITIVE_ID, FilterContext, chosen
 from node.config.config import Config
+from node.config.limits import argument_limit
 from node.config.table import IMPORT_MODE
 from node.registry.args import SYNTAX, integer
 from node.registry.help import help_reply
@@ -133,6 +134,16 @@ def reply(client: Client, argv: list[bytes]) -> bytes:
 def no_evict(client: Client, argv: list[bytes]) -> bytes:
     """Protects the connection from being closed to free memory."""
     client.no_evict = _on_or_off(argv[2])
+    return OK
+
+
+@command(
+    b"CLIENT|NO-LIMIT", arity=3, group="connection", since="1.0.0", flags=_ADMIN, categories=_CONNECTION,
+    complexity="O(1)", needs=Config, route=Route.ONE_NODE,
+)  # fmt: skip
+def no_limit(config: Config, client: Client, argv: list[bytes]) -> bytes:
+    """Lets this connection send requests of any size, such as the RESTORE of a large collection."""
+    client.limit_requests(INT64_MAX if _on_or_off(argv[2]) else argument_limit(config))
     return OK
 
 
@@ -304,6 +315,8 @@ _HELP = (
     "    All options except IDLE, MAXAGE and SKIPME can be negated, for example NOT-NAME <name>.",
     "NO-EVICT (ON|OFF)",
     "    Protect this connection from being closed to free memory.",
+    "NO-LIMIT (ON|OFF)",
+    "    Exempt this connection's requests from proto-max-bulk-len and client-query-buffer-limit.",
     "NO-TOUCH (ON|OFF)",
     "    Do not count this connection's commands as uses of their keys.",
     "PAUSE <milliseconds> [WRITE|ALL]",

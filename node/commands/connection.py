@@ -10,6 +10,8 @@ from node.base.version import REDIS_VERSION
 from node.client.client import Client, ReplyMode
 from node.client.lines import LINK_NAME
 from node.commands.identity import WRONGPASS, checked_name
+from node.config.config import Config
+from node.config.limits import argument_limit
 from node.dispatch.pubsub import PubSub
 from node.dispatch.tracking import Tracking
 from node.modules.service import Modules
@@ -44,11 +46,12 @@ def quit_(client: Client, _argv: list[bytes]) -> bytes:
 
 @command(
     b"RESET", arity=1, group="connection", since="6.2.0", flags=_CONNECTION_FLAGS, categories=_CATEGORIES,
-    complexity="O(1)", needs=(Acl, PubSub, Monitors, Tracking), route=Route.SESSION,
+    complexity="O(1)", needs=(Acl, Config, PubSub, Monitors, Tracking), route=Route.SESSION,
     traits=Trait.NOT_QUEUED | Trait.FOR_SUBSCRIBERS,
 )  # fmt: skip
 def reset(
     acl: Acl,
+    config: Config,
     pubsub: PubSub,
     monitors: Monitors,
     tracking: Tracking,
@@ -67,6 +70,7 @@ def reset(
     client.name = b""
     client.asking = client.readonly = client.no_touch = client.no_evict = False
     client.reply_mode = ReplyMode.ON
+    client.limit_requests(argument_limit(config))
     acl.begin(client)
     return simple(b"RESET")
 

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from node.base.integers import INT64_MAX
 from node.base.size_limits import Limits
 from node.config import table
 from node.config.config import Config
@@ -91,3 +92,8 @@ def replica_output_limit(config: Config) -> BufferLimit:
     if not 0 < limit.hard_bytes < backlog_bytes:
         return limit
     return limit._replace(hard_bytes=backlog_bytes)
+
+
+def argument_limit(config: Config) -> int:
+    """The longest argument of an ordinary client. INT64_MAX would lift its query buffer limit too."""
+    return min(config[table.PROTO_MAX_BULK_LEN], INT64_MAX - 1)

@@ -1,15 +1,13 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """Finds the boundaries of an AOF's commands with the request parser, without copying their arguments."""
 
-from libc.stdint cimport SIZE_MAX
+from libc.stdint cimport INT64_MAX, SIZE_MAX
 from libc.string cimport memset
 
 from node.engine.core.blob cimport consume, expect_bytes, lend_buffer, release_blob, shared_blob
 from node.engine.core.buffer cimport Buffer, append, close
 from node.engine.request cimport Request
 from node.resp.request cimport COMPLETE, INCOMPLETE, LONG_REQUEST_BYTES, Parser, missing_bytes, parse
-
-BULK_BYTES_MAX = 4 << 30  # larger than any argument that redis-server's proto-max-bulk-len allows
 
 cdef enum:
     HEADER_BYTES_MAX = 32
@@ -18,7 +16,7 @@ cdef enum:
 cdef Parser _new_parser():
     cdef Parser parser
     memset(&parser, 0, sizeof(parser))
-    parser.max_bulk_bytes, parser.is_trusted, parser.is_peeking = BULK_BYTES_MAX, True, True
+    parser.max_bulk_bytes, parser.is_trusted, parser.is_peeking = INT64_MAX, True, True
     return parser
 
 

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import NamedTuple
 
-from node.formats.aof_framing import BULK_BYTES_MAX, Framer, LongCommand, part_ends
+from node.formats.aof_framing import Framer, LongCommand, part_ends
 from node.resp.request import RequestParser
 
 ZEROS_BYTES_MAX = 64 << 20
@@ -49,7 +49,7 @@ class CommandBatch:
 
     @cached_property
     def commands(self) -> list[Request]:
-        return RequestParser(BULK_BYTES_MAX).feed(bytes(self.data))
+        return RequestParser().feed(bytes(self.data))
 
     def offset_of(self, index: int) -> int:
         offset = self.offset

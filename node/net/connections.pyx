@@ -20,6 +20,7 @@ replicas, so their sockets are used only with the lock.
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 from libc.errno cimport EAGAIN, ECONNABORTED, ECONNRESET, EINTR, EPIPE, errno
+from libc.stdint cimport INT64_MAX
 from libc.stdlib cimport free, malloc
 from libc.string cimport memcpy, memmove, strerror
 from posix.unistd cimport close
@@ -366,7 +367,7 @@ cdef class Connections(ClientLoop):
         return self._check_input(client)
 
     cdef int _check_input(self, Client client) except -1 nogil:
-        if client.input.size > client.main_loop.query_limit_bytes and not client.moves_slots:
+        if client.input.size > client.main_loop.query_limit_bytes and client.parser.max_bulk_bytes != INT64_MAX:
             with gil:
                 client.main_loop.server.query_limit_exceeded(client)
             client.main_loop.disconnect(client, "the query buffer limit was exceeded")

@@ -104,6 +104,7 @@ CLIENT|LIST [TYPE client-type=<NORMAL | MASTER | REPLICA | PUBSUB>] [ID client-i
     [NOT-LIB-NAME not-lib-name] [NOT-LIB-VER not-lib-ver] [NOT-DB not-db:i] [NOT-CAPA not-capa] [NOT-IP
     not-ip]
 CLIENT|NO-EVICT enabled=<ON | OFF>
+CLIENT|NO-LIMIT enabled=<ON | OFF>
 CLIENT|NO-TOUCH enabled=<ON | OFF>
 CLIENT|PAUSE timeout:i [mode=<WRITE | ALL>]
 CLIENT|REPLY action=<ON | OFF | SKIP>

@@ -1,4 +1,3 @@
-MAX_BULK_BYTES: int
 SPEAKS_TLS: bytes
 
 class RequestParser:

@@ -25,7 +25,6 @@ cdef enum:
     LARGE_BULK_BYTES = 1 << 20
     ARGUMENT_BYTES_MIN = 6  # an empty bulk string
 
-MAX_BULK_BYTES = 512 * 1024 * 1024
 cdef const char* _SPEAKS_TLS = b"this port does not speak TLS"
 SPEAKS_TLS = _SPEAKS_TLS
 
@@ -181,7 +180,7 @@ cdef class RequestParser:
     cdef Request _request
     cdef readonly bytes error
 
-    def __init__(self, int64_t max_bulk_bytes=MAX_BULK_BYTES, bint is_trusted=True):
+    def __init__(self, int64_t max_bulk_bytes=INT64_MAX, bint is_trusted=True):
         self._parser.max_bulk_bytes, self._parser.is_trusted = max_bulk_bytes, is_trusted
         self._request = Request()
 

@@ -18,7 +18,6 @@ from __future__ import annotations
 import os
 import signal
 import socket
-import sys
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -168,7 +167,7 @@ class Debugger:
 
     async def _relay(self, debugged: _Debugged, stream: trio.SocketStream) -> bytes:
         """Relays until the script has ended; returns the last output for its client."""
-        parser = RequestParser(sys.maxsize)
+        parser = RequestParser()
         changes: list[Change] = []
         with suppress(trio.BrokenResourceError):
             async for data in stream:
@@ -209,7 +208,7 @@ class Debugger:
     # In the child
 
     def _work(self, debugged: _Debugged, link: socket.socket) -> None:
-        parser = RequestParser(sys.maxsize)
+        parser = RequestParser()
 
         def converse(reply: bytes) -> list[bytes]:
             link.sendall(command([b"stop", reply]))

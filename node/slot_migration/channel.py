@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 import trio
 
+from node.base.integers import INT64_MAX
 from node.client.client import Client
 from node.resp.stream import ConnectionLost
 
@@ -23,6 +24,7 @@ class Channel:
         self._changed = trio.Event()
         client.intercept = self._take
         client.moves_slots = True
+        client.limit_requests(INT64_MAX)
 
     def is_of(self, client: Client) -> bool:
         return self._client is client

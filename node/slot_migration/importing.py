@@ -29,7 +29,7 @@ from collections.abc import Callable, Iterator
 from typing import Protocol
 
 from gossip.records import Grant
-from node.base.integers import parse_integer
+from node.base.integers import INT64_MAX, parse_integer
 from node.client.client import Client
 from node.observe.stats import Stats
 from node.slot_migration import protocol
@@ -80,6 +80,7 @@ class Import:
         client.intercept, client.intercept_many = self.take, self.take_ordinary
         client.moves_slots = True
         client.trust()
+        client.limit_requests(INT64_MAX)
 
     def is_of(self, client: Client) -> bool:
         return self._client is client

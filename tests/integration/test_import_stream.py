@@ -65,9 +65,11 @@ def test_the_targets_limits_for_clients_do_not_apply(cluster_node: Start, pulled
     source.client.set("{b}big", "v" * 5_000_000)
     with moving(source, target, pulled=pulled):
         source.client.append("{b}big", "w")
+        source.client.set("{b}new", "v" * 2_000_000)
         source.client.setrange("{b}grown", 2_000_000, "w")
     assert outcome(source)["state"] == "success"
     assert (target.client.strlen("{b}big"), target.client.strlen("{b}grown")) == (5_000_001, 2_000_001)
+    assert target.client.strlen("{b}new") == 2_000_000
 
 
 def test_the_sources_limits_for_clients_do_not_apply(cluster_node: Start) -> None:

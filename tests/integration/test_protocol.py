@@ -160,6 +160,20 @@ def test_a_request_longer_than_the_query_buffer_limit(ready_node):
     assert other.call("EXISTS", "k") == 0
 
 
+def test_no_limit_lifts_the_limits_for_one_connection(ready_node):
+    node = ready_node("--client-query-buffer-limit", "1mb", "--proto-max-bulk-len", "1mb")
+    other, header = node.connect(), b"*2\r\n$4\r\nECHO\r\n$2000000\r\n"
+    for ending in (("CLIENT", "NO-LIMIT", "OFF"), ("RESET",)):
+        client = node.connect()
+        client.call("CLIENT", "NO-LIMIT", "ON")
+        assert client.call("SET", "k", "x" * 2_000_000) == b"OK"
+        client.call(*ending)
+        client.send(header)
+        assert "invalid bulk length" in str(client.reply())
+    other.send(header)
+    assert "invalid bulk length" in str(other.reply())
+
+
 def test_idle_clients_are_closed_after_the_timeout(ready_node):
     node = ready_node("--timeout", "1")
     sent_s = [time.monotonic()]

@@ -145,7 +145,7 @@ class _DryRunLoader(KeyLoader):
         super().__init__(target.routes, existing, outcome, lambda _, keys: meter.add(0, keys))
         self._target = target
 
-    async def _send(self, slots: Sequence[int], entries: Sequence[Entry], db: int) -> list[RoutedReply]:
+    async def _write(self, slots: Sequence[int], entries: Sequence[Entry], db: int) -> list[RoutedReply]:
         found = [RoutedReply(0, again=False)] * len(entries)
         may_be_restricted = self.routes.fleet.credentials.user is not None
         if may_be_restricted or (self._target.has_keys and self._existing != "replace"):

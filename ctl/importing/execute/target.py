@@ -25,6 +25,7 @@ from ctl.execute.announcements import Announcer
 from ctl.execute.call import call_each
 from ctl.execute.databases import filled_databases
 from ctl.execute.fleet import PASSING_ERRORS, Fleet, concurrently
+from ctl.execute.large_requests import pipeline_of_any_size
 from ctl.execute.lock import KEY
 from ctl.execute.rdb import Entry
 from ctl.execute.redirects import REDIRECTS, RetryPolicy, route
@@ -157,7 +158,7 @@ class LiveTarget(SlotRouter):
             await self._watch.check(node, commands)
         try:
             client = await self._client(node, db)
-            replies = await client.pipeline(commands, timeout_s=CALL_TIMEOUT_S)
+            replies = await pipeline_of_any_size(client, commands, CALL_TIMEOUT_S)
         except LinkError as error:
             raise ResyncError(f"lost the connection to {node}: {error.reason}") from error
         for reply in replies:

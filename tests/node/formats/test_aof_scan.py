@@ -140,3 +140,9 @@ def test_a_rest_that_only_looks_like_a_command_is_damage(data: bytes) -> None:
     _, scanner = scan(data)
     with pytest.raises(AofFormatError):
         scanner.check_rest()
+
+
+def test_no_argument_is_too_long() -> None:
+    found, scanner = scan(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$5000000000\r\nits start")
+    scanner.check_rest()
+    assert found == []

@@ -37,6 +37,7 @@ OUR_OWN = {
     "_coverage",
     "_multi",
     "_reserve",
+    "client|no-limit",
     "cluster|leave-proxy-port",
     "cluster|voters",
     "ft._merge",

@@ -45,6 +45,13 @@ async def test_applies_the_stream_and_counts_its_bytes(node: Node, linked: Any, 
     assert node.replication.offset() == 1000 + len(wire)
 
 
+async def test_no_argument_of_the_primary_is_too_long(node: Node, linked: Any) -> None:
+    before = node.replication.follower.state
+    await linked.say(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$536870913\r\nits start")
+    await trio.testing.wait_all_tasks_blocked()
+    assert node.replication.follower.state is before
+
+
 TRANSACTION = [["MULTI"], ["SET", "a", "1"], ["LPUSH", "l", "x"], ["EXEC"]]
 
 

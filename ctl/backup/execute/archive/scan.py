@@ -45,7 +45,7 @@ class _StreamParser:
         self._lost_from = streams.lost_from.get(self._stream, sys.maxsize)
         self._key = query.key
         self._original_names = query.original_names
-        self._parser = RequestParser(sys.maxsize)
+        self._parser = RequestParser()
         self._ordinary: set[bytes] = set()  # names as they were spelled, to spare a lower() per command
         self._transaction: int | None = None
 

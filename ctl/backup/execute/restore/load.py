@@ -22,13 +22,13 @@ import trio
 
 from ctl.backup.execute.restore.compaction_rules import NEEDS_ONE_SLOT, SERIES, RuleTracker, source_of
 from ctl.backup.execute.restore.indexes import IndexLoader
-from ctl.backup.execute.restore.large_values import SMALL_BYTES, LargeValueSender
 from ctl.backup.execute.restore.reencode import WAYS, Reencoder, is_unreadable, rewritten
 from ctl.backup.plan.backup import OwnedKeyFilter
 from ctl.backup.plan.restore import CHOOSE_DATABASE, DatabaseMap, Existing, RestoreResult
 from ctl.errors import CtlError
 from ctl.execute.call import call_each
-from ctl.execute.fleet import primary_exception
+from ctl.execute.fleet import as_ctl_errors, primary_exception
+from ctl.execute.large_requests import SMALL_BYTES, size_refusal
 from ctl.execute.lock import KEY
 from ctl.execute.rdb import Catalog, Cutter, Entry, Item, Library, functions_payload
 from ctl.execute.routes import RoutedReply, SlotRouter
@@ -78,7 +78,6 @@ class KeyLoader:
         self._existing = existing
         self._on_written = on_written
         self._refits = Reencoder()
-        self._large_values = LargeValueSender(routes, replaces=existing == "replace")
         self._batches: dict[tuple[Address, int], KeyBatch] = {}
         self._queues: dict[Address, trio.MemorySendChannel[KeyBatch]] = {}
 
@@ -161,9 +160,30 @@ class KeyLoader:
             self._on_written(batch.size_bytes, len(batch.entries))
 
     async def _send(self, slots: Sequence[int], entries: Sequence[Entry], db: int) -> list[RoutedReply]:
+        """Writes the entries, except for the large ones that would be sent in vain."""
+        answers = {
+            number: RoutedReply(refusal, again=False)
+            for number, entry in enumerate(entries)
+            if _size_bytes(entry) > SMALL_BYTES and (refusal := await self._refusal(slots[number], entry))
+        }
+        if not answers:
+            return await self._write(slots, entries, db)
+        others = [number for number in range(len(entries)) if number not in answers]
+        written = await self._write([slots[n] for n in others], [entries[n] for n in others], db)
+        answers.update(zip(others, written, strict=True))
+        return [answers[number] for number in range(len(entries))]
+
+    async def _refusal(self, slot: int, entry: Entry) -> ReplyError | None:
+        [exists] = await self.routes.send([slot], [("EXISTS", entry.key)], db=entry.db)  # finds the owner
+        if exists.reply == 1 and self._existing != "replace":
+            return ReplyError("BUSYKEY Target key name already exists.")
+        with as_ctl_errors():
+            command = restore_command(entry, replace=False)
+            return await size_refusal(self.routes.fleet, self.routes.owner(slot), command)
+
+    async def _write(self, slots: Sequence[int], entries: Sequence[Entry], db: int) -> list[RoutedReply]:
+        """A dry run overrides this."""
         commands = [restore_command(entry, replace=self._existing == "replace") for entry in entries]
-        if max(map(_size_bytes, entries)) > SMALL_BYTES:
-            return await self._large_values.send(slots, commands, db)
         return await self.routes.send(slots, commands, db=db)
 
     async def _send_anew(self, batch: KeyBatch, answers: list[RoutedReply], dialect: RdbDialect) -> None:

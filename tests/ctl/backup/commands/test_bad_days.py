@@ -237,20 +237,44 @@ def test_values_above_the_limits_of_a_request(ctl: Any, source: Server, tmp_path
     ctl("backup", str(backup), "--addr", source.address)
     with Cluster(shards=1, replicas=0, server=server_program(server), config=LIMITS) as cluster:
         [node] = cluster.nodes
-        node.call("ACL", "SETUSER", "limited", "on", ">secret", "~*", "+@all", "-config|set")
+        rules = ["-client|no-limit"] * (server == "shoal")
+        node.call("ACL", "SETUSER", "limited", "on", ">secret", "~*", "+@all", *rules)
         login = ("--user", "limited", "--password", "secret")
-        assert "which ctl cannot raise" in restore(ctl, node, backup, *login, status=1)
-        node.call("CONFIG", "SET", "proto-max-bulk-len", 2**50 + 2**20)  # as a killed ctl leaves it
+        needed = "needs proto-max-bulk-len 2mb and client-query-buffer-limit 2mb"
+        assert restore(ctl, node, backup, *login, status=1).count(needed) == 3
+        assert (node.call("KEYS", "*"), limits_of(node)) == ([b"small"], LIMITS)
+        if server != "shoal":
+            node.call("CONFIG", "SET", "proto-max-bulk-len", "2mb", "client-query-buffer-limit", "2mb")
+        node.call("ACL", "SETUSER", "limited", "+@all", "-config|set")
         for verb, origin in (("restore", str(backup)), ("import", source.address)):
             node.call("FLUSHALL")
-            ctl(verb, origin, "--addr", node.address, "--yes")
+            ctl(verb, origin, "--addr", node.address, "--yes", *login)
             for read in ("LRANGE list 0 -1", "PEXPIRETIME list", "GET string", "XRANGE stream - +", "DBSIZE"):
                 assert node.call(*read.split()) == source.call(*read.split())
-            assert limits_of(node) == LIMITS
         node.call("SET", "list", "mine")
         for option, kind in (("--skip-existing", b"string"), ("--replace", b"list")):
             restore(ctl, node, backup, option)
             assert node.call("TYPE", "list") == kind
+
+
+def test_a_value_above_the_limits_reaches_replica_aof_and_archive(
+    ctl: Any, source: Server, target: Server, tmp_path: Path
+) -> None:
+    source.call("RPUSH", "list", *(parts := [random.randbytes(100_000) for _ in range(15)]))
+    with Cluster(shards=1, replicas=1, config={**LIMITS, "appendonly": "yes"}) as cluster:
+        primary = cluster.primary_of("list")
+        [replica] = [node for node in cluster.nodes if node.port != primary.port]
+        with Archiver(folder := tmp_path / "backups", "--addr", primary.address) as running:
+            primary.call("CONFIG", "RESETSTAT")
+            ctl("import", source.address, "--addr", primary.address, "--yes", "--cutover")
+            imported_ms = running.moment()
+        ctl("import", source.address, "--reopen", "--yes")
+        wait_until(lambda: replica.call("KEYS", "*") == [b"list"])
+        assert b"sync_full:0\r\n" in primary.call("INFO", "stats")
+        primary.call("DEBUG", "LOADAOF")
+        assert primary.call("LRANGE", "list", 0, -1) == parts
+    restore(ctl, target, folder, "--at", as_argument(imported_ms))
+    assert target.call("LRANGE", "list", 0, -1) == parts
 
 
 def test_a_failed_restore_test_stands_until_one_passes(ctl: Any, source: Server, tmp_path: Path) -> None:
