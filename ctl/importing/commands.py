@@ -5,17 +5,15 @@ from __future__ import annotations
 import sys
 import tempfile
 from contextlib import suppress
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 import click
 
-from ctl.backup.commands.restore import existing_of, finish, wanted
+from ctl.backup.commands.restore import existing_of, finish, show_dry_run, wanted
 from ctl.backup.commands.selection import selection_of
 from ctl.backup.execute.restore.run import RestoreTarget
-from ctl.backup.plan.restore import RestorePlan
 from ctl.backup.render import report as show
 from ctl.commands.common import (
     ENDS,
@@ -28,7 +26,7 @@ from ctl.commands.common import (
     target_options,
     yes_option,
 )
-from ctl.errors import EXIT_FAILED, CtlError, UsageError
+from ctl.errors import UsageError
 from ctl.importing.execute.cutover import reopen
 from ctl.importing.execute.dry_run import predict
 from ctl.importing.execute.files import import_files
@@ -36,10 +34,8 @@ from ctl.importing.execute.live import LiveImport
 from ctl.importing.execute.preconditions import inspect_target
 from ctl.importing.execute.run import ImportOptions, inspect_server, run_import
 from ctl.importing.plan import Mode, plan_reopening
-from ctl.plan.capacity import REMEDY
 from ctl.render import json_output
-from ctl.render.console import say, stdout
-from ctl.render.terminal import warn
+from ctl.render.console import say
 from ctl.sources.commands import (
     is_path,
     source_address,
@@ -51,7 +47,6 @@ from ctl.sources.execute.defaults import defaults_of
 from ctl.sources.execute.files import files_of, inspect_files
 from ctl.sources.execute.hints import at_source
 from ctl.sources.plan.origin import DataSource
-from ctl.text import count
 
 SECONDS = click.FloatRange(0.1)
 COPYING = ("live", "cutover", "scan", "db", "match", "exclude", "users", "replace", "skip_existing")
@@ -110,7 +105,7 @@ def command(source: str, dry_run: bool, **options: Any) -> None:
     origin = _origin(source, order, as_json=as_json)
     plan = run(lambda: inspect_target(order, origin))
     if dry_run:
-        _dry_run(order, origin, plan, as_json=as_json)
+        show_dry_run(plan, partial(predict, order, origin), "import", as_json=as_json)
         return
     wanted(plan, dry_run=False, yes=options["yes"], as_json=as_json)
     with show.transfer_progress(quiet=as_json) as on_progress:
@@ -120,30 +115,6 @@ def command(source: str, dry_run: bool, **options: Any) -> None:
             carry = run_import if origin.contents is None else import_files
             outcome = run(lambda: carry(order, origin, on_progress), ends=ENDS)
     finish(outcome, as_json=as_json)
-
-
-def _dry_run(order: ImportOptions, origin: DataSource, plan: RestorePlan, *, as_json: bool) -> None:
-    """Shows the plan, and fails if the import would leave something out."""
-    if not as_json:
-        show.print_restore(stdout(), plan)
-    with show.transfer_progress(quiet=as_json) as on_progress:
-        prediction = run(lambda: predict(order, origin, on_progress), ends=ENDS)
-    outcome = prediction.outcome
-    lines = [*map(str.strip, show.left_out_lines(outcome)), *filter(None, [outcome.torn])]
-    lines += [f"keys that do not fit: {text}" for text in prediction.shortages]
-    if as_json:
-        plan = replace(plan, risks=(*plan.risks, *prediction.warnings))
-        say(json_output.text({**show.restore_document(plan), "left_out": [*lines]}))
-        click.get_current_context().exit(EXIT_FAILED if lines else 0)
-    for warning in prediction.warnings:
-        warn(stdout(), warning)
-    if lines:
-        say("would not be written:", err=True)
-        for line in lines:
-            say(f"  {line}", err=True)
-        hint = REMEDY if prediction.shortages else show.left_out(outcome)[1]
-        raise CtlError("the import would be incomplete", hint)
-    say(f"{count(outcome.restored, 'key')} can be imported; nothing was changed")
 
 
 def _notice(text: str) -> None:

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import dataclasses
+from collections.abc import Awaitable, Callable
+from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
 import click
 
@@ -13,10 +15,12 @@ from ctl.backup.commands.options import fetch_option, store_of
 from ctl.backup.commands.point_in_time import is_point_in_time, point_in_time_options, rebuilt
 from ctl.backup.commands.selection import selection_of, selection_options
 from ctl.backup.execute.files import partial_directory, read_manifest
-from ctl.backup.execute.restore.run import RestoreTarget, look_at, require_writable, restore, with_selection
+from ctl.backup.execute.restore.dry_run import Prediction, predict_restore
+from ctl.backup.execute.restore.run import RestoreTarget, look_at, restore, with_selection
 from ctl.backup.execute.series import is_folder_of_backups, is_here, read_all, read_record
 from ctl.backup.execute.store import ObjectStore
 from ctl.backup.plan.archive.index import CHANGES
+from ctl.backup.plan.backup import TransferProgress
 from ctl.backup.plan.restore import Existing, RestorePlan, RestoreResult, RestoreSource, backup_source
 from ctl.backup.plan.selection import EVERYTHING
 from ctl.backup.plan.series import SavedBackup, choose_for_restore
@@ -33,9 +37,11 @@ from ctl.commands.common import (
     yes_option,
 )
 from ctl.errors import EXIT_FAILED, CtlError, UsageError
+from ctl.plan.capacity import REMEDY
 from ctl.render import json_output
 from ctl.render.console import say, stderr, stdout
 from ctl.render.formatting import plural
+from ctl.render.terminal import warn
 from ctl.text import count
 
 
@@ -73,9 +79,9 @@ def command(where: Path, replace: bool, skip_existing: bool, dry_run: bool, **op
             source = run(lambda: with_selection(source, selection, on_progress), ends=ENDS)
     plan = run(lambda: look_at(into, source, selection))
     if dry_run:
-        run(lambda: require_writable(into))
-    if not wanted(plan, dry_run=dry_run, yes=options["yes"], as_json=as_json):
+        show_dry_run(plan, partial(predict_restore, into, source, selection), "restore", as_json=as_json)
         return
+    wanted(plan, dry_run=False, yes=options["yes"], as_json=as_json)
     with show.transfer_progress(quiet=as_json) as on_progress:
         outcome = run(lambda: restore(into, source, on_progress, selection), ends=ENDS)
     if as_json:  # the plan was not shown
@@ -135,6 +141,37 @@ def wanted(plan: RestorePlan, *, dry_run: bool, yes: bool, as_json: bool) -> boo
     if not dry_run:
         confirm("Do this?", yes=yes, as_json=as_json)
     return not dry_run
+
+
+def show_dry_run(
+    plan: RestorePlan,
+    predict: Callable[[Callable[[TransferProgress], None]], Awaitable[Prediction]],
+    verb: Literal["import", "restore"],
+    *,
+    as_json: bool,
+) -> None:
+    """Shows the plan, and fails if the run would leave something out."""
+    if not as_json:
+        show.print_restore(stdout(), plan)
+    with show.transfer_progress(quiet=as_json) as on_progress:
+        prediction = run(lambda: predict(on_progress), ends=ENDS)
+    outcome = prediction.outcome
+    lines = [*map(str.strip, show.left_out_lines(outcome)), *filter(None, [outcome.torn])]
+    lines += [f"keys that do not fit: {text}" for text in prediction.shortages]
+    if as_json:
+        plan = dataclasses.replace(plan, risks=(*plan.risks, *prediction.warnings))
+        say(json_output.text({**show.restore_document(plan), "left_out": [*lines]}))
+        click.get_current_context().exit(EXIT_FAILED if lines else 0)
+    for warning in prediction.warnings:
+        warn(stdout(), warning)
+    if lines:
+        say("would not be written:", err=True)
+        for line in lines:
+            say(f"  {line}", err=True)
+        hint = REMEDY if prediction.shortages else show.left_out(outcome)[1]
+        raise CtlError(f"the {verb} would be incomplete", hint)
+    done = "imported" if verb == "import" else "restored"
+    say(f"{count(outcome.restored, 'key')} can be {done}; nothing was changed")
 
 
 def existing_of(*, replace: bool, skip: bool) -> Existing:

@@ -1,128 +1,46 @@
-"""A dry run: reads the source as an import does, and predicts the cluster's replies in place of writing.
-
-The cluster is asked which keys and libraries it has. For a Shoal cluster, the node's reader checks the values
-of modules, and a temporary node checks function libraries, ACL rules and search definitions.
-"""
+"""An import's dry run. Beyond what a restore's checks, a temporary node checks ACL rules."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Sequence
-from contextlib import AsyncExitStack
-from dataclasses import dataclass, field
+from collections.abc import Callable
 from functools import partial
 
-import trio
-
 from ctl.backup.execute.keys import commands_of
-from ctl.backup.execute.restore.indexes import IndexLoader
-from ctl.backup.execute.restore.load import FunctionLoader, KeyLoader, RdbFeeder
+from ctl.backup.execute.restore.dry_run import (
+    DryRunFunctions,
+    DryRunLoader,
+    DryRunTarget,
+    Prediction,
+    dry_run_target,
+)
+from ctl.backup.execute.restore.load import RdbFeeder
+from ctl.backup.execute.restore.preconditions import require_commands
 from ctl.backup.execute.restore.run import databases_of, pieces_of
-from ctl.backup.execute.restore.trial import start_temporary_node, temporary_home
 from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.backup import TransferProgress
-from ctl.backup.plan.restore import Existing, RestoreResult, check_target
-from ctl.execute.call import call_each
-from ctl.execute.context import primary_addresses
 from ctl.execute.fleet import Fleet
-from ctl.execute.gather import gather
-from ctl.execute.lock import require_unlocked
-from ctl.execute.rdb import Entry
-from ctl.execute.routes import CALL_TIMEOUT_S, RoutedReply, SlotRouter
 from ctl.importing.execute.files import cluster_offset_ms
-from ctl.importing.execute.footprint import MemoryEstimate
-from ctl.importing.execute.preconditions import require_commands
 from ctl.importing.execute.run import ImportOptions, read_servers, unmoved
 from ctl.importing.execute.users import copy_users, give_user
-from ctl.plan.optional_types import command_for
-from ctl.snapshot import Address
 from ctl.sources.plan.origin import DataSource
-from node.formats.rdb.errors import RdbError
-from node.formats.rdb.foreign import CODES
-from node.formats.rdb.search import Argv
-from node.formats.rdb.value import load_payload
-from node.resp.client import Reply, ReplyError
-
-
-@dataclass
-class Prediction:
-    """The result of a dry run.
-
-    `outcome` has what would be left out, and `shortages` the nodes that would run out of memory.
-    """
-
-    outcome: RestoreResult = field(default_factory=RestoreResult)
-    shortages: list[str] = field(default_factory=list)
-    warnings: list[str] = field(default_factory=list)
-
-    def warn(self, text: str) -> None:
-        if text not in self.warnings:
-            self.warnings.append(text)
-
-
-class _TemporaryNode:
-    """Starts when it is first needed, and `stack` stops it."""
-
-    def __init__(self, stack: AsyncExitStack) -> None:
-        self._stack = stack
-        self._starting = trio.Lock()
-        self._node: tuple[Fleet, Address] | None = None
-
-    async def open(self) -> tuple[Fleet, Address]:
-        async with self._starting:
-            if self._node is None:
-                home = await self._stack.enter_async_context(temporary_home())
-                node = await start_temporary_node(home, [("cluster-enabled", "no")])
-                self._node = await self._stack.enter_async_context(Fleet(node.credentials)), node.addresses[0]
-        return self._node
-
-    async def call(self, *args: str | bytes) -> Reply:
-        fleet, address = await self.open()
-        return await fleet.call(address, *args, timeout_s=CALL_TIMEOUT_S)
-
-
-@dataclass(frozen=True, slots=True)
-class _DryRunTarget:
-    routes: SlotRouter
-    commands: Collection[bytes]
-    stand_in: _TemporaryNode
-    footprint: MemoryEstimate
-    warn: Callable[[str], None]
-    is_shoal: bool
-    has_keys: bool
 
 
 async def predict(
     order: ImportOptions, origin: DataSource, on_progress: Callable[[TransferProgress], None]
 ) -> Prediction:
     """Returns how an import would end now. Raises CtlError."""
-    prediction, meter = Prediction(), TransferMeter(on_progress, f"reading {origin.title}")
-    outcome, existing = prediction.outcome, order.into.existing
-    async with Fleet(order.into.credentials) as fleet, AsyncExitStack() as stack:
-        snapshot = await gather(fleet, order.into.seeds)
-        await require_unlocked(fleet, tuple(primary_addresses(snapshot)))
-        routes = SlotRouter(fleet, snapshot, lambda: None)
-        target = _DryRunTarget(
-            routes,
-            await commands_of(fleet, routes.owner(0)),
-            _TemporaryNode(stack),
-            MemoryEstimate(snapshot, order.into),
-            prediction.warn,
-            is_shoal=all(view.info.get("server_name") == "shoal" for view in snapshot.views),
-            has_keys=check_target(snapshot, "skip", 0) > 0,
-        )
-        databases = await databases_of(fleet, snapshot, order.selection)
-        loader, functions = (
-            _DryRunLoader(target, existing, outcome, meter),
-            _DryRunFunctions(target, existing, outcome),
-        )
-        functions.indexes = _DryRunIndexes(target, existing, outcome)
+    meter, existing = TransferMeter(on_progress, f"reading {origin.title}"), order.into.existing
+    async with dry_run_target(order.into, "import") as target:
+        routes, outcome = target.routes, target.prediction.outcome
+        databases = await databases_of(routes.fleet, target.snapshot, order.selection)
+        loader, functions = DryRunLoader(target, existing, meter), DryRunFunctions(target, existing)
         if (contents := origin.contents) is None:
-            source = await stack.enter_async_context(Fleet(order.credentials))
-            await read_servers(source, order, origin, loader, functions, databases, meter)
-            await unmoved(source, origin)
-            await copy_users(
-                order.users, source, origin, routes, existing, outcome, _DryRunUsers(target).refusal
-            )
+            async with Fleet(order.credentials) as source:
+                await read_servers(source, order, origin, loader, functions, databases, meter)
+                await unmoved(source, origin)
+                await copy_users(
+                    order.users, source, origin, routes, existing, outcome, _DryRunUsers(target).refusal
+                )
         else:
             if contents.snapshot:
                 loader.clock_offset_ms = await cluster_offset_ms(routes)
@@ -130,136 +48,28 @@ async def predict(
                 await loader.run(partial(reading.feed, pieces_of(contents.snapshot, meter)))
             outcome.torn = contents.torn
             outcome.skipped |= contents.skipped
-    for text, is_certain in target.footprint.shortages():
-        if is_certain:
-            prediction.shortages.append(text)
-        else:
-            prediction.warn(f"The keys may not fit. By an estimate, {text}.")
-    return prediction
-
-
-class _DryRunLoader(KeyLoader):
-    def __init__(
-        self, target: _DryRunTarget, existing: Existing, outcome: RestoreResult, meter: TransferMeter
-    ) -> None:
-        super().__init__(target.routes, existing, outcome, lambda _, keys: meter.add(0, keys))
-        self._target = target
-
-    async def _write(self, slots: Sequence[int], entries: Sequence[Entry], db: int) -> list[RoutedReply]:
-        found = [RoutedReply(0, again=False)] * len(entries)
-        may_be_restricted = self.routes.fleet.credentials.user is not None
-        if may_be_restricted or (self._target.has_keys and self._existing != "replace"):
-            found = await self.routes.send(slots, [("EXISTS", entry.key) for entry in entries], db=db)
-        answers = [
-            RoutedReply(self._reply_to(entry, exists.reply), again=False)
-            for entry, exists in zip(entries, found, strict=True)
-        ]
-        for slot, entry, answer in zip(slots, entries, answers, strict=True):
-            if answer.reply == b"OK":
-                self._target.footprint.add(self.routes.owner(slot), entry)
-        return answers
-
-    def _reply_to(self, entry: Entry, exists: Reply) -> Reply:
-        needs_answer = self._target.has_keys and self._existing != "replace"
-        if isinstance(exists, ReplyError) and (needs_answer or "to run" not in exists.text):
-            return exists
-        if exists == 1 and self._existing != "replace":
-            return None
-        if not entry.kind:
-            return b"OK"
-        if (command := command_for(entry.kind)) and command not in self._target.commands:
-            return ReplyError(f"ERR the cluster has no {entry.kind}")
-        if self._target.is_shoal and entry.payload[0] in CODES:
-            try:
-                load_payload(entry.payload, relaxed=True)
-            except RdbError as error:
-                return ReplyError(f"ERR {error.text}")
-        return b"OK"
-
-
-class _DryRunFunctions(FunctionLoader):
-    """Loads each library beside those that a primary would have by then, since function names may collide."""
-
-    def __init__(self, target: _DryRunTarget, existing: Existing, outcome: RestoreResult) -> None:
-        super().__init__(target.routes, existing, outcome)
-        self._target = target
-        self._dumps: dict[Address, bytes] | None = None
-        self._loaded = b""  # the dump of the temporary node
-
-    async def _create(
-        self, name: bytes, command: Sequence[str | bytes], /
-    ) -> list[tuple[Address, ReplyError]]:
-        fleet, primaries = self._routes.fleet, self._routes.primaries
-        if self._dumps is None:
-            await require_commands(fleet, primaries[0], ["FUNCTION RESTORE payload"])
-            answers = await call_each(fleet, primaries, ("FUNCTION", "DUMP"))
-            self._dumps = {each.node: each.reply for each in answers if isinstance(each.reply, bytes)}
-        if not self._target.is_shoal or len(self._dumps) < len(primaries):
-            why = "does not answer FUNCTION DUMP" if self._target.is_shoal else "does not run Shoal"
-            self._target.warn(f"The code of function libraries was not checked: the cluster {why}.")
-            return await self._conflicts(name, command)
-        results = {dump: await self._dump_after(dump, command) for dump in set(self._dumps.values())}
-        errors = []
-        for node, dump in self._dumps.items():
-            if isinstance(result := results[dump], ReplyError):
-                errors.append((node, result))
-            else:
-                self._dumps[node] = result
-        return errors
-
-    async def _dump_after(self, dump: bytes, command: Sequence[str | bytes]) -> bytes | ReplyError:
-        call = self._target.stand_in.call
-        try:
-            if dump != self._loaded:
-                await call("FUNCTION", "RESTORE", dump, "FLUSH")
-                self._loaded = dump
-            await call(*command)
-        except ReplyError as error:
-            return error
-        after = await call("FUNCTION", "DUMP")
-        assert isinstance(after, bytes), after
-        self._loaded = after
-        return after
-
-    async def _conflicts(
-        self, name: bytes, command: Sequence[str | bytes]
-    ) -> list[tuple[Address, ReplyError]]:
-        listing = ("FUNCTION", "LIST", "LIBRARYNAME", name)
-        exists = ReplyError(f"ERR Library '{name.decode(errors='backslashreplace')}' already exists")
-        return [
-            (each.node, each.reply if isinstance(each.reply, ReplyError) else exists)
-            for each in await call_each(self._routes.fleet, self._routes.primaries, listing)
-            if isinstance(each.reply, ReplyError) or (each.reply and command[-1] != "REPLACE")
-        ]
+    return target.prediction
 
 
 class _DryRunUsers:
-    def __init__(self, target: _DryRunTarget) -> None:
+    def __init__(self, target: DryRunTarget) -> None:
         self._target = target
         self._can_check: bool | None = None
 
     async def refusal(self, name: str, rules: str) -> str:
         target = self._target
         if self._can_check is None:
-            await require_commands(target.routes.fleet, target.routes.owner(0), ["ACL SETUSER name"])
-            self._can_check = target.is_shoal and set(target.commands).issubset(
-                await commands_of(*await target.stand_in.open())
+            await require_commands(
+                target.routes.fleet, target.routes.owner(0), ["ACL SETUSER name"], target.verb
+            )
+            self._can_check = (
+                target.is_shoal
+                and target.commands is not None
+                and set(target.commands).issubset(await commands_of(*await target.stand_in.open()))
             )
         if not self._can_check:
             why = "has commands that ctl does not know" if target.is_shoal else "does not run Shoal"
-            target.warn(f"The rules of ACL users were not checked: the cluster {why}.")
+            target.prediction.warn(f"The rules of ACL users were not checked: the cluster {why}.")
             return ""
         fleet, address = await target.stand_in.open()
         return await give_user(fleet, {address: "shoal"}, name, f"{rules} off")  # nobody may log in there
-
-
-class _DryRunIndexes(IndexLoader):
-    def __init__(self, target: _DryRunTarget, existing: Existing, outcome: RestoreResult) -> None:
-        super().__init__(target.routes, existing, outcome, lambda _command: None)
-        self._target = target
-
-    async def _send(self, argv: Argv) -> None:
-        if argv[0].lower() not in self._target.commands:
-            raise ReplyError(f"ERR unknown command '{argv[0].decode()}'")
-        if self._target.is_shoal:
-            await self._target.stand_in.call(*argv)

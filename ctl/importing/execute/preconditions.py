@@ -2,21 +2,20 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import replace
-from itertools import count
 
 from ctl.backup.execute.keys import commands_of
+from ctl.backup.execute.restore.preconditions import require_commands, require_writes
 from ctl.backup.execute.restore.run import databases_of
 from ctl.backup.plan.backup import opened
 from ctl.backup.plan.restore import RestorePlan
 from ctl.backup.plan.stream import CommandInfo
-from ctl.errors import CtlError, UnreachableError
+from ctl.errors import UnreachableError
 from ctl.execute.call import call_each
 from ctl.execute.context import primary_addresses
 from ctl.execute.fleet import Fleet
-from ctl.execute.gather import gather, hint_for, refused
+from ctl.execute.gather import gather, hint_for
 from ctl.importing.execute.cutover import SourceWrites
 from ctl.importing.execute.journal import ImportJournal
 from ctl.importing.execute.notifications import check_notifications
@@ -27,12 +26,10 @@ from ctl.importing.execute.users import source_users
 from ctl.importing.plan import plan_import
 from ctl.plan.optional_types import command_for
 from ctl.plan.steps import PlanError
-from ctl.snapshot import Address, ClusterSnapshot
 from ctl.sources.execute.clocks import read_clocks
 from ctl.sources.execute.defaults import check_defaults
 from ctl.sources.plan.origin import DataSource
-from gossip.slots import key_slot
-from node.resp.client import LinkError, ReplyError
+from node.resp.client import LinkError
 
 _REPLICATING = ("REPLCONF capa eof", "PSYNC ? -1")
 _READING = ("SCAN 0", "DUMP key", "PTTL key")
@@ -59,8 +56,6 @@ _HINTS = {
     "REPLCONF": "--scan needs no replication.",
     "CLIENT": "Follow with --live instead, stop your clients, and then press Ctrl-C.",
 }
-_REFUSAL = re.compile("unknown (sub)?command|no permissions to run", re.IGNORECASE).search
-_WRITE_REFUSALS = ("NOREPLICAS", "MISCONF", "CLUSTERDOWN")
 
 
 async def inspect_target(order: ImportOptions, origin: DataSource) -> RestorePlan:
@@ -98,8 +93,8 @@ async def inspect_target(order: ImportOptions, origin: DataSource) -> RestorePla
             resumes=resumes, loss=loss, keeps_expired=keeps_expired,
         )  # fmt: skip
         for node in primaries:
-            await require_commands(fleet, node, _NEEDED_AT_TARGET[order.mode])
-        await _require_writes(fleet, snapshot)
+            await require_commands(fleet, node, _NEEDED_AT_TARGET[order.mode], "import", _HINTS)
+        await require_writes(fleet, snapshot)
         risks = await _check_source(source, order, origin)
         risks += (await read_clocks(source, origin.nodes, fleet, primaries)).notes(origin.nodes)
     return replace(plan, risks=(*plan.risks, *risks))
@@ -108,49 +103,12 @@ async def inspect_target(order: ImportOptions, origin: DataSource) -> RestorePla
 async def _check_source(fleet: Fleet, order: ImportOptions, origin: DataSource) -> list[str]:
     """Raises CtlError for what the source would refuse later. Returns what could not be checked."""
     for node in origin.nodes:
-        await require_commands(fleet, node, _NEEDED_AT_SOURCE[order.mode])
+        await require_commands(fleet, node, _NEEDED_AT_SOURCE[order.mode], "import", _HINTS)
     if order.users:
         await source_users(fleet, origin, are_wanted=True)
     if order.cuts_over:
         await SourceWrites(fleet, origin.nodes, origin.replicas).prepare()
     return await check_notifications(fleet, origin.nodes) if order.scans and order.follows else []
-
-
-async def require_commands(fleet: Fleet, node: Address, lines: Sequence[str]) -> None:
-    """Raises CtlError if a command is unknown or forbidden. None of them runs: each is queued in a
-    transaction, which is discarded. ACL DRYRUN answers for those that a transaction cannot have.
-    """
-    try:
-        async with await fleet.connect(node) as client:
-            for argv in map(str.split, lines):
-                user = fleet.credentials.user or "default"
-                verdict, begun = await client.pipeline([("ACL", "DRYRUN", user, *argv), ("MULTI",)])
-                if begun == b"OK":
-                    queued, _ = await client.pipeline([argv, ("DISCARD",)])
-                    verdict = (
-                        queued.text.encode()
-                        if _REFUSAL(str(queued)) and isinstance(queued, ReplyError)
-                        else verdict
-                    )
-                if isinstance(verdict, bytes) and _REFUSAL(why := verdict.decode(errors="replace")):
-                    why = why.partition(", with args")[0]
-                    text = f"the import needs {argv[0]}, which {node} refuses: {why}"
-                    raise CtlError(text, _HINTS.get(argv[0], ""))
-    except LinkError as error:
-        raise UnreachableError(str(error), hint_for(error.reason)) from error
-
-
-async def _require_writes(fleet: Fleet, snapshot: ClusterSnapshot) -> None:
-    """Queues a write on each primary and discards it. Raises CtlError if one is refused, and LinkError."""
-    for member in snapshot.primaries:
-        if member.address is None or not member.line.slots:
-            continue
-        key = next(key for number in count() if key_slot(key := b"%d" % number) in member.line.slots)
-        async with await fleet.connect(member.address) as client:
-            if await client.pipeline([("MULTI",)]) == [b"OK"]:
-                reply, _ = await client.pipeline([("SET", key, ""), ("DISCARD",)])
-                if isinstance(reply, ReplyError) and reply.code in _WRITE_REFUSALS:
-                    raise refused(member.address, "writes", reply)
 
 
 async def _counted(

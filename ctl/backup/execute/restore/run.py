@@ -6,8 +6,6 @@ To continue a restore that was stopped by Ctrl-C, an error or a kill, run it aga
 
 from __future__ import annotations
 
-import itertools
-import re
 import sys
 import time
 from collections import Counter
@@ -38,21 +36,19 @@ from ctl.backup.plan.selection import EVERYTHING, KeySelection
 from ctl.errors import CtlError, StoppedByUserError, UnreachableError
 from ctl.execute.context import primary_addresses
 from ctl.execute.databases import database_count
-from ctl.execute.fleet import Credentials, Fleet, as_ctl_errors, concurrently
-from ctl.execute.gather import gather, refused
-from ctl.execute.lock import KEY, locked, require_unlocked
+from ctl.execute.fleet import Credentials, Fleet, concurrently
+from ctl.execute.gather import gather
+from ctl.execute.lock import KEY, locked
 from ctl.execute.rdb import READ_BYTES, Cutter, Entry
 from ctl.execute.routes import SlotRouter
 from ctl.execute.users import shared_users
 from ctl.snapshot import Address, ClusterSnapshot
 from ctl.text import count
-from gossip.slots import key_slot
 from node.formats.rdb.errors import RdbError
-from node.resp.client import LinkError, ReplyError
+from node.resp.client import LinkError
 
 # The lock itself is a key of the cluster while a restore or an import works.
 LOCK_KEYS = 1
-_REFUSES_ALL_KEYS = re.compile(r"OOM|NOREPLICAS|MISCONF|CLUSTERDOWN|ERR unknown|NOPERM .* to run").match
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,28 +113,6 @@ async def look_at(into: RestoreTarget, source: RestoreSource, selection: KeySele
         return replace(plan, risks=(*plan.risks, *absent_users(source, there)))
 
 
-async def require_writable(into: RestoreTarget) -> None:
-    """For a dry run: raises CtlError if another ctl has the lock, or a primary would refuse the writes. Those
-    are queued in a transaction, which is discarded.
-    """
-    async with Fleet(into.credentials) as fleet:
-        snapshot = await gather(fleet, into.seeds)
-        with as_ctl_errors():
-            await require_unlocked(fleet, tuple(primary_addresses(snapshot)))
-            for member in snapshot.primaries:
-                if member.address is None or not member.line.slots:
-                    continue
-                keys = (b"%d" % number for number in itertools.count())
-                key = next(each for each in keys if key_slot(each) in member.line.slots)
-                async with await fleet.connect(member.address) as client:
-                    if await client.pipeline([("MULTI",)]) != [b"OK"]:
-                        continue
-                    replies = await client.pipeline([("SET", key, ""), ("RESTORE", key, 0, ""), ("DISCARD",)])
-                for reply in replies[:-1]:
-                    if isinstance(reply, ReplyError) and _REFUSES_ALL_KEYS(reply.text):
-                        raise refused(member.address, "writes", reply)
-
-
 async def restore(
     into: RestoreTarget,
     source: RestoreSource,
@@ -155,18 +129,10 @@ async def restore(
         plan_restore(source, snapshot, into.existing, LOCK_KEYS, databases)
         meter = TransferMeter(on_progress, count(len(source.files), "shard"), source.size_bytes)
         loader = KeyLoader(routes, into.existing, outcome, lambda _, keys: meter.add(0, keys))
-        if (cluster_ms := median_time_ms(snapshot)) is not None:  # its clock decides which keys have expired
-            loader.clock_offset_ms = cluster_ms - round(time.time() * 1000)
-        # Restoring some of the keys must not roll back functions and indexes that the others rely on.
-        functions = FunctionLoader(routes, into.existing if selection == EVERYTHING else "skip", outcome)
-
-        async def read_all() -> None:
-            await concurrently(
-                partial(_read, file, RdbFeeder(loader, functions, databases), meter) for file in source.files
-            )
+        functions = FunctionLoader(routes, existing_definitions(into, selection), outcome)
 
         async def work() -> None:
-            await loader.run(read_all)
+            await load_source(source, snapshot, loader, functions, databases, meter)
             outcome.notes += loader.series.notes()
             await verify_counts(into, loader, meter)
 
@@ -176,6 +142,26 @@ async def restore(
     if source.time_ms is not None:
         outcome.time_ms, outcome.foreign = source.time_ms, 0  # replayed files overlap by design
     return outcome
+
+
+def existing_definitions(into: RestoreTarget, selection: KeySelection) -> Existing:
+    """Restoring some of the keys must not roll back functions and indexes that the others rely on."""
+    return into.existing if selection == EVERYTHING else "skip"
+
+
+async def load_source(
+    source: RestoreSource,
+    snapshot: ClusterSnapshot,
+    loader: KeyLoader,
+    functions: FunctionLoader,
+    databases: DatabaseMap,
+    meter: TransferMeter,
+) -> None:
+    """Reads all files into the loaders. Raises CtlError."""
+    if (cluster_ms := median_time_ms(snapshot)) is not None:  # its clock decides which keys have expired
+        loader.clock_offset_ms = cluster_ms - round(time.time() * 1000)
+    reads = (partial(_read, file, RdbFeeder(loader, functions, databases), meter) for file in source.files)
+    await loader.run(partial(concurrently, reads))
 
 
 async def databases_of(fleet: Fleet, snapshot: ClusterSnapshot, selection: KeySelection) -> DatabaseMap:

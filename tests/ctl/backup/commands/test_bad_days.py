@@ -241,7 +241,8 @@ def test_values_above_the_limits_of_a_request(ctl: Any, source: Server, tmp_path
         node.call("ACL", "SETUSER", "limited", "on", ">secret", "~*", "+@all", *rules)
         login = ("--user", "limited", "--password", "secret")
         needed = "needs proto-max-bulk-len 2mb and client-query-buffer-limit 2mb"
-        assert restore(ctl, node, backup, *login, status=1).count(needed) == 3
+        for dry in (["--dry-run"], []):
+            assert restore(ctl, node, backup, *login, *dry, status=1).count(needed) == 3
         assert (node.call("KEYS", "*"), limits_of(node)) == ([b"small"], LIMITS)
         if server != "shoal":
             node.call("CONFIG", "SET", "proto-max-bulk-len", "2mb", "client-query-buffer-limit", "2mb")
@@ -342,6 +343,31 @@ def test_a_dry_run_of_a_restore_refuses_what_the_run_refuses(
         done.set()
         other_ctl.join()
     assert target.call("DBSIZE") == 0
+
+
+def test_a_dry_run_of_a_restore_predicts_what_is_left_out(
+    ctl: Any, source: Server, target: Server, tmp_path: Path
+) -> None:
+    library = "#!lua name={}\nredis.register_function('same', function() end)"
+    source.call("FUNCTION", "LOAD", library.format("theirs"))
+    source.call("JSON.SET", "document", "$", "{}")
+    for number in range(20):
+        source.call("SET", number, random.randbytes(200_000))
+    ctl("backup", str(backup := tmp_path / "backup"), "--addr", source.address)
+    assert "21 keys can be restored" in restore(ctl, target, backup, "--dry-run")
+    target.call("ACL", "SETUSER", "blind", "on", ">secret", "~*", "+@all", "-command")
+    assert "not checked" in restore(
+        ctl, target, backup, "--dry-run", "--user", "blind", "--password", "secret"
+    )
+    with redis_client(target) as client:
+        client.config_set("maxmemory", client.info("memory")["used_memory"] + 2_000_000)
+    assert "keys that do not fit" in restore(ctl, target, backup, "--dry-run", status=1)
+    target.call("CONFIG", "SET", "maxmemory", 0)
+    target.call("FUNCTION", "LOAD", library.format("ours"))
+    assert "library theirs" in restore(ctl, target, backup, "--dry-run", status=1)
+    assert target.call("DBSIZE") == 0
+    with Cluster(shards=1, replicas=0, server=server_program("redis-server")) as cluster:
+        assert "document: the cluster has no" in restore(ctl, cluster.nodes[0], backup, "--dry-run", status=1)
 
 
 def test_the_clusters_clock_decides_which_keys_have_expired(

@@ -1,4 +1,4 @@
-"""Predicts whether the keys of an import fit below each node's maxmemory.
+"""Predicts whether the keys of a restore or an import fit below each node's maxmemory.
 
 An estimate of their size gives a warning. Only a lower bound gives a refusal.
 """
@@ -17,7 +17,7 @@ from ctl.snapshot import Address, ClusterSnapshot
 from node.formats.rdb.errors import RdbError
 from node.formats.rdb.value import load_payload
 
-LASTING_S = 3600  # a key with a shorter TTL may expire during the import
+LASTING_S = 3600  # a key with a shorter TTL may expire during the run
 
 
 @dataclass(slots=True)
@@ -49,7 +49,7 @@ class MemoryEstimate:
             shard.largest_bytes = max(shard.largest_bytes, least)
 
     def shortages(self) -> Iterator[tuple[str, bool]]:
-        """A sentence for each node that seems to lack room, and whether that is sure to stop the import."""
+        """A sentence for each node that seems to lack room, and whether that is sure to stop the run."""
         for primary, shard in self._shards.items():
             for node in shard.limited:
                 if text := node.shortage(shard.estimated_bytes):

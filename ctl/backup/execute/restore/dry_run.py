@@ -1,0 +1,257 @@
+"""A dry run: reads the source as a restore or an import does, and predicts the cluster's replies.
+
+The cluster is asked which keys and libraries it has. For a Shoal cluster, the node's reader checks the values
+of modules, and a temporary node checks function libraries and search definitions.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable, Collection, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import dataclass, field
+
+import trio
+
+from ctl.backup.execute.keys import commands_of
+from ctl.backup.execute.restore.footprint import MemoryEstimate
+from ctl.backup.execute.restore.indexes import IndexLoader
+from ctl.backup.execute.restore.load import FunctionLoader, KeyLoader
+from ctl.backup.execute.restore.preconditions import require_commands, require_writes
+from ctl.backup.execute.restore.run import (
+    RestoreTarget,
+    databases_of,
+    existing_definitions,
+    load_source,
+)
+from ctl.backup.execute.restore.trial import start_temporary_node, temporary_home
+from ctl.backup.execute.take import TransferMeter
+from ctl.backup.plan.backup import TransferProgress
+from ctl.backup.plan.restore import Existing, RestoreResult, RestoreSource, check_target
+from ctl.backup.plan.selection import KeySelection
+from ctl.errors import CtlError
+from ctl.execute.call import call_each
+from ctl.execute.context import primary_addresses
+from ctl.execute.fleet import Fleet, as_ctl_errors
+from ctl.execute.gather import gather
+from ctl.execute.lock import require_unlocked
+from ctl.execute.rdb import Entry
+from ctl.execute.routes import CALL_TIMEOUT_S, RoutedReply, SlotRouter
+from ctl.plan.optional_types import command_for
+from ctl.snapshot import Address, ClusterSnapshot
+from node.formats.rdb.errors import RdbError
+from node.formats.rdb.foreign import CODES
+from node.formats.rdb.search import Argv
+from node.formats.rdb.value import load_payload
+from node.resp.client import Reply, ReplyError
+
+
+@dataclass
+class Prediction:
+    """The result of a dry run.
+
+    `outcome` has what would be left out, and `shortages` the nodes that would run out of memory.
+    """
+
+    outcome: RestoreResult = field(default_factory=RestoreResult)
+    shortages: list[str] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
+
+    def warn(self, text: str) -> None:
+        if text not in self.warnings:
+            self.warnings.append(text)
+
+
+class _TemporaryNode:
+    """Starts when it is first needed, and `stack` stops it."""
+
+    def __init__(self, stack: AsyncExitStack) -> None:
+        self._stack = stack
+        self._starting = trio.Lock()
+        self._node: tuple[Fleet, Address] | None = None
+
+    async def open(self) -> tuple[Fleet, Address]:
+        async with self._starting:
+            if self._node is None:
+                home = await self._stack.enter_async_context(temporary_home())
+                node = await start_temporary_node(home, [("cluster-enabled", "no")])
+                self._node = await self._stack.enter_async_context(Fleet(node.credentials)), node.addresses[0]
+        return self._node
+
+    async def call(self, *args: str | bytes) -> Reply:
+        fleet, address = await self.open()
+        return await fleet.call(address, *args, timeout_s=CALL_TIMEOUT_S)
+
+
+@dataclass(frozen=True, slots=True)
+class DryRunTarget:
+    routes: SlotRouter
+    commands: Collection[bytes] | None  # None: the cluster does not say
+    stand_in: _TemporaryNode
+    footprint: MemoryEstimate
+    prediction: Prediction
+    is_shoal: bool
+    has_keys: bool
+    snapshot: ClusterSnapshot
+    verb: str
+
+    def lacks(self, command: bytes) -> bool:
+        return self.commands is not None and command not in self.commands
+
+
+@asynccontextmanager
+async def dry_run_target(into: RestoreTarget, verb: str) -> AsyncIterator[DryRunTarget]:
+    """Its prediction is complete when the block ends. Raises CtlError."""
+    prediction = Prediction()
+    async with Fleet(into.credentials) as fleet, AsyncExitStack() as stack:
+        snapshot = await gather(fleet, into.seeds)
+        routes, footprint = SlotRouter(fleet, snapshot, lambda: None), MemoryEstimate(snapshot, into)
+        with as_ctl_errors():
+            await require_unlocked(fleet, tuple(primary_addresses(snapshot)))
+            try:
+                commands = await commands_of(fleet, routes.owner(0))
+            except CtlError as error:  # the run itself does not need COMMAND
+                commands = None
+                prediction.warn(f"Whether the cluster has all data types was not checked: {error.text}")
+        yield DryRunTarget(
+            routes,
+            commands,
+            _TemporaryNode(stack),
+            footprint,
+            prediction,
+            is_shoal=all(view.info.get("server_name") == "shoal" for view in snapshot.views),
+            has_keys=check_target(snapshot, "skip", 0) > 0,
+            snapshot=snapshot,
+            verb=verb,
+        )
+    for text, is_certain in footprint.shortages():
+        if is_certain:
+            prediction.shortages.append(text)
+        else:
+            prediction.warn(f"The keys may not fit. By an estimate, {text}.")
+
+
+async def predict_restore(
+    into: RestoreTarget,
+    source: RestoreSource,
+    selection: KeySelection,
+    on_progress: Callable[[TransferProgress], None],
+) -> Prediction:
+    """Returns how a restore would end now. Raises CtlError."""
+    meter = TransferMeter(on_progress, "reading", source.size_bytes)
+    async with dry_run_target(into, "restore") as target:
+        await require_writes(target.routes.fleet, target.snapshot)
+        databases = await databases_of(target.routes.fleet, target.snapshot, selection)
+        loader = DryRunLoader(target, into.existing, meter)
+        functions = DryRunFunctions(target, existing_definitions(into, selection))
+        await load_source(source, target.snapshot, loader, functions, databases, meter)
+    return target.prediction
+
+
+class DryRunLoader(KeyLoader):
+    def __init__(self, target: DryRunTarget, existing: Existing, meter: TransferMeter) -> None:
+        super().__init__(
+            target.routes, existing, target.prediction.outcome, lambda _, keys: meter.add(0, keys)
+        )
+        self._target = target
+
+    async def _write(self, slots: Sequence[int], entries: Sequence[Entry], db: int) -> list[RoutedReply]:
+        found = [RoutedReply(0, again=False)] * len(entries)
+        may_be_restricted = self.routes.fleet.credentials.user is not None
+        if may_be_restricted or (self._target.has_keys and self._existing != "replace"):
+            found = await self.routes.send(slots, [("EXISTS", entry.key) for entry in entries], db=db)
+        answers = [
+            RoutedReply(self._reply_to(entry, exists.reply), again=False)
+            for entry, exists in zip(entries, found, strict=True)
+        ]
+        for slot, entry, answer in zip(slots, entries, answers, strict=True):
+            if answer.reply == b"OK":
+                self._target.footprint.add(self.routes.owner(slot), entry)
+        return answers
+
+    def _reply_to(self, entry: Entry, exists: Reply) -> Reply:
+        needs_answer = self._target.has_keys and self._existing != "replace"
+        if isinstance(exists, ReplyError) and (needs_answer or "to run" not in exists.text):
+            return exists
+        if exists == 1 and self._existing != "replace":
+            return None
+        if not entry.kind:
+            return b"OK"
+        if (command := command_for(entry.kind)) and self._target.lacks(command):
+            return ReplyError(f"ERR the cluster has no {entry.kind}")
+        if self._target.is_shoal and entry.payload[0] in CODES:
+            try:
+                load_payload(entry.payload, relaxed=True)
+            except RdbError as error:
+                return ReplyError(f"ERR {error.text}")
+        return b"OK"
+
+
+class DryRunFunctions(FunctionLoader):
+    """Loads each library beside those that a primary would have by then, since function names may collide."""
+
+    def __init__(self, target: DryRunTarget, existing: Existing) -> None:
+        super().__init__(target.routes, existing, target.prediction.outcome)
+        self._target = target
+        self.indexes = _DryRunIndexes(target, existing)
+        self._dumps: dict[Address, bytes] | None = None
+        self._loaded = b""  # the dump of the temporary node
+
+    async def _create(
+        self, name: bytes, command: Sequence[str | bytes], /
+    ) -> list[tuple[Address, ReplyError]]:
+        fleet, primaries = self._routes.fleet, self._routes.primaries
+        if self._dumps is None:
+            await require_commands(fleet, primaries[0], ["FUNCTION RESTORE payload"], self._target.verb)
+            answers = await call_each(fleet, primaries, ("FUNCTION", "DUMP"))
+            self._dumps = {each.node: each.reply for each in answers if isinstance(each.reply, bytes)}
+        if not self._target.is_shoal or len(self._dumps) < len(primaries):
+            why = "does not answer FUNCTION DUMP" if self._target.is_shoal else "does not run Shoal"
+            self._target.prediction.warn(
+                f"The code of function libraries was not checked: the cluster {why}."
+            )
+            return await self._conflicts(name, command)
+        results = {dump: await self._dump_after(dump, command) for dump in set(self._dumps.values())}
+        errors = []
+        for node, dump in self._dumps.items():
+            if isinstance(result := results[dump], ReplyError):
+                errors.append((node, result))
+            else:
+                self._dumps[node] = result
+        return errors
+
+    async def _dump_after(self, dump: bytes, command: Sequence[str | bytes]) -> bytes | ReplyError:
+        call = self._target.stand_in.call
+        try:
+            if dump != self._loaded:
+                await call("FUNCTION", "RESTORE", dump, "FLUSH")
+                self._loaded = dump
+            await call(*command)
+        except ReplyError as error:
+            return error
+        after = await call("FUNCTION", "DUMP")
+        assert isinstance(after, bytes), after
+        self._loaded = after
+        return after
+
+    async def _conflicts(
+        self, name: bytes, command: Sequence[str | bytes]
+    ) -> list[tuple[Address, ReplyError]]:
+        listing = ("FUNCTION", "LIST", "LIBRARYNAME", name)
+        exists = ReplyError(f"ERR Library '{name.decode(errors='backslashreplace')}' already exists")
+        return [
+            (each.node, each.reply if isinstance(each.reply, ReplyError) else exists)
+            for each in await call_each(self._routes.fleet, self._routes.primaries, listing)
+            if isinstance(each.reply, ReplyError) or (each.reply and command[-1] != "REPLACE")
+        ]
+
+
+class _DryRunIndexes(IndexLoader):
+    def __init__(self, target: DryRunTarget, existing: Existing) -> None:
+        super().__init__(target.routes, existing, target.prediction.outcome, lambda _command: None)
+        self._target = target
+
+    async def _send(self, argv: Argv) -> None:
+        if self._target.lacks(argv[0].lower()):
+            raise ReplyError(f"ERR unknown command '{argv[0].decode()}'")
+        if self._target.is_shoal:
+            await self._target.stand_in.call(*argv)
