@@ -19,6 +19,7 @@ import trio
 
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.identity import IdentityCheck, IdentityError
+from ctl.execute.large_requests import pipeline_of_any_size
 from ctl.execute.tls import TlsOptions, tls_client
 from ctl.snapshot import Address
 from node.resp.client import Client, LinkError, Reply, ReplyError, TimedOut
@@ -85,14 +86,12 @@ class Fleet:
     def _timeout_s(self) -> float:
         return self._base_timeout_s + len(self._addresses) // NODES_PER_SECOND
 
-    async def client(
-        self, address: Address, lane: int = 0, db: int = 0, timeout_s: float | None = None
-    ) -> Client:
+    async def client(self, address: Address, lane: int = 0, db: int = 0) -> Client:
         """Returns the connection to a node, opened on first use.
 
         Also raises ReplyError if the node has no such database.
         """
-        return await self._client(address, lane, db, timeout_s or self._timeout_s)
+        return await self._client(address, lane, db, self._timeout_s)
 
     async def _client(self, address: Address, lane: int, db: int, timeout_s: float) -> Client:
         where = (address, lane, db)
@@ -179,9 +178,13 @@ class Fleet:
         timeout_s: float | None = None,
         lane: int = 0,
         db: int = 0,
+        any_size: bool = False,
     ) -> list[Reply]:
         limit_s = self._timeout_s if timeout_s is None else timeout_s
-        return await (await self._client(address, lane, db, limit_s)).pipeline(commands, timeout_s=limit_s)
+        client = await self._client(address, lane, db, limit_s)
+        if any_size:
+            return await pipeline_of_any_size(client, commands, limit_s)
+        return await client.pipeline(commands, timeout_s=limit_s)
 
     async def __aenter__(self) -> Self:
         return self

@@ -9,9 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from ctl.execute.fleet import Fleet
 from ctl.execute.identity import Arguments
-from ctl.snapshot import Address
 from node.resp.client import Client, Reply, ReplyError, encode_command
 
 SMALL_BYTES = 1 << 19
@@ -32,16 +30,14 @@ async def pipeline_of_any_size(
     return await client.exchange(b"".join(encoded), len(encoded), wait_s)
 
 
-async def size_refusal(fleet: Fleet, node: Address, command: Arguments) -> ReplyError | None:
-    """Says why `node` cannot take a command of this size; None if it can. Raises LinkError."""
+async def size_refusal(client: Client, command: Arguments) -> ReplyError | None:
+    """Says why the node cannot take a command of this size; None if it can. Raises LinkError."""
     sizes = [len(argument) for argument in command if isinstance(argument, bytes)]
     needs = (
         ("proto-max-bulk-len", max(sizes), 512 << 20),
         ("client-query-buffer-limit", sum(sizes) + FRAMING_BYTES, 1 << 30),
     )
-    lifted, *replies = await fleet.pipeline(
-        node, [_NO_LIMIT, *(("CONFIG", "GET", need[0]) for need in needs)]
-    )
+    lifted, *replies = await client.pipeline([_NO_LIMIT, *(("CONFIG", "GET", need[0]) for need in needs)])
     too_low = [
         f"{name} {-(-needed >> 20)}mb"
         for (name, needed, default), reply in zip(needs, replies, strict=True)
@@ -51,7 +47,7 @@ async def size_refusal(fleet: Fleet, node: Address, command: Arguments) -> Reply
         return None
     is_denied = isinstance(lifted, ReplyError) and lifted.code == "NOPERM"
     otherwise = ", or a user who may run CLIENT NO-LIMIT" if is_denied else ""
-    return ReplyError(f"ERR too large: {node} needs {' and '.join(too_low)}{otherwise}")
+    return ReplyError(f"ERR too large: {client.peer} needs {' and '.join(too_low)}{otherwise}")
 
 
 def _configured(reply: Reply, default: int) -> int:

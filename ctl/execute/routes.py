@@ -18,7 +18,6 @@ import trio
 from ctl.errors import UnreachableError
 from ctl.execute.fleet import PASSING_ERRORS, Fleet
 from ctl.execute.gather import gather, refused
-from ctl.execute.large_requests import pipeline_of_any_size
 from ctl.execute.redirects import Redirect, RetryPolicy, parse_redirect, route, send
 from ctl.execute.slots.capacity import EvictionWatch
 from ctl.execute.slots.slot_move import Command
@@ -97,8 +96,7 @@ class SlotRouter:
             if self._watch is not None:
                 await self._watch.check(node, some)
             try:
-                client = await self.fleet.client(node, db=db, timeout_s=CALL_TIMEOUT_S)
-                pipeline = partial(pipeline_of_any_size, client, timeout_s=CALL_TIMEOUT_S)
+                pipeline = partial(self.fleet.pipeline, node, timeout_s=CALL_TIMEOUT_S, db=db, any_size=True)
                 return await send(pipeline, some, asking=asking)
             except LinkError as error:
                 again.update(() if isinstance(error, ConnectError) else numbers)

@@ -307,7 +307,8 @@ def left_out(outcome: RestoreResult) -> tuple[str, str]:
         parts.append(f"{plural(count, 'key')} {'was' if count == 1 else 'were'} already there and kept")
     if count := len(outcome.refused):
         parts.append(f"{plural(count, 'key')} {'was' if count == 1 else 'were'} refused and left out")
-        hints.append("The cluster may be older than the source, or lack a module.")
+        if not all(why.startswith("too large") for why in outcome.refused.values()):
+            hints.append("The cluster may be older than the source, or lack a module.")
     if count := len(outcome.libraries):
         parts.append(f"{plural(count, 'function library')} {'was' if count == 1 else 'were'} left out")
     if count := len(outcome.definitions):

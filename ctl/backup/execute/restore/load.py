@@ -178,8 +178,8 @@ class KeyLoader:
         if exists.reply == 1 and self._existing != "replace":
             return ReplyError("BUSYKEY Target key name already exists.")
         with as_ctl_errors():
-            command = restore_command(entry, replace=False)
-            return await size_refusal(self.routes.fleet, self.routes.owner(slot), command)
+            client = await self.routes.fleet.client(self.routes.owner(slot))
+            return await size_refusal(client, restore_command(entry, replace=False))
 
     async def _write(self, slots: Sequence[int], entries: Sequence[Entry], db: int) -> list[RoutedReply]:
         """A dry run overrides this."""

@@ -242,7 +242,8 @@ def test_values_above_the_limits_of_a_request(ctl: Any, source: Server, tmp_path
         login = ("--user", "limited", "--password", "secret")
         needed = "needs proto-max-bulk-len 2mb and client-query-buffer-limit 2mb"
         for dry in (["--dry-run"], []):
-            assert restore(ctl, node, backup, *login, *dry, status=1).count(needed) == 3
+            said = restore(ctl, node, backup, *login, *dry, status=1)
+            assert (said.count(needed), said.count("lack a module")) == (3, 0)
         assert (node.call("KEYS", "*"), limits_of(node)) == ([b"small"], LIMITS)
         if server != "shoal":
             node.call("CONFIG", "SET", "proto-max-bulk-len", "2mb", "client-query-buffer-limit", "2mb")
