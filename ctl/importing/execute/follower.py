@@ -76,6 +76,7 @@ class Follower(AsyncExitStack):
         shard: int,
         history: History,
         shift: Shift,
+        *,
         order: ImportOptions,
         into: ApplyContext,
     ) -> None:
@@ -177,10 +178,11 @@ class SourceFollower(Follower):
         shard: int,
         history: History,
         shift: Shift,
+        *,
         order: ImportOptions,
         into: ApplyContext,
     ) -> None:
-        super().__init__(source, shard, history, shift, order, into)
+        super().__init__(source, shard, history, shift, order=order, into=into)
         self._applier = StreamApplier(into, self._find_keys, shift.by_ms)
         self._received = self._settled = self._applied = 0
         self._replication_id = ""

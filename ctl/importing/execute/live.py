@@ -244,7 +244,8 @@ class SyncSession:
         )
         kind: type[NotifiedFollower | SourceFollower] = NotifiedFollower if order.scans else SourceFollower
         for shard, history in enumerate(histories):
-            follower = kind(self._source, shard, history, self._clocks.shift(shard), order, destination)
+            shift = self._clocks.shift(shard)
+            follower = kind(self._source, shard, history, shift, order=order, into=destination)
             self._followers.append(await stack.enter_async_context(follower))
         self._control = await stack.enter_async_context(Fleet(order.credentials))
 
@@ -315,7 +316,7 @@ class SyncSession:
         self._job.has_copied = True
         existing, meter = self._order.into.existing, self._meter
         loader = LiveLoader(
-            self._target, self._journal, existing, self._outcome, old, lambda _, n: meter.add(0, n)
+            self._target, self._journal, existing, self._outcome, old, on_written=lambda _, n: meter.add(0, n)
         )
         await loader.run(
             partial(concurrently, [partial(each.load, loader, meter) for each in self._followers])

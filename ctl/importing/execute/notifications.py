@@ -80,10 +80,11 @@ class NotifiedFollower(Follower):
         shard: int,
         history: History,
         shift: Shift,
+        *,
         order: ImportOptions,
         into: ApplyContext,
     ) -> None:
-        super().__init__(source, shard, history, shift, order, into)
+        super().__init__(source, shard, history, shift, order=order, into=into)
         self._subscribed_at = self.node
         self._stale: dict[int, set[bytes]] = defaultdict(set)
         self._wanted = self._answered = self._settled = 0

@@ -111,12 +111,12 @@ class LiveSource:
             info.get("run_id", ""),
             info.get("master_replid", ""),
             int(info.get("master_repl_offset", 0)),
-            info.get("master_replid2", ""),
-            int(info.get("second_repl_offset", -1)),
-            sum(int(text.partition(",")[0].removeprefix("calls=")) for text in flushes),
-            sum(keys for db, keys in counts if self._order.selection.target_db(db) is not None),
-            is_replica,
-            [*map(str, self.origin.replicas)],
+            former_id=info.get("master_replid2", ""),
+            former_offset=int(info.get("second_repl_offset", -1)),
+            flushes=sum(int(text.partition(",")[0].removeprefix("calls=")) for text in flushes),
+            keys=sum(keys for db, keys in counts if self._order.selection.target_db(db) is not None),
+            is_replica=is_replica,
+            replicas=[*map(str, self.origin.replicas)],
         )
 
     def _add_replicas(self, nodes: Sequence[Address]) -> None:

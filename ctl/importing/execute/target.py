@@ -222,6 +222,7 @@ class LiveLoader(KeyLoader):
         existing: Existing,
         outcome: RestoreResult,
         old: Mapping[int, set[bytes]],
+        *,
         on_written: Callable[[int, int], None] = lambda _bytes, _keys: None,
     ) -> None:
         super().__init__(target, "replace", outcome, on_written)
