@@ -41,7 +41,7 @@ def history_of(replid: bytes) -> int:
 class DataHost:
     """Answers the gossip core's questions about the node's data (`Host` and `DurableHost`).
 
-    The cluster service sets `redirecting_slots`, which returns the slots whose missing keys get ASK.
+    `node.slot_migration.key_moves` sets `redirecting_slots`, the slots for which an ASK may be held.
     """
 
     def __init__(

@@ -115,10 +115,6 @@ class Router:
             self._moved_version = self._core.version
             self._changed()
 
-    def redirecting_slots(self) -> set[int]:
-        """The slots whose missing keys get ASK."""
-        return self._core.state.migrating.keys() - self.in_doubt
-
     def route(
         self,
         client: Client,

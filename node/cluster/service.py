@@ -169,7 +169,6 @@ class Cluster:
         self.cut: frozenset[str] = frozenset()  # fault injection: the ids of nodes we are cut off from
         self._dropped_type = -1  # see `drop_type`
         self.router = Router(self.core, context.config, count_keys, linked_keys)
-        host.redirecting_slots = self.router.redirecting_slots
         context.config.on_change_of(FOLLOWED, self._settings_changed)
         context.config.store(directives.CLUSTER_LAST_BACKUP, state.last_backup or ())
         context.config.on_change(directives.CLUSTER_LAST_BACKUP, self._record_backup)

@@ -14,7 +14,7 @@ removed.
 
 from __future__ import annotations
 
-from collections.abc import Container, Callable, Iterable, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator
 from itertools import chain, islice
 from typing import Any
 

@@ -84,6 +84,8 @@ class KeyMoves:
         self._start_task = start
         self._epoch = 0  # in which we lead a shard with an active record, or 0
         self._doubts: dict[int, tuple[list[_Keys], trio.CancelScope]] = {}  # by slot
+        self._inherited: set[int] = set()  # slots that have been in doubt since the election
+        cluster.host.redirecting_slots = lambda: cluster.core.state.migrating.keys() - self._inherited
 
     # For MIGRATE
 
@@ -164,6 +166,7 @@ class KeyMoves:
                 self._end_doubt(slot)
         if self._epoch != before:
             for slot in filter(self._is_leaving, core.state.migrating):
+                self._inherited.add(slot)
                 self._doubt(slot, [(db.index, db.slot_keys(slot, db.count)) for db in self._databases])
 
     def role_changed(self) -> None:
@@ -188,6 +191,7 @@ class KeyMoves:
     def _end_doubt(self, slot: int) -> None:
         self._doubts.pop(slot)[1].cancel()
         self._cluster.router.in_doubt.remove(slot)
+        self._inherited.discard(slot)
         self._slot_pause.open(SlotSet([slot]), _HOLDER)
 
     async def _settle(self, slot: int, keys: list[_Keys], scope: trio.CancelScope) -> None:

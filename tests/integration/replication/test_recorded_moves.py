@@ -350,7 +350,8 @@ def test_a_replica_that_does_not_know_the_target_confirms_no_move(cluster: Clust
     set_voters(cluster, [source, replica, others[-1]])
     replica.call("DEBUG", "FAULT", "CUT-OFF", 600_000, *(node.node_id for node in others))  # only its bus
     replica.call("CLUSTER", "FORGET", target.node_id)
-    open_slot(source, target)
+    with pytest.raises(Error, match="TRYAGAIN"):
+        open_slot(source, target)
     wait_until(lambda: "SETSLOT in the snapshot" in replica.log)
     with pytest.raises(Error, match=r"TRYAGAIN|UNCONFIRMED|NOREPLICAS"):
         source.call("MIGRATE", target.host, target.port, "b", 0, 60_000)
@@ -781,3 +782,15 @@ def test_files_from_before_a_slot_was_opened_count_as_older(cluster: Cluster, tm
     for node in (source, replica):
         node.restart()
     assert eventually(lambda: [follow(cluster.primary_of("b"), target, "GET", "{b}new")]) == [b"1"]
+
+
+def test_a_successor_without_replicas_serves_reads_beside_an_open_slot(cluster: Cluster) -> None:
+    source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    (replica,) = cluster.replicas_of("b")
+    set_voters(cluster, [replica, target, *cluster.replicas_of("a")])
+    source.call("SET", "f", 1)
+    move_key(source, target)
+    source.kill()
+    assert eventually(lambda: replica.call("GET", "f")) == b"1"
+    with pytest.raises(Error, match="TRYAGAIN"):
+        replica.call("GET", "b")
