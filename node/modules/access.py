@@ -18,7 +18,6 @@ from node.engine.hashes.common import expire_fields
 from node.engine.permissions import PermissionCache
 from node.modules.collection import Collection, OwningKey
 from node.modules.legacy import LegacyDatabase, Transport
-from node.modules.slot_guard import SlotGuard
 from node.modules.strings import as_bytes
 from node.modules.values import BY_TYPE_NAME, Hash, Opaque
 from node.modules.writes import WRITES
@@ -191,8 +190,8 @@ class ModuleCall:
 
     is_confined = False  # see `node.modules.confinement`
 
-    def __init__(self, call: Client, guard: SlotGuard) -> None:
-        self.client, self.slot_guard = call, guard
+    def __init__(self, call: Client) -> None:
+        self.client = call
         self._databases: dict[Database, ModuleDatabase] = {}
 
     def __getattr__(self, name: str) -> Any:

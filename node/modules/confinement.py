@@ -39,7 +39,7 @@ class ConfinedCall(ModuleCall):
     is_confined = True
 
     def __init__(self, call: Client, command: Command, guard: SlotGuard) -> None:
-        super().__init__(call, guard)
+        super().__init__(call)
         self.reach = reach = Reach(call, command, guard)
         db = call.db
         is_whole = db.is_unsharded and (

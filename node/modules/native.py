@@ -75,13 +75,12 @@ class Commands:
         return whole_info(reply, b"") if command.name == b"INFO" else reply
 
     def _run(self, call: ModuleCall, command: Command, argv: list[bytes]) -> bytes:
-        client, guard = call.client, call.slot_guard
+        client = call.client
         before = client.db, client.slot, client.reply
         keys = [argv[position] for position, _ in command.keys_of(argv)] if command.has_keys else []
         if not client.from_primary and not all(_is_served(client, command, key) for key in keys):
             return error(b"ERR %b: a key is in a slot that this node does not serve" % argv[0])
-        may_miss_pause = command.is_write and not guard.waits_for_any_pause
-        if may_miss_pause and any(guard.spans_export(client.db.key_slot(key)) for key in keys):
+        if command.is_write and WRITES.may_miss_pause(client.db, keys):
             return error(WRITES.worded(SLOT_MOVES))
         client.reply = RESP2
         try:

@@ -170,7 +170,7 @@ class Modules:
 
         def run_handler(call: Any, argv: list[bytes], guard: SlotGuard) -> bytes | Block:
             is_confined = may_be_confined and (call.proxy is not None or call.origin_id)
-            context = ConfinedCall(call, declared, guard) if is_confined else ModuleCall(call, guard)
+            context = ConfinedCall(call, declared, guard) if is_confined else ModuleCall(call)
             selected = call.db
             try:
                 with WRITES.during(spec, guard, call.changes):

@@ -75,6 +75,12 @@ class WriteTracker:
         if self._running is not None and self._running.guard.spans_export(db.key_slot(key)):
             raise CommandError(self.worded(SLOT_MOVES))
 
+    def may_miss_pause(self, db: Database, keys: list[bytes]) -> bool:
+        """Whether a migration would not have held the running command for a write to these keys."""
+        if self._running is None or (guard := self._running.guard).waits_for_any_pause:
+            return False
+        return any(guard.spans_export(db.key_slot(key)) for key in keys)
+
     def worded(self, refusal: bytes) -> bytes:
         """Clients repeat a request after TRYAGAIN, so that is only for one that has changed nothing."""
         has_written = self._running is not None and self._running.has_written
