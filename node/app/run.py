@@ -40,7 +40,8 @@ _RESERVE_BYTES = 16 << 20
 async def load_data(services: Services) -> None:
     """Loads the append-only file if appendonly is on, else the snapshot. Raises AofError, LoadError.
 
-    If appendonly is on but there is no AOF yet, the snapshot is loaded into it; redis-server starts empty.
+    If appendonly is on but the AOF is missing or outdated, the snapshot is loaded into a new one;
+    redis-server starts empty, or with the old data.
     """
     is_replica = services.is_replica()
     if services.cluster is not None:
@@ -49,7 +50,8 @@ async def load_data(services: Services) -> None:
         )  # so that a long load is not taken for a stall
     appends, found = services.config[directives.APPENDONLY], False
     position = None
-    if appends:
+    is_outdated = services.aof.lineage.start()
+    if appends and not is_outdated:
         written_s = services.aof.directory.written_s()
         found = await load_aof(services)
         if found and services.migrations is not None:
@@ -66,7 +68,7 @@ async def load_data(services: Services) -> None:
         if not found:
             services.cluster.order(lambda core, now_ms: core.forget_whole(now_ms))
     if appends:
-        services.aof.begin()
+        services.aof.begin(is_outdated=is_outdated)
     if services.cluster is not None:
         slots = SlotSet(
             slot for database in services.databases if database.count for slot, _ in database.slots.filled()

@@ -327,6 +327,7 @@ class Services:
             self.context,
             snapshots=self.snapshots,
             position=self._snapshot_position,
+            lineage=self.aof.snapshot_lineage,
             is_replica=self._has_primary,
             die=log.die,
         )

@@ -69,8 +69,8 @@ _NO_SNAPSHOT = [
 class SnapshotSaver:
     """Saves snapshots to disk.
 
-    `position` returns the position of the replication stream, or None if there is no history. `die` exits the
-    process immediately.
+    `position` returns the position of the replication stream, or None if there is no history. `lineage` says how
+    a snapshot relates to the AOF, given whether it is the final one. `die` exits the process immediately.
     """
 
     def __init__(
@@ -79,6 +79,7 @@ class SnapshotSaver:
         *,
         snapshots: Snapshots,
         position: Callable[[], StreamPosition | None],
+        lineage: Callable[[bool], bytes],
         is_replica: Callable[[], bool],
         die: Callable[[str], None],
     ) -> None:
@@ -87,6 +88,7 @@ class SnapshotSaver:
         self._server_state = context.server_state
         self._changes = context.changes
         self._snapshots = snapshots
+        self._lineage = lineage
         self._lock = NameLock()
         self._nursery: trio.Nursery | None = None
         self._writer = FileWriter()
@@ -158,7 +160,7 @@ class SnapshotSaver:
             raise SaveError("Background save already in progress")
         self._save(self.position())
 
-    def _save(self, position: StreamPosition | None) -> None:
+    def _save(self, position: StreamPosition | None, *, is_final: bool = False) -> None:
         path = self.path
         temporary = temporary_name(path)
         self.saves += 1
@@ -166,7 +168,8 @@ class SnapshotSaver:
             self._lock.hold(path)
             self._writer.settle(os.path.dirname(path))
             incremental = self._config[directives.RDB_SAVE_INCREMENTAL_FSYNC]
-            write(temporary, self._snapshots.at_once(self._content(position)), incremental_fsync=incremental)
+            content = self._content(position, is_final=is_final)
+            write(temporary, self._snapshots.at_once(content), incremental_fsync=incremental)
             publish(temporary, path)
         except (OSError, InUseError) as failed:
             raise self._failed(failed) from failed
@@ -174,13 +177,14 @@ class SnapshotSaver:
         self._log.notice("DB saved on disk")
         self._succeeded()
 
-    def _content(self, position: StreamPosition | None) -> Content:
+    def _content(self, position: StreamPosition | None, *, is_final: bool = False) -> Content:
         checksum = self._config[directives.RDBCHECKSUM]
         return self._snapshots.rdb(
             position,
             compress=self._config[directives.RDBCOMPRESSION],
             checksum=checksum,
             dialect=RdbDialect(self._config[directives.RDB_FIELD_EXPIRY]),
+            lineage=self._lineage(is_final),
         )
 
     def _failed(self, failed: OSError | InUseError) -> SaveError:
@@ -202,7 +206,7 @@ class SnapshotSaver:
         self.cancel("the shutdown")
         if self._config[directives.SAVE] if wanted is None else wanted:
             self._log.notice("Saving the final RDB snapshot before exiting.")
-            self._save(self.position())
+            self._save(self.position(), is_final=True)
 
     def flushed(self) -> None:
         """After FLUSHALL: cancels a background save and saves again, so the data cannot come back.

@@ -31,6 +31,8 @@ from node.persistence.aof.key_commands import CommandEncoder
 from node.persistence.background import PIECE_BYTES, SLICE_S, Content, Snapshot
 from node.resp.encode import command
 
+LINEAGE_FIELD = b"shoal-aof"
+
 
 class StreamPosition(NamedTuple):
     """The replication stream's position at the snapshot: selected database, replication id, offset.
@@ -119,8 +121,12 @@ class Snapshots:
         with_keys: bool = True,
         with_functions: bool = True,
         dialect: RdbDialect = RdbDialect.REDIS,
+        lineage: bytes = b"",
     ) -> Content:
-        """An RDB file of this instant. `dialect` names the kind of server that will read it."""
+        """An RDB file of this instant. `dialect` names the kind of server that will read it.
+
+        `node.persistence.aof.lineage` explains `lineage`.
+        """
         writer = RdbWriter(
             compress=compress,
             checksum=False,
@@ -134,6 +140,8 @@ class Snapshots:
             replication=position[:3] if position else None,
             shard_position=position.in_shard if position else b"",
         )
+        if lineage:
+            header += writer.aux(LINEAGE_FIELD, lineage)
         functions = map(writer.function, self.functions() if with_functions else ())
         before, after = (
             [each.saved_records(writer, when, dialect, is_sync) for each in self.aux_data if with_keys]

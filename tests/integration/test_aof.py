@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import math
+import os
 import random
 import resource
+import shutil
+import signal
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -454,3 +457,97 @@ def test_our_directory_starts_a_redis_server(
     client = raw(server.port)
     wait_loaded(client)
     assert read_all(client) == expected
+
+
+class Restarts:
+    """Runs nodes one after another in one directory, each with `appendonly` as asked."""
+
+    def __init__(self, ready_node: Start, directory: Path) -> None:
+        self._ready_node = ready_node
+        self.directory = directory
+        self.node: Any = None
+
+    def start(self, appendonly: str, *arguments: str) -> Client:
+        """Stops the running node first. The port stays the same."""
+        port = {} if self.node is None else {"port": self.node.port}
+        self.stop()
+        words = ("--dir", str(self.directory), "--save", "3600 1", "--appendonly", appendonly, *arguments)
+        self.node = self._ready_node(*words, **port)
+        return self.node.connect()
+
+    def stop(self) -> None:
+        if self.node is not None:
+            self.node.process.terminate()
+            self.node.process.wait()
+
+    def kill(self) -> None:
+        self.node.process.kill()
+        self.node.process.wait()
+
+
+@pytest.fixture
+def restarts(ready_node: Start, tmp_path: Path) -> Restarts:
+    (tmp_path / "data").mkdir()
+    return Restarts(ready_node, tmp_path / "data")
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("turned_off", ["by a restart", "by CONFIG SET"])
+def test_a_later_snapshot_wins_over_an_outdated_aof(restarts: Restarts, turned_off: str) -> None:
+    client = restarts.start("yes")
+    client.call("SET", "key", "4")
+    if turned_off == "by CONFIG SET":
+        client.call("CONFIG", "SET", "appendonly", "no")
+    assert restarts.start("no").call("INCR", "key") == 5
+    assert restarts.start("yes").call("INCR", "key") == 6
+    restarts.kill()
+    assert restarts.start("yes").call("GET", "key") == b"6"
+    restarts.stop()
+
+    shutil.rmtree(restarts.directory / "appendonlydir")
+    (restarts.directory / "appendonlydir.original-1").rename(restarts.directory / "appendonlydir")
+    assert restarts.start("yes").call("GET", "key") == b"4"
+
+
+@pytest.mark.extended
+def test_a_durable_shard_keeps_the_writes_made_without_its_aof() -> None:
+    config = {"min-replicas-to-acknowledge": 1, "appendonly": "yes", "save": "3600 1"}
+    with Cluster(shards=1, replicas=1, config=config) as cluster:
+        for count, appendonly in enumerate(["no", "yes", "yes"], 1):
+            assert cluster.primary_of("key").call("INCR", "key") == count
+            for node in cluster.nodes:
+                os.kill(node.pid, signal.SIGTERM)
+                wait_until(lambda node=node, count=count: node.log.count("bye bye") == count, "it has exited")
+                with (node.directory / "node.conf").open("a") as file:
+                    file.write(f"\nappendonly {appendonly}\n")
+            for node in cluster.nodes:
+                node.restart()
+            cluster.settle()
+
+
+@pytest.mark.extended
+def test_an_aof_that_was_not_loaded_is_not_outdated(restarts: Restarts, start_node: Start) -> None:
+    restarts.start("yes").call("SET", "key", "only in the AOF")
+    restarts.kill()
+    assert restarts.start("no").call("GET", "key") is None
+    assert restarts.start("yes").call("SET", "key", "again", "GET") == b"only in the AOF"
+    restarts.kill()
+
+    restarts.start("no").call("SET", "other", "only in the snapshot")
+    restarts.start("no")
+    restarts.stop()
+    words = ("--dir", str(restarts.directory), "--appendonly", "yes")
+    refused = start_node(*words, port=restarts.node.port)
+    assert refused.process.wait(DEADLINE_S) == 1
+    assert "Each may have writes that the other lacks" in refused.logged()
+    (restarts.directory / "dump.rdb").unlink()
+    assert restarts.start("yes").call("GET", "key") == b"again"
+
+
+@pytest.mark.extended
+def test_the_snapshot_of_another_node_does_not_outdate_an_aof(restarts: Restarts, ready_node: Start) -> None:
+    restarts.start("yes", "--save", "").call("SET", "key", "ours")
+    other = ready_node("--dir", str(restarts.directory), "--save", "").connect()
+    other.call("SET", "key", "theirs")
+    other.call("SAVE")
+    assert restarts.start("yes", "--save", "").call("GET", "key") == b"ours"

@@ -11,8 +11,10 @@ from __future__ import annotations
 
 import fcntl
 import os
+import shutil
 from collections.abc import Callable
 from contextlib import suppress
+from itertools import count
 
 from node.formats import aof_manifest as manifests
 from node.formats.aof_manifest import AofFile, FileType, Manifest, ManifestError
@@ -210,6 +212,26 @@ class AofDirectory:
             raise
         renamed = f"Successfully renamed the temporary AOF base file {temporary} into {base.name}"
         return [renamed, self._sync_failure] if self._sync_failure else [renamed]
+
+    def keep_aside(self) -> str:
+        """Links or copies the files into a new directory, and returns its path. Raises AofError.
+
+        They must not be appended to afterwards.
+        """
+        names = (f"{self.path}.original-{number}" for number in count(1))
+        kept = next(name for name in names if not os.path.lexists(name))
+        try:
+            os.mkdir(kept, 0o755)
+            for path in (*map(self.path_of, self.manifest.files), self.manifest_path):
+                try:
+                    os.link(path, os.path.join(kept, os.path.basename(path)))
+                except OSError:  # another file system, or one without links
+                    shutil.copy(path, kept)
+            sync_directory(kept)
+            sync_directory(self.parent)
+        except OSError as failed:
+            raise AofError(f"Can't keep the outdated AOF in {kept}: {reason_of(failed)}") from failed
+        return kept
 
     def remove_history(self) -> list[str]:
         """Unlists and deletes the history files. Returns log lines, like `install_base`.

@@ -24,6 +24,7 @@ from node.formats.rdb.primitives import RdbDialect
 from node.persistence import files
 from node.persistence.aof.directory import AofDirectory
 from node.persistence.aof.errors import AofError
+from node.persistence.aof.lineage import Lineage
 from node.persistence.aof.rewrites import BackOff, NewBase, RewriteFigures
 from node.persistence.aof.states import NEXT, AofEvent, AofState
 from node.persistence.aof.writer import AofWriter
@@ -69,6 +70,7 @@ class Aof:
             context.log.notice,
             notes_size=context.config[directives.CLUSTER_ENABLED],
         )
+        self.lineage = Lineage(context, self.directory)
         self.state = AofState.OFF
         self.on_change: list[Callable[[], None]] = []  # of the state, or of what it promises
         self._bases = FileWriter()
@@ -83,7 +85,10 @@ class Aof:
 
     def _pass(self, event: AofEvent) -> None:
         """Moves to the next state according to the transition table."""
+        was_complete = self.state is AofState.ON or event is AofEvent.REWRITTEN
         self.state = NEXT[self.state][event]
+        if was_complete and self.state is not AofState.ON:
+            self.lineage.supersede()
         self._changed()
 
     def _changed(self) -> None:
@@ -149,6 +154,14 @@ class Aof:
             raise AofError("A transaction or a migration is in progress, and its changes are in no file yet")
         if refusal := self.writer.write_out():
             raise AofError(f"Error writing to the AOF file: {refusal}")
+
+    def snapshot_lineage(self, is_final: bool) -> bytes:
+        """How a snapshot of this instant relates to the files. While they grow, only a final one says so."""
+        if self._is_data_dropped():
+            return b""
+        if self.state is not AofState.ON:
+            return self.lineage.field_without_aof()
+        return self.lineage.field_with_aof() if is_final and not self.writer.write_out() else b""
 
     def hold_files(self) -> None:
         """Keeps a rewrite from replacing the files during this command. Raises AofError."""
@@ -290,14 +303,19 @@ class Aof:
 
     # Starting and stopping
 
-    def begin(self) -> None:
-        """At startup, after loading: continues in the last increment. Writes a base if there are no files.
+    def begin(self, *, is_outdated: bool) -> None:
+        """At startup, after loading: continues in the last increment. Raises AofError.
 
-        Raises AofError.
+        Writes a base if there are no files, or if a later snapshot was loaded instead of them.
         """
         directory = self.directory
         directory.open()
-        if not directory.manifest.files:
+        if is_outdated:
+            self._log.warning(
+                "The snapshot was loaded, because it is newer than the AOF: appendonly has been off. "
+                f"The old AOF is kept in {directory.keep_aside()}; delete it when you no longer need it."
+            )
+        if is_outdated or not directory.manifest.files:
             path = directory.temporary_base()
             as_rdb = self._config[directives.AOF_USE_RDB_PREAMBLE]
             try:
@@ -307,6 +325,9 @@ class Aof:
             for line in directory.install_base(path, "rdb" if as_rdb else "aof", first=False, keep=0):
                 self._log.notice(line)
         appender = directory.last_increment()
+        if is_outdated:
+            for line in directory.remove_history():
+                self._log.notice(line)
         sizes = directory.sizes()
         self.writer.size_bytes = sum(size for _, size in sizes)
         self.base_bytes = sum(size for file, size in sizes if file is directory.manifest.base)
@@ -370,6 +391,7 @@ class Aof:
     def start_anew(self) -> None:
         """Starts over with a new base, because the data set was replaced and the files no longer match it."""
         if self.state is AofState.OFF:
+            self.lineage.diverge()
             self.writer.drop_position()
             self.restart_rewrite()
             return

@@ -47,6 +47,7 @@ class Bench:
             context,
             snapshots=self.snapshots,
             position=lambda: None,
+            lineage=lambda _is_final: b"",
             is_replica=lambda: False,
             die=pytest.fail,
         )
