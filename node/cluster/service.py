@@ -258,6 +258,7 @@ class Cluster:
         """
         self.router.suspend(slot)
         self._turn_is_open = True
+        self._replication.follower.recheck()  # so that an acknowledgement carries it out first
         return self._ask(what)
 
     def sync_with_turn(self) -> None:
