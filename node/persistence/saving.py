@@ -69,8 +69,8 @@ _NO_SNAPSHOT = [
 class SnapshotSaver:
     """Saves snapshots to disk.
 
-    `position` returns the position of the replication stream, or None if there is no history. `lineage` says how
-    a snapshot relates to the AOF, given whether it is the final one. `die` exits the process immediately.
+    `position` returns the position of the replication stream, or None if there is no history. `lineage` says
+    how a snapshot relates to the AOF, given whether it is the last. `die` exits the process immediately.
     """
 
     def __init__(

@@ -11,6 +11,7 @@ import signal
 import threading
 import time
 from collections.abc import Callable, Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -507,6 +508,17 @@ def test_a_later_snapshot_wins_over_an_outdated_aof(restarts: Restarts, turned_o
     shutil.rmtree(restarts.directory / "appendonlydir")
     (restarts.directory / "appendonlydir.original-1").rename(restarts.directory / "appendonlydir")
     assert restarts.start("yes").call("GET", "key") == b"4"
+
+
+@pytest.mark.extended
+def test_redis_loads_a_snapshot_that_names_an_aof(restarts: Restarts, start_redis: Start) -> None:
+    restarts.start("yes").call("SET", "key", "value")
+    restarts.stop()
+    assert b"shoal-aof" in (restarts.directory / "dump.rdb").read_bytes()
+    server = start_redis("--dir", str(restarts.directory))
+    with closing(raw_client(server)) as client:
+        wait_until(lambda: persistence(client)["loading"] == "0", "it has loaded")
+        assert client.call("GET", "key") == b"value"
 
 
 @pytest.mark.extended

@@ -21,8 +21,8 @@ from itertools import takewhile
 from node.config import table as directives
 from node.context import NodeContext
 from node.formats import aof_manifest as manifests
-from node.formats.rdb.file import Aux, RdbReader
 from node.formats.rdb.errors import RdbError
+from node.formats.rdb.file import Aux, RdbReader
 from node.persistence.aof.directory import AofDirectory
 from node.persistence.aof.errors import AofError
 from node.persistence.aof.positions import TAG
