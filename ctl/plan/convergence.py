@@ -8,10 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from ctl.plan.create import in_cluster
 from ctl.plan.durable import unacknowledged
 from ctl.plan.steps import Await, Plan, PlanError, Stage, first_unmet
 from ctl.snapshot import Address, ClusterSnapshot, NodeView
-from ctl.text import count
+from ctl.text import count, listed
 
 
 def plan_convergence(addresses: Sequence[Address]) -> Plan:
@@ -44,17 +45,32 @@ def unmet_condition(snapshot: ClusterSnapshot) -> str | None:
 
 def _reject_unnamed_nodes(snapshot: ClusterSnapshot) -> None:
     named = {view.myself.node_id for view in snapshot.views}
-    others = {
-        line.node_id: str(line.address or line.node_id)
+    lines = [
+        line
         for view in snapshot.views
         for line in view.others
         if line.node_id not in named and not line.in_handshake
-    }
-    if others:
+    ]
+    if not lines:
+        return
+    empty = [str(view.address) for view in snapshot.views if not in_cluster(view)]
+    if empty and not any(line.link_up for line in lines):
+        member = next(view.address for view in snapshot.views if view.others)
+        lost = sorted({line.node_id[:8] for line in lines})
+        commands = [f"add-node {each} --replica" for each in empty]
+        commands += [f"fix --forget {each}" for each in lost]
         raise PlanError(
-            f"these nodes are in a cluster with others: {', '.join(sorted(others.values()))}",
-            "Name all of its nodes, or empty ones.",
+            f"the cluster misses {listed(lost)}, and {listed(empty, 'is')} empty",
+            "Mount the old volume if it still exists. Otherwise do the failover that "
+            f"`ctl cluster check --addr {member}` asks for, if any. Then run "
+            + ", ".join(f"`ctl cluster {each} --addr {member}`" for each in commands)
+            + ".",
         )
+    others = {line.node_id: str(line.address or line.node_id) for line in lines}
+    raise PlanError(
+        f"these nodes are in a cluster with others: {', '.join(sorted(others.values()))}",
+        "Name all of its nodes, or empty ones.",
+    )
 
 
 def _unmet_of(view: NodeView, ids: set[str]) -> str | None:

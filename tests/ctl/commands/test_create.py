@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -20,6 +21,7 @@ from ctl.execute.local import ports
 from ctl.execute.local.processes import is_running
 from ctl.execute.slots import move_step
 from ctl.plan import create as create_plan
+from shoal.testing import Cluster
 from waiting import wait_until
 
 
@@ -304,3 +306,22 @@ def test_a_cluster_that_was_given_other_ports(ctl: Any, free_run: Callable[[int]
         path.write_text(text)
     assert "3 primaries" in ctl("start")
     assert "moved" not in {finding["code"] for finding in ctl.json("check", status=1)["findings"]}
+
+
+@pytest.mark.extended
+def test_if_missing_names_the_remedy_for_a_lost_volume(ctl: Any) -> None:
+    with Cluster() as cluster:
+        lost, [replica] = cluster.primary_of("key"), cluster.replicas_of("key")
+        lost.call("SET", "key", "value")
+        wait_until(lambda: replica.call("DBSIZE"), "the replica has the key")
+        lost.kill()
+        cluster.settle()
+        (lost.directory / "nodes.conf").unlink()
+        lost.restart()
+        create = ["create", *(node.address for node in cluster.nodes), "--if-missing", "--yes"]
+        refusal = " ".join(ctl(*create, status=1).split())
+        assert f"{lost.address} is empty" in refusal
+        for command in re.findall(r"`ctl cluster ((?:add-node|fix) [^`]+)`", refusal):
+            ctl(*command.split(), "--yes")
+        assert "already exists and is healthy" in ctl(*create)
+        assert lost.call("DBSIZE") == 1
