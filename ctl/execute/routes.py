@@ -74,12 +74,6 @@ class SlotRouter:
     def owner(self, slot: int) -> Address:
         return self._owners[slot]
 
-    async def check_capacity(self, node: Address, commands: Sequence[Command]) -> None:
-        """Raises CtlError if ctl has lost its lock, or `node` would evict keys for `commands`."""
-        self._check_lock()
-        if self._watch is not None:
-            await self._watch.check(node, commands)
-
     async def check_evictions(self) -> None:
         """Raises CtlError if a node has evicted keys since it was first sent something, and may not."""
         if self._watch is not None:
@@ -98,9 +92,11 @@ class SlotRouter:
 
         async def exchange(node: Address, numbers: list[int], asking: bool) -> list[Reply]:
             some = [commands[number] for number in numbers]
-            await self.check_capacity(node, some)
+            self._check_lock()
+            if self._watch is not None:
+                await self._watch.check(node, some)
             try:
-                pipeline = partial(self.fleet.pipeline, node, timeout_s=CALL_TIMEOUT_S, db=db)
+                pipeline = partial(self.fleet.pipeline, node, timeout_s=CALL_TIMEOUT_S, db=db, any_size=True)
                 return await send(pipeline, some, asking=asking)
             except LinkError as error:
                 again.update(() if isinstance(error, ConnectError) else numbers)

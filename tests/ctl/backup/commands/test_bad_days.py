@@ -237,20 +237,64 @@ def test_values_above_the_limits_of_a_request(ctl: Any, source: Server, tmp_path
     ctl("backup", str(backup), "--addr", source.address)
     with Cluster(shards=1, replicas=0, server=server_program(server), config=LIMITS) as cluster:
         [node] = cluster.nodes
-        node.call("ACL", "SETUSER", "limited", "on", ">secret", "~*", "+@all", "-config|set")
+        rules = ["-client|no-limit"] * (server == "shoal")
+        node.call("ACL", "SETUSER", "limited", "on", ">secret", "~*", "+@all", *rules)
         login = ("--user", "limited", "--password", "secret")
-        assert "which ctl cannot raise" in restore(ctl, node, backup, *login, status=1)
-        node.call("CONFIG", "SET", "proto-max-bulk-len", 2**50 + 2**20)  # as a killed ctl leaves it
+        needed = "needs proto-max-bulk-len 2mb and client-query-buffer-limit 2mb"
+        for dry in (["--dry-run"], []):
+            said = restore(ctl, node, backup, *login, *dry, status=1)
+            assert (said.count(needed), said.count("lack a module")) == (3, 0)
+        assert (node.call("KEYS", "*"), limits_of(node)) == ([b"small"], LIMITS)
+        if server != "shoal":
+            node.call("CONFIG", "SET", "proto-max-bulk-len", "2mb", "client-query-buffer-limit", "2mb")
+        node.call("ACL", "SETUSER", "limited", "+@all", "-config|set")
         for verb, origin in (("restore", str(backup)), ("import", source.address)):
             node.call("FLUSHALL")
-            ctl(verb, origin, "--addr", node.address, "--yes")
+            ctl(verb, origin, "--addr", node.address, "--yes", *login)
             for read in ("LRANGE list 0 -1", "PEXPIRETIME list", "GET string", "XRANGE stream - +", "DBSIZE"):
                 assert node.call(*read.split()) == source.call(*read.split())
-            assert limits_of(node) == LIMITS
         node.call("SET", "list", "mine")
         for option, kind in (("--skip-existing", b"string"), ("--replace", b"list")):
             restore(ctl, node, backup, option)
             assert node.call("TYPE", "list") == kind
+
+
+def test_a_value_above_the_limits_reaches_replica_aof_and_archive(
+    ctl: Any, source: Server, target: Server, tmp_path: Path
+) -> None:
+    source.call("RPUSH", "list", *(parts := [random.randbytes(100_000) for _ in range(15)]))
+    with Cluster(shards=1, replicas=1, config={**LIMITS, "appendonly": "yes"}) as cluster:
+        primary = cluster.primary_of("list")
+        [replica] = [node for node in cluster.nodes if node.port != primary.port]
+        with Archiver(folder := tmp_path / "backups", "--addr", primary.address) as running:
+            primary.call("CONFIG", "RESETSTAT")
+            ctl("import", source.address, "--addr", primary.address, "--yes", "--cutover")
+            imported_ms = running.moment()
+        ctl("import", source.address, "--reopen", "--yes")
+        wait_until(lambda: replica.call("KEYS", "*") == [b"list"])
+        assert b"sync_full:0\r\n" in primary.call("INFO", "stats")
+        primary.call("DEBUG", "LOADAOF")
+        assert primary.call("LRANGE", "list", 0, -1) == parts
+    restore(ctl, target, folder, "--at", as_argument(imported_ms))
+    assert target.call("LRANGE", "list", 0, -1) == parts
+
+
+def test_a_failed_restore_test_stands_until_one_passes(ctl: Any, source: Server, tmp_path: Path) -> None:
+    source.call("JSON.SET", "document", "$", "{}")
+    folder, store = tmp_path / "backups", tmp_path / "store"
+    options = (
+        *("--store-with", f'install -D "$BACKUP_FILE" "{store}/$BACKUP_NAME"'),
+        *("--fetch-with", f'cp "{store}/$BACKUP_NAME" "$BACKUP_FILE"'),
+    )
+    without_json = ("--test-restore", "--server", server_program("redis-server"))
+    ctl("backup", str(folder), "--addr", source.address, *options, *without_json, status=1)
+    [file] = folder.glob("*/*.rdb")
+    back_up(ctl, source, folder, *options)
+    content = file.read_bytes()
+    for each in (content, b"damaged", content):
+        file.write_bytes(each)
+        assert "tested" not in ctl("backup", "--verify", str(folder), status=1)
+    ctl("backup", "--verify", str(folder), "--test-restore", *options[2:])
 
 
 def test_a_dry_run_of_a_backup_refuses_what_the_run_refuses(ctl: Any, source: Server, tmp_path: Path) -> None:
@@ -300,6 +344,31 @@ def test_a_dry_run_of_a_restore_refuses_what_the_run_refuses(
         done.set()
         other_ctl.join()
     assert target.call("DBSIZE") == 0
+
+
+def test_a_dry_run_of_a_restore_predicts_what_is_left_out(
+    ctl: Any, source: Server, target: Server, tmp_path: Path
+) -> None:
+    library = "#!lua name={}\nredis.register_function('same', function() end)"
+    source.call("FUNCTION", "LOAD", library.format("theirs"))
+    source.call("JSON.SET", "document", "$", "{}")
+    for number in range(20):
+        source.call("SET", number, random.randbytes(200_000))
+    ctl("backup", str(backup := tmp_path / "backup"), "--addr", source.address)
+    assert "21 keys can be restored" in restore(ctl, target, backup, "--dry-run")
+    target.call("ACL", "SETUSER", "blind", "on", ">secret", "~*", "+@all", "-command")
+    assert "not checked" in restore(
+        ctl, target, backup, "--dry-run", "--user", "blind", "--password", "secret"
+    )
+    with redis_client(target) as client:
+        client.config_set("maxmemory", client.info("memory")["used_memory"] + 2_000_000)
+    assert "keys that do not fit" in restore(ctl, target, backup, "--dry-run", status=1)
+    target.call("CONFIG", "SET", "maxmemory", 0)
+    target.call("FUNCTION", "LOAD", library.format("ours"))
+    assert "library theirs" in restore(ctl, target, backup, "--dry-run", status=1)
+    assert target.call("DBSIZE") == 0
+    with Cluster(shards=1, replicas=0, server=server_program("redis-server")) as cluster:
+        assert "document: the cluster has no" in restore(ctl, cluster.nodes[0], backup, "--dry-run", status=1)
 
 
 def test_the_clusters_clock_decides_which_keys_have_expired(
