@@ -103,7 +103,8 @@ def _sample(path: str) -> bytes:
         start = file.seek(max(0, file.seek(0, os.SEEK_END) - SAMPLE_BYTES))
         size = start + len(_final_positions.sub(b"", file.read(SAMPLE_BYTES)))
         length = min(size, SAMPLE_BYTES)
-        return b"%d:%b%b" % (size, *(os.pread(file.fileno(), length, at) for at in (0, size - length)))
+        head, tail = (os.pread(file.fileno(), length, at) for at in (0, size - length))
+        return b"%d:%b%b" % (size, head, tail)
 
 
 def _saved_field(path: str) -> bytes:
