@@ -562,6 +562,11 @@ class Cluster:
     def node_id(self) -> bytes:
         return self.core.state.me.node_id.encode()
 
+    @property
+    def primary_id(self) -> bytes:
+        primary = self.core.state.me.primary
+        return b"" if primary is None else primary.node_id.encode()
+
     def reachable_replicas(self) -> int:
         return sum(not each.unreachable for each in self.core.state.me.replicas)
 

@@ -46,7 +46,15 @@ from node.replication.apply_errors import ApplyErrorHandler, StreamError
 from node.replication.backoff import REFUSED_S, UNREACHABLE_S, ReconnectBackoff
 from node.replication.data_loss import PrimaryLostData, is_data_loss, refuses_data_loss
 from node.replication.full_sync import FullSync, load_mode
-from node.replication.handshake import Continue, FullResync, HandshakeRefused, ReplicaAnnouncement, ask, greet
+from node.replication.handshake import (
+    Continue,
+    FullResync,
+    HandshakeRefused,
+    ReplicaAnnouncement,
+    ask,
+    greet,
+    identify,
+)
 from node.replication.load import SnapshotLoader
 from node.replication.receive import SnapshotReceiver
 from node.replication.stream import Stream
@@ -349,6 +357,8 @@ class Follower:
             self._set_state(LinkState.HANDSHAKE)
             log.notice("Non blocking connect for SYNC fired the event.")
             await greet(connection, self._introduction(), log, timeout_s)
+            if self.cluster is not None:
+                await identify(connection, self.cluster.primary_id, timeout_s)
             can_go_on = self._stream.backlog is not None and not self.stuck
             history = self._stream if can_go_on else None
             answer = await self._ask(connection, history, timeout_s)

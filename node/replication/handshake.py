@@ -4,6 +4,7 @@
     AUTH [user] password → +OK
     REPLCONF listening-port n, ip-address a, capa eof capa psync2, version v, set-cluster-node-id i → +OK
     each; errors there are not fatal
+    CLUSTER MYID → the id of our primary (only in a cluster)
     PSYNC id offset [FAILOVER] → +FULLRESYNC id offset | +CONTINUE [id] | an error
 
 Source: Redis's replication protocol (https://redis.io/docs/management/replication/, PSYNC's and REPLCONF's
@@ -94,6 +95,23 @@ async def greet(
             )
         elif not reply.startswith(b"+"):
             raise HandshakeRefused(f"Bad protocol from MASTER, it answered REPLCONF with '{shown(reply)}'")
+
+
+async def identify(stream: BufferedStream, primary_id: bytes, timeout_s: float) -> None:
+    """Checks that the peer is this member: another node may have its address now, and a sync would replace
+    our data with that node's. Raises HandshakeRefused, LinkError.
+
+    A peer passes unchecked if `masteruser` may not ask, or the command is renamed.
+    """
+    await stream.send(command([b"CLUSTER", b"MYID"]))
+    reply = await reply_line(stream, timeout_s)
+    if reply.startswith(b"$"):
+        reply = await reply_line(stream, timeout_s)
+    if reply != primary_id and not reply.startswith((b"-NOPERM", b"-NOAUTH", b"-ERR unknown")):
+        raise HandshakeRefused(
+            f"The node at {stream.peer} is not our primary {shown(primary_id)}: it answers '{shown(reply)}'",
+            soon=reply.startswith(b"-"),
+        )
 
 
 async def ask(

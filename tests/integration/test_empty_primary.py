@@ -140,3 +140,26 @@ def test_not_so_if_replicas_are_to_copy_the_loss(new_cluster: Callable[..., Clus
     wait_until(lambda: back.cluster("INFO")["cluster_state"] == "ok")
     wait_until(lambda: linked(shards.replica) and shards.replica.dbsize() == 0)
     assert "restarted without its data" not in again.log
+
+
+def test_a_restarted_replica_does_not_copy_another_node_at_its_primarys_address() -> None:
+    """The primary's volume is lost while all nodes are stopped."""
+    with Cluster(config={"save": "3600 1"}) as cluster:
+        lost, [replica] = cluster.primary_of("key"), cluster.replicas_of("key")
+        lost.call("SET", "key", "value")
+        wait_until(lambda: replica.call("DBSIZE"), "the replica has the key")
+        replica.call("SAVE")
+        others = [node for node in cluster.nodes if node not in (lost, replica)]
+        for node in (replica, lost, *others):
+            node.kill()
+        (lost.directory / "nodes.conf").unlink()
+        for node in (lost, replica, *others):
+            node.restart()
+        wait_until(
+            lambda: "is not our primary" in replica.log or not replica.call("DBSIZE"), "it has connected"
+        )
+        assert replica.call("DBSIZE") == 1
+        wait_until(lambda: "as failing" in replica.log, "the primary has failed")
+        replica.call("CLUSTER", "FAILOVER", "FORCE")
+        wait_until(lambda: replica.call("ROLE")[0] == b"master", "the replica takes over")
+        assert replica.call("DBSIZE") == 1
