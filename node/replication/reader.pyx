@@ -41,7 +41,10 @@ cdef class StreamReader(CompiledSource):
     agreed.
     """
 
-    def __init__(self, Client client not None, Stream stream not None, AofBuffer file not None, Policy policy not None, Dispatcher dispatcher not None):
+    def __init__(
+        self, Client client not None, Stream stream not None, AofBuffer file not None, Policy policy not None,
+        Dispatcher dispatcher not None,
+    ):
         self.client, self._stream, self._policy, self._dispatcher = client, stream, policy, dispatcher
         self._file, self._unsent_ack = file, b""
         self.last_io_ms, self.plain_fd = dispatcher.clients.clock.steady(), -1

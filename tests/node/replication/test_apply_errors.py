@@ -153,13 +153,16 @@ async def test_a_replica_that_lacks_writes_does_not_replace_a_primary_without_da
     client.call("CONFIG", "SET", "replica-refuse-empty-primary", "yes")
     node.replication.follower.cluster = SimpleNamespace(
         node_id=b"",
+        primary_id=b"a",
         knows_history=lambda _replid: True,
         may_confirm=lambda: True,
         replace_primary=lambda: orders.append("replace"),
     )
     await linked.say(wire(["NOSUCH"]))
     again = await primary.accept()
-    await again.greet()
+    assert await again.greet() == [b"CLUSTER", b"MYID"]
+    await again.say(b"$1\r\na\r\n")
+    assert (await again.request())[0] == b"PSYNC"
     snapshot = snapshot_of({})
     await again.say(b"+FULLRESYNC %b 5\r\n$%d\r\n" % (b"d" * 40, len(snapshot)) + snapshot)
     await primary.accept()
