@@ -35,6 +35,7 @@ SHAPES = {
     "two copies": ({"shards": 1, "replicas": 1, "witness": True}, "refuse"),
     "a survivor writes alone": ({"shards": 1, "replicas": 1, "witness": True}, "shrink"),
     "a moving slot": ({"shards": 2, "replicas": 2, "voters": True, "proxy": True}, "refuse"),
+    "a moving slot, and two copies": ({"shards": 2, "replicas": 1, "witness": True}, "refuse"),
     "a moving slot, and survivors write alone": ({"shards": 2, "replicas": 1, "witness": True}, "shrink"),
 }
 _values = count()
