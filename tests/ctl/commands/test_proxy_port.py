@@ -26,7 +26,7 @@ def test_the_port_is_named_kept_and_never_shared_with_another_cluster(
     assert line in created
     assert f"ctl shell\nApplications:   redis://127.0.0.1:{port}\n" in created
     assert "no proxy port 1" in ctl("create", *shape, "--proxy-port", "1", "--if-missing", status=1)
-    assert "give a node's own port" in ctl("status", "--addr", f"127.0.0.1:{port}", status=3)
+    assert "one address" in ctl("status", "--addr", f"127.0.0.1:{port}")
 
     ctl("stop")
     with socket.create_server(("127.0.0.1", port)):
