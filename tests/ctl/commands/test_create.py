@@ -318,6 +318,12 @@ def test_if_missing_names_the_remedy_for_a_lost_volume(ctl: Any) -> None:
         cluster.settle()
         (lost.directory / "nodes.conf").unlink()
         lost.restart()
+        wait_until(
+            lambda: all(
+                b"noaddr" in node.call("CLUSTER", "NODES") for node in cluster.nodes if node is not lost
+            ),
+            "all have found a stranger at its address",
+        )
         create = ["create", *(node.address for node in cluster.nodes), "--if-missing", "--yes"]
         refusal = " ".join(ctl(*create, status=1).split())
         assert f"{lost.address} is empty" in refusal
