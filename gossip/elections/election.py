@@ -117,6 +117,11 @@ RECHECK_MS = 1_000
 LOOK_PERIOD_MS = 100
 
 
+def _is_connecting(member: Member) -> bool:
+    """Whether it is a voter that we cannot ask yet, as just after our start."""
+    return member.votes and member.link is not None and not (member.link.is_open or member.unreachable)
+
+
 def _is_manual(request: Header) -> bool:
     return bool(request.message_flags & MessageFlag.FORCE_ACK) and not request.doubts
 
@@ -588,6 +593,7 @@ class Candidate:
         audience, attempt.spare = self._audience(), []
         if manual and ctx.is_large and len(attempt.votes) == 1 and not attempt.primary.failed:
             attempt.spare = self._spare_voters()
+        attempt.spare += [each for each in audience if _is_connecting(each) and each not in attempt.spare]
         spare = set(attempt.spare)
         links = open_links(each for each in audience if each not in spare)
         self._outgoing.send_voters(
@@ -616,7 +622,9 @@ class Candidate:
             self._ctx.timers.by(TimedTask.ELECTION, attempt.asked_ms + SPARE_MS)
         else:
             self._outgoing.send_all(open_links(attempt.spare), attempt.request)
-            attempt.spare = []
+            attempt.spare = list(filter(_is_connecting, attempt.spare))
+            if attempt.spare:
+                self._ctx.timers.by(TimedTask.ELECTION, self._ctx.now_ms + SPARE_MS)
 
     def _audience(self) -> list[Member]:
         """Who gets a request, the primaries and voters first."""

@@ -327,6 +327,21 @@ def test_a_replica_with_stale_data_is_not_a_candidate(
     assert replica.me.is_primary is stands
 
 
+def test_voters_are_asked_once_the_candidate_has_connected_to_them(cluster: InstantCluster) -> None:
+    a, b, c, replica, reporter, _ = cluster.cluster(3, 1)
+    fail(cluster, a, b, c)
+    for voter in (b, c):
+        cluster.freeze(voter)
+        replica.core.link_failed(replica.sees(voter).link.id, cluster.now_ms, refused=False)
+    cluster.until(lambda: all(replica.sees(voter).link for voter in (b, c)), 500)
+    cluster.say(reporter, replica, Fail(reporter.header(), a.id))
+    cluster.until(lambda: replica.logged("Starting a failover election"), 1_000)
+    cluster.run(120)
+    cluster.thaw(b)
+    cluster.thaw(c)
+    cluster.until(lambda: replica.me.is_primary, 200)
+
+
 def test_no_failover_means_no_candidate(cluster: InstantCluster) -> None:
     """cluster-replica-no-failover; the flag is announced, so that siblings do not count on it."""
     a, b, _, replica = cluster.cluster(3, 1, SETTINGS.replace(replica_no_failover=True))[:4]
