@@ -159,7 +159,7 @@ def test_a_restarted_replica_does_not_copy_another_node_at_its_primarys_address(
             lambda: "is not our primary" in replica.log or not replica.call("DBSIZE"), "it has connected"
         )
         assert replica.call("DBSIZE") == 1
-        wait_until(lambda: "as failing" in replica.log, "the primary has failed")
+        wait_until(lambda: b"master,fail," in replica.call("CLUSTER", "NODES"), "the primary has failed")
         replica.call("CLUSTER", "FAILOVER", "FORCE")
         wait_until(lambda: replica.call("ROLE")[0] == b"master", "the replica takes over")
         assert replica.call("DBSIZE") == 1
