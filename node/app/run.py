@@ -58,6 +58,7 @@ async def load_data(services: Services) -> None:
             services.migrations.old_keys.written_s = written_s
     if not found:
         loader = await services.reload.at_start(services.loading)
+        services.replication.has_lost_files = loader is None and _has_served(services)
         if loader is not None and (position := loader.position()) is not None:
             services.replication.restart_from(position, is_replica, loader.expired)
         if loader is not None and services.migrations is not None:
@@ -76,6 +77,18 @@ async def load_data(services: Services) -> None:
         services.cluster.order(lambda core, now_ms: core.adopt_keys(slots, now_ms))
         if has_lost_data(services.config, services.databases, services.replication.position()):
             services.cluster.order(lambda core, now_ms: core.lost_data(now_ms))
+        primary = services.cluster.core.state.me.primary
+        if primary is not None and slots & primary.slots:  # else it has just changed its shard
+            services.replication.follower.defend_files()
+    elif is_replica:
+        services.replication.follower.defend_files()
+
+
+def _has_served(services: Services) -> bool:
+    """Whether this node may have been a primary with data before its start."""
+    return (
+        not services.is_replica() if services.cluster is None else bool(services.cluster.core.state.me.slots)
+    )
 
 
 def _follow_unsharded_setting(services: Services, cluster: Cluster) -> None:

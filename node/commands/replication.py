@@ -155,6 +155,8 @@ def configure_link(
     replication: Replication, access: ClusterAccess, client: Client, argv: list[bytes]
 ) -> bytes:
     """The options of REPLCONF, except for ACK and GETACK."""
+    if [arg.upper() for arg in argv[1:]] == [b"LOST", b"FILES"]:
+        return b":%d\r\n" % replication.has_lost_files
     for name, value in zip(argv[1::2], argv[2::2], strict=True):
         option = name.lower()
         if option == b"set-cluster-node-id":

@@ -10,6 +10,10 @@ the result of a full sync before it replaces its own data. It keeps its own data
 - the snapshot is nearly empty: less than a hundredth of the keys held here (clients may already have written
   some).
 
+A replica that has restarted too may have missed a flush, so it also asks the primary (REPLCONF LOST FILES)
+whether that started without any data file, and has had no flush since. It defends only files that it keeps up
+to date: without persistence, a leftover snapshot may be of any age.
+
 The replica then keeps serving its data, logs the fact, and retries periodically. In a cluster it stands for
 election, as with CLUSTER FAILOVER FORCE; the primary becomes its replica and gets the data back. The primary
 does not serve until that has happened, or its replicas have shown that they have no more data than it has

@@ -53,6 +53,7 @@ from node.replication.handshake import (
     ReplicaAnnouncement,
     ask,
     greet,
+    has_lost_files,
     identify,
 )
 from node.replication.load import SnapshotLoader
@@ -69,6 +70,8 @@ from node.tls.contexts import Tls
 
 CONNECT_TIMEOUT_S = 5.0
 HELD_S = 1.0  # a link that lasted this long counts as stable
+
+_Identity = bytes | tuple[str, int] | None  # of a primary: its node ID, or outside a cluster its address
 
 
 class LinkState(Enum):
@@ -163,6 +166,8 @@ class Follower:
         self._may_differ = False  # from the primary's data, by changes of our own since the last full sync
         self.stuck = ""  # why writes are missing here; cleared by the next full sync
         self._data_of: tuple[str, int] | None = None  # the primary we have synced with since `follow`
+        self._files_of: _Identity = None  # the primary whose data we have loaded at start, until a sync
+        self._primary_lost_files = False  # as it has said on the current connection
         self._connected_at_s: float | None = None
         self.primary: tuple[str, int] | None = None
         self.state = LinkState.NONE
@@ -220,6 +225,8 @@ class Follower:
         self.primary = primary
         self._data_ms = None if data_age_ms is None else self._clock.update_steady() - data_age_ms
         self._data_of = None
+        if self._identity(primary) != self._files_of:
+            self._files_of = None
         if primary is None:
             self.stuck, self._may_differ = "", False
         self.down_since_ms = None
@@ -228,6 +235,15 @@ class Follower:
         self._ordered.set()
         if self._scope is not None:
             self._scope.cancel()
+
+    def defend_files(self) -> None:
+        """Call at start, if the data that was loaded is that of the primary that we are about to follow."""
+        config = self._config
+        if refuses_data_loss(config) and (config[directives.APPENDONLY] or config[directives.SAVE]):
+            self._files_of = self._identity(config[directives.REPLICAOF])
+
+    def _identity(self, address: tuple[str, int] | None) -> _Identity:
+        return address if self.cluster is None else self.cluster.primary_id
 
     @property
     def selected_db(self) -> int:
@@ -359,6 +375,7 @@ class Follower:
             await greet(connection, self._introduction(), log, timeout_s)
             if self.cluster is not None:
                 await identify(connection, self.cluster.primary_id, timeout_s)
+            self._primary_lost_files = bool(self._files_of) and await has_lost_files(connection, timeout_s)
             can_go_on = self._stream.backlog is not None and not self.stuck
             history = self._stream if can_go_on else None
             answer = await self._ask(connection, history, timeout_s)
@@ -470,7 +487,7 @@ class Follower:
     def _may_have_lost_data(self, answer: FullResync) -> bool:
         stream = self._stream
         return (
-            self._data_of == self.primary
+            (self.was_up or self._primary_lost_files)
             and answer.replid not in (stream.replid, stream.replid2)
             and refuses_data_loss(self._config)
             and not self.trusts_primary
@@ -522,7 +539,7 @@ class Follower:
         if self.has_record and self._aof.is_starting:
             applier.awaits_files = True
             self._aof.rewrite_if_due()
-        self._data_of = self.primary
+        self._data_of, self._files_of = self.primary, None
         self._connected_at_s = trio.current_time()
         self.trouble = ""
         self._set_state(LinkState.CONNECTED)

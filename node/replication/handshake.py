@@ -114,6 +114,12 @@ async def identify(stream: BufferedStream, primary_id: bytes, timeout_s: float) 
         )
 
 
+async def has_lost_files(stream: BufferedStream, timeout_s: float) -> bool:
+    """Whether the primary says so (`node.replication.data_loss`); only Shoal can. Raises LinkError."""
+    await stream.send(command([b"REPLCONF", b"LOST", b"FILES"]))
+    return await reply_line(stream, timeout_s) == b":1"
+
+
 async def ask(
     stream: BufferedStream, history: Stream | None, log: Log, timeout_s: float, *, failover: bool = False
 ) -> Continue | FullResync:

@@ -92,7 +92,8 @@ class Replication:
         self._nursery: trio.Nursery | None = None
         self._asked_offset = -1  # the offset for which `lagging` last requested acknowledgements
         self._withheld = False  # whether replicas are refused
-        self.on_role_change: list[Callable[[], None]] = []
+        self.has_lost_files = False  # see node.replication.data_loss
+        self.on_role_change: list[Callable[[], None]] = [self._accept_loss]
         self.on_demoted: list[Callable[[], None]] = []  # may redirect blocked clients first
         self.on_data_replaced: list[Callable[[], None]] = []
         self.on_link_client: list[Callable[[Client], None]] = []
@@ -136,6 +137,7 @@ class Replication:
         self.on_data_replaced.append(aof.start_anew)
         stream.on_new_id.append(aof.writer.stop_positions)
         aof.on_change.append(self.follower.recheck)
+        context.changes.on_flush.append(self._accept_loss)
         context.loop.writers.append(self.primary)
         context.clients.on_removed.append(self.primary.closed)
         context.config.on_change_of(
@@ -284,6 +286,9 @@ class Replication:
         for db_index, key in expired:
             self.stream.feed(db_index, command([b"DEL", key]))
         self.primary.flush()
+
+    def _accept_loss(self) -> None:
+        self.has_lost_files = False
 
     def follow_for(self, host: str, port: int, client: str) -> bool:
         """REPLICAOF from `client`; False if we already follow that primary."""

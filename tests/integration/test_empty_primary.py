@@ -163,3 +163,55 @@ def test_a_restarted_replica_does_not_copy_another_node_at_its_primarys_address(
         replica.call("CLUSTER", "FAILOVER", "FORCE")
         wait_until(lambda: replica.call("ROLE")[0] == b"master", "the replica takes over")
         assert replica.call("DBSIZE") == 1
+
+
+def wait_for_files(node: Server) -> None:
+    """A replica's AOF is complete only once the rewrite after its full sync has ended."""
+    idle = (b"aof_rewrite_in_progress:0", b"aof_rewrite_scheduled:0", b"master_link_status:up")
+    wait_until(lambda: set(idle) <= set(node.call("INFO").split()))
+    node.call("SAVE")
+
+
+def lose_data_files(node: Server) -> None:
+    node.kill()
+    for path in [*node.directory.glob("*.rdb"), *node.directory.glob("appendonlydir/*")]:
+        path.unlink()
+
+
+@pytest.mark.parametrize(
+    "config", [{"save": "3600 1"}, {"appendonly": "yes", "appendfsync": "always"}], ids=["RDB", "AOF"]
+)
+def test_a_restarted_replica_replaces_a_primary_without_files(new_cluster, config: dict[str, str]) -> None:
+    shards = Shards(new_cluster(3, config))
+    shards.fill()
+    first, replica = shards.nodes[0], shards.nodes[3]
+    wait_for_files(replica)
+    replica.kill()
+    lose_data_files(first)
+    first.restart()
+    replica.restart()
+    wait_until(lambda: replica.call("ROLE")[0] == b"master" or not replica.call("DBSIZE"), "it has decided")
+    assert replica.call("DBSIZE") == 300
+    back = client_of(first.port)
+    wait_until(lambda: linked(back) and back.dbsize() == 300, not_yet=redis.BusyLoadingError)
+
+
+@pytest.mark.parametrize("reason", ["flush before the restart", "flush after it", "no persistence"])
+def test_a_restarted_replica_copies_a_primary_that_is_meant_to_be_empty(new_cluster, reason: str) -> None:
+    shards = Shards(new_cluster(3, {} if reason == "no persistence" else {"appendonly": "yes"}))
+    shards.fill()
+    first, replica = shards.nodes[0], shards.nodes[3]
+    wait_for_files(replica)
+    replica.kill()
+    if reason == "flush before the restart":
+        first.call("FLUSHALL")
+        first.kill()
+    else:
+        lose_data_files(first)
+    first.restart()
+    if reason == "flush after it":
+        wait_until(lambda: b"cluster_state:ok" in first.call("CLUSTER", "INFO"))
+        first.call("FLUSHALL")
+    replica.restart()
+    ours = client_of(replica.port)
+    wait_until(lambda: linked(ours) and ours.dbsize() == 0, not_yet=redis.BusyLoadingError)
