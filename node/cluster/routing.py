@@ -11,7 +11,7 @@ Source: the Redis cluster specification, "MOVED redirection", "ASK redirection",
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container
+from collections.abc import Callable, Collection
 
 from gossip.core import Core
 from gossip.member import Member
@@ -65,7 +65,7 @@ class Router:
         self.served_readonly = bytearray(SLOT_COUNT)
         self._own = self._readable = self._migrating_slots = SlotSet()
         self._suspended: set[int] = set()
-        self.in_flight: Container[tuple[int, bytes]] = ()
+        self.in_flight: Collection[tuple[int, bytes]] = ()
         self.in_doubt: set[int] = set()
 
     def rebuild(self) -> None:

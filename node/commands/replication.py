@@ -164,6 +164,8 @@ def configure_link(
             replication.primary.replicas.of(client).node_id = value[:128]  # we may hear of that node soon
             if value.decode("latin-1") not in members:
                 raise CommandError(b"ERR Unknown node %b" % value[:128])
+        elif option == b"close-senders":
+            access.migrations.key_moves.close_senders(client, integer(value))
         elif option == b"grace-period":
             duration_ms = bounded(value, 0, ANNOUNCED_MS_MAX, b"ERR value is out of range")
             replication.primary.grace.announce(duration_ms)

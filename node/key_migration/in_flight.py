@@ -14,7 +14,7 @@ In a shard with a record a flush waits too, since a successor removes only the c
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 from node.client.blocks import Block
 from node.client.client import Client
@@ -44,6 +44,9 @@ class KeysInFlight:
 
     def __contains__(self, key: object) -> bool:
         return key in self._waiting
+
+    def __iter__(self) -> Iterator[DatabaseKey]:
+        return iter(self._waiting)
 
     def __len__(self) -> int:
         return len(self._waiting)

@@ -20,7 +20,6 @@ from functools import partial
 
 import trio
 
-from gossip.node_lines import parse_slots, split_reply
 from gossip.slots import SlotSet
 from node.base.errors import CommandError
 from node.client.blocks import Block
@@ -104,7 +103,7 @@ class KeyMoves:
 
     async def confirm(self, ticket: Ticket) -> bool:
         """The change that is confirmed repeats that the slot is open."""
-        replication, confirmed = self._replication, trio.Event()
+        replication = self._replication
         with trio.move_on_after(self._config[directives.MIN_REPLICAS_ACKNOWLEDGE_TIMEOUT] / 1000):
             while replication.primary.offset_held:
                 await trio.sleep(RETRY_S)
@@ -112,12 +111,17 @@ class KeyMoves:
                 return False
             target = self._cluster.core.state.migrating[ticket.slot]
             self._open_slots.propagate(ticket.slot, [b"MIGRATING", target.node_id.encode()], with_next=True)
-            cancel = replication.when_confirmed(replication.stream.offset, confirmed.set)
-            try:
-                await confirmed.wait()
-            finally:
-                cancel()
-        return confirmed.is_set() and self._is_valid(ticket)
+            await self._confirmed(replication.stream.offset)
+            return self._is_valid(ticket)
+        return False
+
+    async def _confirmed(self, offset: int) -> None:
+        confirmed = trio.Event()
+        cancel = self._replication.when_confirmed(offset, confirmed.set)
+        try:
+            await confirmed.wait()
+        finally:
+            cancel()
 
     def doubt(self, ticket: Ticket, db: Database, keys: list[bytes]) -> None:
         if self._is_valid(ticket):
@@ -138,17 +142,53 @@ class KeyMoves:
 
     def report_empty(self, client: Client, slot: int) -> bytes | Block:
         """The reply of GETKEYSINSLOT without keys. A tool ends the move on it, so no key may come back."""
-        replication, offset = self._replication, self._replication.stream.data_offset
-        core = self._cluster.core
+        core, replication = self._cluster.core, self._replication
         if core.record and core.record.is_active and not self._epoch and slot in core.state.migrating:
             return _NOT_EMPTY_YET  # the leader may have keys that this node lacks
-        if not self._is_leaving(slot) or replication.is_confirmed(offset):
+        ticket = self.ticket(slot)
+        if ticket is None or (
+            self._is_quiet(slot) and replication.is_confirmed(replication.stream.data_offset)
+        ):
             return bulks([])
         if not client.may_block or replication.primary.offset_held:
             return _NOT_EMPTY_YET
-        cancel = replication.when_confirmed(offset, lambda: self._clients.unblock(client, bulks([])))
+        scope = trio.CancelScope()
+
+        async def report() -> None:
+            with scope:
+                while replication.primary.offset_held or not self._is_quiet(slot):
+                    await trio.sleep(RETRY_S)
+                await self._confirmed(replication.stream.data_offset)
+            if not scope.cancel_called:
+                self._clients.unblock(client, bulks([]) if self._is_valid(ticket) else _NOT_EMPTY_YET)
+                self._loop.end_turn()
+
+        self._start_task(report)
         deadline_ms = client.now_ms + self._config[directives.MIN_REPLICAS_ACKNOWLEDGE_TIMEOUT]
-        return Block(b"wait", deadline_ms, lambda: _NOT_EMPTY_YET, cancel)
+        return Block(b"wait", deadline_ms, lambda: _NOT_EMPTY_YET, scope.cancel)
+
+    def _is_quiet(self, slot: int) -> bool:
+        """Whether no RESTORE for the slot can be under way. One may be for a key that has expired since."""
+        flying = (self._databases[index].key_slot(key) for index, key in self._cluster.router.in_flight)
+        return slot not in self._doubts and slot not in flying
+
+    def close_senders(self, client: Client, slot: int) -> None:
+        """REPLCONF CLOSE-SENDERS on a target: closes the other connections of that name. Raises CommandError.
+
+        The reply waits for a change to be confirmed, which shows that no successor has such connections.
+        """
+        state = self._cluster.core.state
+        if not client.name.startswith(_NAME):
+            raise CommandError(b"ERR This connection is not that of a migration's source")
+        if state.me.is_replica or slot not in state.importing or self._replication.primary.offset_held:
+            raise CommandError(b"TRYAGAIN This node is not a primary that imports the slot")
+        for other in list(self._clients):
+            if other is not client and other.name == client.name:
+                other.close("its MIGRATE has been given up")
+        if self._cluster.core.record is not None:
+            source_id = state.importing[slot].node_id.encode()
+            self._open_slots.propagate(slot, [b"IMPORTING", source_id], with_next=False)
+            self._open_slots.hold_reply(client)
 
     def check_flush(self) -> None:
         """Raises CommandError for a flush that could not wait: it is part of a request for another slot."""
@@ -219,11 +259,7 @@ class KeyMoves:
             await _call_all(client, [naming(ticket)])
             if not await self.confirm(ticket):
                 raise _NotYetError("this shard confirms no writes")
-            _, nodes = await _call_all(
-                client, [[b"CLIENT", b"KILL", b"NAME", ticket.name], [b"CLUSTER", b"NODES"]]
-            )
-            if not (isinstance(nodes, bytes) and _is_importing(nodes, slot)):
-                raise _NotYetError("it is not a primary that imports the slot")
+            await _call_all(client, [[b"REPLCONF", b"CLOSE-SENDERS", b"%d" % slot]])
             for db_index, names in keys:
                 for at in range(0, len(names), BATCH_KEYS):
                     requests = [[b"SELECT", b"%d" % db_index]]
@@ -232,20 +268,8 @@ class KeyMoves:
                     await _call_all(client, requests)
 
 
-async def _call_all(client: Connection, requests: list[list[bytes]]) -> list[object]:
+async def _call_all(client: Connection, requests: list[list[bytes]]) -> None:
     """Raises LinkError, or the first ReplyError."""
-    replies = await client.pipeline(requests)
-    for reply in replies:
+    for reply in await client.pipeline(requests):
         if isinstance(reply, ReplyError):
             raise reply
-    return list(replies)
-
-
-def _is_importing(nodes: bytes, slot: int) -> bool:
-    """Whether the reply of CLUSTER NODES is that of a primary which imports the slot."""
-    try:
-        lines = split_reply(nodes.decode("utf-8", "replace"))
-        own = [line for line in lines if {"myself", "master"} <= set(line.flags.split(","))]
-        return any(slot in parse_slots(line.slots)[2] for line in own)
-    except ValueError:
-        return False

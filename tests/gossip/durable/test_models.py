@@ -31,6 +31,7 @@ def slow(*cases: str) -> list[object]:
         "data FLOOR",
         "lease",
         "handover",
+        "key_move",
         *slow("reservation", "data POSITIONS", "data STREAMS"),
     ],
 )
@@ -92,6 +93,18 @@ def test_the_invariant_holds(tmp_path: Path, case: str) -> None:
             "handover NO_FINAL_ANSWER",
             "handover NO_WAIT_FOR_TAKEN",
             "handover NO_LASTING_BAR",
+            # invariant 9
+            "key_move NO_CONFIRMED_ASK",
+            "key_move NO_CONFIRMED_END",
+            "key_move NO_HELD_WRITES",
+            "key_move NO_HELD_ASK",
+            "key_move NO_QUIET_END",
+            "key_move NO_CONFIRMED_SENDER",
+            "key_move NO_DOUBT_AFTER_ELECTION",
+            "key_move NO_CLOSED_LINKS",
+            "key_move NO_DELETED_COPIES",
+            "key_move NO_CONFIRMED_TARGET",
+            "key_move NO_DOUBT_AFTER_TIMEOUT",
             # assumptions
             "data REJOIN NO_KEPT_FILES",
             "data FLOOR NO_KEPT_FLOOR",
@@ -103,7 +116,9 @@ def test_the_invariant_fails_without_a_rule(tmp_path: Path, case: str) -> None:
     assert check(case, tmp_path)
 
 
-@pytest.mark.parametrize("case", slow("register CHANGE", "reservation", "data RESTARTS", "lease", "handover"))
+@pytest.mark.parametrize(
+    "case", slow("register CHANGE", "reservation", "data RESTARTS", "lease", "handover", "key_move")
+)
 def test_the_model_makes_progress(tmp_path: Path, case: str) -> None:
     assert check(f"{case} FINISHES", tmp_path)
 

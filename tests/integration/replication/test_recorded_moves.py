@@ -256,6 +256,28 @@ def test_a_key_that_expires_in_flight_is_served_on_neither_side(cluster: Cluster
         wait_until(lambda: not source.call("CLUSTER", "COUNTKEYSINSLOT", SLOT))
         with pytest.raises(Error, match="TRYAGAIN"):
             source.call("SET", "b", 2)
+        with pytest.raises(Error, match="TRYAGAIN"):  # or the move would end before the RESTORE arrives
+            source.call("CLUSTER", "GETKEYSINSLOT", SLOT, 1)
+
+
+def test_a_target_that_may_be_replaced_settles_no_doubt(cluster: Cluster) -> None:
+    """The connections of earlier senders would be on its successor."""
+    source, target = cluster.primary_of("b"), cluster.primary_of("a")
+    (successor,), (target_replica,) = cluster.replicas_of("b"), cluster.replicas_of("a")
+    set_voters(cluster, [source, successor, target_replica])
+    open_slot(source, target)
+    source.call("DEL", "b")
+    target_replica.pause()
+    target.call("DEBUG", "FAULT", "CUT-OFF", 600_000, source.node_id, successor.node_id)
+    successor.call("CLUSTER", "FAILOVER")
+    wait_until(lambda: successor.call("ROLE")[0] == b"master")
+    eventually(lambda: successor.call("SET", "c", 1))
+    for request in (("CLUSTER", "GETKEYSINSLOT", SLOT, 1), ("GET", "b")):
+        with pytest.raises(Error, match="TRYAGAIN"):
+            successor.call(*request)
+    target.call("DEBUG", "FAULT", "HEAL")
+    target_replica.resume()
+    eventually(lambda: successor.call("CLUSTER", "GETKEYSINSLOT", SLOT, 1) == [])
 
 
 def test_a_flush_runs_once_the_keys_have_landed(cluster: Cluster) -> None:
@@ -534,7 +556,7 @@ def test_an_open_slot_is_synced_before_a_write_depends_on_it(cluster: Cluster) -
 def test_a_restricted_masteruser_removes_copies(cluster: Cluster) -> None:
     source, target = cluster.primary_of("b"), cluster.primary_of("a")
     (replica,) = cluster.replicas_of("b")
-    rules = "on >secret ~* +psync +replconf +ping +cluster|nodes +client|kill +select +asking +del"
+    rules = "on >secret ~* +psync +replconf +ping +select +asking +del"
     for node in cluster.nodes:
         node.call("ACL", "SETUSER", "nodes", *rules.split())
     replica.call("CONFIG", "SET", "masteruser", "nodes", "masterauth", "secret")
