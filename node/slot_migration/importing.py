@@ -17,7 +17,8 @@ does not know the outcome yet, it uses no grant but asks for another pause (`gos
 why). So it does during a manual failover: its successor would not get the slots, and the shard would split.
 
 Between shards with records, the import stays GRANTED until those have decided (`gossip.durable.moves`). Once
-its keys are published, nothing else can make it fail.
+its keys are published, nothing else can make it fail. Keys go on expiring at the source meanwhile; published
+ones expire here by themselves.
 
 An import that takes the node above maxmemory fails, whatever the eviction policy: evicted keys would be lost
 for nothing if the import failed later.
@@ -43,7 +44,11 @@ MESSAGE_BYTES = 1024  # more than any message of the protocol itself
 OUT_OF_MEMORY = "Ran out of memory (OOM) during slot import"
 NOT_REPLICATED = "The target's replicas did not acknowledge the migration in time"
 CANNOT_TAKE_OVER = "The target is handing over slots itself, or failing over"
-_WITH_DATA = (MigrationState.RECEIVING, MigrationState.WAITING_FOR_PAUSED, MigrationState.FAILOVER_REQUESTED)
+_BEFORE_GRANT = (
+    MigrationState.RECEIVING,
+    MigrationState.WAITING_FOR_PAUSED,
+    MigrationState.FAILOVER_REQUESTED,
+)
 
 
 class ImportDeps(Protocol):
@@ -91,6 +96,11 @@ class Import:
         is_staged = not (self.job.ended or self.is_published)
         return is_staged and bool(self.staging.count or self._unapplied_bytes() > MESSAGE_BYTES)
 
+    @property
+    def _takes_data(self) -> bool:
+        state = self.job.state
+        return state in _BEFORE_GRANT or (state is MigrationState.GRANTED and not self.is_published)
+
     def _unapplied_bytes(self) -> int:
         return 0 if self._client is None else self._client.pending_bytes()
 
@@ -114,7 +124,7 @@ class Import:
                 self.fail(OUT_OF_MEMORY)
             else:
                 self._heard(arg, argv[3:])
-        elif not self.job.ended and self.job.state is not MigrationState.CLEANING_UP:
+        elif not (self.job.ended or self.is_published) and self.job.state is not MigrationState.CLEANING_UP:
             self._apply(argv)
         return True
 
@@ -125,7 +135,7 @@ class Import:
 
     def take_ordinary(self, requests: list[list[bytes]]) -> int:
         """Applies the leading requests that are ordinary changes; returns how many."""
-        if self._client is None or self.job.state not in _WITH_DATA or self._is_out_of_memory():
+        if self._client is None or not self._takes_data or self._is_out_of_memory():
             return 0
         self.heard_ms = self._node.now_ms()
         done = self.staging.apply_ordinary(self._client, requests)
@@ -133,7 +143,7 @@ class Import:
         return done
 
     def _apply(self, argv: list[bytes]) -> None:
-        if self.job.state not in _WITH_DATA:
+        if not self._takes_data:
             self.fail("The source sent data too early")
             return
         client = self._client
@@ -166,7 +176,7 @@ class Import:
             self._waits += 1
             if state is MigrationState.FAILOVER_REQUESTED:
                 self.job.move(MigrationState.WAITING_FOR_PAUSED)
-        elif arg == b"RECORDED-GRANT" and state in _WITH_DATA and (grant := protocol.read_grant(rest)):
+        elif arg == b"RECORDED-GRANT" and state in _BEFORE_GRANT and (grant := protocol.read_grant(rest)):
             self.recorded_grant = grant
         elif arg == b"FAILOVER-GRANTED" and state is MigrationState.FAILOVER_REQUESTED:
             self._granted(rest)
