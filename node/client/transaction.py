@@ -25,7 +25,7 @@ class CombinedCommand(Command):
         self.flags = flags
         self.positions: list[tuple[int, KeyFlag]] = []
         self.databases: list[Database] = []
-        self.spans = self.has_patterns = self.has_links = False
+        self.spans = self.has_patterns = self.has_links = self.has_keyless_script = False
 
     def keys_of(self, argv: list[bytes]) -> list[tuple[int, KeyFlag]]:  # noqa: ARG002  those of as_one
         return self.positions
@@ -44,7 +44,9 @@ def as_one(client: Client, execute: Command, flags: int) -> tuple[Command, list[
         if index is not None and 0 <= index < len(client.databases):
             database = client.databases[index]
         with suppress(ValueError):  # the handler reports a malformed request
-            for position, key_flags in command.keys_of(request):
+            keys = command.keys_of(request)
+            combined.has_keyless_script |= command.runs_script and not (keys or database.is_unsharded)
+            for position, key_flags in keys:
                 combined.positions.append((len(argv), key_flags))
                 combined.databases.append(database)
                 argv.append(request[position])

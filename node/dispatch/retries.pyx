@@ -163,11 +163,13 @@ cdef class Retries:
 
     def _claim_due(self, Client client not None):
         cdef Waiter waiter = client.key_block
+        cdef Topic* key = waiter.keys.first.topic
+        cdef int slot = client.db.slot_for(key.name, key.size)
+        cdef bint is_held = self._checks.state.holds != NULL and self._checks.state.holds[slot]
         self._clock.refresh()
-        if self._checks.state.flags & PAUSED:  # claiming is a write
+        if self._checks.state.flags & PAUSED or is_held or self._checks.state.is_reserved(slot, True):  # claiming is a write
             self._claim_later(waiter, CLAIM_AGAIN_MS)
             return
-        cdef Topic* key = waiter.keys.first.topic
         key.pins += 1
         try:
             self._retry(waiter, key)

@@ -23,6 +23,7 @@ from node.base.errors import CommandError
 from node.base.faults import Faults
 from node.client.blocks import POSTPONED, Block
 from node.client.client import Client
+from node.client.transaction import CombinedCommand
 from node.cluster.service import Cluster
 from node.context import NodeContext
 from node.dispatch.blocking import Blocking
@@ -212,6 +213,8 @@ class Migrations:
         self, client: Client, command: Command, _argv: list[bytes], slots: list[int]
     ) -> Block | None:
         """Blocks requests for slots whose owner is about to change."""
+        if isinstance(command, CombinedCommand) and command.has_keyless_script:
+            slots = [*slots, -1]  # the script may write to any slot
         return next(filter(None, (self._slot_pause.check(client, command, slot) for slot in slots)), None)
 
     def establish(self, client: Client, args: list[bytes]) -> bytes | Block:
