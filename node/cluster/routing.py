@@ -75,7 +75,7 @@ class Router:
         own = readable = migrating = SlotSet()
         if self._core.ok:
             if state.me.is_primary:
-                own = readable = state.me.slots
+                own = readable = state.me.slots - self._core.closed_slots
                 migrating = slots_of(state.migrating) & own
             elif state.my_primary is not None:
                 readable = state.my_primary.slots
@@ -141,6 +141,8 @@ class Router:
         if command.name == b"MIGRATE" and (slot in state.migrating or slot in state.importing):
             return None  # keys of an open slot may be moved from wherever they are
         if owner.myself:
+            if client.in_unit and slot in self._core.closed_slots:
+                return TRYAGAIN  # another shard may serve it by now, and a running script cannot wait
             target = state.migrating.get(slot)
             if target is None or (
                 self._is_admitted(client, asking) and not _spans(client, command, argv, keys)

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from xxhash import xxh3_64_digest
 
-from gossip.slots import SLOT_COUNT
+from gossip.slots import SLOT_COUNT, SlotSet
 from node.base.errors import CommandError
 from node.client.client import Client
 from node.commands.cluster_access import ClusterAccess
+from node.dataset.database import count_in_slots
 from node.registry import args
 from node.registry.spec import NO_AUTH, NOSCRIPT, SKIP_MONITOR, SKIP_SLOWLOG, STALE, Route, Trait, command
 from node.resp.encode import array, bulk, bulks, integer
@@ -23,6 +24,7 @@ def coverage(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes:
 
     The reply has the bitmap of its slots, each migrating slot with its target, the number of keys in the
     slots that are not moving, and with DIGESTS a hash of each key in the given or else the migrating slots.
+    While a handover between durable shards leaves keys on both, they report no slots.
     Only links may send it, so it needs no permission of its own.
     """
     if not client.origin_id:
@@ -30,13 +32,15 @@ def coverage(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes:
     given = [args.integer(arg) for arg in argv[2:]]
     if (len(argv) > 1 and argv[1].upper() != b"DIGESTS") or not all(0 <= slot < SLOT_COUNT for slot in given):
         raise args.syntax_error()
-    state, db = access.cluster.core.state, client.db
+    core, db = access.cluster.core, client.db
+    state, record = core.state, core.record
+    is_undecided = core.closed_slots or (record and count_in_slots([db], record.moving - state.me.slots))
     migrating = {slot: target for slot, target in state.migrating.items() if slot in state.me.slots}
     importing = [slot for slot in state.importing if slot not in state.me.slots]
     digested = (given or list(migrating)) if len(argv) > 1 else []
     return array(
         [
-            bulk(state.me.slots.bitmap()),
+            bulk((SlotSet() if is_undecided else state.me.slots).bitmap()),
             array([bulks([b"%d" % slot, target.node_id.encode()]) for slot, target in migrating.items()]),
             integer(db.count - sum(map(db.slot_count, [*migrating, *importing]))),
             bulks([xxh3_64_digest(key) for slot in digested for key in db.slot_keys(slot, db.count)]),

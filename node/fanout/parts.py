@@ -170,6 +170,8 @@ class LocalShard(NamedTuple):
         state = self.core.state
         migrating = {slot: target.node_id for slot, target in state.migrating.items() if slot in owned}
         slots = owned
+        if self.core.closed_slots and not query.allows_partial:  # another shard may serve them by now
+            slots -= self.core.closed_slots
         if wanted.imported is not None:
             slots = wanted.imported & ((owned | SlotSet(state.importing)) - SlotSet(migrating))
             migrating = {}
