@@ -204,7 +204,7 @@ class Services:
     def _snapshot_position(self) -> StreamPosition | None:
         if self.cluster is not None:
             self.cluster.sync_slots()
-        return None if self.is_importing() else self.replication.position()
+        return self.replication.position_for_file(is_importing=self.is_importing())
 
     def _role_letter(self) -> str:
         if self.as_sentinel:

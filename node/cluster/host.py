@@ -66,8 +66,9 @@ class DataHost:
 
     def loaded(self, snapshot: StreamPosition | None) -> None:
         """Notes the position of the files that the node has started from: an AOF's, or else `snapshot`."""
-        in_snapshot = ShardPosition.parse(snapshot.in_shard) if snapshot else None
-        if position := self._aof.writer.last_position or in_snapshot:
+        if snapshot is not None:  # an AOF that is made of this data must state it too
+            self._aof.writer.last_position = ShardPosition.parse(snapshot.in_shard)
+        if position := self._aof.writer.last_position:
             self._saved = SavedPosition(position.shard, position.epoch, UNKNOWN_HISTORY, position.offset)
         elif snapshot is not None:
             with suppress(ValueError):  # a file of another server may have any id

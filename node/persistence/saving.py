@@ -19,7 +19,6 @@ from __future__ import annotations
 
 import math
 import os
-import secrets
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -211,15 +210,14 @@ class SnapshotSaver:
     def flushed(self) -> None:
         """After FLUSHALL: cancels a background save and saves again, so the data cannot come back.
 
-        The stream does not have the flush yet, and may go on without it after a failover. So the file gets a
-        replication id of its own, from which no partial resync can start.
+        The stream does not have the flush yet, and may go on without it after a failover.
         """
         self.cancel("a flush")
         running = self._nursery is not None and StateFlag.LOADING not in self._server_state
         if running and self._config[directives.SAVE]:
             position = self.position()
             with suppress(SaveError):  # already logged
-                self._save(position and position._replace(replid=secrets.token_hex(20).encode()))
+                self._save(position and position.without_resync())
 
     # Saving in the background
 

@@ -10,6 +10,7 @@ Source: the RDB format as `node.formats.rdb.file` describes it.
 
 from __future__ import annotations
 
+import secrets
 import time
 from collections.abc import Callable, Iterator
 from functools import partial
@@ -44,6 +45,10 @@ class StreamPosition(NamedTuple):
     replid: bytes
     offset: int
     in_shard: bytes = b""
+
+    def without_resync(self) -> StreamPosition:
+        """The same under a replication id of its own, from which no partial resync can start."""
+        return self._replace(replid=secrets.token_hex(20).encode())
 
 
 class AuxData(Protocol):

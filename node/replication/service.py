@@ -190,6 +190,15 @@ class Replication:
         db = stream.selected_db if self.is_primary else self.follower.selected_db
         return StreamPosition(db, stream.replid, stream.offset, self.primary.shard_position())
 
+    def position_for_file(self, *, is_importing: bool) -> StreamPosition | None:
+        """Like `position`. An election compares a durable shard's files, even those that allow no resync."""
+        if not is_importing and (position := self.position()):
+            return position
+        stream, in_shard = self.stream, self.primary.shard_position()
+        if not in_shard or stream.is_torn or self.follower.gave_up_data:
+            return None
+        return StreamPosition(0, stream.replid, stream.offset, in_shard).without_resync()
+
     def data_age_ms(self, now_ms: int) -> int | None:
         """How long ago a replica's data last matched its primary's; None if never, and on a primary."""
         return self.follower.data_age_ms(now_ms)
