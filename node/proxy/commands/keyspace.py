@@ -32,7 +32,7 @@ from node.proxy.sessions.handlers import gathers
 from node.resp.encode import OK, command, integer
 
 _NOT_SERVED = b"-CLUSTERDOWN The request needs every shard, and not all of them answered in time\r\n"
-_PARTLY_DONE = b"-UNCONFIRMED Not every shard has confirmed the change. Repeat the request.\r\n"
+_PARTLY_DONE = b"-UNCONFIRMED Not every shard has confirmed the change. Repeat the request. "
 
 
 class _Part(NamedTuple):
@@ -57,6 +57,7 @@ class _Sweep:
         self._harmless = harmless
         self._retry_budget = cluster.sender.retry_budget()
         self._fenced: set[PoolLink] = set()
+        self.has_run = False  # on any node
         self.owners: list[_Part] = []
         self.importers: list[_Part] = []
 
@@ -147,6 +148,7 @@ class _Sweep:
         if replies is None:
             raise NoLinkError(UNKNOWN if cluster.is_write and self._requests else None)
         checked([reply for reply in replies if reply != self._harmless])
+        self.has_run = True
         if is_fenced and replies.pop() != integer(1):
             raise NoLinkError  # the fence has expired
         if not link.is_native:
@@ -196,13 +198,15 @@ async def change_every_shard(cluster: ClusterClient, argv: list[bytes], harmless
     check, change = _Sweep(cluster, []), _Sweep(cluster, argv, harmless=harmless)
     replies: list[bytes] = []
     await check.complete()
-    while True:
-        is_complete = await change.attempt()
-        replies += [part.reply for part in change.owners]
-        if is_complete:
-            return replies
-        try:
+    try:
+        while True:
+            is_complete = await change.attempt()
+            replies += [part.reply for part in change.owners]
+            if is_complete:
+                return replies
             await check.pause()
             await check.complete()
-        except PartFailedError:
-            raise PartFailedError(_PARTLY_DONE) from None
+    except PartFailedError as failed:
+        if change.has_run and not failed.reply.startswith(b"-UNCONFIRMED"):
+            raise PartFailedError(_PARTLY_DONE + failed.reply[1:]) from None
+        raise
