@@ -1,0 +1,180 @@
+"""Two durable shards: requests, timers and snapshots that reach a slot without naming its keys."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from itertools import count
+from socket import SHUT_RDWR
+from time import monotonic
+
+import pytest
+
+from gossip.slots import key_slot
+from shoal.testing import Cluster, Error, Server
+from waiting import TIMEOUT_S, wait_until
+from whole_cluster.connection import Connection
+
+pytestmark = pytest.mark.extended
+
+SLOT = key_slot(b"b")
+CONFIG = {
+    "min-replicas-to-acknowledge": 1,
+    "min-replicas-acknowledge-timeout": 60_000,
+    "cluster-node-timeout": 60_000,
+    "cluster-proxy-timeout": 60_000,
+    "enable-debug-command": "yes",
+}
+eventually = partial(wait_until, not_yet=Error)
+
+
+def connect(port: int) -> Connection:
+    return Connection(port, None, {}, TIMEOUT_S)
+
+
+def has_recorded(node: Server, state: str) -> bool:
+    lines = (node.directory / "nodes.conf").read_text().splitlines()
+    return any(line.startswith("vars shoal-record ") and f":{state}:" in line for line in lines)
+
+
+class Handover:
+    """Moves the slot of `b`. That of `c` stays on the source, and `a` is on the target."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster = cluster
+        self.source, self.target = cluster.primary_of("b"), cluster.primary_of("a")
+        self.replicas = (*cluster.replicas_of("b"), *cluster.replicas_of("a"))
+        ids = sorted(node.node_id.encode() for node in (self.target, *self.replicas))
+        if (voters := self.source.call("CLUSTER", "VOTERS"))[3] != ids:
+            self.source.call("CLUSTER", "VOTERS", "SET", voters[1], *ids)
+        for node in cluster.nodes:
+            wait_until(lambda node=node: node.call("CLUSTER", "VOTERS")[3::2] == [ids, None])
+            wait_until(lambda node=node: b"shard_is_in_sync:1" in node.call("CLUSTER", "INFO"))
+
+    def begin(self) -> None:
+        self.source.call("DEBUG", "SLOTMIGRATION", "PREVENT-PAUSE", 1)
+        self.source.call("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", self.target.node_id)
+        wait_until(lambda: b"waiting-to-pause" in self.source.call("CLUSTER", "GETSLOTMIGRATIONS")[0])
+
+    def give(self) -> None:
+        """The source gives the slot, and the target's bus hears nothing more until `finish`."""
+        source = self.source
+        self.begin()
+        source.call("DEBUG", "FAULT", "CUT-OFF", 600_000, *(node.node_id for node in self.replicas))
+        source.call("DEBUG", "SLOTMIGRATION", "PREVENT-PAUSE", 0)
+        wait_until(lambda: "Giving slots" in source.log)
+        self.target.call("DEBUG", "FAULT", "CUT-OFF", 600_000, source.node_id, self.replicas[0].node_id)
+        source.call("DEBUG", "FAULT", "HEAL")
+        wait_until(lambda: has_recorded(source, "given"))
+
+    def finish(self) -> None:
+        self.target.call("DEBUG", "FAULT", "HEAL")
+        eventually(lambda: self.target.call("EXISTS", "b"))
+
+
+@pytest.fixture
+def handover() -> Iterator[Handover]:
+    with Cluster(shards=2, replicas=1, voters=True, proxy=True, config=CONFIG) as cluster:
+        yield Handover(cluster)
+
+
+def test_no_write_passes_the_pause(handover: Handover) -> None:
+    source, target = handover.source, handover.target
+    read = ("XREADGROUP", "GROUP", "g", "c", "BLOCK", 0, "CLAIM", 50, "STREAMS", "b", ">")
+    source.call("XGROUP", "CREATE", "b", "g", 0, "MKSTREAM")
+    source.call("XADD", "b", "*", "f", 1)
+    source.call(*read)
+    with ThreadPoolExecutor(1) as pool, connect(source.port) as consumer, connect(source.port) as writer:
+
+        def count_deliveries() -> int:
+            return next(done for done in count(1) if consumer.exchange(read)[0].startswith(b"-"))
+
+        deliveries = pool.submit(count_deliveries)
+        try:
+            writer.exchange(("MULTI",), ("GET", "c"), ("EVAL", "return redis.call('SET', '{b}new', 1)", 0))
+            handover.give()
+            writer.send(("EXEC",))
+            wait_until(lambda: b"cmd=exec" in source.call("CLIENT", "LIST") or source.call("DBSIZE") > 1)
+            handover.finish()
+            delivered = deliveries.result(TIMEOUT_S)
+            assert b"non local key" in writer.replies()[0]
+            assert target.call("XPENDING", "b", "g", "-", "+", 1)[0][3] == delivered
+        finally:
+            consumer.socket.shutdown(SHUT_RDWR)
+
+
+def test_a_source_shows_nothing_of_a_slot_that_it_has_given(handover: Handover) -> None:
+    """It cannot know whether the target has changed the keys since."""
+    source, coordinator = handover.source, handover.replicas[1]
+    source.call("TS.ADD", "b", 1, 1, "LABELS", "l", "v")
+    coordinator.call("CONFIG", "SET", "cluster-proxy-timeout", 1)
+    handover.give()
+    for keys in ([0], [1, "c"]):
+        with pytest.raises(Error, match="undeclared keys"):
+            source.call("EVAL_RO", "return redis.call('TS.GET', 'b')", *keys)
+    assert source.call("CLUSTERSCAN", "0-{06S}-0")[1] == []  # from slot 0 on
+    with pytest.raises(Error, match="CLUSTERDOWN"):
+        coordinator.call("TS.MGET", "FILTER", "l=v")
+    handover.finish()
+    assert len(eventually(lambda: coordinator.call("TS.MGET", "FILTER", "l=v"))) == 1
+
+
+def test_a_proxy_port_counts_a_moving_key_once(handover: Handover) -> None:
+    source, target = handover.source, handover.target
+    source.call("SET", "b", 1)
+    with connect(handover.cluster.proxy_port) as client:
+        for _ in range(4):
+            source.call("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", target.node_id)
+            deadline_s = monotonic() + TIMEOUT_S
+            while source.call("CLUSTER", "COUNTKEYSINSLOT", SLOT) or has_recorded(target, "taken"):
+                assert client.call("DBSIZE") == 1
+                assert monotonic() < deadline_s
+            source, target = target, source
+
+
+def test_a_flush_that_one_shard_refuses_is_not_reported_as_undone(handover: Handover) -> None:
+    handover.target.call("SET", "a", 1)
+    with connect(handover.cluster.proxy_port) as client:
+        assert client.exchange(("FLUSHALL", "NEVER"))[0] == b"-ERR syntax error\r\n"
+        handover.source.call("CONFIG", "SET", "min-replicas-to-acknowledge", 2)
+        [reply] = client.exchange(("FLUSHALL",))
+    assert (reply.split()[0], handover.target.call("GET", "a")) == (b"-UNCONFIRMED", None)
+    assert b"NOREPLICAS" in reply
+
+
+@pytest.mark.parametrize("has_aof", [False, True])
+def test_a_snapshot_during_an_import_outranks_an_older_one(has_aof: bool) -> None:
+    """So does the AOF that a node makes of that snapshot when it starts."""
+    config = CONFIG | {"appendonly": "yes" if has_aof else "no", "save": ""}
+    with Cluster(shards=2, replicas=1, voters=True, config=config) as cluster:
+        handover = Handover(cluster)
+        target, replica = shard = handover.target, handover.replicas[1]
+        for node in shard:
+            node.call("CONFIG", "SET", "appendonly", "no")
+        target.call("SET", "a", 1)
+        replica.call("SAVE")
+        target.call("SET", "a", 2)
+        handover.begin()
+        target.call("SAVE")
+        replica.kill()
+        for _ in range(1 + has_aof):
+            target.kill()
+            target.restart()
+        replica.restart()
+        assert eventually(lambda: cluster.primary_of("a").call("GET", "a")) == b"2"
+
+
+def test_a_key_may_expire_while_the_target_records_the_move(handover: Handover) -> None:
+    source, target = handover.source, handover.target
+    source.call("SET", "b", 1)
+    source.call("SET", "{b}brief", 1, "EX", 3600)
+    target.call("DEBUG", "FAULT", "CUT-OFF", 600_000, *(node.node_id for node in handover.replicas))
+    source.call("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", target.node_id)
+    wait_until(lambda: any(b"failover-granted" in job for job in target.call("CLUSTER", "GETSLOTMIGRATIONS")))
+    handover.cluster.advance_clock(3600)
+    assert source.call("KEYS", "*") == [b"b"]
+    wait_until(lambda: source.call("CLUSTER", "COUNTKEYSINSLOT", SLOT) == 1)
+    target.call("DEBUG", "FAULT", "HEAL")
+    assert not any(b"failed" in job for job in target.call("CLUSTER", "GETSLOTMIGRATIONS"))
+    assert eventually(lambda: target.call("MGET", "b", "{b}brief")) == [b"1", None]
