@@ -27,7 +27,9 @@ class Marks:
 def shard_of(*slots: int) -> LocalShard:
     me = SimpleNamespace(slots=SlotSet(slots), is_primary=True)
     state = SimpleNamespace(me=me, migrating={}, importing={})
-    core = SimpleNamespace(state=state, ok=True, copies=SimpleNamespace(original=None))
+    core = SimpleNamespace(
+        state=state, ok=True, closed_slots=SlotSet(), copies=SimpleNamespace(original=None)
+    )
     return LocalShard(core, {}, None, lambda _argv: (step for step in ()))
 
 
