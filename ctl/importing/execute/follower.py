@@ -17,6 +17,7 @@ from abc import abstractmethod
 from collections import defaultdict, deque
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack
+from dataclasses import dataclass
 from functools import partial
 
 import trio
@@ -64,31 +65,34 @@ Fetched = dict[int, tuple[list[bytes], list[Entry]]]
 """By the offset at which they were read: keys, and the entries of those that exist."""
 
 
+@dataclass(frozen=True, slots=True)
+class FollowedShard:
+    """One shard of the `source` as it is when a sync starts, and where its keys go."""
+
+    source: LiveSource
+    number: int
+    history: History
+    shift: Shift
+    order: ImportOptions
+    into: ApplyContext
+
+
 class Follower(AsyncExitStack):
     """Follows one shard: `read` runs throughout, `load` once it `is_ready`, and then `apply`.
 
     `history` is the latest state of the source that the cluster has reached. All methods raise CtlError.
     """
 
-    def __init__(
-        self,
-        source: LiveSource,
-        shard: int,
-        history: History,
-        shift: Shift,
-        *,
-        order: ImportOptions,
-        into: ApplyContext,
-    ) -> None:
+    def __init__(self, shard: FollowedShard) -> None:
         super().__init__()
-        self.history = history
+        self.history = shard.history
         self.is_ready = trio.Event()
-        self._source = source
-        self._fleet = source.fleet
-        self._shard = shard
-        self._shift = shift
-        self._order = order
-        self._into = into
+        self._source = shard.source
+        self._fleet = shard.source.fleet
+        self._shard = shard.number
+        self._shift = shard.shift
+        self._order = shard.order
+        self._into = shard.into
         self._knows_deadlines: bool | None = None
         self._passing = trio.Semaphore(1)
 
@@ -172,18 +176,9 @@ class SourceFollower(Follower):
     `_received` and `_settled` are offsets in the stream: the cluster has all writes up to `_settled`.
     """
 
-    def __init__(
-        self,
-        source: LiveSource,
-        shard: int,
-        history: History,
-        shift: Shift,
-        *,
-        order: ImportOptions,
-        into: ApplyContext,
-    ) -> None:
-        super().__init__(source, shard, history, shift, order=order, into=into)
-        self._applier = StreamApplier(into, self._find_keys, shift.by_ms)
+    def __init__(self, shard: FollowedShard) -> None:
+        super().__init__(shard)
+        self._applier = StreamApplier(shard.into, self._find_keys, shard.shift.by_ms)
         self._received = self._settled = self._applied = 0
         self._replication_id = ""
         self._link: tuple[Address, BufferedStream] | None = None

@@ -38,7 +38,7 @@ from ctl.execute.gather import gather
 from ctl.execute.lock import Lock, LockLostError, locked
 from ctl.importing.execute.apply import ApplyContext
 from ctl.importing.execute.cutover import SourceWrites
-from ctl.importing.execute.follower import POLL_S, Follower, SourceFollower
+from ctl.importing.execute.follower import POLL_S, FollowedShard, Follower, SourceFollower
 from ctl.importing.execute.journal import ImportJournal
 from ctl.importing.execute.notifications import NotifiedFollower
 from ctl.importing.execute.run import ImportOptions
@@ -245,7 +245,7 @@ class SyncSession:
         kind: type[NotifiedFollower | SourceFollower] = NotifiedFollower if order.scans else SourceFollower
         for shard, history in enumerate(histories):
             shift = self._clocks.shift(shard)
-            follower = kind(self._source, shard, history, shift, order=order, into=destination)
+            follower = kind(FollowedShard(self._source, shard, history, shift, order, destination))
             self._followers.append(await stack.enter_async_context(follower))
         self._control = await stack.enter_async_context(Fleet(order.credentials))
 

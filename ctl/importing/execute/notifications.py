@@ -23,14 +23,11 @@ from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.gather import refused
 from ctl.execute.lock import KEY
 from ctl.execute.replication_link import link_errors
-from ctl.importing.execute.apply import ApplyContext
-from ctl.importing.execute.follower import POLL_S, Follower
-from ctl.importing.execute.run import ImportOptions, copy_by_scan, dumped
-from ctl.importing.execute.source import LiveSource
+from ctl.importing.execute.follower import POLL_S, FollowedShard, Follower
+from ctl.importing.execute.run import copy_by_scan, dumped
 from ctl.importing.execute.target import CHANGING, ResyncError, SourceLostDataError
 from ctl.importing.plan import History, lost_data
 from ctl.snapshot import Address
-from ctl.sources.execute.clocks import Shift
 from node.resp.client import Client, LinkError, Reply, ReplyError, encode_command
 
 PATTERN = "__key*@*__:*"
@@ -74,17 +71,8 @@ class NotifiedFollower(Follower):
     `_wanted`, `_answered` and `_settled` count PINGs: the cluster has all writes before the last of them.
     """
 
-    def __init__(
-        self,
-        source: LiveSource,
-        shard: int,
-        history: History,
-        shift: Shift,
-        *,
-        order: ImportOptions,
-        into: ApplyContext,
-    ) -> None:
-        super().__init__(source, shard, history, shift, order=order, into=into)
+    def __init__(self, shard: FollowedShard) -> None:
+        super().__init__(shard)
         self._subscribed_at = self.node
         self._stale: dict[int, set[bytes]] = defaultdict(set)
         self._wanted = self._answered = self._settled = 0
