@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Literal, NamedTuple
 
 from ctl.backup.plan.restore import CHOOSE_DATABASE, DatabaseMap, Existing, RestorePlan, at_risk, check_target
@@ -13,6 +13,7 @@ from ctl.snapshot import ClusterSnapshot
 from ctl.sources.plan.origin import DataSource
 
 Mode = Literal["copy", "scan", "live", "cutover", "scan live", "scan cutover"]
+FLUSHES = frozenset({"flushall", "flushdb", "sflush", "cluster|flushslot"})
 RESUME = "To resume, run the import again with --replace."
 # MULTI and EXEC are ignored: a transaction's commands run one by one, since their keys may be on any node.
 
@@ -21,7 +22,8 @@ class History(NamedTuple):
     """Where a source's primary stands, from its INFO: enough to tell later whether it has lost its data.
 
     Up to `former_offset` its stream had `former_id`. `flushes` counts the calls of FLUSHALL and the like, and
-    `keys` those in the selected databases. `replicas` are the nodes that may take over.
+    `keys` those in the selected databases. `replicas` are the nodes that may take over. `reset` changes
+    with CONFIG RESETSTAT.
     """
 
     node: str
@@ -34,6 +36,7 @@ class History(NamedTuple):
     keys: int = 0
     is_replica: bool = False
     replicas: Sequence[str] = ()
+    reset: str = ""
 
     def continues(self, old: History) -> bool:
         """A replica that has taken over does, even if it lacks the last writes. A restart must lack none."""
@@ -43,6 +46,17 @@ class History(NamedTuple):
             return self.former_offset > old.offset or self.node in old.replicas
         # A primary changes its replication ID when it creates or frees its backlog.
         return self.run_id == old.run_id and not (self.is_replica or old.is_replica)
+
+    def may_hide_flush(self, old: History) -> bool:
+        """Another process has its own counters, and one that was a replica meanwhile may have other data."""
+        was_replica = self.former_id != old.former_id and bool(self.former_id.strip("0"))
+        return was_replica or (self.run_id, self.reset) != (old.run_id, old.reset)
+
+
+def flushes_in(info: Mapping[str, str], commands: Iterable[str] = FLUSHES) -> int:
+    """Counts the calls of `commands` in INFO commandstats."""
+    lines = (info.get(f"cmdstat_{name}", "calls=0") for name in commands)
+    return sum(int(line.partition(",")[0].removeprefix("calls=")) for line in lines)
 
 
 def lost_data(before: Sequence[History], now: Sequence[History], running: Collection[str] = ()) -> str | None:
@@ -60,6 +74,8 @@ def lost_data(before: Sequence[History], now: Sequence[History], running: Collec
             return f"{old.node} has restarted or been replaced"
         if new is not None and new.flushes > old.flushes:
             return f"{new.node} has been flushed"
+        if new is not None and new.may_hide_flush(old) and 2 * new.keys < old.keys:
+            return f"{new.node} lacks most of its shard's keys, and may have been flushed"
     return None
 
 

@@ -83,6 +83,7 @@ class LiveImport:
     outcome: RestoreResult = field(default_factory=RestoreResult)
     uninterruptible: trio.CancelScope = field(default_factory=trio.CancelScope)
     writes: SourceWrites | None = None
+    first_histories: list[History] = field(default_factory=list)
     has_copied: bool = False
     is_stopped: bool = False
     resynced_for: set[Difference] = field(default_factory=set)
@@ -220,7 +221,9 @@ class SyncSession:
         self._journal = ImportJournal(self.origin, self._snapshot, order.selection)
         self._require_journal()
         hold = partial(self._hold, lock)
-        self._target = target = LiveTarget(fleet, self._snapshot, hold, may_evict=into.ignore_maxmemory)
+        self._target = target = LiveTarget(
+            fleet, self._snapshot, order.selection, hold, may_evict=into.ignore_maxmemory
+        )
         announcer = await stack.enter_async_context(announcing(into.credentials, CLIENT_NAME))
         stack.push_async_callback(self._close_target)
         await target.open()
@@ -232,6 +235,7 @@ class SyncSession:
     async def _open_source(self, stack: AsyncExitStack) -> None:
         order, target, journal = self._order, self._target, self._journal
         histories = await self._source.look()
+        self._job.first_histories = self._job.first_histories or histories
         self._clocks = await self._read_clocks()
         target.clock_offset_ms = self._clocks.offset_ms
         destination = ApplyContext(
@@ -310,6 +314,8 @@ class SyncSession:
         """Copies all keys. Nothing is changed before all snapshots are here."""
         for follower in self._followers:
             await follower.is_ready.wait()
+        if not self._job.has_copied:
+            await self._source.require_keys_of(self._job.first_histories)
         old = await self._old_copy()
         self._journal.begin(old)
         self._record_histories()
@@ -331,7 +337,7 @@ class SyncSession:
     async def _old_copy(self) -> dict[int, set[bytes]]:
         """Tells the cluster's own keys from those that the new copy replaces, and removes old definitions."""
         target = self._target
-        await target.find_own_keys(self._order.selection)
+        await target.find_own_keys()
         old: dict[int, set[bytes]] = defaultdict(set)
         removals = []
         for db, arguments in self._journal.records():

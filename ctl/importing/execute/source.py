@@ -20,13 +20,13 @@ from ctl.execute.gather import gather
 from ctl.importing.execute.cutover import replicas_of
 from ctl.importing.execute.run import ImportOptions, inspect_server
 from ctl.importing.execute.target import ResyncError
-from ctl.importing.plan import History, lost_data
+from ctl.importing.plan import History, flushes_in, lost_data
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info
 from ctl.sources.plan.origin import DataSource
+from ctl.text import count
 from node.resp.client import LinkError, ReplyError
 
 RETRY_S = 0.1
-_FLUSHES = ("flushall", "flushdb", "sflush", "cluster|flushslot")
 _SECTIONS = ("commandstats", "server", "replication", "keyspace")  # a counted flush is before the offset
 
 
@@ -72,6 +72,16 @@ class LiveSource:
             return f"{self.origin.title} is empty now"
         return lost_data(before, now, self._running)
 
+    async def require_keys_of(self, before: Sequence[History]) -> None:
+        """Raises CtlError if the source has lost keys that it had `before`."""
+        now = await self.look()
+        had, has = (sum(history.keys for history in each) for each in (before, now))
+        if has < had and (loss := lost_data(before, now, self._running)):
+            raise CtlError(
+                f"{loss} since the import began, and the source has {has:,} of {count(had, 'key')} left",
+                "No key was copied. Check the source before you import again.",
+            )
+
     async def _histories(self) -> list[History]:
         origin = self.origin
         if origin.snapshot is not None:
@@ -104,7 +114,6 @@ class LiveSource:
             raise UnreachableError(f"{node} has become a replica")
         if self.origin.snapshot is None:
             self._add_replicas(replicas_of(info))
-        flushes = (info.get(f"cmdstat_{name}", "calls=0") for name in _FLUSHES)
         counts = keys_by_database(info).items()
         return History(
             str(node),
@@ -113,10 +122,11 @@ class LiveSource:
             int(info.get("master_repl_offset", 0)),
             former_id=info.get("master_replid2", ""),
             former_offset=int(info.get("second_repl_offset", -1)),
-            flushes=sum(int(text.partition(",")[0].removeprefix("calls=")) for text in flushes),
+            flushes=flushes_in(info),
             keys=sum(keys for db, keys in counts if self._order.selection.target_db(db) is not None),
             is_replica=is_replica,
             replicas=[*map(str, self.origin.replicas)],
+            reset=info.get("cmdstat_config|resetstat", ""),
         )
 
     def _add_replicas(self, nodes: Sequence[Address]) -> None:

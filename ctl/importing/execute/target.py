@@ -33,6 +33,7 @@ from ctl.execute.routes import CALL_TIMEOUT_S, RoutedReply, SlotRouter
 from ctl.execute.scan import Scan
 from ctl.execute.slots.slot_move import Command
 from ctl.importing.execute.journal import ImportJournal
+from ctl.importing.plan import FLUSHES, flushes_in
 from ctl.snapshot import Address, ClusterSnapshot, parse_info
 from node.resp.client import Client, LinkError, Reply, ReplyError
 
@@ -68,6 +69,7 @@ class LiveTarget(SlotRouter):
         self,
         fleet: Fleet,
         snapshot: ClusterSnapshot,
+        selection: KeySelection,
         hold_lock: Callable[[], Awaitable[None]],
         *,
         may_evict: bool,
@@ -76,6 +78,8 @@ class LiveTarget(SlotRouter):
         self.own_keys: dict[int, set[bytes]] = defaultdict(set)
         self.keeps_expired = False
         self.clock_offset_ms = 0
+        self._selection = selection
+        self._flushes: dict[Address, int] = {}
         self._hold_lock = hold_lock
         self._run_ids = {view.address: view.info.get("run_id") for view in snapshot.views}
         self._clients: dict[tuple[Address, int], Client] = {}
@@ -88,6 +92,7 @@ class LiveTarget(SlotRouter):
             found = _IMPORTING_CLIENT.findall(answer.reply) if isinstance(answer.reply, bytes) else []
             await self.fleet.pipeline(answer.node, [("CLIENT", "KILL", "ID", each) for each in found])
         await call_each(self.fleet, self._seeds, ("CONFIG", "SET", "import-mode", "no"))
+        await self._require_no_flush()
 
     async def stop_expiry(self, announcer: Announcer) -> None:
         """Turns import mode on, where that is possible. It must precede the first pipeline."""
@@ -112,7 +117,9 @@ class LiveTarget(SlotRouter):
         return sorted(self._in_import_mode)
 
     async def ping(self) -> None:
-        """Uses all connections. Raises ResyncError if a primary has restarted, or expires keys again."""
+        """Uses all connections. Raises ResyncError if a primary has restarted, was flushed, or expires
+        keys again.
+        """
 
         async def one(node: Address, db: int) -> None:
             [reply] = await self.pipeline(node, db, [("CONFIG", "GET", "import-mode")])
@@ -122,6 +129,17 @@ class LiveTarget(SlotRouter):
         await concurrently(
             partial(one, *each) for each in {*self._clients, *((node, 0) for node in self.primaries)}
         )
+        await self._require_no_flush()
+
+    async def _require_no_flush(self) -> None:
+        """With --db, other applications may flush databases of their own at any time."""
+        commands = FLUSHES - {"flushdb"} if self._selection.databases else FLUSHES
+        for answer in await call_each(self.fleet, self.primaries, ("INFO", "commandstats")):
+            if isinstance(answer.reply, bytes):
+                flushes = flushes_in(parse_info(answer.reply.decode(errors="replace")), commands)
+                if flushes > self._flushes.get(answer.node, flushes):
+                    raise ResyncError(f"the cluster was flushed on {answer.node}")
+                self._flushes[answer.node] = flushes
 
     async def _client(self, node: Address, db: int) -> Client:
         async with self._connecting:
@@ -184,7 +202,9 @@ class LiveTarget(SlotRouter):
         for node in self.primaries if command[0] == b"FUNCTION" else (self.owner(0),):
             await self.pipeline(node, 0, [tuple(command)])
 
-    async def find_own_keys(self, selection: KeySelection) -> None:
+    async def find_own_keys(self) -> None:
+        selection = self._selection
+
         async def call(node: Address, db: int, *command: bytes | str | int) -> Reply:
             return (await self.pipeline(node, db, [command]))[0]
 
