@@ -354,7 +354,8 @@ class SyncSession:
         for db, keys in old.items():
             target.own_keys[db] -= keys
         for command in removals:
-            await target.remove_definition(command)
+            if command[0] == b"FUNCTION" or not self._order.scans:  # a scan brings no search definitions
+                await target.remove_definition(command)
         return old
 
     def _record_histories(self) -> None:
@@ -435,7 +436,7 @@ class SyncSession:
                     await self._catch_up()
                     if self._order.scans and self._outcome.is_complete:
                         draining.deadline = math.inf
-                        await self._verify(self._settle)
+                        await self._verify_at_rest()
                     await self._require_unchanged()
                     await concurrently(follower.finish for follower in self._followers)
                     self._record_histories()
@@ -483,6 +484,17 @@ class SyncSession:
                 break
             await self._repair(differences, is_final=attempt == VERIFICATIONS_MAX)
         return []
+
+    async def _verify_at_rest(self) -> None:
+        """Nothing stops the source's clients, so the result holds only if none of them writes."""
+        notified = [each for each in self._followers if isinstance(each, NotifiedFollower)]
+        for follower in notified:
+            follower.last_written = None
+        await self._verify(self._settle)
+        await self._catch_up()
+        for follower in notified:
+            if follower.last_written is not None:
+                raise _still_written(follower.last_written)
 
     async def _try_notifications(self) -> None:
         """Verifies while the source still serves, so that missing notifications show before clients stop."""
@@ -589,6 +601,8 @@ class SyncSession:
             await comparison.settle()
         if differences := _differences(report):
             return differences
+        if report.undecided and self._order.scans:  # no stream vouches for them
+            raise _still_written(report.undecided[0].name)
         self._outcome.verified = True
         self._outcome.keys_in_cluster = max(report.keys - len(report.undecided), 0)
         self._outcome.notes += [
@@ -603,6 +617,13 @@ class SyncSession:
                 f"such as {name_of(report.undecided[0].name)!r}."
             )
         return []
+
+
+def _still_written(key: bytes) -> CtlError:
+    return CtlError(
+        f"the cluster is not verified: clients still write to the source, such as to {name_of(key)!r}",
+        "Stop them all before you end the import.",
+    )
 
 
 def _differences(report: VerifyReport) -> list[Difference]:

@@ -69,10 +69,13 @@ class NotifiedFollower(Follower):
     """Follows one shard by notifications.
 
     `_wanted`, `_answered` and `_settled` count PINGs: the cluster has all writes before the last of them.
+    `last_written` is the latest selected key that a client has changed.
     """
 
     def __init__(self, shard: FollowedShard) -> None:
         super().__init__(shard)
+        self.last_written: bytes | None = None
+        self._lost_fields: bytes | None = None
         self._subscribed_at = self.node
         self._stale: dict[int, set[bytes]] = defaultdict(set)
         self._wanted = self._answered = self._settled = 0
@@ -135,10 +138,20 @@ class NotifiedFollower(Follower):
                 key, event = (name, text) if kind == b"__keyspace" else (text, name)
                 if event != b"keymiss" and db.isdigit():
                     self.mark_stale(int(db), key)
+                    self._note_writer(int(db), key, event)
             case [b"pong", bytes(number)]:
                 self._answered = int(number)
             case ReplyError():
                 raise refused(self.node, "PING", message)
+
+    def _note_writer(self, db: int, key: bytes, event: bytes) -> None:
+        """A hash whose last field expires also gets a `del`."""
+        if event == b"hexpired":
+            self._lost_fields = key
+        elif event not in (b"expired", b"evicted") and (event, key) != (b"del", self._lost_fields):
+            self._lost_fields = None
+            if key in self._stale.get(db, ()):
+                self.last_written = key
 
     async def load(self, loader: KeyLoader, meter: TransferMeter, /) -> None:
         into = self._into

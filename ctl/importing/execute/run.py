@@ -254,14 +254,14 @@ async def copy_by_scan(
 ) -> None:
     """Copies the functions, and exactly once each key that exists throughout the scan."""
     with link_errors(node, ""):
+        for library in await _libraries(await fleet.client(node)):
+            await functions.load(library)
         keyspace = parse_info(_bulk(await fleet.call(node, "INFO", "keyspace")).decode())
         for db, keys in keys_by_database(keyspace).items():
             if (goal := databases.goal(db)) is not None:
                 await _scan_database(await fleet.client(node, db=db), loader, order, goal, meter, shift)
             else:
                 loader.outcome.others[db, "key"] += keys
-        for library in await _libraries(await fleet.client(node)):
-            await functions.load(library)
         with suppress(ReplyError):  # it has no search
             names = await fleet.call(node, "FT._LIST")
             for name in names if isinstance(names, list) and databases.goal(0) == 0 else ():
