@@ -6,7 +6,8 @@ move between two slots becomes a removal and an insertion.
 One rule covers all the rest. If the cluster cannot repeat a command, the keys that it writes become *stale*.
 That is so if its keys are in several slots or databases, if it uses a key that is filtered out or stale, or
 if it fails. `ctl.importing.execute.follower` then copies those keys from the source. Nor can the cluster
-repeat a relative TTL, as Redis before 7.0 sends it, once that is late.
+repeat a relative TTL, as Redis before 7.0 sends it, once that is late. Without import mode, a key may
+also have expired here before its command arrives.
 """
 
 from __future__ import annotations
@@ -29,6 +30,7 @@ from ctl.sources.execute.clocks import shifted_time
 from node.resp.client import Reply, ReplyError
 
 _FATAL_ERRORS = ("OOM", "NOPERM", "NOREPLICAS", "MISCONF")
+_EXPIRING_MS = 1000
 _RELATIVE = frozenset({b"expire", b"pexpire", b"setex", b"psetex"})
 _TIMED = _RELATIVE.union(
     b"set pexpireat expireat restore restore-asking msetex hsetex hpexpireat hexpireat hgetex getex".split()
@@ -300,8 +302,10 @@ class StreamApplier:
         """
         if not queue.keys:
             return []
-        db, slot_of = database.goal, self._target.slot_of
-        replies = await self._target.run(db, [slot_of(db, key) for key in queue.keys], queue.commands)
+        if self._target.keeps_expired:
+            replies = await self._run(database.goal, queue)
+        else:
+            replies = await self._run_with_expiry(database, queue)
         for at in [at for at, reply in enumerate(replies) if type(reply) is ReplyError]:
             error, key = replies[at], queue.keys[at]
             assert isinstance(error, ReplyError)
@@ -319,6 +323,35 @@ class StreamApplier:
                 if isinstance(added, int) and number > added:
                     database.stale.update([queue.keys[at]], derived)
         return replies
+
+    async def _run(self, db: int, queue: CommandQueue) -> list[Reply]:
+        slot_of = self._target.slot_of
+        return await self._target.run(db, [slot_of(db, key) for key in queue.keys], queue.commands)
+
+    async def _run_with_expiry(self, database: SourceDatabase, queue: CommandQueue) -> list[Reply]:
+        """A command would revive an expired key without its TTL. So a PTTL precedes it, and a key that is
+        missing or about to expire becomes stale. HINCRBY would do the same to a field.
+        """
+        probed, probes, positions = CommandQueue(), [], []
+        for key, argv in zip(queue.keys, queue.commands, strict=True):
+            if argv[0].lower() == b"hincrby" and (database.goal, key) in self._target.with_field_ttls:
+                database.stale.add(key)
+            elif not _overwrites(argv):
+                probes.append(probed.add(key, (b"PTTL", key)))
+            positions.append(probed.add(key, argv))
+        replies = await self._run(database.goal, probed)
+        for at in probes:
+            if not isinstance(ttl_ms := replies[at], int) or -1 != ttl_ms < _EXPIRING_MS:
+                database.stale.add(probed.keys[at])
+        return [replies[at] for at in positions]
+
+
+def _overwrites(argv: Argv) -> bool:
+    """Whether the command's effect is independent of what the key has held."""
+    name = argv[0].lower()
+    if name == b"set":
+        return {b"xx", b"keepttl", b"ifeq", b"ifdeq"}.isdisjoint(map(bytes.lower, argv[3:]))
+    return name in (b"del", b"unlink", b"mset", b"setex", b"psetex")
 
 
 def _on_time(name: bytes, argv: Argv, shift_ms: int, *, is_late: bool) -> Argv | None:

@@ -34,6 +34,7 @@ from ctl.execute.scan import Scan
 from ctl.execute.slots.slot_move import Command
 from ctl.importing.execute.journal import ImportJournal
 from ctl.importing.plan import FLUSHES, flushes_in
+from ctl.plan.optional_types import EXPIRING_FIELDS
 from ctl.snapshot import Address, ClusterSnapshot, parse_info
 from node.resp.client import Client, LinkError, Reply, ReplyError
 
@@ -62,7 +63,8 @@ class SourceLostDataError(CtlError):
 class LiveTarget(SlotRouter):
     """The cluster that a live import writes to.
 
-    `own_keys` has, by database, the keys of the cluster that did not come from the source.
+    `own_keys` has, by database, the keys of the cluster that did not come from the source. Unless it
+    `keeps_expired`, `with_field_ttls` has the databases and names of the hashes whose fields may expire.
     """
 
     def __init__(
@@ -77,6 +79,7 @@ class LiveTarget(SlotRouter):
         super().__init__(fleet, snapshot, lambda: None, may_evict=may_evict)
         self.own_keys: dict[int, set[bytes]] = defaultdict(set)
         self.keeps_expired = False
+        self.with_field_ttls: set[tuple[int, bytes]] = set()
         self.clock_offset_ms = 0
         self._selection = selection
         self._flushes: dict[Address, int] = {}
@@ -248,6 +251,7 @@ class LiveLoader(KeyLoader):
         super().__init__(target, "replace", outcome, on_written)
         self.keeps_expired, self.clock_offset_ms = target.keeps_expired, target.clock_offset_ms
         self._own_keys = target.own_keys
+        self._with_field_ttls = target.with_field_ttls
         self._old = defaultdict(set, old)
         self._journal = journal
         self._replaces_own = existing == "replace"
@@ -270,6 +274,8 @@ class LiveLoader(KeyLoader):
             replaced = self._own_keys[db].intersection(keys)
             self._own_keys[db] -= replaced
             self._old[db] |= replaced
+            if not self.keeps_expired:
+                self._with_field_ttls.update((db, e.key) for e in some if e.kind == EXPIRING_FIELDS)
             await super().add(some)
             now_ms = self.expired_until_ms()
             self._old[db] -= {e.key for e in some if e.expire_at_ms is None or e.expire_at_ms > now_ms}
