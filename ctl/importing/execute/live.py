@@ -26,7 +26,7 @@ import trio
 
 from ctl.backup.execute.keys import commands_of
 from ctl.backup.execute.restore.load import FunctionLoader
-from ctl.backup.execute.restore.run import databases_of, stoppable
+from ctl.backup.execute.restore.run import databases_of, stoppable, target_of
 from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.backup import TransferProgress, changed, opened
 from ctl.backup.plan.restore import RestoreResult, check_target
@@ -36,6 +36,7 @@ from ctl.execute.context import primary_addresses
 from ctl.execute.fleet import Fleet, as_ctl_errors, concurrently
 from ctl.execute.gather import gather
 from ctl.execute.lock import Lock, LockLostError, locked
+from ctl.execute.users import users_of
 from ctl.importing.execute.apply import ApplyContext
 from ctl.importing.execute.cutover import SourceWrites
 from ctl.importing.execute.follower import POLL_S, FollowedShard, Follower, SourceFollower
@@ -44,7 +45,7 @@ from ctl.importing.execute.notifications import NotifiedFollower
 from ctl.importing.execute.run import ImportOptions
 from ctl.importing.execute.source import LiveSource, find_source
 from ctl.importing.execute.target import CLIENT_NAME, LiveLoader, LiveTarget, ResyncError, SourceLostDataError
-from ctl.importing.execute.users import copy_users
+from ctl.importing.execute.users import copy_users, remove_deleted_users
 from ctl.importing.plan import RESUME, History
 from ctl.plan.findings.imports import EXPIRY_ON
 from ctl.snapshot import Address, ClusterSnapshot
@@ -84,6 +85,7 @@ class LiveImport:
     uninterruptible: trio.CancelScope = field(default_factory=trio.CancelScope)
     writes: SourceWrites | None = None
     first_histories: list[History] = field(default_factory=list)
+    own_users: set[str] = field(default_factory=set)
     has_copied: bool = False
     is_stopped: bool = False
     resynced_for: set[Difference] = field(default_factory=set)
@@ -98,9 +100,24 @@ class LiveImport:
                 if self.order.cuts_over:
                     raise self._no_cutover(error) from error
                 raise
+        if self.order.users and (outcome.closed or self.is_stopped):
+            with trio.CancelScope(shield=True):
+                await self._update_users()
         outcome.took_ms = round((trio.current_time() - started) * 1000)
         outcome.notes[:0] = self._last_notes()
         return outcome
+
+    async def _update_users(self) -> None:
+        """Changes of users are not replicated, so they are copied again at the end."""
+        order, outcome = self.order, self.outcome
+        try:
+            with as_ctl_errors():
+                async with target_of(order.into, "import") as (routes, _), Fleet(order.credentials) as source:
+                    await remove_deleted_users(source, self.origin, routes, self.own_users, outcome)
+                    await copy_users(order.users, source, self.origin, routes, order.into.existing, outcome)
+        except CtlError as error:
+            outcome.skipped["changes of ACL users during the import"] = error.text
+        outcome.notes = list(dict.fromkeys(outcome.notes))
 
     async def _until_stopped(self) -> None:
         try:
@@ -227,6 +244,8 @@ class SyncSession:
         announcer = await stack.enter_async_context(announcing(into.credentials, CLIENT_NAME))
         stack.push_async_callback(self._close_target)
         await target.open()
+        if order.users:
+            self._job.own_users |= {*(await users_of(fleet, target.owner(0)) or ())} - self._outcome.users
         # This saves the nodes' settings, and Shoal before 0.11 would save import-mode with them.
         await copy_users(order.users, self._source.fleet, self.origin, target, into.existing, self._outcome)
         if order.stops_expiry:
@@ -440,7 +459,7 @@ class SyncSession:
                     await self._require_unchanged()
                     await concurrently(follower.finish for follower in self._followers)
                     self._record_histories()
-                    self._job.is_stopped = True
+                    self._job.origin, self._job.is_stopped = self.origin, True
             raise
 
     # Verifying

@@ -5,7 +5,7 @@ The default user and ctl's own are never changed, because ctl and the cluster's 
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 
 from ctl.backup.plan.restore import Existing, RestoreResult
 from ctl.errors import CtlError, UnreachableError
@@ -81,10 +81,34 @@ async def copy_users(
         else:
             outcome.users.add(name)
     for view in snapshot.views if outcome.users else ():
-        try:
-            await save(fleet, view.address)
-        except CtlError as error:
-            outcome.notes.append(f"The ACL users last only until a restart: {error.text}.")
+        await _save(fleet, view.address, outcome)
+
+
+async def remove_deleted_users(
+    source: Fleet, origin: DataSource, routes: SlotRouter, own: Collection[str], outcome: RestoreResult
+) -> None:
+    """Deletes the copied users that the source no longer has, except the cluster's `own`.
+
+    Raises CtlError, LinkError, ReplyError.
+    """
+    users, differing = await source_users(source, origin, are_wanted=True)
+    deleted = sorted(outcome.users.difference(users, differing, own))
+    snapshot = await gather(routes.fleet, routes.primaries)
+    if deleted and snapshot.unreachable:
+        raise some_are_silent(snapshot.unreachable)
+    for view in snapshot.views if deleted else ():
+        await routes.fleet.call(view.address, "ACL", "DELUSER", *deleted)
+        await _save(routes.fleet, view.address, outcome)
+    outcome.users.difference_update(deleted)
+    if kept := sorted({*own} - {*users, *differing, "default"}):
+        outcome.notes.append(f"The cluster keeps ACL users that the source does not have: {listed(kept)}.")
+
+
+async def _save(fleet: Fleet, node: Address, outcome: RestoreResult) -> None:
+    try:
+        await save(fleet, node)
+    except CtlError as error:
+        outcome.notes.append(f"The ACL users last only until a restart: {error.text}.")
 
 
 async def give_user(fleet: Fleet, servers: Mapping[Address, str], name: str, rules: str) -> str:
