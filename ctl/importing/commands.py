@@ -132,6 +132,9 @@ def _reopen(source: str, *, dry_run: bool, options: dict[str, Any]) -> None:
     as_json = options["as_json"]
     known = source_credentials(options)
     node = source_address(source)
+    if dry_run:
+        with at_source(known):
+            run(lambda: reopen(known, node, dry_run=True))
     if not wanted(plan_reopening(str(node)), dry_run=dry_run, yes=options["yes"], as_json=as_json):
         return
     with at_source(known):

@@ -20,6 +20,7 @@ from functools import partial
 
 import trio
 
+from ctl.backup.execute.restore.preconditions import require_commands
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.call import call_each
 from ctl.execute.fleet import Credentials, Fleet, concurrently
@@ -31,6 +32,7 @@ REFUSING = 2_000_000_000
 """More replicas than any server has, and below the directives' maximum (2^31 - 1)."""
 COUNT, LAG = DIRECTIVES = ("min-replicas-to-write", "min-replicas-max-lag")
 RESTORE_S = 10.0
+_REOPENING = (f"CONFIG GET {COUNT}", f"CONFIG SET {COUNT} 0", "CLIENT UNPAUSE")
 
 
 async def refusing(fleet: Fleet, node: Address) -> bool:
@@ -90,9 +92,7 @@ class SourceWrites:
         offsets = {}
 
         async def one(node: Address) -> None:
-            reply = await self._fleet.call(node, "INFO", "replication")
-            assert isinstance(reply, bytes), reply
-            info = parse_info(reply.decode())
+            info = await _info(self._fleet, node, "replication")
             if info["role"] != "master":
                 raise CtlError(f"{node} has become a replica")
             offsets[node] = int(info["master_repl_offset"])
@@ -103,10 +103,14 @@ class SourceWrites:
     async def refuse(self) -> None:
         """Makes the source refuse writes. Raises CtlError."""
         self._touched = self._closing = True
+        promoted: list[Address] = []
 
         async def replica(node: Address) -> None:
             try:
-                await self._refuse_writes(node)
+                if (await _info(self._fleet, node, "replication"))["role"] == "master":
+                    promoted.append(node)
+                else:
+                    await self._refuse_writes(node)
             except (ReplyError, LinkError):
                 self.open_replicas.append(node)
 
@@ -117,6 +121,11 @@ class SourceWrites:
             await self._each(self._primaries, self._refuse_writes, "to stop its writes for the cut-over")
 
         await concurrently((primaries, replicas))
+        if promoted:
+            raise CtlError(
+                f"the source's replica {promoted[0]} has become a primary, and its writes were not copied",
+                "Import from the node that the clients use.",
+            )
 
     async def _refuse_writes(self, node: Address) -> None:
         settings = await _settings(self._fleet, node)
@@ -175,24 +184,39 @@ class SourceWrites:
         await concurrently(partial(named, node) for node in nodes)
 
 
-async def reopen(credentials: Credentials, node: Address) -> tuple[Address, ...]:
+async def _info(fleet: Fleet, node: Address, *sections: str) -> Mapping[str, str]:
+    reply = await fleet.call(node, "INFO", *sections)
+    assert isinstance(reply, bytes), reply
+    return parse_info(reply.decode(errors="replace"))
+
+
+async def _nodes_of(fleet: Fleet, node: Address) -> tuple[tuple[Address, ...], tuple[Address, ...]]:
+    """All nodes of a cluster, or else the primary and its replicas: `node` may have become one of those."""
+    info = await _info(fleet, node)
+    if info.get("cluster_enabled") == "1":
+        snapshot = await gather(fleet, [node])
+        return tuple(member.address for member in snapshot.members if member.address is not None), ()
+    if info.get("role") != "slave":
+        return (node,), replicas_of(info)
+    expected = Expected("replica", info["master_replid"])
+    primary = Address(info["master_host"], int(info["master_port"])).expecting(expected)
+    return (primary,), tuple({node, *replicas_of(await _info(fleet, primary))})
+
+
+async def reopen(credentials: Credentials, node: Address, *, dry_run: bool = False) -> tuple[Address, ...]:
     """Lets a server, or its whole cluster, accept writes again. Raises CtlError if a node is unreachable."""
     async with Fleet(credentials) as fleet:
         node = await past_proxy(fleet, node)
         try:
-            reply = await fleet.call(node, "INFO")
-            assert isinstance(reply, bytes), reply
-            info = parse_info(reply.decode(errors="replace"))
+            primaries, replicas = await _nodes_of(fleet, node)
         except LinkError as error:
             raise UnreachableError(str(error), hint_for(error.reason)) from error
         except ReplyError as error:
             raise refused(node, "INFO", error) from error
-        primaries: tuple[Address, ...] = (node,)
-        replicas = replicas_of(info)
-        if info.get("cluster_enabled") == "1":
-            snapshot = await gather(fleet, [node])
-            primaries = tuple(member.address for member in snapshot.members if member.address is not None)
-            replicas = ()
+        if dry_run:
+            for each in (*primaries, *replicas):
+                await require_commands(fleet, each, _REOPENING, "import")
+            return primaries
         writes = SourceWrites(fleet, primaries, replicas)
         await writes.reopen()
     if writes.unsure:
