@@ -10,7 +10,7 @@ from ctl.plan.findings.finding import count
 from ctl.plan.optional_types import left_out
 from ctl.plan.steps import PlanError
 from ctl.snapshot import ClusterSnapshot
-from ctl.sources.plan.origin import DataSource
+from ctl.sources.plan.origin import STALE, DataSource
 
 Mode = Literal["copy", "scan", "live", "cutover", "scan live", "scan cutover"]
 FLUSHES = frozenset({"flushall", "flushdb", "sflush", "cluster|flushslot"})
@@ -168,6 +168,8 @@ def _risks(
         yield from (f"Left out: {what}: {why}." for what, why in origin.contents.skipped.items())
     if origin.is_keydb and mode.startswith("scan"):
         yield "--scan cannot see KeyDB's TTLs of members. Members that have one will never expire."
+    if origin.is_stale:
+        yield STALE
     if origin.closed:
         yield (f"{origin.title} refuses writes after a cut-over. `{origin.reopening}` makes it accept them.")
     if origin.watched and mode.endswith("cutover"):

@@ -50,7 +50,7 @@ from ctl.importing.plan import RESUME, History
 from ctl.plan.findings.imports import EXPIRY_ON
 from ctl.snapshot import Address, ClusterSnapshot
 from ctl.sources.execute.clocks import Clocks, read_clocks
-from ctl.sources.plan.origin import DataSource
+from ctl.sources.plan.origin import STALE, DataSource
 from ctl.text import count, listed, name_of
 from ctl.verify.execute.comparison import Comparison
 from ctl.verify.execute.run import VerifyOptions, comparing
@@ -182,7 +182,8 @@ class LiveImport:
     def _last_notes(self) -> list[str]:
         origin = self.origin
         if not self.order.cuts_over:
-            return ["Replication from the source has ended. The cluster does not get its later writes."]
+            ended = "Replication from the source has ended. The cluster does not get its later writes."
+            return [ended, STALE] if origin.is_stale else [ended]
         if self.writes is None or not self.outcome.closed:
             return [f"The cut-over did not happen: {origin.title} still accepts writes."]
         return [

@@ -39,7 +39,7 @@ from ctl.plan.engines import SHOAL_AS_REPLICA
 from ctl.plan.steps import PlanError
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info
 from ctl.sources.execute.clocks import Shift, read_clocks
-from ctl.sources.plan.origin import DataSource, is_keydb
+from ctl.sources.plan.origin import DataSource, is_keydb, is_stale
 from ctl.text import count, name_of
 from node.resp.client import Client, LinkError, Reply, ReplyError
 
@@ -123,6 +123,7 @@ async def inspect_server(order: ImportOptions, node: Address) -> DataSource:
         watched=watched,
         is_replica=info.get("role") == "slave",
         is_keydb=is_keydb(info),
+        is_stale=is_stale(info),
         closed=closed,
     )
 

@@ -22,7 +22,7 @@ from ctl.importing.execute.run import ImportOptions, inspect_server
 from ctl.importing.execute.target import ResyncError
 from ctl.importing.plan import History, flushes_in, lost_data
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info
-from ctl.sources.plan.origin import DataSource
+from ctl.sources.plan.origin import DataSource, is_stale
 from ctl.text import count
 from node.resp.client import LinkError, ReplyError
 
@@ -109,6 +109,7 @@ class LiveSource:
             raise UnreachableError(f"{node} does not answer INFO: {refusals[0].text}")
         texts = [reply for reply in replies if isinstance(reply, bytes)]
         info = parse_info(b"\r\n".join(texts).decode(errors="replace"))
+        self.origin = replace(self.origin, is_stale=self.origin.is_replica and is_stale(info))
         is_replica = info["role"] != "master"
         if is_replica and not self.origin.is_replica:
             raise UnreachableError(f"{node} has become a replica")

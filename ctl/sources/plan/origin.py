@@ -10,6 +10,8 @@ from ctl.plan.optional_types import TypeCount
 from ctl.snapshot import Address, ClusterSnapshot
 from gossip.slots import slot_in
 
+STALE = "The source is a replica with no link to its primary, so it may lack data."
+
 
 @dataclass(frozen=True, slots=True)
 class FileContents:
@@ -47,6 +49,7 @@ class DataSource:
     closed: bool = False  # refuses writes because of a cut-over
     is_replica: bool = False
     is_keydb: bool = False
+    is_stale: bool = False
 
     def owner_of(self, db: int, key: bytes) -> Address | None:
         """The one of `nodes` that has the key."""
@@ -64,3 +67,7 @@ class DataSource:
 def is_keydb(info: Mapping[str, str]) -> bool:
     """Whether this INFO is KeyDB's, which calls itself Redis. Its DUMP leaves out the TTLs of members."""
     return "mvcc_depth" in info
+
+
+def is_stale(info: Mapping[str, str]) -> bool:
+    return info.get("master_link_status") == "down"

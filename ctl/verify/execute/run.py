@@ -17,7 +17,7 @@ from ctl.execute.gather import gather, some_are_silent
 from ctl.snapshot import Address
 from ctl.sources.execute.clocks import AGREEING_MS, read_clocks
 from ctl.sources.execute.hints import at_source
-from ctl.sources.plan.origin import DataSource, is_keydb
+from ctl.sources.plan.origin import STALE, DataSource, is_keydb, is_stale
 from ctl.text import listed
 from ctl.verify.execute.comparison import Comparison
 from ctl.verify.execute.side import ClusterReader, Info, ServerReader, open_cluster, open_server, open_source
@@ -100,7 +100,10 @@ async def verify_server(
         await _allow_for_clocks(comparison, job, credentials)
         await comparison.run(on_progress)
         await _settle(comparison, job.pause_s)
-        if any(map(is_keydb, (await comparison.source.infos()).values())):
+        infos = (await comparison.source.infos()).values()
+        if any(map(is_stale, infos)):
+            comparison.report.notes.append(STALE)
+        if any(map(is_keydb, infos)):
             comparison.report.notes.append("KeyDB's TTLs of members are not compared. Its RDB file has them.")
         return comparison.report
 

@@ -135,7 +135,11 @@ class ServerReader:
 
     async def scan(self, wants: Callable[[int], bool], on_keys: OnKeys) -> None:
         """Calls `on_keys` at least once with every key that exists throughout in a wanted database."""
-        await self._scan_node(self.nodes[0], wants, on_keys)
+        [node] = self.nodes
+        before = await self._info(["server"], node)
+        await self._scan_node(node, wants, on_keys)
+        if (await self._info(["server"], node)).get("run_id") != before.get("run_id"):
+            raise NodeLostError(f"{node} has restarted, so the scan may have missed keys", "Try again.")
 
     async def _scan_node(self, node: Address, wants: Callable[[int], bool], on_keys: OnKeys) -> None:
         for db in filter(wants, keys_by_database(await self._info(["keyspace"], node))):
