@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
+from trio.lowlevel import checkpoint
+
 from ctl.backup.execute.keys import commands_of
 from ctl.backup.execute.restore.preconditions import require_commands, require_writes
 from ctl.backup.execute.restore.run import databases_of
@@ -29,6 +31,7 @@ from ctl.plan.steps import PlanError
 from ctl.sources.execute.clocks import read_clocks
 from ctl.sources.execute.defaults import check_defaults
 from ctl.sources.plan.origin import DataSource
+from ctl.verify.execute.run import VerifyOptions, comparing
 from node.resp.client import LinkError
 
 _REPLICATING = ("REPLCONF capa eof", "PSYNC ? -1")
@@ -108,6 +111,12 @@ async def _check_source(fleet: Fleet, order: ImportOptions, origin: DataSource) 
         await source_users(fleet, origin, are_wanted=True)
     if order.cuts_over:
         await SourceWrites(fleet, origin.nodes, origin.replicas).prepare()
+    if order.cuts_over or (order.scans and order.follows):
+        job = VerifyOptions(
+            order.into.seeds, order.into.credentials, order.selection, timeout_s=order.timeout_s
+        )
+        async with comparing(job, origin.nodes[0], order.credentials, checkpoint) as comparison:
+            await comparison.require_access()
     return await check_notifications(fleet, origin.nodes) if order.scans and order.follows else []
 
 

@@ -59,6 +59,7 @@ SIGHTINGS, SIGHTINGS_IF_IDLE = 7, 2
 ROUND_PAUSE_S = 0.02
 DEFINITIONS_PAUSE_S = 0.1  # primaries pass index definitions on to each other
 PTTL_TOLERANCE_MS = 2000
+_SAMPLE_KEYS = 100
 _THREAD_BYTES = 1 << 16  # a larger payload is decoded in a thread, so that an import goes on meanwhile
 _WRITE_COUNTERS = (
     *("rdb_changes_since_last_save", "rdb_last_save_time", "master_repl_offset"),
@@ -127,6 +128,17 @@ class Comparison:
             await self.compare_indexes(partial(read_documents, self.source))
         self.report.undecided += self._undecided.values()
         return self.report
+
+    async def require_access(self) -> None:
+        """Reads the definitions and the TTLs of a few keys, so that a missing permission shows at once."""
+        for node, info in (await self.source.infos("keyspace")).items():
+            for db in keys_by_database(info):
+                if (goal := self.selection.target_db(db)) is not None:
+                    _, names = await self.source.call(node, "SCAN", 0, "COUNT", _SAMPLE_KEYS, db=db)
+                    if keys := self._selected(db, names):
+                        await ask_keys(self.source, db, ["EXISTS", self.source.expiry_command], keys)
+                        await ask_keys(self.copy, goal, [self.copy.expiry_command], keys)
+        await self.different_definitions()
 
     @property
     def is_settled(self) -> bool:

@@ -64,9 +64,7 @@ async def in_batches(side: ServerReader, db: int, keys: list[bytes]) -> list[lis
 async def read_states(side: ServerReader, db: int, keys: Sequence[bytes]) -> list[State]:
     if not await side.has_database(db):
         return [ABSENT] * len(keys)
-    values, expiries = await ask_keys(
-        side, db, ["DUMP", "PEXPIRETIME" if side.has_expiretime else "PTTL"], keys
-    )
+    values, expiries = await ask_keys(side, db, ["DUMP", side.expiry_command], keys)
     if not side.has_expiretime:
         expiries = [ms if ms < 0 else side.now_ms + ms for ms in expiries]
     series = [at for at, value in enumerate(values) if value and value[0] == MODULE and _is_series(value)]

@@ -62,6 +62,10 @@ class ServerReader:
             self._prelude.append(("READONLY",))
 
     @property
+    def expiry_command(self) -> str:
+        return "PEXPIRETIME" if self.has_expiretime else "PTTL"
+
+    @property
     def now_ms(self) -> int:
         """The time by the servers' clock."""
         return time.time_ns() // 1_000_000 + self._clock_offset_ms
