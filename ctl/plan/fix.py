@@ -15,6 +15,7 @@ decides with an option:
     dead nodes       Forgotten only if named by --forget. A named voter is replaced first.
     epochs           Colliding epochs are made distinct. Nodes that do not know each other are introduced, and
                      a node whose address has changed is introduced again.
+    import mode      Only reported, since another tool's import may rely on it.
 
 Everything else that `check` finds (drift, lag, placement) has no single right answer and is not touched.
 """
@@ -28,6 +29,7 @@ from ctl.inspection import Inspection
 from ctl.plan.change import Change, Leave, Roster, Step
 from ctl.plan.failover import best_replica, find_one
 from ctl.plan.findings.finding import NO_SLOTS, count, names
+from ctl.plan.findings.imports import import_mode
 from ctl.plan.findings.nodes import moved, strangers
 from ctl.plan.findings.slots import colliding, differing, open_anywhere, strays
 from ctl.plan.records import promotion_advice, stranded_replica
@@ -134,6 +136,8 @@ class _Planner:
         steps += self._introductions()
         steps += self._bumps()
         settles = [*self._open(), *self._uncovered(), *self._foreign()]
+        for finding in import_mode(self._inspection):
+            self._leave(finding.code, finding.text, finding.action)
         change = Change(
             "fix",
             _title([*steps, *settles]),

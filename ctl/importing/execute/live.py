@@ -40,6 +40,7 @@ from ctl.execute.users import users_of
 from ctl.importing.execute.apply import ApplyContext
 from ctl.importing.execute.cutover import SourceWrites
 from ctl.importing.execute.follower import POLL_S, FollowedShard, Follower, SourceFollower
+from ctl.importing.execute.import_mode import guarding
 from ctl.importing.execute.journal import ImportJournal
 from ctl.importing.execute.notifications import NotifiedFollower
 from ctl.importing.execute.run import ImportOptions
@@ -243,6 +244,8 @@ class SyncSession:
             fleet, self._snapshot, order.selection, hold, may_evict=into.ignore_maxmemory
         )
         announcer = await stack.enter_async_context(announcing(into.credentials, CLIENT_NAME))
+        if order.stops_expiry and any(view.info.get("server_name") == "valkey" for view in first.views):
+            stack.enter_context(guarding(into.credentials, target.primaries))
         stack.push_async_callback(self._close_target)
         await target.open()
         if order.users:

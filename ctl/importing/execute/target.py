@@ -4,7 +4,8 @@ Each command is sent once. A missing reply, a restart or a redirection means tha
 even acknowledged ones, so each raises ResyncError. A connection that ends between two pipelines is replaced.
 
 Only the source may expire keys, since it may have renewed one that looks expired here. Shoal and Valkey have
-`import-mode` for that. Shoal ends the mode when the import's announcement ends.
+`import-mode` for that. Shoal ends the mode when the import's announcement ends; for Valkey, see
+`ctl.importing.execute.import_mode`.
 """
 
 from __future__ import annotations
@@ -12,7 +13,6 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
-from contextlib import suppress
 from functools import partial
 
 import trio
@@ -32,6 +32,7 @@ from ctl.execute.redirects import REDIRECTS, RetryPolicy, route
 from ctl.execute.routes import CALL_TIMEOUT_S, RoutedReply, SlotRouter
 from ctl.execute.scan import Scan
 from ctl.execute.slots.slot_move import Command
+from ctl.importing.execute.import_mode import end_import_mode
 from ctl.importing.execute.journal import ImportJournal
 from ctl.importing.plan import FLUSHES, flushes_in
 from ctl.plan.optional_types import EXPIRING_FIELDS
@@ -109,15 +110,7 @@ class LiveTarget(SlotRouter):
         """Lets keys expire again. Returns the nodes on which that failed."""
         for client in self._clients.values():
             await client.aclose()
-
-        async def one(node: Address) -> None:
-            with suppress(LinkError, ReplyError):
-                async with await self.fleet.connect(node) as client:
-                    await client.call("CONFIG", "SET", "import-mode", "no")
-                self._in_import_mode.remove(node)
-
-        await concurrently([partial(one, node) for node in self._in_import_mode])
-        return sorted(self._in_import_mode)
+        return await end_import_mode(self.fleet.credentials, self._in_import_mode)
 
     async def ping(self) -> None:
         """Uses all connections. Raises ResyncError if a primary has restarted, was flushed, or expires

@@ -1,4 +1,4 @@
-"""Nodes on which a live import has switched expiry off. On Valkey that outlasts a killed ctl."""
+"""Nodes on which a live import has switched expiry off. On Valkey that outlasts the loss of ctl's machine."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from ctl.inspection import Inspection
 from ctl.plan.findings.finding import Finding, names
 
-EXPIRY_ON = "ctl cluster call CONFIG SET import-mode no"
+EXPIRY_ON = "ctl cluster set-config import-mode no"
 
 
 def import_mode(inspection: Inspection) -> Iterator[Finding]:
