@@ -22,7 +22,7 @@ from ctl.execute.rolling import promote
 from ctl.execute.runner import run
 from ctl.execute.upgrade import restart
 from ctl.execute.upgrade_trial import run_trial
-from ctl.execute.users import give_users, save, shared_users, take_users
+from ctl.execute.users import give_users, rewrite_config, save, shared_users, take_users
 from ctl.execute.voters import await_records, set_voters
 from ctl.inspection import parse_library_codes
 from ctl.plan.add_remove import is_needed_there
@@ -387,8 +387,12 @@ def _address_of(member: Member) -> Address:
 async def _call(context: ChangeContext, member: Member, what: str, *args: str) -> None:
     address = _address_of(member)
     context.check_lock()
+    fleet = context.deployment.fleet_of(address)
     try:
-        await context.deployment.fleet_of(address).call(address, *args)
+        if args == ("CONFIG", "REWRITE") and member.view is not None:
+            await rewrite_config(fleet, address, is_valkey=member.view.info.get("server_name") == "valkey")
+        else:
+            await fleet.call(address, *args)
     except ReplyError as error:
         raise refused(address, what, error) from error
     except LinkError as error:

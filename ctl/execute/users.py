@@ -81,7 +81,7 @@ async def save(fleet: Fleet, node: Address) -> None:
             await fleet.call(node, "ACL", "SAVE")
         text = info.decode(errors="replace") if isinstance(info, bytes) else ""
         if (fields := parse_info(text)).get("config_file"):
-            await _rewrite(fleet, node, is_valkey=fields.get("server_name") == "valkey")
+            await rewrite_config(fleet, node, is_valkey=fields.get("server_name") == "valkey")
         elif not _value(aclfile):
             raise CtlError(f"{node} was started without a config file, so it cannot save users and settings")
     except ReplyError as error:
@@ -90,7 +90,7 @@ async def save(fleet: Fleet, node: Address) -> None:
         raise UnreachableError(str(error)) from error
 
 
-async def _rewrite(fleet: Fleet, node: Address, *, is_valkey: bool) -> None:
+async def rewrite_config(fleet: Fleet, node: Address, *, is_valkey: bool) -> None:
     """Valkey would save import-mode, a temporary state, so a transaction hides it. Raises ReplyError."""
     if not is_valkey or _value(await fleet.call(node, "CONFIG", "GET", "import-mode")) != "yes":
         await fleet.call(node, "CONFIG", "REWRITE")
