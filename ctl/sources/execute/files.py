@@ -41,6 +41,8 @@ from node.resp.client import encode_command
 SUFFIX = ".manifest"
 CHECK = "`shoal-node check-aof` shows details, and what can be recovered."
 LINE_ENDS = "Its line endings were changed in transfer: copy it again, as a binary file."
+KEEP_EXPIRED = ("import-mode", "yes")
+"""For a temporary node: the cluster's clock decides what has expired, not this machine's."""
 _END_MARK = re.compile(rb"[0-9a-f]{40}")
 _DROPPED = IGNORED - {b"script"}
 PACKED = {
@@ -133,7 +135,9 @@ async def inspect_files(
             if survey.commands:
                 TransferMeter(on_progress, "replaying").add(0)
                 is_clustered = not SLOT_DELETING.isdisjoint(survey.commands)
-                async with replay_node(1 + max(survey.databases), is_clustered=is_clustered) as node:
+                async with replay_node(
+                    1 + max(survey.databases), is_clustered=is_clustered, extra=[KEEP_EXPIRED]
+                ) as node:
                     check_commands(title, survey.commands, node.table)
                     result = await node.replay(title, aof, await defaults())
                     snapshot, tally = Path(shutil.move(result.snapshot, scratch)), _KeyCounter()

@@ -22,7 +22,7 @@ from ctl.backup.plan.backup import MANIFEST, OwnedKeyFilter, TransferProgress
 from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet
 from ctl.sources.execute.defaults import defaults_of
-from ctl.sources.execute.files import files_of, inspect_files
+from ctl.sources.execute.files import KEEP_EXPIRED, files_of, inspect_files
 from ctl.verify.execute.reading import read_definitions, read_documents
 from ctl.verify.execute.run import VerifyOptions
 from ctl.verify.execute.side import ClusterReader, ServerReader, open_cluster, open_server
@@ -48,7 +48,7 @@ async def _verify_files(
         contents = origin.contents
         assert contents is not None
         TransferMeter(on_progress, "loading").add(0)
-        async with _loaded(job, path, contents.snapshot, origin.keys or 0, origin.databases) as source:
+        async with _loaded(cluster, path, contents.snapshot, origin.keys or 0, origin.databases) as source:
             report = await job.comparison(source, cluster, checkpoint).run(on_progress)
     report.unread += [contents.torn] if contents.torn else []
     report.unread += [f"{what}: {why}" for what, why in contents.skipped.items()]
@@ -74,7 +74,9 @@ async def _verify_backup(
         if not shard.has_unsharded and not cluster.snapshot.unsharded:
             cluster.slots = shard.slot_set  # keys have the same slots on both sides
         TransferMeter(on_progress, f"loading {title}").add(0)
-        async with _loaded(job, file, file, shard.keys, map(int, shard.databases), shard.server) as source:
+        async with _loaded(
+            cluster, file, file, shard.keys, map(int, shard.databases), shard.server
+        ) as source:
             comparison = job.comparison(source, cluster, checkpoint)
             comparison.ignores, comparison.report = partial(_is_elsewhere, shard.ownership), report
             comparison.is_whole = False
@@ -97,7 +99,12 @@ def _is_elsewhere(owned: OwnedKeyFilter, db: int, key: bytes) -> bool:
 
 @asynccontextmanager
 async def _loaded(
-    job: VerifyOptions, name: Path, rdb: Path | None, keys: int, databases: Iterable[int], server: str = ""
+    cluster: ClusterReader,
+    name: Path,
+    rdb: Path | None,
+    keys: int,
+    databases: Iterable[int],
+    server: str = "",
 ) -> AsyncIterator[ServerReader]:
     needed, free = loaded_bytes(rdb, keys, server) if rdb else KEY_BYTES * keys, free_bytes()
     if free is not None and needed > free:
@@ -107,6 +114,8 @@ async def _loaded(
         )
     directives = [("cluster-enabled", "no"), ("rdb-version-check", "relaxed")]
     directives.append(("databases", str(1 + max([15, *databases]))))
+    if cluster.is_behind_us:
+        directives.append(KEEP_EXPIRED)
     async with temporary_home() as home:
         try:
             node = await start_temporary_node(home, directives, rdb)
@@ -115,4 +124,7 @@ async def _loaded(
                 f"{name} cannot be loaded: {error.text.rpartition('cannot be loaded: ')[2]}"
             ) from error
         async with Fleet(node.credentials) as fleet:
-            yield await open_server(fleet, node.addresses[0], job.timeout_s)
+            source = await open_server(fleet, node.addresses[0], cluster.timeout_s)
+            if cluster.is_behind_us:
+                source.adopt_clock(cluster)
+            yield source

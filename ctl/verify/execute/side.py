@@ -18,6 +18,7 @@ from ctl.execute.redirects import REDIRECTS
 from ctl.execute.routes import SlotRouter
 from ctl.execute.scan import Cursor, Scan
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info, server_name
+from ctl.sources.execute.clocks import AGREEING_MS
 from ctl.text import slots_named
 from gossip.slots import SlotSet
 from node.engine.core.crc16 import key_slot
@@ -60,6 +61,15 @@ class ServerReader:
             self._prelude.append(no_touch)
         if infos[0].get("cluster_enabled") == "1" and infos[0].get("role") == "slave":
             self._prelude.append(("READONLY",))
+
+    def adopt_clock(self, other: ServerReader) -> None:
+        """Also reads the keys that have expired only by this server's clock. It must be in import mode."""
+        self._clock_offset_ms = other._clock_offset_ms
+        self._prelude.append(("CLIENT", "IMPORT-SOURCE", "ON"))
+
+    @property
+    def is_behind_us(self) -> bool:
+        return self._clock_offset_ms < -AGREEING_MS
 
     @property
     def expiry_command(self) -> str:
