@@ -4,20 +4,25 @@ from __future__ import annotations
 
 import signal
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
 import pytest
+import trio
 
+from ctl.backup.execute.restore import trial
+from ctl.execute.fleet import Fleet
 from ctl.execute.lock import KEY as LOCK_KEY
 from ctl.importing.execute.live import SyncSession
 from ctl.importing.execute.target import LiveLoader
+from ctl.verify.execute.comparison import Comparison
 from live_imports import SYNC_AT_ONCE, Import, Side, compare_sides, started
 from programs import program
 from shoal import testing
 from waiting import wait_until
+from wire import packed
 
 pytestmark = pytest.mark.extended
 
@@ -268,6 +273,31 @@ def test_the_clock_of_ctl_does_not_matter(
         assert_half_hour(target, "a")
 
 
+def test_the_clock_of_a_temporary_node_does_not_matter(
+    source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    """It shares ctl's clock, which is an hour ahead."""
+    run(source, "SET a 1 EX 1800")
+    at_ms, path = source.call("PEXPIRETIME", "a"), tmp_path / "commands.aof"
+    path.write_bytes(packed([[b"SET", b"%d" % n, b"1", b"PXAT", b"%d" % at_ms] for n in range(100)]))
+    start, now_ns = trial.start_temporary_node, time.time_ns
+
+    async def ahead(*args: Any) -> Any:
+        node = await start(*args)
+        async with Fleet(node.credentials) as fleet:
+            await fleet.call(node.addresses[0], "DEBUG", "CLOCK-OFFSET", HOUR_MS)
+        return node
+
+    monkeypatch.setattr(trial, "start_temporary_node", ahead)
+    monkeypatch.setattr("ctl.verify.execute.files.start_temporary_node", ahead)
+    monkeypatch.setattr(time, "time_ns", lambda: now_ns() + HOUR_MS * 1_000_000)
+    monkeypatch.setattr(time, "time", lambda: time.time_ns() / 1e9)
+    both = (str(path), "--addr", target.address)
+    assert "100 keys written" in ctl("import", *both, "--yes")
+    target.call("DEL", "7")
+    assert "1 difference (1 missing)" in ctl("verify", *both, status=1)
+
+
 def test_a_late_relative_ttl_is_not_repeated(target: Side) -> None:
     """DEBUG REPLICATE sends what Redis 6.2 would."""
     lines = ("SET a 1 PX 100000", "SETEX b 100 1", "EXPIRE c 100")
@@ -416,3 +446,217 @@ def test_missing_notifications_are_refused_or_made_up_for(source: Side, target: 
         run(source, "INCR a")
         assert running.stop()["verified"]
     compare_sides(source, target)
+
+
+def test_a_client_that_still_writes_fails_the_last_verification(
+    source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Expiry is not a client's write."""
+    lines = ["SET late 1"]
+    after(monkeypatch, "_try_notifications", lambda: signal.raise_signal(signal.SIGINT))
+    after(monkeypatch, "_settle", lambda: run(source, *lines))
+    command = ("import", source.address, "--addr", target.address, "--live", "--scan", "--replace", "--yes")
+    assert "still write" in ctl(*command, status=1)
+    run(source, "SET a 1 EX 1800", "HSETEX hash EX 1800 FIELDS 1 f 1")
+    expiring = (f"DEBUG CLOCK-OFFSET {HOUR_MS}", "GET a", "HGET hash f", "DEBUG CLOCK-OFFSET 0")
+    lines[:] = expiring
+    assert "verified" in ctl(*command)
+
+
+def test_a_scan_removes_no_definition_that_it_cannot_replace(
+    source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It resumes an import by replication, and is stopped at its first key."""
+    run(source, "FT.CREATE index SCHEMA t TEXT")
+    source.nodes[0].call("FUNCTION", "LOAD", "#!lua name=lib\nredis.register_function('f', function() end)")
+    with Import(source.address, target, "--live") as killed:
+        killed.catch_up(source)
+
+    async def stopped(*_: Any) -> None:
+        signal.raise_signal(signal.SIGINT)
+        await trio.sleep_forever()
+
+    monkeypatch.setattr(LiveLoader, "add", stopped)
+    ctl(
+        "import",
+        source.address,
+        "--addr",
+        target.address,
+        "--live",
+        "--scan",
+        "--replace",
+        "--yes",
+        status=130,
+    )
+    assert [len(each) for each in target.nodes[0].ask([["FUNCTION", "LIST"], ["FT._LIST"]])] == [1, 1]
+
+
+# --- changes behind the back of a running import
+
+
+def after(monkeypatch: pytest.MonkeyPatch, step: str, event: Callable[[], object]) -> None:
+    work = getattr(SyncSession, step)
+
+    async def followed(*args: Any) -> Any:
+        result = await work(*args)
+        event()
+        return result
+
+    monkeypatch.setattr(SyncSession, step, followed)
+
+
+@pytest.mark.parametrize("hidden_by", ["restart", "resetstat", "empty primary"])
+def test_a_loss_that_no_counter_shows_deletes_nothing(hidden_by: str, source: Side, target: Side) -> None:
+    setup = testing.Node(config={**SYNC_AT_ONCE, "save": "3600 1"})
+    with started(setup) as emptied:
+        run(emptied, "MSET a 1 b 1 c 1")
+        with Import(emptied.address, target, "--live") as running:
+            running.catch_up(emptied)
+            running.stop()
+        if hidden_by == "empty primary":
+            setup.call("REPLICAOF", *source.nodes[0].address)
+            wait_until(lambda: emptied.nodes[0].info("replication")["master_link_status"] == "up")
+            run(emptied, "REPLICAOF NO ONE")
+        else:
+            run(emptied, "FLUSHALL", "SET new 1")
+            setup.restart() if hidden_by == "restart" else run(emptied, "CONFIG RESETSTAT")
+        setup.call("SET", "new", 1)
+        assert "No key of the earlier" in str(imported(emptied, target, "--cutover", "--replace")["notes"])
+    assert keys_of(target) == {b"a", b"b", b"c", b"new"}
+
+
+def test_a_source_that_is_emptied_before_the_first_key_is_not_cut_over(
+    source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """As when the snapshot exhausts its memory, and it returns without data."""
+    run(source, "SET a 1")
+    after(monkeypatch, "_open_source", lambda: run(source, "FLUSHALL"))
+    assert "flushed" in ctl(
+        "import", source.address, "--addr", target.address, "--cutover", "--yes", status=1
+    )
+
+
+def test_a_flush_of_the_cluster_is_made_up_for(source: Side, target: Side) -> None:
+    run(source, "MSET a 1 b 1")
+    with Import(source.address, target, "--live") as running:
+        running.catch_up(source)
+        with stalled(running):
+            run(target, "FLUSHALL")
+        wait_until(lambda: "starts over" in running.output)
+        running.catch_up(source)
+        running.stop()
+    compare_sides(source, target)
+
+
+def test_users_end_up_as_they_are_at_the_cutover(
+    source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    run(source, "ACL SETUSER fired on nopass", "ACL SETUSER rotated on >old", "ACL SETUSER both on nopass")
+    run(target, "ACL SETUSER both on nopass")
+    changes = ("ACL DELUSER fired both", "ACL SETUSER rotated resetpass >new", "ACL SETUSER hired on nopass")
+    after(monkeypatch, "_load", lambda: run(source, *changes))
+    ctl("import", source.address, "--addr", target.address, "--cutover", "--users", "--yes")
+    questions = [["ACL", "GETUSER", name] for name in ("fired", "rotated", "hired")]
+    for node in target.nodes:
+        assert node.ask(questions) == source.nodes[0].ask(questions)
+        assert node.call("ACL", "GETUSER", "both")
+
+
+def test_a_cutover_does_not_ignore_a_promoted_replica(
+    source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Sentinels have sent the clients there, and the old primary does not know yet."""
+    with replica_of(source) as replica:
+        after(monkeypatch, "_load", lambda: run(replica, "REPLICAOF NO ONE", "SET only-here 1"))
+        said = ctl("import", source.address, "--addr", target.address, "--cutover", "--yes", status=1)
+        assert f"{replica.address} has become a primary" in said
+        for side in (source, replica):
+            run(side, "SET open 1")
+
+
+@contextmanager
+def replica_of(source: Side) -> Iterator[Side]:
+    with started(testing.Node(config=SYNC_AT_ONCE)) as replica:
+        replica.nodes[0].call("REPLICAOF", *source.nodes[0].address)
+        wait_until(lambda: replica.nodes[0].info("replication")["master_link_status"] == "up")
+        yield replica
+
+
+def test_reopening_a_replica_reopens_its_primary(source: Side, target: Side) -> None:
+    """The address in the cut-over's advice is a replica's after a failover."""
+    with replica_of(source) as replica:
+        imported(source, target, "--cutover")
+        assert imported(replica, target, "--reopen")["take_writes"] == [source.address]
+        run(source, "SET open 1")
+    assert "refused" in imported(replica, target, "--reopen", "--dry-run", status=3)["error"]
+
+
+def test_a_replica_without_its_primary_is_named_as_stale(source: Side, target: Side, ctl: Any) -> None:
+    with replica_of(source) as replica:
+        run(replica, "CONFIG SET masteruser nobody masterauth wrong", "CLIENT KILL TYPE master")
+        assert "no link to its primary" in str(imported(replica, target, "--scan", "--dry-run"))
+        assert "no link to its primary" in ctl("verify", replica.address, "--addr", target.address)
+
+
+@pytest.mark.parametrize(
+    "rule", ["-exists", "-pexpiretime", "-function", "-ft._list", "-select", "resetkeys"]
+)
+def test_a_dry_run_needs_what_the_verification_needs(rule: str, source: Side, target: Side) -> None:
+    run(source, f"ACL SETUSER reader reset on >secret ~* +@all {rule}", "SELECT 1", "SET a 1", "SELECT 0")
+    login = ("--source-user", "reader", "--source-password", "secret")
+    for options in ((), ("--dry-run",)):
+        refusal = imported(source, target, "--cutover", "--replace", *login, *options, status=1)
+        assert "permissions" in refusal["error"]
+    assert not keys_of(target)
+
+
+def test_a_late_write_does_not_revive_an_expired_key(source: Side, target: Side) -> None:
+    """Without import mode, as on Redis. The source has not yet noticed the expiry, so it sends no DEL."""
+    run(source, "SET count 5 EX 1800", "HSET hash g 1", "HSETEX hash EX 1800 FIELDS 1 f 5")
+    with Import(source.address, target, "--live", "--ignore-maxmemory") as running:
+        running.catch_up(source)
+        target.call("PEXPIREAT", "count", 1)  # stands in for the time that passes while the import lags
+        target.call("HPEXPIREAT", "hash", 1, "FIELDS", 1, "f")
+        run(source, "INCR count", "HINCRBY hash f 1")
+        running.stop()
+    compare_sides(source, target)
+
+
+def test_import_mode_of_valkey_ends_with_ctl(source: Side) -> None:
+    cluster = testing.Cluster(shards=1, replicas=0, server=program("valkey-9/valkey-server"))
+    with started(cluster) as target:
+        with Import(source.address, target, "--live") as killed:
+            killed.catch_up(source)
+            assert modes(target) == {b"yes"}
+        wait_until(lambda: modes(target) == {b"no"})
+
+
+def test_import_mode_that_stays_on_valkey_is_found_and_not_saved(ctl: Any, free_run: Any) -> None:
+    server = ("--server", program("valkey-9/valkey-server"))
+    ctl("create", *server, "--nodes", "1", "--replicas", "0", "--base-port", str(free_run(1)))
+    path = ctl.cluster.conf_path(ctl.cluster.nodes[0])
+    ctl("call", "CONFIG", "SET", "import-mode", "yes")
+    ctl("set-config", "timeout", "77", "--yes")
+    assert "timeout 77" in path.read_text()
+    assert "import-mode yes" not in path.read_text()
+    ctl("call", "CONFIG", "REWRITE")
+    [left] = ctl.json("fix", "--yes", status=1)["left"]
+    ctl(*left["action"].split()[2:], "--yes")
+    assert "nothing to repair" in ctl("fix", "--yes")
+    assert "import-mode yes" not in path.read_text()
+
+
+def test_verify_notices_a_restart_during_its_scan(
+    target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The cursor means nothing to the new process, so keys would be skipped."""
+    on_keys = Comparison._on_source_keys
+
+    async def restarted(*args: Any) -> None:
+        await on_keys(*args)
+        server.restart()
+
+    monkeypatch.setattr(Comparison, "_on_source_keys", restarted)
+    with testing.Node(config={"save": ""}) as server:
+        server.call("SET", "a", 1)
+        assert "has restarted" in ctl("verify", server.address, "--addr", target.address, status=3)
