@@ -6,7 +6,6 @@ shift is whole seconds, and 0 for clocks that agree within a second: times then 
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -15,6 +14,7 @@ from typing import NamedTuple
 from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.rdb import Entry, kind_in
+from ctl.execute.steady_time import steady_ms, steady_us
 from ctl.plan.optional_types import EXPIRING_FIELDS
 from ctl.snapshot import Address, parse_info
 from ctl.sources.plan.origin import DataSource
@@ -58,7 +58,7 @@ class Shift(NamedTuple):
 
     def now_ms(self) -> int:
         """The time by the source's clock, as `entry` assumes it."""
-        return time.time_ns() // 1_000_000 + self.offset_ms - self.by_ms
+        return steady_ms() + self.offset_ms - self.by_ms
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,7 +128,7 @@ async def _read_each(fleet: Fleet, nodes: Sequence[Address]) -> tuple[Reading, .
 
 async def _read(fleet: Fleet, node: Address) -> Reading:
     """Redis before 6.2 has no time in INFO, and a restricted user may lack TIME."""
-    before_us = time.time_ns() // 1000
+    before_us = steady_us()
     [info] = await fleet.pipeline(node, [("INFO", "server")])
     fields = parse_info(info.decode(errors="replace")) if isinstance(info, bytes) else {}
     if not (time_us := int(fields.get("server_time_usec", 0))):
@@ -137,7 +137,7 @@ async def _read(fleet: Fleet, node: Address) -> Reading:
                 time_us = int(seconds) * 1_000_000 + int(microseconds)
             case _:
                 raise CtlError(f"{node} does not tell its time", "The user needs INFO and TIME.")
-    error_us = abs(time.time_ns() // 1000 - before_us) // 2
+    error_us = abs(steady_us() - before_us) // 2
     return Reading((time_us - before_us - error_us) // 1000, error_us // 1000)
 
 

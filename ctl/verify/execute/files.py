@@ -125,6 +125,6 @@ async def _loaded(
             ) from error
         async with Fleet(node.credentials) as fleet:
             source = await open_server(fleet, node.addresses[0], cluster.timeout_s)
-            if cluster.is_behind_us:
+            if KEEP_EXPIRED in directives:
                 source.adopt_clock(cluster)
             yield source

@@ -17,6 +17,7 @@ from ctl.execute.gather import ask, gather, hint_for, past_proxy, refused
 from ctl.execute.redirects import REDIRECTS
 from ctl.execute.routes import SlotRouter
 from ctl.execute.scan import Cursor, Scan
+from ctl.execute.steady_time import steady_ms
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info, server_name
 from ctl.sources.execute.clocks import AGREEING_MS
 from ctl.text import slots_named
@@ -56,7 +57,7 @@ class ServerReader:
         self.is_shoal = all(server_name(info).lower().startswith("shoal") for info in infos)
         self.has_expiretime = all(int(info.get("redis_version", "7").split(".")[0]) >= 7 for info in infos)
         if server_us := max(int(info.get("server_time_usec", 0)) for info in infos):
-            self._clock_offset_ms = server_us // 1000 - time.time_ns() // 1_000_000
+            self._clock_offset_ms = server_us // 1000 - steady_ms()
         if await self.ask(self.nodes[0], [no_touch := ("CLIENT", "NO-TOUCH", "ON")]) == [b"OK"]:
             self._prelude.append(no_touch)
         if infos[0].get("cluster_enabled") == "1" and infos[0].get("role") == "slave":
@@ -69,7 +70,7 @@ class ServerReader:
 
     @property
     def is_behind_us(self) -> bool:
-        return self._clock_offset_ms < -AGREEING_MS
+        return self.now_ms < time.time() * 1000 - AGREEING_MS
 
     @property
     def expiry_command(self) -> str:
@@ -78,7 +79,7 @@ class ServerReader:
     @property
     def now_ms(self) -> int:
         """The time by the servers' clock."""
-        return time.time_ns() // 1_000_000 + self._clock_offset_ms
+        return steady_ms() + self._clock_offset_ms
 
     async def ask(self, node: Address, commands: Sequence[Command], db: int = 0) -> list[Any]:
         """One node's replies, including errors."""

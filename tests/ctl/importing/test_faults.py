@@ -13,6 +13,7 @@ import pytest
 import trio
 
 from ctl.backup.execute.restore import trial
+from ctl.backup.execute.restore.load import KeyLoader
 from ctl.execute.fleet import Fleet
 from ctl.execute.lock import KEY as LOCK_KEY
 from ctl.importing.execute.live import SyncSession
@@ -271,6 +272,22 @@ def test_the_clock_of_ctl_does_not_matter(
         target.clear()
         ctl("import", origin, "--addr", target.address, "--yes")
         assert_half_hour(target, "a")
+
+
+def test_the_clock_of_ctl_may_be_set_meanwhile(
+    source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    run(source, "SET a 1 EX 1800", "HSETEX hash EX 1800 FIELDS 1 f 1")
+    load, now_ns = KeyLoader.run, time.time_ns
+
+    async def later(*args: Any) -> None:
+        monkeypatch.setattr(time, "time_ns", lambda: now_ns() + HOUR_MS * 1_000_000)
+        monkeypatch.setattr(time, "time", lambda: time.time_ns() / 1e9)
+        await load(*args)
+
+    monkeypatch.setattr(KeyLoader, "run", later)
+    ctl("import", source.address, "--addr", target.address, "--yes")
+    assert_half_hour(target, "a")
 
 
 def test_the_clock_of_a_temporary_node_does_not_matter(

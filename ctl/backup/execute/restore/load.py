@@ -14,7 +14,6 @@ our own.
 from __future__ import annotations
 
 import re
-import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
@@ -33,6 +32,7 @@ from ctl.execute.lock import KEY
 from ctl.execute.rdb import Catalog, Cutter, Entry, Item, Library, functions_payload
 from ctl.execute.routes import RoutedReply, SlotRouter
 from ctl.execute.slots.slot_move import Command
+from ctl.execute.steady_time import steady_ms
 from ctl.plan.optional_types import EXPIRING_FIELDS
 from ctl.snapshot import Address
 from ctl.text import name_of
@@ -99,7 +99,7 @@ class KeyLoader:
 
     def expired_until_ms(self) -> float:
         """Keys that expire by this time are left out."""
-        return 0 if self.keeps_expired else time.time() * 1000 + self.clock_offset_ms
+        return 0 if self.keeps_expired else steady_ms() + self.clock_offset_ms
 
     async def add(self, entries: Iterable[Entry]) -> None:
         """Queues the entries, and waits while too many are pending. Each key goes into the database that its

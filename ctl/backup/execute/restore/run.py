@@ -7,7 +7,6 @@ To continue a restore that was stopped by Ctrl-C, an error or a kill, run it aga
 from __future__ import annotations
 
 import sys
-import time
 from collections import Counter
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager
@@ -41,6 +40,7 @@ from ctl.execute.gather import gather
 from ctl.execute.lock import KEY, locked
 from ctl.execute.rdb import READ_BYTES, Cutter, Entry
 from ctl.execute.routes import SlotRouter
+from ctl.execute.steady_time import steady_ms
 from ctl.execute.users import shared_users
 from ctl.snapshot import Address, ClusterSnapshot
 from ctl.text import count
@@ -159,7 +159,7 @@ async def load_source(
 ) -> None:
     """Reads all files into the loaders. Raises CtlError."""
     if (cluster_ms := median_time_ms(snapshot)) is not None:  # its clock decides which keys have expired
-        loader.clock_offset_ms = cluster_ms - round(time.time() * 1000)
+        loader.clock_offset_ms = cluster_ms - steady_ms()
     reads = (partial(_read, file, RdbFeeder(loader, functions, databases), meter) for file in source.files)
     await loader.run(partial(concurrently, reads))
 
