@@ -95,6 +95,11 @@ SCENARIOS = {
             [Event("add-shard")],
         ],
     ),
+    "an import by notifications follows a reshard and a failover": Scenario(
+        Setup(shards=2, live_import="notifications"),
+        [Client("registers"), Client("queue", proxy=True, unsharded=True), Client("spread-bank")],
+        [[Event("reshard")], [Event("failover")]],
+    ),
     "restores across faults": Scenario(
         Setup(durable=True, workers=3, archive="10s"),
         [Client("mirror"), Client("registers"), Client("queue", proxy=True, unsharded=True)],
@@ -132,6 +137,7 @@ def player(certificates: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
     """The nodes' files are in memory if there is room, since a busy disk would be an unplanned fault."""
     if os.access(IN_MEMORY, os.W_OK) and shutil.disk_usage(IN_MEMORY).free > 2 << 30:
         monkeypatch.setenv("TMPDIR", IN_MEMORY)
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
     return Player(certificates, tmp_path)
 
 

@@ -36,7 +36,18 @@ def scenario_of(seed: int, rounds: int = 8) -> Scenario:
     clients = [_client(rng, name) for name in ("mirror", "registers", *rng.sample(sorted(WORKLOADS), 6))]
     probes = (rng.choice(sorted(PROBES)),)  # one that fails would disturb the next
     scenario = Scenario(setup, clients, [_round(rng, setup) for _ in range(rounds)], probes)
-    return _archived(rng, scenario) if seed % 5 else scenario
+    return _archived(rng, scenario) if seed % 5 else _imported(scenario, scans=seed % 15 > 0)
+
+
+def _imported(scenario: Scenario, *, scans: bool) -> Scenario:
+    """A scan copies no indexes, and needs more keyspace events than the `key-events` client expects."""
+    setup = scenario.setup
+    if setup.tls or setup.restricted or setup.renamed:
+        return scenario
+    if scans and not setup.indexes:
+        clients = [each for each in scenario.clients if each.workload not in ("key-events", "search")]
+        return replace(scenario, setup=replace(setup, live_import="notifications"), clients=clients)
+    return replace(scenario, setup=replace(setup, live_import="replication"))
 
 
 def _archived(rng: Random, scenario: Scenario) -> Scenario:

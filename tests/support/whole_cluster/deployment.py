@@ -87,7 +87,7 @@ class Deployment:
         config = {
             "rename-command": [f"{old.decode()} {new.decode()}" for old, new in self.new_names.items()],
             "user": [f"{name} on >{FIRST_PASSWORD} {rules}" for name, rules in _USERS.items()],
-            "notify-keyspace-events": "K$",
+            "notify-keyspace-events": "KA" if self.setup.live_import == "notifications" else "K$",
             "stream-idmp-duration": 86400,
         }
         if self.setup.limits:

@@ -23,6 +23,7 @@ from whole_cluster.deployment import Deployment
 from whole_cluster.effects import Effects
 from whole_cluster.events import EVENTS, Action, NotApplicableError, effects_of, on_cluster
 from whole_cluster.load import LoadMeter
+from whole_cluster.moving_out import moving_out
 from whole_cluster.operator import CtlFailedError, Operator
 from whole_cluster.outages import Outage, Symptom, Window
 from whole_cluster.probes import Proxied, Single, observe
@@ -94,11 +95,20 @@ class _Run:
             stack.callback(self._dismiss_clients)
             if self._scenario.setup.autopilot:
                 self._stage("autopilot", stack.enter_context(self._operator.autopilot).settle)
+            move = (
+                stack.enter_context(moving_out(self._deployment))
+                if self._scenario.setup.live_import
+                else None
+            )
             for events in self._scenario.rounds or [[]]:
                 if not self._steps or Effects.LOSES in self._deployment.effects:
                     self._stage("set-up", self._start_afresh)
+                if move:
+                    self._stage("live import", move.begin)
                 self._stage("recovery", self._play_round, events)
                 self._stage("copies", self._check_at_rest)
+                if move:
+                    self._stage("live import", move.end)
                 if self._restores:
                     self._stage("archive", self._restores.record, f"round {self.outcome.rounds}")
                     self._stage("resyncs", self._restores.check_resyncs, events)

@@ -39,6 +39,7 @@ class Setup:
     minimum_copies: int = 2  # of a durable write
     full_coverage: bool = True  # a shard without a primary stops the others
     archive: str = ""  # `ctl cluster backup --follow` runs, with this value of --every
+    live_import: str = ""  # another cluster follows this one by "replication" or "notifications"
 
     __repr__ = _as_code
 
