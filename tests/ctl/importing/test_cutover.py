@@ -195,4 +195,5 @@ def test_a_cutover_starts_only_if_it_can_finish(start: Any, target: Any) -> None
 def test_reopening_copies_nothing(target: Any) -> None:
     assert "makes no sense with it" in target("import", "127.0.0.1:1", "--reopen", "--replace", status=2)
     assert "--db" in target("import", "127.0.0.1:1", "--reopen", "--db", "0", status=2)
-    assert "connection refused" in target("import", "127.0.0.1:1", "--reopen", "--yes", status=3)
+    for option in ("--yes", "--dry-run"):
+        assert "connection refused" in target("import", "127.0.0.1:1", "--reopen", option, status=3)
