@@ -26,7 +26,7 @@ import trio
 
 from ctl.backup.execute.keys import commands_of
 from ctl.backup.execute.restore.load import FunctionLoader
-from ctl.backup.execute.restore.run import databases_of, stoppable
+from ctl.backup.execute.restore.run import databases_of, stoppable, target_of
 from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.backup import TransferProgress, changed, opened
 from ctl.backup.plan.restore import RestoreResult, check_target
@@ -36,20 +36,22 @@ from ctl.execute.context import primary_addresses
 from ctl.execute.fleet import Fleet, as_ctl_errors, concurrently
 from ctl.execute.gather import gather
 from ctl.execute.lock import Lock, LockLostError, locked
+from ctl.execute.users import users_of
 from ctl.importing.execute.apply import ApplyContext
 from ctl.importing.execute.cutover import SourceWrites
-from ctl.importing.execute.follower import POLL_S, Follower, SourceFollower
+from ctl.importing.execute.follower import POLL_S, FollowedShard, Follower, SourceFollower
+from ctl.importing.execute.import_mode import guarding
 from ctl.importing.execute.journal import ImportJournal
 from ctl.importing.execute.notifications import NotifiedFollower
 from ctl.importing.execute.run import ImportOptions
 from ctl.importing.execute.source import LiveSource, find_source
 from ctl.importing.execute.target import CLIENT_NAME, LiveLoader, LiveTarget, ResyncError, SourceLostDataError
-from ctl.importing.execute.users import copy_users
+from ctl.importing.execute.users import copy_users, remove_deleted_users
 from ctl.importing.plan import RESUME, History
 from ctl.plan.findings.imports import EXPIRY_ON
 from ctl.snapshot import Address, ClusterSnapshot
 from ctl.sources.execute.clocks import Clocks, read_clocks
-from ctl.sources.plan.origin import DataSource
+from ctl.sources.plan.origin import STALE, DataSource
 from ctl.text import count, listed, name_of
 from ctl.verify.execute.comparison import Comparison
 from ctl.verify.execute.run import VerifyOptions, comparing
@@ -83,6 +85,8 @@ class LiveImport:
     outcome: RestoreResult = field(default_factory=RestoreResult)
     uninterruptible: trio.CancelScope = field(default_factory=trio.CancelScope)
     writes: SourceWrites | None = None
+    first_histories: list[History] = field(default_factory=list)
+    own_users: set[str] = field(default_factory=set)
     has_copied: bool = False
     is_stopped: bool = False
     resynced_for: set[Difference] = field(default_factory=set)
@@ -97,9 +101,24 @@ class LiveImport:
                 if self.order.cuts_over:
                     raise self._no_cutover(error) from error
                 raise
+        if self.order.users and (outcome.closed or self.is_stopped):
+            with trio.CancelScope(shield=True):
+                await self._update_users()
         outcome.took_ms = round((trio.current_time() - started) * 1000)
         outcome.notes[:0] = self._last_notes()
         return outcome
+
+    async def _update_users(self) -> None:
+        """Changes of users are not replicated, so they are copied again at the end."""
+        order, outcome = self.order, self.outcome
+        try:
+            with as_ctl_errors():
+                async with target_of(order.into, "import") as (routes, _), Fleet(order.credentials) as source:
+                    await remove_deleted_users(source, self.origin, routes, self.own_users, outcome)
+                    await copy_users(order.users, source, self.origin, routes, order.into.existing, outcome)
+        except CtlError as error:
+            outcome.skipped["changes of ACL users during the import"] = error.text
+        outcome.notes = list(dict.fromkeys(outcome.notes))
 
     async def _until_stopped(self) -> None:
         try:
@@ -164,7 +183,8 @@ class LiveImport:
     def _last_notes(self) -> list[str]:
         origin = self.origin
         if not self.order.cuts_over:
-            return ["Replication from the source has ended. The cluster does not get its later writes."]
+            ended = "Replication from the source has ended. The cluster does not get its later writes."
+            return [ended, STALE] if origin.is_stale else [ended]
         if self.writes is None or not self.outcome.closed:
             return [f"The cut-over did not happen: {origin.title} still accepts writes."]
         return [
@@ -220,10 +240,16 @@ class SyncSession:
         self._journal = ImportJournal(self.origin, self._snapshot, order.selection)
         self._require_journal()
         hold = partial(self._hold, lock)
-        self._target = target = LiveTarget(fleet, self._snapshot, hold, may_evict=into.ignore_maxmemory)
+        self._target = target = LiveTarget(
+            fleet, self._snapshot, order.selection, hold, may_evict=into.ignore_maxmemory
+        )
         announcer = await stack.enter_async_context(announcing(into.credentials, CLIENT_NAME))
+        if order.stops_expiry and any(view.info.get("server_name") == "valkey" for view in first.views):
+            stack.enter_context(guarding(into.credentials, target.primaries))
         stack.push_async_callback(self._close_target)
         await target.open()
+        if order.users:
+            self._job.own_users |= {*(await users_of(fleet, target.owner(0)) or ())} - self._outcome.users
         # This saves the nodes' settings, and Shoal before 0.11 would save import-mode with them.
         await copy_users(order.users, self._source.fleet, self.origin, target, into.existing, self._outcome)
         if order.stops_expiry:
@@ -232,6 +258,7 @@ class SyncSession:
     async def _open_source(self, stack: AsyncExitStack) -> None:
         order, target, journal = self._order, self._target, self._journal
         histories = await self._source.look()
+        self._job.first_histories = self._job.first_histories or histories
         self._clocks = await self._read_clocks()
         target.clock_offset_ms = self._clocks.offset_ms
         destination = ApplyContext(
@@ -245,7 +272,7 @@ class SyncSession:
         kind: type[NotifiedFollower | SourceFollower] = NotifiedFollower if order.scans else SourceFollower
         for shard, history in enumerate(histories):
             shift = self._clocks.shift(shard)
-            follower = kind(self._source, shard, history, shift, order=order, into=destination)
+            follower = kind(FollowedShard(self._source, shard, history, shift, order, destination))
             self._followers.append(await stack.enter_async_context(follower))
         self._control = await stack.enter_async_context(Fleet(order.credentials))
 
@@ -310,6 +337,8 @@ class SyncSession:
         """Copies all keys. Nothing is changed before all snapshots are here."""
         for follower in self._followers:
             await follower.is_ready.wait()
+        if not self._job.has_copied:
+            await self._source.require_keys_of(self._job.first_histories)
         old = await self._old_copy()
         self._journal.begin(old)
         self._record_histories()
@@ -331,7 +360,7 @@ class SyncSession:
     async def _old_copy(self) -> dict[int, set[bytes]]:
         """Tells the cluster's own keys from those that the new copy replaces, and removes old definitions."""
         target = self._target
-        await target.find_own_keys(self._order.selection)
+        await target.find_own_keys()
         old: dict[int, set[bytes]] = defaultdict(set)
         removals = []
         for db, arguments in self._journal.records():
@@ -348,7 +377,8 @@ class SyncSession:
         for db, keys in old.items():
             target.own_keys[db] -= keys
         for command in removals:
-            await target.remove_definition(command)
+            if command[0] == b"FUNCTION" or not self._order.scans:  # a scan brings no search definitions
+                await target.remove_definition(command)
         return old
 
     def _record_histories(self) -> None:
@@ -429,11 +459,11 @@ class SyncSession:
                     await self._catch_up()
                     if self._order.scans and self._outcome.is_complete:
                         draining.deadline = math.inf
-                        await self._verify(self._settle)
+                        await self._verify_at_rest()
                     await self._require_unchanged()
                     await concurrently(follower.finish for follower in self._followers)
                     self._record_histories()
-                    self._job.is_stopped = True
+                    self._job.origin, self._job.is_stopped = self.origin, True
             raise
 
     # Verifying
@@ -477,6 +507,17 @@ class SyncSession:
                 break
             await self._repair(differences, is_final=attempt == VERIFICATIONS_MAX)
         return []
+
+    async def _verify_at_rest(self) -> None:
+        """Nothing stops the source's clients, so the result holds only if none of them writes."""
+        notified = [each for each in self._followers if isinstance(each, NotifiedFollower)]
+        for follower in notified:
+            follower.last_written = None
+        await self._verify(self._settle)
+        await self._catch_up()
+        for follower in notified:
+            if follower.last_written is not None:
+                raise _still_written(follower.last_written)
 
     async def _try_notifications(self) -> None:
         """Verifies while the source still serves, so that missing notifications show before clients stop."""
@@ -583,6 +624,8 @@ class SyncSession:
             await comparison.settle()
         if differences := _differences(report):
             return differences
+        if report.undecided and self._order.scans:  # no stream vouches for them
+            raise _still_written(report.undecided[0].name)
         self._outcome.verified = True
         self._outcome.keys_in_cluster = max(report.keys - len(report.undecided), 0)
         self._outcome.notes += [
@@ -597,6 +640,13 @@ class SyncSession:
                 f"such as {name_of(report.undecided[0].name)!r}."
             )
         return []
+
+
+def _still_written(key: bytes) -> CtlError:
+    return CtlError(
+        f"the cluster is not verified: clients still write to the source, such as to {name_of(key)!r}",
+        "Stop them all before you end the import.",
+    )
 
 
 def _differences(report: VerifyReport) -> list[Difference]:

@@ -23,14 +23,11 @@ from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.gather import refused
 from ctl.execute.lock import KEY
 from ctl.execute.replication_link import link_errors
-from ctl.importing.execute.apply import ApplyContext
-from ctl.importing.execute.follower import POLL_S, Follower
-from ctl.importing.execute.run import ImportOptions, copy_by_scan, dumped
-from ctl.importing.execute.source import LiveSource
+from ctl.importing.execute.follower import POLL_S, FollowedShard, Follower
+from ctl.importing.execute.run import copy_by_scan, dumped
 from ctl.importing.execute.target import CHANGING, ResyncError, SourceLostDataError
 from ctl.importing.plan import History, lost_data
 from ctl.snapshot import Address
-from ctl.sources.execute.clocks import Shift
 from node.resp.client import Client, LinkError, Reply, ReplyError, encode_command
 
 PATTERN = "__key*@*__:*"
@@ -72,19 +69,13 @@ class NotifiedFollower(Follower):
     """Follows one shard by notifications.
 
     `_wanted`, `_answered` and `_settled` count PINGs: the cluster has all writes before the last of them.
+    `last_written` is the latest selected key that a client has changed.
     """
 
-    def __init__(
-        self,
-        source: LiveSource,
-        shard: int,
-        history: History,
-        shift: Shift,
-        *,
-        order: ImportOptions,
-        into: ApplyContext,
-    ) -> None:
-        super().__init__(source, shard, history, shift, order=order, into=into)
+    def __init__(self, shard: FollowedShard) -> None:
+        super().__init__(shard)
+        self.last_written: bytes | None = None
+        self._lost_fields: bytes | None = None
         self._subscribed_at = self.node
         self._stale: dict[int, set[bytes]] = defaultdict(set)
         self._wanted = self._answered = self._settled = 0
@@ -147,10 +138,20 @@ class NotifiedFollower(Follower):
                 key, event = (name, text) if kind == b"__keyspace" else (text, name)
                 if event != b"keymiss" and db.isdigit():
                     self.mark_stale(int(db), key)
+                    self._note_writer(int(db), key, event)
             case [b"pong", bytes(number)]:
                 self._answered = int(number)
             case ReplyError():
                 raise refused(self.node, "PING", message)
+
+    def _note_writer(self, db: int, key: bytes, event: bytes) -> None:
+        """A hash whose last field expires also gets a `del`."""
+        if event == b"hexpired":
+            self._lost_fields = key
+        elif event not in (b"expired", b"evicted") and (event, key) != (b"del", self._lost_fields):
+            self._lost_fields = None
+            if key in self._stale.get(db, ()):
+                self.last_written = key
 
     async def load(self, loader: KeyLoader, meter: TransferMeter, /) -> None:
         into = self._into

@@ -39,7 +39,7 @@ from ctl.plan.engines import SHOAL_AS_REPLICA
 from ctl.plan.steps import PlanError
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info
 from ctl.sources.execute.clocks import Shift, read_clocks
-from ctl.sources.plan.origin import DataSource, is_keydb
+from ctl.sources.plan.origin import DataSource, is_keydb, is_stale
 from ctl.text import count, name_of
 from node.resp.client import Client, LinkError, Reply, ReplyError
 
@@ -123,6 +123,7 @@ async def inspect_server(order: ImportOptions, node: Address) -> DataSource:
         watched=watched,
         is_replica=info.get("role") == "slave",
         is_keydb=is_keydb(info),
+        is_stale=is_stale(info),
         closed=closed,
     )
 
@@ -254,14 +255,14 @@ async def copy_by_scan(
 ) -> None:
     """Copies the functions, and exactly once each key that exists throughout the scan."""
     with link_errors(node, ""):
+        for library in await _libraries(await fleet.client(node)):
+            await functions.load(library)
         keyspace = parse_info(_bulk(await fleet.call(node, "INFO", "keyspace")).decode())
         for db, keys in keys_by_database(keyspace).items():
             if (goal := databases.goal(db)) is not None:
                 await _scan_database(await fleet.client(node, db=db), loader, order, goal, meter, shift)
             else:
                 loader.outcome.others[db, "key"] += keys
-        for library in await _libraries(await fleet.client(node)):
-            await functions.load(library)
         with suppress(ReplyError):  # it has no search
             names = await fleet.call(node, "FT._LIST")
             for name in names if isinstance(names, list) and databases.goal(0) == 0 else ():

@@ -4,7 +4,8 @@ Each command is sent once. A missing reply, a restart or a redirection means tha
 even acknowledged ones, so each raises ResyncError. A connection that ends between two pipelines is replaced.
 
 Only the source may expire keys, since it may have renewed one that looks expired here. Shoal and Valkey have
-`import-mode` for that. Shoal ends the mode when the import's announcement ends.
+`import-mode` for that. Shoal ends the mode when the import's announcement ends; for Valkey, see
+`ctl.importing.execute.import_mode`.
 """
 
 from __future__ import annotations
@@ -12,7 +13,6 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
-from contextlib import suppress
 from functools import partial
 
 import trio
@@ -32,7 +32,10 @@ from ctl.execute.redirects import REDIRECTS, RetryPolicy, route
 from ctl.execute.routes import CALL_TIMEOUT_S, RoutedReply, SlotRouter
 from ctl.execute.scan import Scan
 from ctl.execute.slots.slot_move import Command
+from ctl.importing.execute.import_mode import end_import_mode
 from ctl.importing.execute.journal import ImportJournal
+from ctl.importing.plan import FLUSHES, flushes_in
+from ctl.plan.optional_types import EXPIRING_FIELDS
 from ctl.snapshot import Address, ClusterSnapshot, parse_info
 from node.resp.client import Client, LinkError, Reply, ReplyError
 
@@ -61,13 +64,15 @@ class SourceLostDataError(CtlError):
 class LiveTarget(SlotRouter):
     """The cluster that a live import writes to.
 
-    `own_keys` has, by database, the keys of the cluster that did not come from the source.
+    `own_keys` has, by database, the keys of the cluster that did not come from the source. Unless it
+    `keeps_expired`, `with_field_ttls` has the databases and names of the hashes whose fields may expire.
     """
 
     def __init__(
         self,
         fleet: Fleet,
         snapshot: ClusterSnapshot,
+        selection: KeySelection,
         hold_lock: Callable[[], Awaitable[None]],
         *,
         may_evict: bool,
@@ -75,7 +80,10 @@ class LiveTarget(SlotRouter):
         super().__init__(fleet, snapshot, lambda: None, may_evict=may_evict)
         self.own_keys: dict[int, set[bytes]] = defaultdict(set)
         self.keeps_expired = False
+        self.with_field_ttls: set[tuple[int, bytes]] = set()
         self.clock_offset_ms = 0
+        self._selection = selection
+        self._flushes: dict[Address, int] = {}
         self._hold_lock = hold_lock
         self._run_ids = {view.address: view.info.get("run_id") for view in snapshot.views}
         self._clients: dict[tuple[Address, int], Client] = {}
@@ -88,6 +96,7 @@ class LiveTarget(SlotRouter):
             found = _IMPORTING_CLIENT.findall(answer.reply) if isinstance(answer.reply, bytes) else []
             await self.fleet.pipeline(answer.node, [("CLIENT", "KILL", "ID", each) for each in found])
         await call_each(self.fleet, self._seeds, ("CONFIG", "SET", "import-mode", "no"))
+        await self._require_no_flush()
 
     async def stop_expiry(self, announcer: Announcer) -> None:
         """Turns import mode on, where that is possible. It must precede the first pipeline."""
@@ -101,18 +110,12 @@ class LiveTarget(SlotRouter):
         """Lets keys expire again. Returns the nodes on which that failed."""
         for client in self._clients.values():
             await client.aclose()
-
-        async def one(node: Address) -> None:
-            with suppress(LinkError, ReplyError):
-                async with await self.fleet.connect(node) as client:
-                    await client.call("CONFIG", "SET", "import-mode", "no")
-                self._in_import_mode.remove(node)
-
-        await concurrently([partial(one, node) for node in self._in_import_mode])
-        return sorted(self._in_import_mode)
+        return await end_import_mode(self.fleet.credentials, self._in_import_mode)
 
     async def ping(self) -> None:
-        """Uses all connections. Raises ResyncError if a primary has restarted, or expires keys again."""
+        """Uses all connections. Raises ResyncError if a primary has restarted, was flushed, or expires
+        keys again.
+        """
 
         async def one(node: Address, db: int) -> None:
             [reply] = await self.pipeline(node, db, [("CONFIG", "GET", "import-mode")])
@@ -122,6 +125,17 @@ class LiveTarget(SlotRouter):
         await concurrently(
             partial(one, *each) for each in {*self._clients, *((node, 0) for node in self.primaries)}
         )
+        await self._require_no_flush()
+
+    async def _require_no_flush(self) -> None:
+        """With --db, other applications may flush databases of their own at any time."""
+        commands = FLUSHES - {"flushdb"} if self._selection.databases else FLUSHES
+        for answer in await call_each(self.fleet, self.primaries, ("INFO", "commandstats")):
+            if isinstance(answer.reply, bytes):
+                flushes = flushes_in(parse_info(answer.reply.decode(errors="replace")), commands)
+                if flushes > self._flushes.get(answer.node, flushes):
+                    raise ResyncError(f"the cluster was flushed on {answer.node}")
+                self._flushes[answer.node] = flushes
 
     async def _client(self, node: Address, db: int) -> Client:
         async with self._connecting:
@@ -184,7 +198,9 @@ class LiveTarget(SlotRouter):
         for node in self.primaries if command[0] == b"FUNCTION" else (self.owner(0),):
             await self.pipeline(node, 0, [tuple(command)])
 
-    async def find_own_keys(self, selection: KeySelection) -> None:
+    async def find_own_keys(self) -> None:
+        selection = self._selection
+
         async def call(node: Address, db: int, *command: bytes | str | int) -> Reply:
             return (await self.pipeline(node, db, [command]))[0]
 
@@ -228,6 +244,7 @@ class LiveLoader(KeyLoader):
         super().__init__(target, "replace", outcome, on_written)
         self.keeps_expired, self.clock_offset_ms = target.keeps_expired, target.clock_offset_ms
         self._own_keys = target.own_keys
+        self._with_field_ttls = target.with_field_ttls
         self._old = defaultdict(set, old)
         self._journal = journal
         self._replaces_own = existing == "replace"
@@ -250,6 +267,8 @@ class LiveLoader(KeyLoader):
             replaced = self._own_keys[db].intersection(keys)
             self._own_keys[db] -= replaced
             self._old[db] |= replaced
+            if not self.keeps_expired:
+                self._with_field_ttls.update((db, e.key) for e in some if e.kind == EXPIRING_FIELDS)
             await super().add(some)
             now_ms = self.expired_until_ms()
             self._old[db] -= {e.key for e in some if e.expire_at_ms is None or e.expire_at_ms > now_ms}

@@ -17,7 +17,9 @@ from ctl.execute.gather import ask, gather, hint_for, past_proxy, refused
 from ctl.execute.redirects import REDIRECTS
 from ctl.execute.routes import SlotRouter
 from ctl.execute.scan import Cursor, Scan
+from ctl.execute.steady_time import steady_ms
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info, server_name
+from ctl.sources.execute.clocks import AGREEING_MS
 from ctl.text import slots_named
 from gossip.slots import SlotSet
 from node.engine.core.crc16 import key_slot
@@ -55,16 +57,29 @@ class ServerReader:
         self.is_shoal = all(server_name(info).lower().startswith("shoal") for info in infos)
         self.has_expiretime = all(int(info.get("redis_version", "7").split(".")[0]) >= 7 for info in infos)
         if server_us := max(int(info.get("server_time_usec", 0)) for info in infos):
-            self._clock_offset_ms = server_us // 1000 - time.time_ns() // 1_000_000
+            self._clock_offset_ms = server_us // 1000 - steady_ms()
         if await self.ask(self.nodes[0], [no_touch := ("CLIENT", "NO-TOUCH", "ON")]) == [b"OK"]:
             self._prelude.append(no_touch)
         if infos[0].get("cluster_enabled") == "1" and infos[0].get("role") == "slave":
             self._prelude.append(("READONLY",))
 
+    def adopt_clock(self, other: ServerReader) -> None:
+        """Also reads the keys that have expired only by this server's clock. It must be in import mode."""
+        self._clock_offset_ms = other._clock_offset_ms
+        self._prelude.append(("CLIENT", "IMPORT-SOURCE", "ON"))
+
+    @property
+    def is_behind_us(self) -> bool:
+        return self.now_ms < time.time() * 1000 - AGREEING_MS
+
+    @property
+    def expiry_command(self) -> str:
+        return "PEXPIRETIME" if self.has_expiretime else "PTTL"
+
     @property
     def now_ms(self) -> int:
         """The time by the servers' clock."""
-        return time.time_ns() // 1_000_000 + self._clock_offset_ms
+        return steady_ms() + self._clock_offset_ms
 
     async def ask(self, node: Address, commands: Sequence[Command], db: int = 0) -> list[Any]:
         """One node's replies, including errors."""
@@ -135,7 +150,11 @@ class ServerReader:
 
     async def scan(self, wants: Callable[[int], bool], on_keys: OnKeys) -> None:
         """Calls `on_keys` at least once with every key that exists throughout in a wanted database."""
-        await self._scan_node(self.nodes[0], wants, on_keys)
+        [node] = self.nodes
+        before = await self._info(["server"], node)
+        await self._scan_node(node, wants, on_keys)
+        if (await self._info(["server"], node)).get("run_id") != before.get("run_id"):
+            raise NodeLostError(f"{node} has restarted, so the scan may have missed keys", "Try again.")
 
     async def _scan_node(self, node: Address, wants: Callable[[int], bool], on_keys: OnKeys) -> None:
         for db in filter(wants, keys_by_database(await self._info(["keyspace"], node))):
