@@ -14,8 +14,8 @@ A shard may refuse or pause writes, and the change may be the remedy for that. c
 connection, or when it has been idle for a lease. Each ctl first sets its key or its claim, and then looks for
 those of others, so at least one of two sees the other. The key is written as soon as that is possible again.
 
-A full cache may evict the key. The holder makes a claim at its next renewal; until then, another ctl can take
-the lock, and the first one stops if it sees that.
+Redis, Valkey and Shoal before 0.11 may evict the key from a full cache. The holder makes a claim at its next
+renewal; until then, another ctl can take the lock, and the first one stops if it sees that.
 
 Guaranteed: if two ctl processes reach the same primary of that slot, only one works. `check` is called before
 every command that changes something. It raises as soon as the lease may have expired by ctl's own clock, or

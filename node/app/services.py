@@ -46,6 +46,7 @@ from node.dispatch.snapshot_waits import SnapshotWaits
 from node.dispatch.tracking import Tracking
 from node.dispatch.vsim_jobs import VsimJobs
 from node.dispatch.watches import Watches
+from node.engine.core import dictionaries
 from node.fanout.scheduler import QueryScheduler
 from node.fanout.service import FanoutQueries
 from node.housekeeping.cron import Cron
@@ -56,6 +57,7 @@ from node.key_migration.restore_jobs import RestoreJobs
 from node.key_migration.service import KeyMigrator
 from node.key_migration.targets import TargetPool
 from node.memory.client_eviction import ClientEviction
+from node.memory.compression import Compression
 from node.memory.defrag import Defrag
 from node.memory.eviction import Eviction
 from node.memory.keysizes import KeySizes
@@ -292,6 +294,7 @@ class Services:
             lazyfree=self.lazyfree,
             reservations=self.reservations,
         )
+        self.compression = Compression(self.context)
         self.defrag = Defrag(self.context, watch=self.memory)
         self.cron.every_round += [self.defrag.tick, self.search.tick]
         self.cron.every_second.append(self.search.every_second)
@@ -489,8 +492,12 @@ class Services:
         )
 
     def _make_eviction(self) -> None:
+        self.cron.every_round.append(self.compression.tick)
+        self.cron.every_second.append(dictionaries.sweep)
+        self.loading.on_progress.append(self.compression.follow_loading)
         self.eviction = Eviction(
             self.context,
+            compression=self.compression,
             lazyfree=self.lazyfree,
             watch=self.memory,
             accesses=self.accesses,
@@ -644,6 +651,7 @@ class Services:
             self.accesses,
             self.memory_report,
             self.defrag,
+            self.compression,
             self.lifecycle,
             self.identity,
             self.acl,

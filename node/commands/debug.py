@@ -26,6 +26,7 @@ from node.dataset.value_digest import ABSENT, value_digest
 from node.dataset.value_types import encoding, type_name
 from node.formats.rdb.value import dump_payload
 from node.housekeeping.cron import Cron
+from node.memory.compression import Compression
 from node.memory.defrag import Defrag
 from node.observe.log import Log
 from node.persistence.aof.errors import AofError
@@ -56,7 +57,7 @@ SUBCOMMANDS = Subcommands(FAULT_SUBCOMMANDS, SUITE_SUBCOMMANDS)
     complexity="Depends on the subcommand",
     needs=(
         Config, Policy, Log, SnapshotSaver, SnapshotReloader, Aof, Faults, Scripting, Cron,
-        ClusterAccess, Defrag, Clock,
+        ClusterAccess, Defrag, Compression, Clock,
     ), route=Route.ONE_NODE,
 )  # fmt: skip
 def debug(
@@ -71,6 +72,7 @@ def debug(
     cron: Cron,
     cluster: ClusterAccess,
     defrag: Defrag,
+    compression: Compression,
     clock: Clock,
     client: Client,
     argv: list[bytes],
@@ -90,6 +92,7 @@ def debug(
         cron=cron,
         cluster=cluster,
         defrag=defrag,
+        compression=compression,
         clock=clock,
     )
     return SUBCOMMANDS.run(deps, client, argv)
@@ -140,6 +143,21 @@ def _digest_of(client: Client, key: bytes) -> bytes:
 @SUBCOMMANDS.add(b"ERROR", arity=3, help=("ERROR <text>", "    Reply with this error."))
 def _error(_deps: DebugDeps, _client: Client, argv: list[bytes]) -> bytes:
     return error(argv[2])
+
+
+@SUBCOMMANDS.add(
+    b"FORCE-COMPRESSION",
+    arity=3,
+    help=(
+        "FORCE-COMPRESSION (0|1)",
+        "    Compress every eligible string at once (1), with changing dictionaries.",
+    ),
+)
+def _force_compression(deps: DebugDeps, _client: Client, argv: list[bytes]) -> bytes:
+    if argv[2] not in (b"0", b"1"):
+        raise CommandError(b"ERR DEBUG FORCE-COMPRESSION takes 0 or 1")
+    deps.compression.force(is_on=argv[2] == b"1")
+    return OK
 
 
 @SUBCOMMANDS.add(

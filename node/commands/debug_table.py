@@ -21,6 +21,7 @@ from node.commands.cluster_access import ClusterAccess
 from node.config.config import Config
 from node.dataset.database import Policy
 from node.housekeeping.cron import Cron
+from node.memory.compression import Compression
 from node.memory.defrag import Defrag
 from node.observe.log import Log
 from node.persistence.aof.service import Aof
@@ -44,6 +45,7 @@ class DebugDeps(NamedTuple):
     cron: Cron
     cluster: ClusterAccess
     defrag: Defrag
+    compression: Compression
     clock: Clock
 
 

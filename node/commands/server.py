@@ -14,6 +14,7 @@ from node.dataset.changes import EventClass
 from node.dataset.database import Database
 from node.dataset.lazyfree import LazyFree
 from node.engine.core.lazyfree import drop_all
+from node.engine.strings.compressed import forget_dictionary
 from node.housekeeping.shutdown import ShutdownManager, ShutdownOptions
 from node.persistence.saving import SnapshotSaver
 from node.registry.args import SYNTAX, int32, integer
@@ -95,6 +96,7 @@ def _flush(
     if databases[0].index == 0:
         search.flushed(client)
     for database in databases:
+        forget_dictionary(database.index)
         if database.count:  # most of 16 databases have never held a key
             held = database.clear()
             if later:

@@ -373,6 +373,22 @@ class SlotMetrics(ValueKind[frozenset[str]]):
         return f"yes, no, or a set of {', '.join(self.WORDS)}"
 
 
+class DatabaseNumbers(ValueKind[frozenset[int]]):
+    multi_arg = True
+
+    def parse(self, args: Sequence[bytes], _old: frozenset[int], /) -> frozenset[int]:
+        numbers = b" ".join(args).split()
+        if not all(number.isdigit() and len(number) < 10 for number in numbers):
+            raise ConfigError("argument(s) must be database numbers, separated by spaces")
+        return frozenset(map(int, numbers))
+
+    def format(self, value: frozenset[int]) -> bytes:
+        return b" ".join(b"%d" % number for number in sorted(value))
+
+    def describe(self) -> str:
+        return "database numbers"
+
+
 class ShutdownFlags(ValueKind[frozenset[str]]):
     """A set of SHUTDOWN options; the empty set (`default`) saves if there are save points."""
 

@@ -29,6 +29,7 @@ from node.config.special_kinds import (
     ArchiveTime,
     BackupTime,
     BufferLimit,
+    DatabaseNumbers,
     Directory,
     KeyspaceEvents,
     Networks,
@@ -238,6 +239,15 @@ MAXMEMORY_POLICY = choice(
     ),
     "noeviction",
     "Which keys are evicted when memory is full.",
+)
+MAXMEMORY_PROTECTED_DATABASES = special(
+    "maxmemory-protected-databases",
+    DatabaseNumbers(),
+    frozenset[int](),
+    "Databases whose keys are never evicted (Shoal's own).",
+)
+STRING_COMPRESSION = yes_no(
+    "string-compression", False, "Compress strings of 64 bytes to 64 KB in the background (Shoal's own)."
 )
 MAXMEMORY_SAMPLES = integer("maxmemory-samples", 5, "Keys sampled for each eviction.", low=1)
 MAXMEMORY_EVICTION_TENACITY = integer(

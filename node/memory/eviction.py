@@ -25,6 +25,9 @@ a primary holds such keys, the import fails, and eviction waits until they are d
 Eviction also waits for a snapshot that has yet to free removed keys, or has no room for evicted ones.
 Meanwhile memory may pass the limit by `SNAPSHOT_EXCESS`; beyond that, writes wait too.
 
+With string-compression, a node compresses what it can before it refuses writes, or evicts what it has just
+loaded (`node.memory.compression`).
+
 An eviction is propagated to replicas and the AOF as DEL, or UNLINK with lazyfree-lazy-eviction. Replica, AOF
 and snapshot buffers are not counted: a burst of evictions fills them, which would cause more evictions.
 Nor is the memory of search queries, which has a limit of its own (`node.search.budget`).
@@ -46,8 +49,10 @@ from node.dataset.lazyfree import LazyFree
 from node.dispatch.propagation import PropagationLog
 from node.dispatch.snapshot_waits import SnapshotWaits
 from node.engine.core.blob import held_bytes
+from node.engine.core.dictionaries import overhead_bytes
 from node.engine.core.memory import counted_bytes
 from node.engine.keyspace.eviction import KeyEvictor
+from node.memory.compression import Compression
 from node.observe.access import AccessRecorder
 from node.observe.info import Derived, If, Of, Sources
 from node.observe.memory import MemoryWatch
@@ -91,6 +96,7 @@ class Eviction:
         *,
         lazyfree: LazyFree,
         watch: MemoryWatch,
+        compression: Compression,
         accesses: AccessRecorder,
         propagation: PropagationLog,
         snapshots: Snapshots,
@@ -107,6 +113,7 @@ class Eviction:
         self._server_state = context.server_state
         self._lazyfree = lazyfree
         self._watch = watch
+        self._compression = compression
         self._accesses = accesses
         self._apply_removed = apply_removed
         self._queries = queries
@@ -128,7 +135,8 @@ class Eviction:
         self._goes_on = False
         context.config.on_change(directives.MAXMEMORY, self._follow_limit)
         context.config.on_change_of(
-            (directives.MAXMEMORY_POLICY, directives.IMPORT_MODE), self._follow_policy
+            (directives.MAXMEMORY_POLICY, directives.MAXMEMORY_PROTECTED_DATABASES, directives.IMPORT_MODE),
+            self._follow_policy,
         )
         context.config.on_change(directives.MAXMEMORY_EVICTION_TENACITY, self._follow_tenacity)
         replication.on_role_change.append(self.start_afresh)
@@ -155,6 +163,7 @@ class Eviction:
             self._go_on_soon()  # there may be none for a long time
         else:
             self._count_time(is_exceeded=False)
+            self._compression.follow_memory(0, may_evict=True)
 
     def _follow_limit(self, limit_bytes: int) -> None:
         self._set_limit(limit_bytes)
@@ -169,7 +178,7 @@ class Eviction:
         policy = self._config[directives.MAXMEMORY_POLICY]
         self._evicts = policy != "noeviction" and not self._config[directives.IMPORT_MODE]
         if self._evicts:
-            self.evictor.choose(policy)
+            self.evictor.choose(policy, self._config[directives.MAXMEMORY_PROTECTED_DATABASES])
         self.start_afresh()
 
     def _follow_tenacity(self, tenacity: int) -> None:
@@ -192,7 +201,11 @@ class Eviction:
         for each in self._replication.replicas:
             queued += each.client.output_bytes()
             shared += each.client.shared_output_bytes()
-        return held_bytes(queued, shared) + self._queries.held_bytes()
+        return held_bytes(queued, shared) + self._lasting_bytes()
+
+    def _lasting_bytes(self) -> int:
+        """The part of `not_counted_bytes` that is not about to be sent. A cursor may stay for minutes."""
+        return self._queries.held_bytes() + overhead_bytes()
 
     def _over_bytes(self, not_counted_bytes: int) -> int:
         return self._watch.used_bytes() - not_counted_bytes - self._limit_bytes
@@ -221,12 +234,15 @@ class Eviction:
 
         False while the data must not change, and on a replica that leaves eviction to its primary.
         """
-        if not (self._replication.is_primary or self._replication.follower.may_evict):
+        if not self._is_own_data():
             return False
         state = self._server_state
         if StateFlag.LOADING in state or StateFlag.PAUSED in state or self._propagation.depth > 0:
             return False
         return self._migrations is None or not self._migrations.is_holding
+
+    def _is_own_data(self) -> bool:
+        return self._replication.is_primary or self._replication.follower.may_evict
 
     def relieve(self, input_bytes: int = 0) -> None:
         """Frees memory if it is above the limit, decides whether writes are refused, and sets the alarm.
@@ -238,6 +254,7 @@ class Eviction:
             return
         not_counted_bytes = self.not_counted_bytes() + input_bytes
         over_bytes, is_full = self._over_bytes(not_counted_bytes), False
+        self._compression.follow_memory(over_bytes, may_evict=self._is_own_data())
         if over_bytes > 0 and self.is_allowed():
             self._measure_objects()
             is_full = not self._free(not_counted_bytes)
@@ -266,6 +283,8 @@ class Eviction:
             return None
         if self._has_imported_keys() or time.monotonic() < self._spared_until_s or self._waits_for_snapshot():
             return None
+        if self._compression.needs_main_thread:
+            return None
         self._measure_objects()
         not_counted_bytes = self.not_counted_bytes() + input_bytes
         self._recheck_after_sending(not_counted_bytes)
@@ -279,8 +298,8 @@ class Eviction:
         self._watch.measure(SHARE)
 
     def _recheck_after_sending(self, not_counted_bytes: int) -> None:
-        """The alarm is too high once these buffers have been sent. A cursor may stay for minutes."""
-        if not_counted_bytes - self._queries.held_bytes() > _WAIT_BYTES:
+        """The alarm is too high once these buffers have been sent."""
+        if not_counted_bytes - self._lasting_bytes() > _WAIT_BYTES:
             self._go_on_soon()
 
     def _has_imported_keys(self) -> bool:
@@ -309,7 +328,13 @@ class Eviction:
         if self._migrations is not None and self._has_imported_keys():
             self._spared_until_s = time.monotonic() + _AFTER_IMPORT_S
             self._migrations.target.release_memory()
-        if time.monotonic() < self._spared_until_s or (self._evicts and self._evict(over_bytes)):
+        if time.monotonic() < self._spared_until_s or self._compression.makes_room(over_bytes):
+            return True
+        if self._evicts and self._evict(over_bytes):
+            self._compression.relax()
+            return True
+        self._compression.press(over_bytes)
+        if self._compression.makes_room(over_bytes):
             return True
         if StateFlag.OUT_OF_MEMORY not in self._server_state:
             self._watch.measure()  # never begin to refuse on an old figure

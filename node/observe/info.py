@@ -20,6 +20,7 @@ Source: https://redis.io/commands/info/
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from node.observe import info_text as compiled
@@ -134,6 +135,11 @@ class Info:
         if self._only is not None:
             known = [section for section in known if section in self._only]
         return [each for each in known if _is_wanted(each, wanted)]
+
+
+def without_eviction(text: bytes) -> bytes:
+    """INFO for a connection to a protected database. Job queues such as BullMQ check the policy."""
+    return re.sub(rb"(?<=\nmaxmemory_policy:)\S+", b"noeviction", text)
 
 
 def title_of(section: str) -> bytes:

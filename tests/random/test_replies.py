@@ -12,7 +12,7 @@ import pytest
 from random_commands import Generator, Step, duel, shown, shrink, surviving
 from random_commands.nodes import Servers
 from random_commands.seeds import seeds
-from random_commands.settings import defragmentation
+from random_commands.settings import compression, defragmentation
 from random_commands.table import FAMILIES, SERVER, commands
 from wire import Wire
 
@@ -63,7 +63,8 @@ class Rivals(Servers):
 
     def difference(self, turns: list[duel.Turn]) -> object:
         try:
-            assert self._ours.call(*defragmentation(self.seed)).startswith(b"+OK")
+            for request in (defragmentation(self.seed), compression(self.seed)):
+                assert self._ours.call(*request).startswith(b"+OK")
             return duel.first_difference(self._ours, self._theirs, turns)
         except (ConnectionError, TimeoutError) as error:
             error.add_note(f"ours: {self._ours.log_end()}\ntheirs: {self._theirs.log_end()}")

@@ -69,6 +69,7 @@ NODE_RUN = [
     "tests/random",
     "tests/integration/proxy",
     "tests/integration/test_bus_messages.py",
+    "tests/integration/test_compression.py::test_every_command_sees_the_plain_string",
     "tests/integration/test_search.py",
     "tests/integration/test_search_model.py",
 ]
@@ -80,6 +81,7 @@ THREAD_RUN = [
     "tests/integration/test_workers_without_stops.py",
     "tests/integration/test_writes_during_snapshots.py",
     "tests/integration/test_hash_templates.py::test_workers_create_use_and_release_the_same_templates",
+    "tests/integration/test_compression.py::test_workers_share_the_dictionaries",
     "tests/integration/proxy/test_requests.py",
     "tests/integration/proxy/test_messages.py",
     "tests/integration/proxy/test_links.py",

@@ -1,7 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
 """Creates and frees records, and converts their values to Python objects: see records.pxd.
 
-A small hash may refer to a template. The functions here count its users, so never duplicate a record with memcpy.
+A small hash may refer to a template, and a compressed string to a dictionary. The functions here count their users, so never
+duplicate a record with memcpy.
 """
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
@@ -9,6 +10,7 @@ from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memmove, memset
 
 from node.engine.core.bounds cimport bounded
+from node.engine.core.dictionaries cimport COMPRESSED, count_compressed
 from node.engine.core.memory cimport block_bytes, give_block, take_block
 from node.engine.core.templates cimport SMALL_HASH, count_user
 from node.engine.core.values cimport release, shared
@@ -68,6 +70,8 @@ cdef inline void _write_value(char* record, int kind, const char* value, size_t 
     memcpy(value_of(record), value, size)
     if kind & (KIND | TYPE) == SMALL_HASH:
         count_user(value, 1)
+    elif kind & (KIND | TYPE) == COMPRESSED:
+        count_compressed(value, size, 1)
 
 
 cdef char* new_record(
@@ -77,8 +81,8 @@ cdef char* new_record(
     `kind`, the record gets LRU/LFU data, set to 0.
 
     The record `old` (may be NULL) is reused if it has the right size, and freed otherwise. It must not hold
-    a big value or a hash. `key` and `value` must not point into it, and may be NULL if empty. The record takes over a
-    reference in `value`.
+    a big value, a hash or a compressed string. `key` and `value` must not point into it, and may be NULL if empty. The
+    record takes over a reference in `value`.
     """
     cdef char* record = _bare_record(key, key_size, kind, value_size, expire_at_ms, old)
     if value_size:
@@ -161,6 +165,8 @@ cdef void free_record(char* record) noexcept nogil:
         release(big_value(record))
     elif record[0] & (KIND | TYPE) == SMALL_HASH:
         count_user(value_of(record), -1)
+    elif record[0] & (KIND | TYPE) == COMPRESSED:
+        count_compressed(value_of(record), value_bytes(record), -1)
     give_block(record, record_bytes(record))
 
 

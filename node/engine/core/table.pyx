@@ -16,7 +16,7 @@ from node.base.parallel cimport add_count
 from node.engine.core.memory cimport allocate_movable, allocated_bytes, defragmented, defragmented_block, free, prefetch_block
 from node.engine.core.random cimport below
 from node.engine.core.records cimport (
-    HAS_LRU, KIND, VALUE, content_bytes, free_record, key_bytes, key_of, lru_of, new_record, record_bytes, record_with_lru,
+    HAS_LRU, KIND, OTHER, content_bytes, free_record, key_bytes, key_of, lru_of, new_record, record_bytes, record_with_lru,
     write_lru,
 )
 
@@ -221,7 +221,7 @@ cdef bint store_at(
     preserve(table, entry)
     old = record_at(entry)
     lru = lru_of(old)
-    if old[0] & KIND >= VALUE:  # it may refer to a big value or a template
+    if old[0] & KIND >= OTHER:  # it may refer to a big value, a template or a dictionary
         record = new_record(key, key_size, kind, value, value_size, 0, NULL)
         put_back(entry, record)
         free_record(old)

@@ -21,6 +21,7 @@ cdef struct Candidate:
 cdef struct Lottery:  # tickets for the slots of a database, in proportion to their candidates
     uint16_t* tickets
     size_t ticket_count
+    bint is_protected  # it has none
     int64_t deals
     int64_t keys  # at the last deal
     int64_t samples_left  # before the next

@@ -16,6 +16,8 @@ of expiry times if a volatile policy finds no candidate there. A `Lottery` draws
 few keys have an expiry time, and however unevenly hash tags fill the slots. Dealing the tickets visits every slot, so they
 are kept until an eighth of the keys may have changed. Keys in a slot that was empty then are new, and can wait.
 
+The keys of protected databases are no candidates, and nor is the key with which `ctl` locks a cluster.
+
 Each worker thread has an evictor with its own pool, and they share the lotteries. A worker skips slots that another has
 locked, but only one in `SKIPPED_SHARE`. Beyond that it waits: else a busy hash tag would push all other keys out.
 
@@ -24,7 +26,7 @@ Source: https://redis.io/docs/reference/eviction/, "Approximated LRU algorithm".
 
 from libc.stdint cimport INT64_MAX
 from libc.stdlib cimport llabs
-from libc.string cimport memmove, memset
+from libc.string cimport memcmp, memmove, memset
 
 from node.base.atomics cimport peek_int64, peek_pointer, poke_int64
 from node.base.borrowed cimport list_item
@@ -96,14 +98,15 @@ cdef class KeyEvictor:
         original._others.append(self)
         return 0
 
-    def choose(self, str policy not None):
-        """Starts afresh under an evicting value of maxmemory-policy."""
+    def choose(self, str policy not None, protected=()):
+        """Starts afresh under an evicting value of maxmemory-policy. `protected` has the numbers of databases to spare."""
         cdef KeyEvictor evictor
         keys, order = policy.split("-")
         for evictor in (self, *self._others):
             evictor._volatile, evictor._order, evictor._count = keys == "volatile", _ORDERS[order], 0
         for index in range(self._database_count):
             _replace_tickets(&self._lotteries[index], NULL, 0)
+            self._lotteries[index].is_protected = index in protected
 
     def evict(self, int samples, int64_t now_ms, Py_ssize_t wanted_bytes, int most):
         """Evicts up to `most` keys, until `wanted_bytes` are freed; returns the number of keys and of bytes."""
@@ -154,12 +157,20 @@ cdef inline int64_t _candidates_in(KeyEvictor evictor, Keyspace db) noexcept nog
     return peek_int64(&(<KeyExpiries> db.expiries).count if evictor._volatile else &db.count)
 
 
+cdef inline Lottery* _lottery(KeyEvictor evictor, int db) noexcept nogil:
+    return (evictor._lotteries if evictor._original is None else evictor._original._lotteries) + db
+
+
+cdef inline bint _is_ctl_lock(const char* record) noexcept nogil:
+    return key_bytes(record) == 16 and not memcmp(key_of(record), b"{shoal-ctl}:lock", 16)
+
+
 cdef size_t _find_databases(KeyEvictor evictor) noexcept nogil:
     """Lists the databases that have candidates; returns how many."""
     cdef int index
     evictor._sampled.size = 0
     for index in range(evictor._database_count):
-        if _candidates_in(evictor, <Keyspace> list_item(evictor._databases, index)):
+        if _candidates_in(evictor, <Keyspace> list_item(evictor._databases, index)) and not _lottery(evictor, index).is_protected:
             append(&evictor._sampled, &index, sizeof(int))
             if evictor._draws[index] == NULL:
                 evictor._draws[index] = <Draws*> _zeros(sizeof(Draws))
@@ -337,7 +348,7 @@ cdef bint _sample(KeyEvictor evictor, Keyspace db) except -1 nogil:
     """Offers about `_samples` keys to the pool; False if the database has none, or the thread must stop."""
     cdef const char* records[SAMPLES_MAX]
     cdef int64_t keys = _candidates_in(evictor, db)
-    cdef Lottery* lottery = (evictor._lotteries if evictor._original is None else evictor._original._lotteries) + db.index
+    cdef Lottery* lottery = _lottery(evictor, db.index)
     cdef Draws* draws = evictor._draws[db.index]
     cdef int slot, count, number, found = 0, misses = 0
     while found < min(<int64_t> evictor._samples, keys) and not evictor.is_stopped:
@@ -351,7 +362,10 @@ cdef bint _sample(KeyEvictor evictor, Keyspace db) except -1 nogil:
         if _lock_or_skip(evictor, slot):
             count = _draw_timed(evictor, db, slot, records) if evictor._volatile else _draw(evictor, db, slot, records)
             for number in range(count):
-                _offer(evictor, records[number], db.index, slot)
+                if not _is_ctl_lock(records[number]):
+                    _offer(evictor, records[number], db.index, slot)
+                elif keys == 1:
+                    return False
             found += count
             misses = 0 if count else misses + 1
     return found != 0

@@ -33,6 +33,7 @@ from node.engine.files.value cimport close_saving, is_large
 from node.engine.keyspace.database cimport Keyspace
 from node.engine.keyspace.partition cimport release_table, share_table
 from node.engine.keyspace.slots cimport SLOTS, table_at
+from node.engine.strings.compressed cimport is_compressed
 
 cdef enum:
     FORCED_WORK_MAX = 256 << 10  # that writes may force between two calls of `take`: see `Saving.work`
@@ -411,7 +412,7 @@ cdef class KeySnapshot:
         cdef size_t at
         if self._is_cancelled:
             return False
-        if self._forced_work > FORCED_WORK_MAX and (is_big(record) or record_bytes(record) > CHEAP_BYTES):
+        if self._forced_work > FORCED_WORK_MAX and (is_big(record) or is_compressed(record) or record_bytes(record) > CHEAP_BYTES):
             return True
         if not is_large(record):
             return self._is_full()

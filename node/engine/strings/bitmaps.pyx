@@ -14,10 +14,12 @@ from node.engine.command cimport engine_handler
 from node.engine.core.memory cimport allocate, free
 from node.engine.core.numbers cimport parse_integer
 from node.engine.core.records cimport STRING, STRING_BYTES_MAX, VALUE
-from node.engine.request cimport MISSING, FAILED, Key, Request
+from node.engine.request cimport LARGE_BYTES, MISSING, FAILED, Key, Request
 from node.engine.strings.big cimport BigString, new_string
 from node.engine.strings.bits cimport combine, count_bits, find_bit
-from node.engine.strings.value cimport Text, edit_string, find_string, longest_string, may_grow_string, read_string
+from node.engine.strings.value cimport (
+    Text, edit_string, find_string, hold_text, longest_string, may_grow_string, read_string, release_text,
+)
 
 from node.registry.keyspec import key as key_at, keys
 from node.registry.spec import ACCESS, DENYOOM, FAST, OW, READONLY, RO, RW, UPDATE, VARIABLE_FLAGS, WRITE, compiled
@@ -185,11 +187,11 @@ cdef char _operation(Request request) noexcept nogil:
 
 cdef int bitop(Request request) noexcept nogil:
     cdef char operation = _operation(request)
-    cdef int count = request.argc - 3, at
+    cdef int count = request.argc - 3, held = 0, at
     cdef Text[ON_STACK] on_stack
     cdef Text* texts
     cdef Key key
-    cdef size_t size = 0
+    cdef size_t size = 0, copied = 0
     cdef char[STRING_BYTES_MAX] few
     cdef BigString* made = NULL
     if not operation:
@@ -198,7 +200,12 @@ cdef int bitop(Request request) noexcept nogil:
     for at in range(count):
         if read_string(request, &key, 3 + at, &texts[at]) == FAILED:
             break
-        size = max(size, texts[at].size)
+        size, held = max(size, texts[at].size), at + 1
+        copied += hold_text(key.record if texts[at].size else NULL, &texts[at])
+        if copied > LARGE_BYTES:  # as much may follow
+            if not request.has_memory(copied):
+                break
+            copied = 0
     if not request.error.size and request.has_memory(size * (3 if operation == c"1" else 1)):
         if size <= STRING_BYTES_MAX:
             _combine(<unsigned char*> few, size, texts, count, operation)
@@ -216,6 +223,8 @@ cdef int bitop(Request request) noexcept nogil:
         if operation in b"1BDE":
             _propagate_result(request, &key, &few[0] if made == NULL else made.start, size)
         request.reply_integer(size)
+    for at in range(held):
+        release_text(&texts[at])
     if texts != &on_stack[0]:
         free(texts)
     return 0

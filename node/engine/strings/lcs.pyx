@@ -18,7 +18,7 @@ from libc.string cimport memset
 from node.engine.command cimport engine_handler
 from node.engine.core.memory cimport allocate, free, resized
 from node.engine.request cimport Key, Request
-from node.engine.strings.value cimport Text, longest_string, string_at
+from node.engine.strings.value cimport Text, hold_text, longest_string, release_text, string_at
 
 from node.registry.keyspec import keys
 from node.registry.spec import ACCESS, READONLY, RO, compiled
@@ -161,6 +161,7 @@ cdef bint _string(Request request, int arg, Text* text) noexcept nogil:
     cdef Key key
     text.start, text.size = b"", 0
     if not request.read(&key, arg) or string_at(key.record, text):
+        hold_text(key.record if text.size else NULL, text)
         return True
     request.reply_error(b"ERR The specified keys must contain string values")
     return False
@@ -205,24 +206,33 @@ cdef int _reply_string(Request request, const Text* a, const Runs* found) noexce
 
 cdef int lcs(Request request) noexcept nogil:
     cdef Text a, b
+    if _string(request, 1, &a):
+        if _string(request, 2, &b):
+            _compare(request, &a, &b)
+            release_text(&b)
+        release_text(&a)
+    return 0
+
+
+cdef int _compare(Request request, const Text* a, const Text* b) noexcept nogil:
     cdef Asked asked
     cdef Runs found
-    if not _string(request, 1, &a) or not _string(request, 2, &b) or not _options(request, &asked):
+    if not _options(request, &asked):
         return 0
     if a.size >= LONGEST or b.size >= LONGEST:
         return request.reply_error(b"ERR String too long for LCS")
     if <int64_t> ((a.size + 1) * (b.size + 1)) > longest_string(request) // CELL_BYTES:
         return request.reply_error(b"ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len")
-    if not request.has_memory((256 + (1 if asked.length else a.size + 1)) * _args(&b) * 8):
+    if not request.has_memory((256 + (1 if asked.length else a.size + 1)) * _args(b) * 8):
         return 0
     if asked.length:
-        return request.reply_integer(_length(&a, &b))
+        return request.reply_integer(_length(a, b))
     found.runs, found.count, found.capacity = NULL, 0, 0
-    _find(&a, &b, &found)
+    _find(a, b, &found)
     if asked.with_indexes:
         _reply_positions(request, &found, &asked)
     else:
-        _reply_string(request, &a, &found)
+        _reply_string(request, a, &found)
     free(found.runs)
     return 0
 

@@ -14,7 +14,8 @@ from node.engine.core.numbers cimport parse_integer, write_integer
 from node.engine.core.records cimport INTEGER, KIND, STRING, STRING_BYTES_MAX, TIMED
 from node.engine.core.xxh3 cimport xxh3_64
 from node.engine.request cimport FAILED
-from node.engine.strings.value cimport keep_bytes, keep_integer, put_string
+from node.engine.strings.compressed cimport compression_mode
+from node.engine.strings.value cimport compresses_at_once, keep_bytes, keep_integer, put_string
 
 cdef enum:
     DIGEST_DIGITS = 16
@@ -44,6 +45,8 @@ cdef bint _store_in_position(Request request, Key* key, int arg) noexcept nogil:
     if key.record == NULL or not key.record[0] & TIMED or key.record[0] & KIND not in (STRING, INTEGER):
         return False
     if request.sizes[arg] > STRING_BYTES_MAX or request.lru_flag or request.records_replaced:
+        return False
+    if compression_mode and compresses_at_once(request, request.sizes[arg]):
         return False
     if parse_integer(request.argv[arg], request.sizes[arg], &number):
         keep_integer(request, key, number)

@@ -2,19 +2,23 @@
 """Strings: reading, storing and editing them.
 
 A string set to the canonical form of an integer is stored as an integer. Up to STRING_BYTES_MAX bytes are
-stored in the record; a longer string is a separate value (big.pyx).
+stored in the record; a longer string is a separate value (big.pyx). Either may be compressed (compressed.pyx).
 """
 
 from libc.stdint cimport INT64_MAX, int64_t
 from libc.string cimport memcpy, memset
 
 from node.engine.core.blob cimport SHARED_BYTES_MIN, is_shared
+from node.engine.core.dictionaries cimport PLAIN_BYTES_MIN, decompress, plain_bytes
+from node.engine.core.memory cimport allocate, free
 from node.engine.core.numbers cimport parse_integer, write_integer
 from node.engine.core.records cimport (
-    EDITED, INTEGER, KIND, STRING, STRING_BYTES_MAX, VALUE, changed_record, integer_of, stretched_record, value_bytes, value_of,
+    EDITED, INTEGER, KIND, STRING, STRING_BYTES_MAX, TYPE, VALUE, changed_record, integer_of, stretched_record, value_bytes,
+    value_of,
 )
 from node.engine.request cimport FOUND, MISSING, FAILED
 from node.engine.strings.big cimport SPARE_SHARE, BigString, big_string, blob_of, is_big_string, new_string, resize_string, string_in
+from node.engine.strings.compressed cimport ALL, compress_entry, compression_mode, context_of, is_compressed
 from node.engine.core.table cimport put_back, replace
 
 
@@ -23,11 +27,14 @@ cdef char[STRING_BYTES_MAX] _zeros
 
 cdef bint is_string(const char* record) noexcept nogil:
     cdef int kind = record[0] & KIND
-    return kind == STRING or kind == INTEGER or is_big_string(record)
+    return kind == STRING or kind == INTEGER or is_big_string(record) or is_compressed(record)
 
 
 cdef bint string_at(const char* record, Text* text) noexcept nogil:
-    """Gets a record's string, valid until the record changes; False for a value of another type."""
+    """Gets a record's string; False for a value of another type.
+
+    It is valid until the record changes or the thread gets another string: see `hold_text`.
+    """
     cdef int kind = record[0] & KIND
     text.big = NULL
     if kind == STRING:
@@ -36,9 +43,24 @@ cdef bint string_at(const char* record, Text* text) noexcept nogil:
         text.start, text.size = text.digits, write_integer(text.digits, integer_of(record))
     elif is_big_string(record):
         text.start, text.size, text.big = big_string(record).start, big_string(record).size, big_string(record)
+    elif is_compressed(record):
+        text.start, text.size = decompress(value_of(record), value_bytes(record)), plain_bytes(value_of(record))
     else:
         return False
     return True
+
+
+cdef size_t hold_text(const char* record, Text* text) noexcept nogil:
+    """Lets a string outlast the reading of others, until `release_text`. Returns the bytes copied. `record` may be NULL."""
+    text.is_copy = record != NULL and is_compressed(record)
+    if text.is_copy:
+        text.start = <const char*> memcpy(allocate(text.size), text.start, text.size)
+    return text.size if text.is_copy else 0
+
+
+cdef void release_text(Text* text) noexcept nogil:
+    if text.is_copy:
+        free(<char*> text.start)
 
 
 cdef int _look_at(Request request, Key* key, bint is_there, Text* text) noexcept nogil:
@@ -101,6 +123,13 @@ cdef void put_bytes(Request request, Key* key, const char* text, size_t size) no
     else:
         made = string_in(request.source, text, size)
         request.put(key, VALUE, &made, sizeof(made))
+    if compression_mode and compresses_at_once(request, size):
+        key.record = compress_entry(context_of(request.db.index), key.entry)
+
+
+cdef bint compresses_at_once(Request request, size_t size) noexcept nogil:
+    """While compression is on. A replica must keep up with its primary, but an AOF or an import can wait."""
+    return size >= PLAIN_BYTES_MIN and (compression_mode >= ALL or (request.from_primary and not request.db.policy.is_replica))
 
 
 cdef void keep_integer(Request request, Key* key, int64_t value) noexcept nogil:
@@ -116,8 +145,7 @@ cdef void keep_integer(Request request, Key* key, int64_t value) noexcept nogil:
 cdef void keep_bytes(Request request, Key* key, const char* text, size_t size) noexcept nogil:
     """Sets a key to a short string and keeps its expiry time."""
     memcpy(edit_string(request, key, size), text, size)
-    if key.record[0] & KIND == STRING:
-        key.record[0] &= ~EDITED
+    key.record[0] &= ~TYPE
 
 
 cdef void _replace(Key* key, char* record) noexcept nogil:
@@ -136,11 +164,12 @@ cdef char* edit_string(Request request, Key* key, size_t size) noexcept nogil:
         request.put(key, STRING, _zeros, min(size, <size_t> STRING_BYTES_MAX))
     if is_big_string(key.record):
         resize_string(big_string(key.record), size)
+        key.record[0] |= EDITED
         return big_string(key.record).start
     string_at(key.record, &text)
     if size > STRING_BYTES_MAX:
         made = new_string(text.start, text.size)
-        _replace(key, changed_record(key.record, VALUE, <const char*> &made, sizeof(made)))
+        _replace(key, changed_record(key.record, VALUE | EDITED, <const char*> &made, sizeof(made)))
         resize_string(made, size)
         return made.start
     kept = min(size, text.size)

@@ -18,7 +18,7 @@ from gossip.member import Member
 from node.client.blocks import POSTPONED, Block
 from node.cluster.endpoints import audience
 from node.config import table as directives
-from node.observe.info import GATHERED, SHARE, title_of
+from node.observe.info import GATHERED, SHARE, title_of, without_eviction
 from node.proxy.commands import info_fields
 from node.proxy.commands.info_fields import NEVER_RESET, OFFSET, Report, Section
 from node.proxy.commands.survey import NodeReply, Survey, call, work_of
@@ -68,7 +68,7 @@ async def _info(survey: Survey, argv: list[bytes]) -> bytes:
     if may_share and deps.info_due_s > now_s + BURST * INTERVAL_S and (last := deps.last_info) is not None:
         await last.ended.wait()
         if last.is_reusable:
-            return survey.encoder.verbatim(last.text())
+            return _reply(survey, last.text())
     gathering = InfoCollector(survey, argv)
     if may_share:
         deps.last_info = gathering
@@ -77,7 +77,12 @@ async def _info(survey: Survey, argv: list[bytes]) -> bytes:
         await gathering.run()
     finally:
         gathering.ended.set()
-    return survey.encoder.verbatim(gathering.text())
+    return _reply(survey, gathering.text())
+
+
+def _reply(survey: Survey, report: bytes) -> bytes:
+    is_protected = survey.client.db.index in survey.deps.config[directives.MAXMEMORY_PROTECTED_DATABASES]
+    return survey.encoder.verbatim(without_eviction(report) if is_protected else report)
 
 
 class InfoCollector:

@@ -21,7 +21,7 @@ from random_commands.data_set import NEVER, DataSet, alive_at, differences, read
 from random_commands.generator import Request
 from random_commands.indexes import QUERIES
 from random_commands.nodes import Node, Servers
-from random_commands.settings import defragmentation, directives
+from random_commands.settings import compression, defragmentation, directives
 from shoal.testing.options import Config
 
 Check = tuple[str, Callable[[DataSet], None]]
@@ -161,7 +161,7 @@ class Nodes(ABC):
         same = [setting for setting in directives(seed) if setting[0] in SAME_EVERYWHERE]
         for number, node in enumerate(self.all):
             node.configure([*directives(seed and seed + number * (seed % 2)), *same])
-            node.ask([defragmentation(seed)])
+            node.ask([defragmentation(seed), compression(seed and seed + number * (seed % 2))])
         self.primary.ask([[b"FLUSHALL"], [b"DEBUG", b"SET-ACTIVE-EXPIRE", b"1"]])
         self.primary.configure([(b"notify-keyspace-events", b""), (b"maxmemory-policy", b"noeviction")])
         self._thaw()

@@ -1,6 +1,6 @@
 """The directives that decide how values are encoded: the default first, then low and high values.
 
-A seed also decides whether defragmentation is forced.
+A seed also decides whether defragmentation and compression are forced.
 """
 
 from __future__ import annotations
@@ -40,3 +40,8 @@ def directives(seed: int | None) -> Iterator[tuple[bytes, bytes]]:
 def defragmentation(seed: int | None) -> list[bytes]:
     """The request that makes a node move all of its data all the time, for two seeds in three."""
     return [b"DEBUG", b"FORCE-DEFRAG", b"0" if seed is None or seed % 3 == 2 else b"1"]
+
+
+def compression(seed: int | None) -> list[bytes]:
+    """The request that makes a node compress every eligible string, for three seeds in five."""
+    return [b"DEBUG", b"FORCE-COMPRESSION", b"0" if seed is None or seed % 5 > 2 else b"1"]

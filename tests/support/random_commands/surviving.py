@@ -9,7 +9,7 @@ from itertools import groupby, islice
 from typing import NamedTuple
 
 from random_commands.generator import Generator, Step
-from random_commands.settings import defragmentation, directives
+from random_commands.settings import compression, defragmentation, directives
 from wire import Wire, packed
 
 _CLIENTS = 3
@@ -30,7 +30,7 @@ def turns_of(seed: int, count: int, prefix: bytes) -> list[Turn]:
     rng = random.Random(f"clients {seed}")
     generator = Generator(seed, prefix=prefix, deterministic=False)
     turns = [Turn(0, 0, [[b"CONFIG", b"SET", name, value]]) for name, value in directives(seed)]
-    turns.append(Turn(0, 0, [defragmentation(seed)]))
+    turns.append(Turn(0, 0, [defragmentation(seed), compression(seed)]))
     for number, step in enumerate(islice(generator.steps(), count)):
         round = number // _STEPS_PER_ROUND
         turns.append(Turn(round, rng.randrange(_CLIENTS), step))

@@ -28,7 +28,9 @@ with records.
 
 def scenario_of(seed: int, rounds: int = 8) -> Scenario:
     rng = Random(seed)
-    setup = replace(_setup(rng), slow_snapshots=seed % 3 == 1, full_coverage=seed % 7 < 3)
+    setup = replace(
+        _setup(rng), slow_snapshots=seed % 3 == 1, full_coverage=seed % 7 < 3, compression=seed % 11 < 5
+    )
     if seed >= FIRST_SELF_HEALING_SEED and seed % 2 == 0:
         setup = _self_healing(rng, setup)
     elif seed >= FIRST_SELF_HEALING_SEED and seed % 4 == 1:

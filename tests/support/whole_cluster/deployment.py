@@ -106,6 +106,10 @@ class Deployment:
         }
         if setup.restricted:
             config["requirepass"] = self.passwords["default"]
+        if setup.compression:
+            config["string-compression"] = "yes"
+        if setup.limits:
+            config["maxmemory-protected-databases"] = 1
         if setup.slow_snapshots:
             config["rdb-key-save-delay"] = _KEY_SAVE_DELAY_US
         if setup.aof or setup.durable:
@@ -128,6 +132,8 @@ class Deployment:
         """For a cluster at rest."""
         self.effects = effects
         self._find_voters()
+        for server in self.servers.values() if self.setup.compression else ():
+            self.call(server, "DEBUG", "FORCE-COMPRESSION", 1)
         if self._has_records:  # a change that has failed may have reached some nodes
             self.minimum_copies = max(map(self._minimum_copies_of, self.servers.values()))
         self.outages = Outages(self._layout())

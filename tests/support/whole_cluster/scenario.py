@@ -36,6 +36,7 @@ class Setup:
     witness: bool = False  # implies `voters`
     autopilot: bool = False
     slow_snapshots: bool = False  # saves, syncs, reshards and backups stay open while clients write
+    compression: bool = False  # of every eligible string; a node that restarts in a round is not forced
     minimum_copies: int = 2  # of a durable write
     full_coverage: bool = True  # a shard without a primary stops the others
     archive: str = ""  # `ctl cluster backup --follow` runs, with this value of --every

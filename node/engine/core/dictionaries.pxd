@@ -1,0 +1,42 @@
+"""LZ4 with dictionaries, for compressed strings: see dictionaries.pyx."""
+
+from libc.stdint cimport uint16_t
+from libc.string cimport memcpy
+
+from node.engine.core.buffer cimport Buffer
+
+cdef enum:
+    COMPRESSED = 4 | 64  # OTHER and a TYPE (records.pxd); the value is a `Head` and an LZ4 block
+    PLAIN_BYTES_MIN = 64
+    PLAIN_BYTES_MAX = 65536
+    COMPRESSED_BYTES_MAX = PLAIN_BYTES_MAX + 512  # with the head, for input that does not shrink
+    DICTIONARY_BYTES = 65536  # LZ4 looks no further back
+
+
+cdef struct Head:
+    uint16_t dictionary  # its number; 0: none
+    uint16_t last  # the string's length less one
+
+
+cdef struct Dictionary:
+    Buffer text
+    void* index  # of the text, for the compressor; NULL once the dictionary is retired
+    uint16_t number
+
+
+cdef inline Head head_at(const char* value) noexcept nogil:
+    cdef Head head
+    memcpy(&head, value, sizeof(Head))
+    return head
+
+
+cdef inline size_t plain_bytes(const char* value) noexcept nogil:
+    return <size_t> head_at(value).last + 1
+
+
+cdef void add_sample(Buffer* samples, const char* text, size_t size) noexcept nogil
+cdef Dictionary* new_dictionary(Buffer* samples) noexcept nogil
+cdef void retire(Dictionary* dictionary) noexcept nogil
+cdef void count_compressed(const char* value, size_t size, int change) noexcept nogil
+cdef size_t compress(const Dictionary* dictionary, const char* text, size_t size, size_t most, const char** value) noexcept nogil
+cdef const char* decompress(const char* value, size_t size) noexcept nogil

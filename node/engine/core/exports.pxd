@@ -1,0 +1,3 @@
+"""See exports.pyx."""
+
+cdef void* exported(module, bytes name) except NULL

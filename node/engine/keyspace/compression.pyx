@@ -1,0 +1,152 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""The walks over a database that compress its strings and renew its dictionary. `node.memory.compression` runs them.
+
+Commands run between a walk's slices, so it keeps positions and no pointers. It may miss a key, which the next walk finds.
+"""
+
+from libc.stdint cimport int64_t, uint64_t
+
+from node.base.clock cimport now_ns
+from node.engine.core.buffer cimport Buffer, close
+from node.engine.core.dictionaries cimport Dictionary, add_sample, compress, new_dictionary, retire
+from node.engine.core.random cimport below
+from node.engine.core.table cimport Table, following, random_record
+from node.engine.keyspace.database cimport Keyspace
+from node.engine.keyspace.slots cimport SLOTS, table_at
+from node.engine.strings.compressed cimport (
+    Context, compress_entry, context_of, dictionary_bytes, eligible_text, is_compressed, is_due,
+)
+
+cdef enum:
+    UNTIMED_STEPS = 64  # the clock is read after this many keys that need no work
+    TRIAL_STRINGS = 512
+    TRIAL_EVERY_WORK = 16 << 20
+
+
+def needs_walk(Keyspace database not None):
+    """Whether the database's dictionary is newer than its last walk."""
+    return context_of(database.index).is_new
+
+
+def needs_trial(Keyspace database not None):
+    """Whether so many strings have arrived that the dictionary may no longer fit them."""
+    return context_of(database.index).work >= TRIAL_EVERY_WORK
+
+
+cdef class Walk:
+    """`useful_ns` is the part of the last `run` that has paid off."""
+
+    cdef Keyspace _database
+    cdef bint _is_done
+    cdef readonly int64_t useful_ns
+
+    def run(self, int64_t slice_us):
+        """Works for about `slice_us` microseconds; returns whether anything is left."""
+        cdef int64_t end_ns = now_ns() + 1000 * slice_us
+        cdef Context* context = context_of(self._database.index)
+        cdef size_t steps = 0
+        self.useful_ns = 0
+        while not self._is_done:
+            steps += 1
+            if (self._step(context) or steps % UNTIMED_STEPS == 0) and now_ns() >= end_ns:
+                break
+        return not self._is_done
+
+    cdef bint _step(self, Context* _context) noexcept:
+        """Looks at one key; returns whether that took any work."""
+        return False
+
+
+cdef class CompressionWalk(Walk):
+    """Brings all strings to the database's current dictionary."""
+
+    cdef bint _retries
+    cdef int _slot
+    cdef size_t _bucket, _position
+
+    def __init__(self, Keyspace database not None):
+        self._database, self._retries = database, context_of(database.index).is_new
+        context_of(database.index).is_new = False
+
+    cdef bint _step(self, Context* context) noexcept:
+        cdef Table* table = table_at(self._database.slots, self._slot)
+        cdef const char* record = NULL if table == NULL else following(table, &self._bucket, &self._position)
+        if record == NULL:
+            self._slot, self._bucket, self._position = self._slot + 1, 0, 0
+            self._is_done = self._slot == SLOTS
+        if record == NULL or not is_due(context, record, self._retries):
+            return False
+        cdef int64_t start_ns = now_ns()
+        if is_compressed(compress_entry(context, &table.directory[self._bucket].entries[self._position - 1])):
+            self.useful_ns += now_ns() - start_ns
+        return True
+
+
+cdef class DictionaryTrial(Walk):
+    """Samples a new dictionary, and compares it with the current one on further samples.
+
+    All keys are equally likely, old and new. So the data ends up in about the same memory, in whichever order it arrives.
+    """
+
+    cdef uint64_t _random
+    cdef size_t[SLOTS] _keys_up_to  # and including each slot
+    cdef Buffer _samples
+    cdef Dictionary* _candidate
+    cdef size_t _draws_left, _count, _current_bytes, _candidate_bytes
+
+    def __init__(self, Keyspace database not None, uint64_t seed):
+        cdef Table* table
+        cdef size_t keys = 0
+        cdef int slot
+        for slot in range(SLOTS):
+            table = table_at(database.slots, slot)
+            keys += 0 if table == NULL else table.count
+            self._keys_up_to[slot] = keys
+        self._database, self._random, self._draws_left, self._is_done = database, seed, keys, not keys
+
+    def __dealloc__(self):
+        close(&self._samples)
+        retire(self._candidate)
+
+    cdef const char* _draw(self) noexcept:
+        """A random key; NULL if its slot has become empty."""
+        cdef size_t key = below(&self._random, self._keys_up_to[SLOTS - 1])
+        cdef int slot = 0, step = SLOTS // 2
+        while step:
+            slot += step if self._keys_up_to[slot + step - 1] <= key else 0
+            step //= 2
+        self._draws_left -= 1
+        self._is_done = not self._draws_left
+        cdef Table* table = table_at(self._database.slots, slot)
+        return NULL if table == NULL or not table.count else random_record(table, &self._random)
+
+    cdef bint _step(self, Context* context) noexcept:
+        cdef const char* record = self._draw()
+        cdef const char* text
+        cdef const char* value
+        cdef size_t size = 0 if record == NULL else eligible_text(record, &text), most = size - size // 4, shrunk
+        if not size:
+            return False
+        if self._candidate == NULL:
+            add_sample(&self._samples, text, size)
+            if self._samples.size >= dictionary_bytes():
+                self._candidate = new_dictionary(&self._samples)
+            return True
+        cdef int64_t start_ns = now_ns()
+        shrunk = compress(self._candidate, text, size, most, &value)
+        self._candidate_bytes += shrunk or size
+        self._current_bytes += compress(context.dictionary, text, size, most, &value) or size
+        self.useful_ns += now_ns() - start_ns if shrunk else 0
+        self._count += 1
+        self._is_done |= self._count == TRIAL_STRINGS
+        return True
+
+    def decide(self, double share):
+        """Adopts the new dictionary if it has needed less than this share of the bytes."""
+        cdef Context* context = context_of(self._database.index)
+        context.work = 0
+        if context.dictionary != NULL and self._candidate_bytes < share * self._current_bytes:
+            context.dictionary, self._candidate = self._candidate, context.dictionary
+            context.is_new = True
+        retire(self._candidate)
+        self._candidate = NULL

@@ -1,0 +1,240 @@
+"""string-compression: decides when strings are compressed.
+
+Compressing a value costs ten times as much as storing it. So a write stores it plain, and a *cycle* walks
+over the keys later, in slices. Work that saves memory may take a quarter of a core, or half near maxmemory,
+and earns as much time for work that does not: passing other keys, and trying strings in vain. Beyond that,
+such work gets a fortieth of the node's CPU time.
+
+Data that fitted once must fit again, so strings are compressed as they are stored
+
+- by a file, a full sync, RESTORE or a slot import;
+- by any command, once the node is *pressed*: it has exceeded maxmemory and could not evict, or has loaded
+  more than fits. That lasts until a tenth of the memory is free, or keys are evicted.
+
+A node that becomes pressed begins a *rescue*: a cycle at full effort that also accepts slightly better
+dictionaries. Until that ends, nothing is evicted or refused, unless memory grows by another `RESCUE_GROWTH`.
+"""
+
+from __future__ import annotations
+
+import math
+import random
+import time
+from collections.abc import Iterator
+from itertools import chain
+
+from node.base.state import StateFlag
+from node.config import table as directives
+from node.context import NodeContext
+from node.dataset.database import Database
+from node.engine.core import dictionaries
+from node.engine.keyspace.compression import CompressionWalk, DictionaryTrial, Walk, needs_trial, needs_walk
+from node.engine.strings.compressed import Mode, set_mode
+from node.observe.info import Fields
+
+SLICE_US = 500
+SHARE, SHARE_NEAR_LIMIT = 0.25, 0.5  # of a core
+FRUITLESS_SHARE = 0.025  # of the node's CPU time
+FRUITLESS_SHARE_MIN = 0.003  # of a core
+NEAR_LIMIT = 0.1  # of maxmemory is free
+RESCUE_GROWTH = 0.01  # of maxmemory
+RESCUE_GROWTH_BYTES_MIN = 2 << 20
+_CREDIT_MAX_S = 0.25
+_CYCLE_PERIOD_S = 1.0  # or keys that are rewritten all the time would be compressed all the time
+_CATCH_UP_S = 0.02
+_BUSY_PAUSE_MS = 100
+_RESCUE_TRIALS = 8
+_ADOPTED_SHARE = 0.9  # a new dictionary costs a walk that compresses everything
+_ADOPTED_SHARE_IN_RESCUE = 0.99
+
+
+class Compression:
+    def __init__(self, context: NodeContext) -> None:
+        self._config = context.config
+        self._log = context.log
+        self._changes = context.changes
+        self._databases = context.databases
+        self._server_state = context.server_state
+        self._timers = context.timers
+        self._mode = Mode.OFF
+        self._is_forced = self._is_pressed = self._has_loaded = False
+        self._is_near_limit = self._is_over_limit = False
+        self._rescue_bytes: float | None = None  # during a rescue, the excess that is tolerated
+        self._cycle: Iterator[float] | None = None
+        self._changes_seen = -1  # at the start of the last cycle
+        self._next_cycle_s = self._next_slice_s = self._cpu_s = 0.0
+        self._credit_s = _CREDIT_MAX_S
+        self._last_slice = (0.0, 0.0)  # the time, and the node's CPU time
+        context.config.on_change(directives.STRING_COMPRESSION, self._follow_switch)
+        self._apply()
+
+    def info_memory(self) -> Fields:
+        """Fields of INFO memory, while compression is on or has left strings."""
+        strings, saved_bytes, dictionary_bytes = dictionaries.totals()
+        if not (strings or self._mode):
+            return ()
+        return (
+            ("compressed_strings", strings),
+            ("compression_saved_bytes", saved_bytes),
+            ("compression_dictionary_bytes", dictionary_bytes),
+            ("compression_running", self._cycle is not None or self._is_behind()),
+            ("compression_cpu_milliseconds", int(self._cpu_s * 1000)),
+        )
+
+    def force(self, *, is_on: bool) -> None:
+        """For tests: compresses every eligible string at once, and keeps changing the dictionaries."""
+        self._is_forced = is_on
+        self._apply()
+
+    def _follow_switch(self, is_on: bool) -> None:
+        self._apply()
+        if not is_on and (saved_bytes := dictionaries.totals()[1]) > 0:
+            self._log.warning(
+                "string-compression is off. Compressed strings stay so until they are written, but after a "
+                f"restart or a full sync they will need {saved_bytes} more bytes."
+            )
+
+    def _apply(self) -> None:
+        if self._is_forced:
+            self._mode = Mode.FORCED
+        elif self._config[directives.STRING_COMPRESSION]:
+            self._mode = Mode.ALL if self._is_pressed else Mode.LOADED
+        else:
+            self._mode, self._is_pressed, self._changes_seen = Mode.OFF, False, -1
+            self._cycle = self._rescue_bytes = None
+        set_mode(self._mode, len(self._databases))
+
+    # For eviction
+
+    @property
+    def needs_main_thread(self) -> bool:
+        """Whether a worker must leave eviction to the main thread, which asks here first."""
+        return self._is_pressed or (self._has_loaded and bool(self._mode))
+
+    def follow_loading(self) -> None:
+        """Call as a load goes on. Its first dictionary may not suit the rest of the file."""
+        self.tick()
+        self._has_loaded, self._changes_seen = True, -1
+
+    def follow_memory(self, over_bytes: int, *, may_evict: bool) -> None:
+        """Takes the excess over maxmemory, before anything is evicted for it."""
+        if StateFlag.LOADING in self._server_state or StateFlag.ASYNC_LOADING in self._server_state:
+            return
+        self._is_near_limit = over_bytes > -NEAR_LIMIT * self._config[directives.MAXMEMORY]
+        self._is_over_limit = over_bytes > 0
+        has_loaded, self._has_loaded = self._has_loaded, False
+        if has_loaded or not self._is_near_limit:
+            self.relax()
+        if over_bytes > 0 and (has_loaded or not may_evict):
+            self.press(over_bytes)
+
+    def press(self, over_bytes: int) -> None:
+        if self._mode is Mode.LOADED:
+            self._is_pressed = True
+            growth_bytes = RESCUE_GROWTH * self._config[directives.MAXMEMORY]
+            self._rescue_bytes = over_bytes + max(growth_bytes, RESCUE_GROWTH_BYTES_MIN)
+            self._apply()
+            self._start()
+
+    def relax(self) -> None:
+        if self._is_pressed:
+            self._is_pressed, self._rescue_bytes = False, None
+            self._apply()
+
+    def makes_room(self, over_bytes: int) -> bool:
+        """Whether a rescue may yet remove this excess. It then runs a slice, to keep up with writers."""
+        if self._rescue_bytes is None or over_bytes > self._rescue_bytes:
+            return False
+        self._work()
+        return True
+
+    # Cycles
+
+    def tick(self) -> None:
+        """Starts a cycle if one is due."""
+        is_due = self._is_near_limit or self._is_forced or time.monotonic() >= self._next_cycle_s
+        if self._cycle is None and is_due and self._is_behind():
+            self._start()
+
+    def _is_behind(self) -> bool:
+        return bool(self._mode) and (
+            self._changes.total != self._changes_seen
+            or any(needs_walk(each) or needs_trial(each) for each in self._filled())
+        )
+
+    def _start(self) -> None:
+        self._changes_seen, self._next_slice_s = self._changes.total, time.monotonic()
+        self._next_cycle_s = self._next_slice_s + _CYCLE_PERIOD_S
+        self._cycle = chain(self._cycle or (), self._slices())  # an abandoned walk would retry nothing
+        self._slice_after(0)
+
+    def _slices(self) -> Iterator[float]:
+        """Runs a cycle, and yields the useful seconds of each slice."""
+        for database in self._filled():
+            if self._is_forced:
+                yield from _try_dictionary(database, math.inf)
+            yield from _compress(database)
+        for database in self._filled() * _RESCUE_TRIALS:
+            if self._rescue_bytes is not None and self._is_over_limit:
+                yield from _try_dictionary(database, _ADOPTED_SHARE_IN_RESCUE)
+                if needs_walk(database):
+                    yield from _compress(database)
+
+    def _filled(self) -> list[Database]:
+        return [database for database in self._databases if database.count]
+
+    def _work(self) -> tuple[float, float]:
+        """Runs a slice; returns its useful and its other CPU time."""
+        assert self._cycle is not None
+        start_s = time.thread_time()
+        useful_s = next(self._cycle, None)
+        if useful_s is None:
+            self._cycle = self._rescue_bytes = None
+        took_s = time.thread_time() - start_s
+        self._cpu_s += took_s
+        useful_s = min(useful_s or 0.0, took_s)
+        return useful_s, took_s - useful_s
+
+    def _slice_after(self, pause_ms: int) -> None:
+        cycle = self._cycle
+        self._timers.after(pause_ms, lambda: self._slice() if self._cycle is cycle else None)
+
+    def _slice(self) -> None:
+        if StateFlag.BUSY in self._server_state:
+            self._slice_after(_BUSY_PAUSE_MS)
+            return
+        now_s, cpu_s = time.monotonic(), time.process_time()
+        passed_s = max(now_s - self._last_slice[0], 1e-6)
+        earned_s = max(FRUITLESS_SHARE * (cpu_s - self._last_slice[1]), FRUITLESS_SHARE_MIN * passed_s)
+        self._last_slice = now_s, cpu_s
+        useful_s, other_s = self._work()
+        if self._rescue_bytes is None and not self._is_forced:
+            self._credit_s = min(self._credit_s + earned_s + useful_s - other_s, _CREDIT_MAX_S)
+        period_s = (useful_s + other_s) / (SHARE_NEAR_LIMIT if self._is_near_limit else SHARE)
+        if self._credit_s < 0 and self._rescue_bytes is None:
+            period_s -= self._credit_s * passed_s / earned_s
+        self._next_slice_s = max(self._next_slice_s, now_s - _CATCH_UP_S) + period_s
+        if self._cycle is not None:
+            self._slice_after(max(1, int((self._next_slice_s - time.monotonic()) * 1000)))
+
+
+def _compress(database: Database) -> Iterator[float]:
+    for useful_s in _run(CompressionWalk(database)):
+        yield useful_s
+        if needs_trial(database):
+            yield from _try_dictionary(database, _ADOPTED_SHARE)
+    if needs_walk(database):  # the dictionary has changed on the way
+        yield from _run(CompressionWalk(database))
+
+
+def _try_dictionary(database: Database, adopted_share: float) -> Iterator[float]:
+    trial = DictionaryTrial(database, random.getrandbits(64))
+    yield from _run(trial)
+    trial.decide(adopted_share)
+
+
+def _run(walk: Walk) -> Iterator[float]:
+    goes_on = True
+    while goes_on:
+        goes_on = walk.run(SLICE_US)
+        yield walk.useful_ns / 1e9

@@ -1,0 +1,200 @@
+"""string-compression: clients see the same strings, and data that fitted once fits again."""
+
+from __future__ import annotations
+
+import json
+import random
+from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor
+from functools import cache
+from hashlib import blake2b
+from itertools import count
+
+import pytest
+import redis
+
+from shoal.testing import Error, Node
+from waiting import wait_until
+
+pytestmark = pytest.mark.extended
+
+ON = {"string-compression": "yes", "enable-debug-command": "yes", "repl-backlog-size": "64kb"}
+
+
+@cache
+def layout(kind: str) -> bytes:
+    names = random.Random(kind)
+    return json.dumps({names.randbytes(20).hex(): "%d" for _ in range(20)}).encode()
+
+
+def document(number: int, kind: str = "order") -> bytes:
+    """About 1 KB of JSON that shrinks only with a dictionary of its kind."""
+    return layout(kind) % tuple(blake2b(b"%d" % number, digest_size=20).digest())
+
+
+def key(number: int) -> str:
+    return f"{{{number // 50}}}:{number}"
+
+
+def connect(server, db: int = 0) -> redis.Redis:
+    return redis.Redis(port=server.port, db=db, protocol=2, socket_timeout=60)
+
+
+def fill(client: redis.Redis, numbers: Iterable[int], value: Callable[[int], bytes] = document) -> None:
+    numbers = list(numbers)
+    for start in range(0, len(numbers), 50):
+        client.mset({key(number): value(number) for number in numbers[start : start + 50]})
+
+
+def at_rest(client: redis.Redis) -> dict:
+    return wait_until(
+        lambda: not (info := client.info())["compression_running"] and not info["loading"] and info,
+        "compression has caught up",
+    )
+
+
+def limit_to_95_percent(client: redis.Redis) -> int:
+    limit_bytes = int(counted_bytes(at_rest(client)) / 0.95)
+    client.config_set("maxmemory", limit_bytes, "maxmemory-policy", "allkeys-random")
+    return limit_bytes
+
+
+def counted_bytes(info: dict) -> int:
+    return info["used_memory"] - info["mem_not_counted_for_evict"]
+
+
+def assert_fits(client: redis.Redis, keys: int) -> None:
+    client.set(key(0), document(0))
+    info = at_rest(client)
+    assert (client.dbsize(), info["evicted_keys"]) == (keys, 0)
+    assert counted_bytes(info) <= info["maxmemory"]
+
+
+def test_strings_shrink_unnoticed_and_outlast_the_directive() -> None:
+    with Node(config={**ON, "string-compression": "no"}) as node:
+        client, watcher = connect(node), connect(node).pipeline()
+        fill(client, range(5000))
+        before, digest, dumped = client.info(), node.call("DEBUG", "DIGEST"), client.dump(key(7))
+        watcher.watch(key(7))
+        client.config_set("string-compression", "yes")
+        after = at_rest(client)
+        assert after["compressed_strings"] == 5000
+        assert after["compression_saved_bytes"] > 5000 * 800
+        assert counted_bytes(after) < counted_bytes(before) / 2
+        assert after["rdb_changes_since_last_save"] == before["rdb_changes_since_last_save"]
+        watcher.multi()
+        assert watcher.dump(key(7)).execute() == [dumped]
+        client.config_set("string-compression", "no")
+        assert "more bytes" in node.log
+        assert node.call("DEBUG", "DIGEST") == digest
+        client.flushall()
+        wait_until(lambda: "compressed_strings" not in client.info())
+
+
+@pytest.mark.parametrize("size", [63, 64, 1000, 16384, 16385, 65536, 65537])
+def test_every_command_sees_the_plain_string(size: int) -> None:
+    values = {name: (document(at) * 70)[:size] for at, name in enumerate("abcdefghijkl")}
+    requests = [
+        *map(str.split, ("STRLEN a", "GETRANGE a 5 -5", "APPEND a x", "SETRANGE a 70000 x", "SETBIT a 9 1")),
+        *map(str.split, ("INCR a", "DIGEST a", "DUMP a", "TYPE a", "OBJECT ENCODING a", "PFADD a x")),
+        *map(str.split, ("COPY a b REPLACE", "RENAME a b", "EXPIRE a 1000", "SET a x GET", "HGET a x")),
+        *map(str.split, ("LCS a b LEN", "BITFIELD a INCRBY u8 0 1 GET u8 8", "DEBUG RELOAD", "GETDEL a")),
+        *map(str.split, ("SORT names BY * ALPHA GET *", "EVAL return(redis.call('GET','a')) 0")),
+        ("BITOP", "XOR", "a", *values),
+    ]
+
+    def replies(is_forced: bool) -> Iterable[object]:
+        node.call("DEBUG", "FORCE-COMPRESSION", int(is_forced))
+        for request in requests:
+            client.mset(values)
+            assert client.info().get("compressed_strings", 0) == 12 * (is_forced and 64 <= size <= 65536)
+            try:
+                yield node.call(*request)
+            except Error as error:
+                yield str(error)
+            yield client.mget(*values, "a")
+
+    with Node(config={"enable-debug-command": "yes"}) as node:
+        client = connect(node)
+        client.rpush("names", *values)
+        assert list(replies(False)) == list(replies(True))
+
+
+def test_noise_stays_plain_and_makes_no_dictionary() -> None:
+    with Node(config=ON) as node:
+        fill(client := connect(node), range(2000), lambda number: random.Random(number).randbytes(1000))
+        info = at_rest(client)
+        assert info["compressed_strings"] == info["compression_dictionary_bytes"] == 0
+
+
+def test_a_dictionary_serves_one_database_until_its_flush() -> None:
+    with Node(config=ON) as node:
+        first, second = connect(node), connect(node, db=1)
+        fill(first, range(1000))
+        fill(second, [0])
+        at_rest(first)
+        assert first.memory_usage(key(0)) < 400 < 1000 < second.memory_usage(key(0))
+        first.flushdb()
+        wait_until(lambda: not first.info()["compression_dictionary_bytes"])
+
+
+def test_the_dictionary_follows_the_data() -> None:
+    with Node(config=ON) as node:
+        fill(client := connect(node), range(1000))
+        one_bytes = at_rest(client)["compression_dictionary_bytes"]
+        fill(client, range(9000), lambda number: document(number, "user"))
+        assert at_rest(client)["compressed_strings"] == 9000
+        wait_until(lambda: client.info()["compression_dictionary_bytes"] == one_bytes)
+
+
+def test_no_write_is_refused_while_strings_can_shrink() -> None:
+    with Node(config={**ON, "maxmemory": "8mb"}) as node:
+        client = connect(node)
+        with pytest.raises(redis.OutOfMemoryError):  # noqa: PT012
+            for start in count(0, 1000):
+                fill(client, range(start, start + 1000))
+        assert client.dbsize() * len(document(0)) > 3 * (8 << 20)
+
+
+@pytest.mark.parametrize("file", ["RDB", "AOF"])
+def test_a_nearly_full_node_restarts_without_evicting(file: str) -> None:
+    """The AOF has the kinds one after the other, so its first dictionary suits only one."""
+    with Node(config={**ON, "appendonly": "yes" if file == "AOF" else "no"}) as node:
+        client = connect(node)
+        client.config_set("string-compression", "no")
+        fill(client, range(40_000), lambda number: document(number, "user" if number > 30_000 else "order"))
+        client.config_set("string-compression", "yes")
+        client.save()
+        limit_to_95_percent(client)
+        client.config_rewrite()
+        node.kill()
+        node.restart()
+        assert_fits(connect(node), 40_000)
+
+
+def test_a_nearly_full_node_syncs_and_reshards_without_evicting(new_cluster) -> None:
+    cluster = new_cluster(1, ON)
+    (first,) = cluster.nodes
+    fill(connect(first), range(20_000))
+    fill(connect(first), range(20_000, 25_000), lambda _: random.randbytes(8000))  # links need a megabyte
+    config = {"maxmemory": limit_to_95_percent(connect(first)), "maxmemory-policy": "allkeys-random"}
+    second = cluster.join(cluster.start_node(config=config), replica_of=first)
+    cluster.failover(second)
+    assert_fits(connect(second), 25_000)
+    third = cluster.join(cluster.start_node(config=config))
+    cluster.reshard(range(16384), to=third)
+    assert_fits(connect(third), 25_000)
+
+
+def test_workers_share_the_dictionaries() -> None:
+    def churn(db: int, first: int) -> None:
+        client, numbers = connect(node, db), range(first, first + 100)
+        for turn in range(10):
+            values = {number: document(number + turn) for number in numbers}
+            fill(client, numbers, values.get)
+            assert client.mget(map(key, numbers)) == list(values.values())
+
+    with Node(config={**ON, "worker-threads": 4}) as node, ThreadPoolExecutor(6) as pool:
+        node.call("DEBUG", "FORCE-COMPRESSION", 1)
+        list(pool.map(churn, (0, 1) * 3, range(0, 600, 100)))
+        assert connect(node).info()["compressed_strings"] == 600
