@@ -20,7 +20,7 @@ from ctl.commands.common import (
 )
 from ctl.errors import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_OK, EXIT_UNREACHABLE, UsageError
 from ctl.execute.gather import gather
-from ctl.memory.execute import scan_all
+from ctl.memory.execute import estimate_compression, scan_all
 from ctl.memory.plan import MemoryScan, PrefixCounter
 from ctl.memory.render import document, print_scan, scan_progress
 from ctl.render import json_output
@@ -46,6 +46,11 @@ from ctl.render.console import say, stdout
     show_default=True,
     help="Estimate a collection's size if it has more elements than this; 0: never.",
 )
+@click.option(
+    "--compression",
+    is_flag=True,
+    help="Estimate what Shoal's string-compression saves. Reads up to 1,000 strings of each database.",
+)
 @addresses_argument
 @target_options
 @json_option
@@ -54,6 +59,7 @@ def command(
     separator: str,
     depth: int,
     elements: int,
+    compression: bool,
     addr: Addresses | None,
     directory: Path,
     user: str | None,
@@ -71,7 +77,7 @@ def command(
     scan = MemoryScan(count, PrefixCounter(os.fsencode(separator), depth))
     try:
         with scan_progress(scan, quiet=as_json) as on_progress:
-            run(lambda: _scan(where, scan, elements, on_progress))
+            run(lambda: _scan(where, scan, elements, compression, on_progress))
         unreachable = any(node.unreachable for node in scan.nodes.values())
         status = EXIT_OK if scan.complete else EXIT_UNREACHABLE if unreachable else EXIT_FAILED
     except KeyboardInterrupt:
@@ -86,7 +92,9 @@ def command(
 
 
 async def _scan(
-    where: ClusterTarget, scan: MemoryScan, elements: int, on_progress: Callable[[], None]
+    where: ClusterTarget, scan: MemoryScan, elements: int, compression: bool, on_progress: Callable[[], None]
 ) -> None:
     async with where.fleet() as fleet:
         await scan_all(fleet, await gather(fleet, where.seeds), scan, elements, on_progress)
+        if compression:
+            scan.compression_estimate = await estimate_compression(fleet, scan)

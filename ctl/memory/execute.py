@@ -4,7 +4,7 @@ The scan is gentle. A node gets one small pipeline at a time, and then a pause a
 so the scan never has more than half of its time. MEMORY USAGE first looks at a few elements of each key.
 Collections that may have more are then measured again, only a few in a pipeline.
 
-No command counts as an access for eviction. TYPE, PTTL and OBJECT FREQ do count as keyspace hits, so scans
+A scan counts as no access for eviction. TYPE, PTTL and OBJECT FREQ do count as keyspace hits, so scans
 that are repeated use them sparingly.
 
 Sources: the pages of SCAN, MEMORY USAGE, TYPE, PTTL and OBJECT FREQ.
@@ -19,9 +19,11 @@ from functools import partial
 
 import trio
 
+from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.redirects import REDIRECTS
 from ctl.execute.scan import Scan
+from ctl.memory.compression import BYTES_MAX, Estimate, mean_saved_bytes
 from ctl.memory.plan import MemoryScan, NodeScan, ScannedKey
 from ctl.snapshot import ClusterSnapshot, NodeView, keys_by_database
 from node.resp.client import LinkError, Reply, ReplyError
@@ -76,6 +78,23 @@ async def sample_keys(fleet: Fleet, snapshot: ClusterSnapshot, scan: MemoryScan,
 
     with trio.move_on_after(SAMPLED_WITHIN_S if keys is None else math.inf):
         await concurrently(partial(one, node) for node in nodes)
+
+
+async def estimate_compression(fleet: Fleet, scan: MemoryScan) -> Estimate:
+    """Reads the strings that the scan has sampled, which does count as an access. Raises CtlError."""
+    sampled, saved_bytes = 0, 0.0
+    for db, sample in scan.strings.items():
+        values = []
+        for member, name in sample.keys:
+            assert member.view is not None
+            try:
+                values.append(await fleet.call(member.view.address, "GETRANGE", name, 0, BYTES_MAX, db=db))
+            except (LinkError, ReplyError) as error:
+                if not (isinstance(error, ReplyError) and error.code in (*REDIRECTS, "WRONGTYPE")):
+                    raise CtlError(f"cannot read strings from {member.name}: {error}") from error
+        sampled += len(values)
+        saved_bytes += sample.count * mean_saved_bytes([each for each in values if isinstance(each, bytes)])
+    return Estimate(sampled, int(saved_bytes))
 
 
 def _begin(scan: MemoryScan, snapshot: ClusterSnapshot) -> list[NodeScan]:

@@ -10,10 +10,12 @@ small ones, and the error of its figure has a known bound.
 from __future__ import annotations
 
 import heapq
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from ctl.memory.compression import Estimate, StringSample
 from ctl.snapshot import Member
 from ctl.text import name_of
 
@@ -170,13 +172,19 @@ class MemoryScan:
         self.total = Usage()
         self.types: dict[str, Usage] = {}
         self.prefixes = prefixes or PrefixCounter()
+        self.strings = defaultdict[int, StringSample](StringSample)  # by database
+        self.compression_estimate: Estimate | None = None
+
+    @property
+    def compression_saved_bytes(self) -> int:
+        return sum(node.info_bytes("compression_saved_bytes") for node in self.nodes.values())
 
     def begin(self, member: Member) -> NodeScan:
         self.nodes[member.node_id] = NodeScan(member)
         return self.nodes[member.node_id]
 
     def add(self, node: NodeScan, keys: Sequence[ScannedKey]) -> None:
-        for name, size_bytes, _, kind, ttl_ms, _ in keys:
+        for name, size_bytes, _, kind, ttl_ms, db in keys:
             if size_bytes is None:
                 continue
             node.keys += 1
@@ -184,6 +192,8 @@ class MemoryScan:
             node.big_count += size_bytes >= BIG_KEY_BYTES
             self.total.add(size_bytes, ttl_ms)
             self.prefixes.usage_of(name).add(size_bytes, ttl_ms)
+            if kind == "string":
+                self.strings[db].offer(node.member, name)
             if kind is not None:
                 if kind not in self.types:
                     self.types[kind] = Usage()

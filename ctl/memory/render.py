@@ -78,6 +78,12 @@ def print_scan(console: Console, scan: MemoryScan) -> None:
             console, "Type", [(Text(one_line(name)), usage) for name, usage in scan.largest_types()], total
         )
     _print_overhead(console, scan)
+    if (estimate := scan.compression_estimate) is not None:
+        console.print()
+        console.print(
+            f"Shoal's string-compression can save about {memory(estimate.saved_bytes)}, "
+            f"judging by {plural(estimate.sampled_strings, 'string')}."
+        )
     if not scan.complete:
         console.print()
         warn(console, "The scan is partial: bigger keys may exist, and the totals are too low.")
@@ -151,6 +157,7 @@ def _print_overhead(console: Console, scan: MemoryScan) -> None:
         "other overhead": overhead.other_bytes,
         "used (counts for maxmemory)": overhead.used_bytes,
         "resident (with program and fragmentation)": overhead.resident_bytes,
+        "saved by compression": scan.compression_saved_bytes or None,
     }
     rows = [[Text(name), Text(memory(size))] for name, size in parts.items() if size is not None]
     console.print()
@@ -171,6 +178,8 @@ def document(scan: MemoryScan) -> dict[str, Json]:
         "other_prefixes": _usage(scan.total.without([usage for _, usage in largest])),
         "types": [{"type": name, **_usage(usage)} for name, usage in scan.largest_types()],
         "overhead": asdict(scan.overhead()),
+        "compression_saved_bytes": scan.compression_saved_bytes,
+        "compression_estimate": scan.compression_estimate._asdict() if scan.compression_estimate else None,
         "nodes": [_node(node) for node in scan.nodes.values()],
     }
 

@@ -7,7 +7,7 @@ subtracted, since they may leave later than the others arrive.
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
@@ -33,6 +33,8 @@ class Capacity:
     used_bytes: int
     policy: str
     backlog_free_bytes: int
+    compresses: bool = False
+    saved_bytes: int = 0  # by compression
 
     @classmethod
     def of(cls, address: Address, info: Mapping[str, str]) -> Capacity:
@@ -43,7 +45,19 @@ class Capacity:
         backlog_bytes = number("repl_backlog_size") * number("repl_backlog_active")
         backlog_free_bytes = max(0, backlog_bytes - number("repl_backlog_histlen"))
         return cls(
-            address, number("maxmemory"), used_bytes, info.get("maxmemory_policy", ""), backlog_free_bytes
+            address,
+            number("maxmemory"),
+            used_bytes,
+            info.get("maxmemory_policy", ""),
+            backlog_free_bytes,
+            bool(number("compression_enabled")),
+            number("compression_saved_bytes"),
+        )
+
+    def size_on(self, other: Capacity, data_bytes: int) -> int:
+        """What this much of the node's data needs on another node, which may not compress strings."""
+        return data_bytes + (
+            0 if other.compresses else data_bytes * self.saved_bytes // max(1, self.used_bytes)
         )
 
     @property
@@ -82,25 +96,32 @@ def shortages(
     snapshot: ClusterSnapshot, moves: Iterable[Move], replicas: Iterable[tuple[NodeView, str]]
 ) -> Iterator[str]:
     """A sentence for each node that lacks capacity. `replicas` pairs nodes with their future primary ids."""
-    incoming = Counter[str]()
+    incoming = defaultdict[str, list[Move]](list)
     for move in moves:
-        incoming[move.target] += move.size_bytes or 0
-    for target, data_bytes in incoming.items():
-        yield from filter(
-            None, (capacity.shortage(data_bytes) for capacity in limited_nodes(snapshot, target))
-        )
+        incoming[move.target].append(move)
+    for target, some in incoming.items():
+        for capacity in limited_nodes(snapshot, target):
+            if shortage := capacity.shortage(sum(_size_on(snapshot, capacity, move) for move in some)):
+                yield shortage
     for view, primary in replicas:
         member = snapshot.member(primary)
         if member is None or member.view is None:
             continue
         own, theirs = Capacity.of(view.address, view.info), Capacity.of(member.view.address, member.view.info)
-        data_bytes = theirs.used_bytes + incoming[primary]
+        data_bytes = theirs.used_bytes + sum(_size_on(snapshot, theirs, move) for move in incoming[primary])
         data_bytes = min(data_bytes, theirs.limit_bytes or data_bytes)  # a full cache hovers around its limit
+        data_bytes = theirs.size_on(own, data_bytes)
         if 0 < own.limit_bytes < data_bytes:
             yield (
                 f"{own.address} has no room for the {size(data_bytes)} of {member.name}: "
                 f"its maxmemory is {size(own.limit_bytes)}"
             )
+
+
+def _size_on(snapshot: ClusterSnapshot, target: Capacity, move: Move) -> int:
+    source, size_bytes = snapshot.member(move.source), move.size_bytes or 0
+    view = source and source.view
+    return Capacity.of(view.address, view.info).size_on(target, size_bytes) if view else size_bytes
 
 
 def require_no_shortages(found: Sequence[str]) -> None:

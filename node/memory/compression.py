@@ -74,6 +74,7 @@ class Compression:
         if not (strings or self._mode):
             return ()
         return (
+            ("compression_enabled", bool(self._mode)),
             ("compressed_strings", strings),
             ("compression_saved_bytes", saved_bytes),
             ("compression_dictionary_bytes", dictionary_bytes),

@@ -2,34 +2,21 @@
 
 from __future__ import annotations
 
-import json
 import random
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
-from functools import cache
-from hashlib import blake2b
 from itertools import count
 
 import pytest
 import redis
 
+from json_documents import document
 from shoal.testing import Error, Node
 from waiting import wait_until
 
 pytestmark = pytest.mark.extended
 
 ON = {"string-compression": "yes", "enable-debug-command": "yes", "repl-backlog-size": "64kb"}
-
-
-@cache
-def layout(kind: str) -> bytes:
-    names = random.Random(kind)
-    return json.dumps({names.randbytes(20).hex(): "%d" for _ in range(20)}).encode()
-
-
-def document(number: int, kind: str = "order") -> bytes:
-    """About 1 KB of JSON that shrinks only with a dictionary of its kind."""
-    return layout(kind) % tuple(blake2b(b"%d" % number, digest_size=20).digest())
 
 
 def key(number: int) -> str:

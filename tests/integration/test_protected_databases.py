@@ -55,6 +55,10 @@ def test_a_cache_evicts_no_job_through_a_failover_and_a_reshard() -> None:
         assert [each.info()["maxmemory_policy"] for each in (cache, queues)] == ["allkeys-lru", "noeviction"]
         queues.mset({f"job:{number}": number for number in range(1000)})
 
+        def set_limit(limit_bytes: int) -> None:
+            for node in cluster.nodes:
+                node.call("CONFIG", "SET", "maxmemory", limit_bytes)
+
         def holder():
             (node,) = (each for each in cluster.primaries if b"db1:" in each.call("INFO", "keyspace"))
             return node
@@ -64,9 +68,9 @@ def test_a_cache_evicts_no_job_through_a_failover_and_a_reshard() -> None:
         flood(cache, 7 * LIMIT_BYTES)
         slot = database_slot(1)
         (target,) = set(cluster.primaries) - {holder()}
-        target.call("CONFIG", "SET", "maxmemory", 2 * LIMIT_BYTES)  # a full node takes no slots
+        set_limit(2 * LIMIT_BYTES)  # a full node takes no slots
         cluster.reshard([slot], to=target)
-        target.call("CONFIG", "SET", "maxmemory", LIMIT_BYTES)
+        set_limit(LIMIT_BYTES)
         flood(cache, 7 * LIMIT_BYTES)
         wait_until(lambda: holder() == target, not_yet=ValueError)
         assert queues.dbsize() == 1000

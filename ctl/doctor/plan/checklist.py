@@ -21,7 +21,7 @@ from ctl.plan.durable import CONFIRMED
 from ctl.plan.findings import backups, logins, nodes, replication, streams
 from ctl.plan.findings.finding import SEVERITIES, Check, Finding
 from ctl.plan.sizes import size
-from ctl.snapshot import Member
+from ctl.snapshot import Member, keys_by_database
 
 __all__ = ["CHECKLIST", "diagnose"]
 
@@ -64,6 +64,30 @@ def memory_limit(examination: Examination) -> Iterator[Finding]:
             "At maxmemory writes are refused (OOM). That suits data that must be kept, not a cache.",
             ids(full_stop),
             "For a cache: ctl cluster set-config maxmemory-policy allkeys-lru",
+        )
+
+
+def evictable_databases(examination: Examination) -> Iterator[Finding]:
+    """Keys outside database 0 are usually job queues."""
+    exposed: dict[Member, set[int]] = {}
+    protected: set[int] = set()
+    for member in examination.answering():
+        listed = examination.directive(member, "maxmemory-protected-databases")
+        evicts = number(member, "maxmemory") and info(member, "maxmemory_policy") != "noeviction"
+        if member.view and evicts and listed is not None:
+            protected |= (own := set(map(int, listed.split())))
+            if others := set(keys_by_database(member.view.info)) - own - {0}:
+                exposed[member] = others
+    if databases := set[int]().union(*exposed.values()):
+        yield Finding(
+            "info" if protected else "warning",
+            "evictable-databases",
+            f"keys of database {', '.join(map(str, sorted(databases)))} can be evicted "
+            f"on {everywhere(examination, list(exposed))}",
+            "If these are job queues, a full cache deletes jobs and their locks.",
+            ids(list(exposed)),
+            "ctl cluster set-config maxmemory-protected-databases "
+            f"'{' '.join(map(str, sorted(databases | protected)))}'",
         )
 
 
@@ -323,6 +347,7 @@ CHECKLIST: tuple[ChecklistItem, ...] = (
     persistence,
     durability,
     memory_limit,
+    evictable_databases,
     *load.CHECKLIST,
     balance.uneven_load,
     balance.uneven_memory,

@@ -35,6 +35,7 @@ class NodeMetrics:
     memory_max_bytes: int | None = None
     hit_percent: float | None = None
     evicted_per_s: float | None = None
+    compression_saved_bytes: int | None = None
 
 
 def parse_times(reply: Value) -> dict[int, int] | None:
@@ -79,10 +80,11 @@ def figures(before: Sample | None, now: Sample, member: Member) -> NodeMetrics:
         return NodeMetrics()
     memory = _number(member, "used_memory")
     limit = _number(member, "maxmemory") or None
+    saved = _number(member, "compression_saved_bytes") or None
     rate = ops_per_s(before, now, member)
     earlier = before.snapshot.member(member.node_id) if before else None
     if before is None or earlier is None or rate is None:
-        return NodeMetrics(memory_bytes=memory, memory_max_bytes=limit)
+        return NodeMetrics(memory_bytes=memory, memory_max_bytes=limit, compression_saved_bytes=saved)
     hits, misses, evicted = (
         max(0, (_number(member, name) or 0) - (_number(earlier, name) or 0))
         for name in ("keyspace_hits", "keyspace_misses", "evicted_keys")
@@ -96,6 +98,7 @@ def figures(before: Sample | None, now: Sample, member: Member) -> NodeMetrics:
         p99_us=percentile(calls, 0.99),
         memory_bytes=memory,
         memory_max_bytes=limit,
+        compression_saved_bytes=saved,
         hit_percent=100 * hits / (hits + misses) if hits + misses else None,
         evicted_per_s=evicted / elapsed_s,
     )

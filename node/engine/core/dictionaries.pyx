@@ -162,7 +162,8 @@ cdef size_t compress(const Dictionary* dictionary, const char* text, size_t size
     if dictionary != NULL:
         _lz4.attach(scratch.state, dictionary.index)
     # With less room the library would fail, and then clear its whole state.
-    size = sizeof(Head) + _lz4.compress(scratch.state, text, scratch.compressed + sizeof(Head), size, COMPRESSED_BYTES_MAX - sizeof(Head))
+    cdef size_t room = COMPRESSED_BYTES_MAX - sizeof(Head)
+    size = sizeof(Head) + _lz4.compress(scratch.state, text, scratch.compressed + sizeof(Head), size, room)
     value[0] = <const char*> memcpy(scratch.compressed, &head, sizeof(Head))
     return size if sizeof(Head) < size <= most else 0
 

@@ -22,6 +22,7 @@ from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather
 from ctl.memory import execute as memory
 from ctl.memory.plan import MemoryScan, NodeScan, ScannedKey
+from json_documents import document
 from programs import program
 
 pytestmark = pytest.mark.extended
@@ -69,6 +70,13 @@ def test_one_big_key_is_found_among_many(
     findings = pair.json("doctor", status=1)["findings"]
     [big] = [each for each in findings if each["code"] == "big-keys"]
     assert (big["severity"], "big:{b} (" in big["text"]) == ("warning", True)
+
+
+def test_the_saving_of_compression_is_estimated(pair: Any, nodes: tuple[Redis, Redis]) -> None:
+    nodes[0].mset({f"order:{{b}}{number}": document(number) for number in range(1000)})
+    nodes[1].mset({f"image:{{a}}{number}": os.urandom(1000) for number in range(1000)})
+    assert 700_000 < pair.json("memory", "--compression")["compression_estimate"]["saved_bytes"] < 1_050_000
+    assert "judging by 1,000 strings" in pair("memory", "--compression")
 
 
 def test_sizes_are_exact_and_add_up(pair: Any, nodes: tuple[Redis, Redis]) -> None:

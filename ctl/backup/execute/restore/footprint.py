@@ -56,7 +56,7 @@ class MemoryEstimate:
                     needed = shard.least_bytes - shard.largest_bytes  # the last write may exceed the limit
                     needed += 0 if shard.may_free_memory else node.used_bytes
                     stops = node.address == primary and not (node.evicts and self._may_evict)
-                    yield text, stops and needed > node.limit_bytes
+                    yield text, stops and not node.compresses and needed > node.limit_bytes
 
 
 def _value_bytes(entry: Entry) -> tuple[int, int]:
