@@ -16,6 +16,7 @@ from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import count
 
 LISTED_MAX = 6
+PERSISTENCE = ("save", "appendonly", "shutdown-on-sigterm")
 
 
 def require_health(snapshot: ClusterSnapshot, why: str) -> None:
@@ -97,6 +98,14 @@ def plan_upgrade(
         raise ArgumentError(f"{twice.name} is named twice")
     members = restart_order(snapshot, named)
     alone = without_replica(snapshot, members)
+    require_persistence(alone, settings)
+    if alone and not allow_outage:
+        raise PlanError(outage(alone[0]), "Give it a replica, or accept the outage with --allow-outage.")
+    return Upgrade(tuple(members), outages(alone))
+
+
+def require_persistence(alone: Iterable[Member], settings: Mapping[str, Mapping[str, str]]) -> None:
+    """Raises PlanError if a restart would lose data of these members, which have no replica."""
     for member in alone:
         own = settings.get(member.node_id, {})
         if own.get("appendonly") != "yes" and not own.get("save"):
@@ -110,9 +119,6 @@ def plan_upgrade(
                 "a restart would lose its latest writes",
                 "Run `ctl cluster call CONFIG SET shutdown-on-sigterm default` first.",
             )
-    if alone and not allow_outage:
-        raise PlanError(outage(alone[0]), "Give it a replica, or accept the outage with --allow-outage.")
-    return Upgrade(tuple(members), outages(alone))
 
 
 def already_running(upgrade: Upgrade, program: ServerProgram) -> tuple[str, ...]:

@@ -16,9 +16,11 @@ from ctl.drill.plan.drill import Drill, Kind, outage_risks, plan_drill, refusal_
 from ctl.drill.plan.report import DrillLimits
 from ctl.drill.render.report import print_plan
 from ctl.execute.durable import required_replicas
+from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather, require_own_addresses
-from ctl.execute.settings import node_timeout
+from ctl.execute.settings import CONFIG, node_timeout, settings_of
 from ctl.plan.durable import restart_risks
+from ctl.plan.rolling import PERSISTENCE, require_persistence, without_replica
 from ctl.plan.steps import PlanError
 from ctl.render.console import stderr
 from ctl.render.progress import progress
@@ -131,7 +133,16 @@ async def _plan_watched(
         )
     timeout_ms = snapshot.down_after_ms
     planned = plan_drill(snapshot.servers, kind, node_timeout_ms=timeout_ms, by_sentinels=True, **planning)
+    async with Fleet(watch.server_credentials) as fleet:
+        await _require_persistence(fleet, planned)
     return planned, snapshot
+
+
+async def _require_persistence(fleet: Fleet, planned: Drill) -> None:
+    """Raises PlanError if the drill would restart a node whose memory is the only copy of its keys."""
+    restarted = planned.victims if planned.kind in ("kill", "restart-rolling") else ()
+    alone = {m: m.view for m in without_replica(planned.snapshot, restarted) if m.view and m.view.key_count}
+    require_persistence(alone, await settings_of(fleet, alone.values(), PERSISTENCE, CONFIG))
 
 
 def _opts(
@@ -163,6 +174,7 @@ async def _plan(where: ClusterTarget, kind: Kind, planning: dict[str, Any]) -> t
         require_own_addresses(snapshot.members)
         node_timeout_ms = await node_timeout(fleet, [view.address for view in snapshot.views])
         planned = plan_drill(snapshot, kind, node_timeout_ms=node_timeout_ms, **planning)
+        await _require_persistence(fleet, planned)
         if kind == "restart-rolling":
             nodes = {member.node_id for member in planned.victims}
             risks = restart_risks(snapshot, nodes, await required_replicas(fleet, snapshot))

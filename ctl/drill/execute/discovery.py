@@ -8,7 +8,8 @@ from typing import TypeAlias
 
 from ctl.execute.fleet import Credentials
 from ctl.sentinel.execute.gather import MonitoredPrimary
-from ctl.snapshot import Address
+from ctl.sentinel.snapshot import SentinelSnapshot, server_addresses
+from ctl.snapshot import Address, Expected
 from gossip.slots import SLOT_COUNT
 from node.resp.client import Client
 
@@ -45,13 +46,18 @@ async def _cluster_slots(client: Client, node: Address) -> Owners:
     return owners  # type: ignore[return-value]
 
 
-def sentinels_guide(watch: MonitoredPrimary, name: str) -> Discovery:
+def sentinels_guide(watch: MonitoredPrimary, snapshot: SentinelSnapshot) -> Discovery:
     """A guide that asks sentinels; their primary owns all slots."""
+    sentinel_ids = frozenset(view.sentinel_id for view in snapshot.sentinels)
+    servers = server_addresses(snapshot.sentinels)
 
     async def ask(client: Client, _sentinel: Address) -> Owners:
-        match await client.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", name):
+        match await client.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", snapshot.name):
             case [bytes(host), bytes(port)]:
-                return [(0, SLOT_COUNT - 1, Address(host.decode(), int(port)))]
+                named = Address(host.decode(), int(port))
+                # A server that has joined since is recognised by the sentinels among its clients.
+                newcomer = named.expecting(Expected("watched", "unknown", sentinel_ids))
+                return [(0, SLOT_COUNT - 1, servers.get(named, newcomer))]
         return []
 
-    return Discovery(watch.sentinels, watch.sentinel_credentials, ask)
+    return Discovery(tuple(view.address for view in snapshot.sentinels), watch.sentinel_credentials, ask)

@@ -36,6 +36,7 @@ from ctl.execute.autopilot_status import holding_autopilot
 from ctl.execute.change import ChangeTarget
 from ctl.execute.fleet import Credentials, Fleet, primary_exception
 from ctl.execute.local.cluster import LocalCluster
+from ctl.execute.local.node_files import save_data
 from ctl.execute.restart import LocalRestarter, Restarter, StopStartCommands
 from ctl.execute.rolling import RollingRestart, until_well
 from ctl.plan.steps import Note, OnEvent, StageDone, StageStarted, Waiting
@@ -107,8 +108,7 @@ class DrillRunner:
     def _guide(self) -> Discovery:
         if self._opts.sentinels is None:
             return nodes_guide(self._addresses, self._opts.credentials)
-        watch, snapshot = self._opts.sentinels
-        return sentinels_guide(watch, snapshot.name)
+        return sentinels_guide(*self._opts.sentinels)
 
     async def check(self) -> None:
         """Raises CtlError if the fault cannot be injected."""
@@ -152,6 +152,8 @@ class DrillRunner:
 
     async def _stages(self) -> None:
         opts = self._opts
+        for view in (member.view for member in self._drill.saved_first if member.view):
+            await self._stage(f"save {view.address}", save_data(self._fleet, view.address))
         await self._stage("clients write to all shards", self._warm_up())
         if self._interrupted.is_set():
             raise KeyboardInterrupt

@@ -66,6 +66,7 @@ class Drill:
     majority: int | None = 0  # the index of the side with a majority of the voters; None if there is none
     details: tuple[str, ...] = ()  # sentences that are shown below the title
     autopilot: Spec | None = None  # set if the drill runs an autopilot of its own
+    saved_first: tuple[Member, ...] = ()  # victims whose shard depends on their snapshot
 
     @property
     def snapshot(self) -> ClusterSnapshot:
@@ -135,7 +136,15 @@ def _plan(
         victim = _one_primary(snapshot, named)
         title = f"kill {victim.name}, and start it again after {lasts_s:g} s"
         fears = _fears(snapshot, victim, by_sentinels=by_sentinels)
-        return Drill(kind, title, (victim,), everybody, lasts_s, fears, by_sentinels=by_sentinels)
+        can_elect = by_sentinels or snapshot.is_majority(snapshot.identities - {victim.node_id})
+        is_replaced = can_elect and lasts_s >= TIMEOUTS * node_timeout_ms / 1000
+        saved = (victim,) if _returns_to_snapshot(snapshot, victim, is_replaced=is_replaced) else ()
+        fears += tuple(
+            f"{each.name} has no AOF, so it is saved first; later writes may be lost." for each in saved
+        )
+        return Drill(
+            kind, title, (victim,), everybody, lasts_s, fears, by_sentinels=by_sentinels, saved_first=saved
+        )
     if kind == "pause":
         victim = _one_primary(snapshot, named)
         title = f"pause {victim.name} for {lasts_s:g} s, then resume it"
@@ -167,6 +176,16 @@ def _one_primary(snapshot: ClusterSnapshot, named: list[Member]) -> Member:
         return named[0]
     owners = [member for member in snapshot.primaries if member.line.slots]
     return next((each for each in owners if snapshot.replicas_of(each.node_id)), owners[0])
+
+
+def _returns_to_snapshot(snapshot: ClusterSnapshot, victim: Member, *, is_replaced: bool) -> bool:
+    """Whether a kill would set the victim's shard back to its last snapshot."""
+    if victim.view is None or not victim.view.key_count or victim.view.info.get("aof_enabled") == "1":
+        return False
+    is_copied = not is_replaced and any(
+        not replica.server.startswith("shoal") for replica in snapshot.replicas_of(victim.node_id)
+    )
+    return is_copied or bool(without_replica(snapshot, [victim]))
 
 
 _LOSS = "Writes that it acknowledged but had not sent to a replica are lost."
