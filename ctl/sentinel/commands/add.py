@@ -72,7 +72,7 @@ async def _add(
             assert target.local is not None, "checked above"
             _, where = await start_one_more(target.local, before, is_sentinel=is_sentinel)
         else:
-            await take_in(party, before, where, is_sentinel=is_sentinel)
+            await take_in(party, before, where, on_event, is_sentinel=is_sentinel)
             for risk in () if is_sentinel else await setting_risks(party.servers, before, where):
                 on_event(Note(risk))
         snapshot = await until_joined(party, before, on_event, is_sentinel=is_sentinel, timeout_s=timeout_s)

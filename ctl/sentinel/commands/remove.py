@@ -46,6 +46,8 @@ def command(node: str, timeout: float, yes: bool, as_json: bool, **options: Any)
         )
     ends = f"Stop {leaver.address}, remove its files and" if own else "Have the sentinels"
     confirm(f"{ends} forget {'it' if own else leaver.address}?", yes=yes, as_json=as_json)
+    before = run(lambda: look(target.watch))  # it may have been promoted during the question
+    leaver = plan_removal(before, node)
     with progress(quiet=as_json) as on_event:
         snapshot = run(lambda: _remove(target, before, leaver, on_event, timeout))
     show(snapshot, as_json=as_json, removed=str(leaver.address))

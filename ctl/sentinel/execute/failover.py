@@ -95,8 +95,14 @@ async def _promote(
         timeout_s=deadline_s - promoted_s,
     )
     converged_s = trio.current_time()
-    with trio.move_on_at(deadline_s):
+    with trio.move_on_at(deadline_s) as waiting:
         await probe.wrote_since(promoted_s)
+    if waiting.cancelled_caught:
+        errors = f" ({', '.join(sorted(probe.errors))})" if probe.errors else ""
+        raise CtlError(
+            f"{promoted} is the primary now, but after {timeout_s:g} s it has accepted no write{errors}",
+            "See `ctl sentinel check`.",
+        )
     on_event(StageDone(title, round((trio.current_time() - began_s) * 1000)))
     return Promotion(
         promoted,

@@ -12,10 +12,10 @@ from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.membership import common_directives, copy_users, end_node, next_port, pattern
 from ctl.execute.local.node_conf import MonitorConfig, quoted, render_sentinel, render_server
 from ctl.execute.local.save_state import save_state
-from ctl.execute.users import give_users, shared_users
+from ctl.execute.users import give_users, save, shared_users
 from ctl.inspection import parse_config
 from ctl.plan.copy_users import Settings, other_settings
-from ctl.plan.steps import OnEvent, StageDone, StageStarted, Waiting
+from ctl.plan.steps import Note, OnEvent, StageDone, StageStarted, Waiting
 from ctl.sentinel.execute.convergence import wait_for_convergence
 from ctl.sentinel.execute.gather import NOT_ONE, SentinelConnections, ask_sentinel, reason_of
 from ctl.sentinel.plan.membership import AlreadyMemberError, Removal, require_unused
@@ -71,7 +71,12 @@ async def start_one_more(
 
 
 async def take_in(
-    party: SentinelConnections, snapshot: SentinelSnapshot, address: Address, *, is_sentinel: bool
+    party: SentinelConnections,
+    snapshot: SentinelSnapshot,
+    address: Address,
+    on_event: OnEvent,
+    *,
+    is_sentinel: bool,
 ) -> None:
     """Adds a replica or sentinel that is already running. Raises CtlError if it refuses or has data."""
     watching = watching_of(snapshot)
@@ -99,8 +104,10 @@ async def take_in(
             raise UnreachableError(str(error)) from error
     if not is_sentinel:
         await _share_users(party.servers, snapshot, address)
-        # So that it stays a replica after a restart. A server without a file has nothing to rewrite.
-        await fleet.pipeline(address, [("CONFIG", "REWRITE")])
+        try:
+            await save(fleet, address)
+        except CtlError as error:
+            on_event(Note(f"{address} has its role and users only until it restarts: {error.text}."))
 
 
 async def _already_monitoring(

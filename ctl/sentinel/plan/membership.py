@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from ctl.node_names import Identity, matching
-from ctl.plan.steps import ArgumentError, PlanError
+from ctl.plan.steps import ArgumentError, NoAnswerError, PlanError
 from ctl.sentinel.snapshot import SentinelSnapshot
 from ctl.snapshot import Address, parse_info
 from ctl.text import count
@@ -30,12 +30,16 @@ def plan_removal(snapshot: SentinelSnapshot, name: str) -> Removal:
     `name` is an address or a port. Raises PlanError if it is unknown or still needed.
     """
     leaver = _find(snapshot, name)
+    if leaver.address == snapshot.primary.address:
+        raise PlanError(
+            f"{leaver.address} is the primary", "Promote a replica first: `ctl sentinel failover`."
+        )
+    if not snapshot.primary.reachable:
+        raise NoAnswerError(
+            f"the primary {snapshot.primary.name} does not answer, so its replicas may have the only copy",
+            "The sentinels would forget them all. Bring it back, or run `ctl sentinel failover` first.",
+        )
     if not leaver.is_sentinel:
-        if leaver.address == snapshot.primary.address:
-            raise PlanError(
-                f"{leaver.address} is the primary",
-                "Promote a replica first: `ctl sentinel failover`.",
-            )
         return leaver
     left = len(snapshot.sentinels) - leaver.answers
     if left < snapshot.quorum:
@@ -92,5 +96,7 @@ def require_unused(snapshot: SentinelSnapshot, address: Address, info: str) -> N
         why = f"is a replica of {fields.get('master_host')}:{fields.get('master_port')}"
     elif keys:
         why = f"holds {count(keys, 'key')}, which it would lose"
+    elif fields.get("connected_slaves", "0") != "0":
+        why = "has replicas of its own"
     if why:
         raise PlanError(f"{address} {why}", "Only an empty, standalone server can become a replica.")

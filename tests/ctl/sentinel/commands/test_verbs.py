@@ -215,3 +215,12 @@ def test_doctor_skips_cluster_checks(watched: Any, ctl: Any, free_run: Callable[
     assert codes >= {"no-password", "no-maxmemory", "one-host"}
     assert "full-coverage" not in codes
     assert "ctl cluster" not in str(found["findings"])
+
+
+def test_a_failover_fails_if_the_new_primary_accepts_no_write(
+    watched: Any, free_run: Callable[[int], int]
+) -> None:
+    made = watched.json("create", *ports_of(free_run), "--replicas=1", "--sentinels=1")
+    with Redis(port=addresses(made, "servers")[1][1]) as replica:
+        replica.config_set("min-replicas-to-write", "9")
+    watched("failover", "--timeout=5", status=1)
