@@ -10,14 +10,14 @@ from ctl.commands.addresses import node_name
 from ctl.commands.common import Addresses, json_option, run, target, target_options
 from ctl.commands.passthrough import PassthroughVerb
 from ctl.errors import EXIT_FAILED
-from ctl.execute.call import NodeReply, call_each
+from ctl.execute.call import call_each
 from ctl.execute.gather import gather, require_own_addresses
 from ctl.execute.redirects import REDIRECTS
 from ctl.plan.failover import find_one
 from ctl.render import json_output, replies
 from ctl.render.console import say
 from ctl.snapshot import ClusterSnapshot, Member
-from node.resp.client import ReplyError
+from node.resp.client import Reply, ReplyError
 
 
 @click.command("call", cls=PassthroughVerb, example="ctl cluster call --node primaries CONFIG GET maxmemory")
@@ -45,23 +45,28 @@ def command(
     """
     where = target(addr, directory, user, password)
 
-    async def ask() -> list[NodeReply]:
+    async def ask() -> dict[str, Reply]:
         async with where.fleet() as fleet:
             chosen = select(await gather(fleet, where.seeds), node)
             require_own_addresses(chosen)
-            # A lost member's address may be another member's now.
-            nodes = {m.address: m.address for m in sorted(chosen, key=lambda m: m.reachable) if m.address}
-            return await call_each(fleet, [nodes.pop(m.address) for m in chosen if m.address in nodes], args)
+            # A lost member may have no address, or one that is another member's now.
+            at = {m.address: m for m in sorted(chosen, key=lambda m: m.reachable)}
+            asked = {m: m.address for m in chosen if m.address and at[m.address] is m}
+            found = {str(each.node): each.reply for each in await call_each(fleet, [*asked.values()], args)}
+            return found | {
+                m.node_id[:8]: ReplyError("its address is unknown") for m in chosen if m not in asked
+            }
 
     answers = run(ask)
+    errors = [reply for reply in answers.values() if isinstance(reply, ReplyError)]
     if as_json:
-        say(json_output.text({str(answer.node): replies.to_json(answer.reply) for answer in answers}))
+        say(json_output.text({name: replies.to_json(reply) for name, reply in answers.items()}))
     else:
-        for answer in answers:
-            _show(answer, alone=len(answers) == 1)
-        if any(isinstance(each.reply, ReplyError) and each.reply.code in REDIRECTS for each in answers):
+        for name, reply in answers.items():
+            say("\n".join(replies.lines(reply) if len(answers) == 1 else replies.of_node(name, reply)))
+        if any(error.code in REDIRECTS for error in errors):
             say("ctl: `ctl shell` sends a command only to the node that has its key", err=True)
-    if any(answer.failed for answer in answers):
+    if errors:
         ctx.exit(EXIT_FAILED)
 
 
@@ -70,7 +75,3 @@ def select(snapshot: ClusterSnapshot, name: str) -> list[Member]:
     primaries = tuple(member for member in snapshot.primaries if member not in snapshot.witnesses)
     groups = {"all": snapshot.members, "primaries": primaries, "replicas": snapshot.replicas}
     return list(groups[name]) if name in groups else [find_one(snapshot, name)]
-
-
-def _show(answer: NodeReply, *, alone: bool) -> None:
-    say("\n".join(replies.lines(answer.reply) if alone else replies.of_node(str(answer.node), answer.reply)))

@@ -350,6 +350,36 @@ def test_a_server_that_the_sentinels_do_not_watch(monkeypatch: pytest.MonkeyPatc
             with untouched(stranger):
                 assert "another node answers" in ctl(f"{line} --addr {watched.sentinels[0].address}")
 
+        # A drill's route changes after it was planned.
+        monkeypatch.setattr(Fleet, "_connect", connect)
+        monkeypatch.setattr(
+            "ctl.drill.commands.common.confirm",
+            lambda *_, **__: monkeypatch.setattr(Fleet, "_connect", tunnelled),
+        )
+        for name in ("WARM_UP_TIMEOUT_S", "CLEAN_UP_TIMEOUT_S"):
+            monkeypatch.setattr(f"ctl.drill.execute.run.{name}", 0.5)
+        line = "drill pause --sentinel --fault-command false --heal-command true --warm-up 0"
+        with untouched(stranger):
+            output = ctl(f"{line} --addr {watched.sentinels[0].address}")
+        assert "could not write" in output
+
+
+def test_the_empty_primary_of_other_servers_is_not_added() -> None:
+    with Sentinels() as watched, Node() as primary, Node() as replica:
+        replica.call("REPLICAOF", primary.host, primary.port)
+        wait_until(lambda: "connected_slaves:1" in str(primary.call("INFO", "replication")), "the replica")
+        line = f"sentinel add {primary.address} --yes --addr {watched.sentinels[0].address}"
+        assert "has replicas of its own" in ctl(line)
+
+
+def test_a_call_reports_a_member_without_an_address() -> None:
+    with Cluster(shards=1, replicas=1, config={"cluster-node-timeout": 1000}) as cluster:
+        seed, lost = cluster.nodes
+        lost_id = lost.node_id
+        lost.call("CLUSTER", "RESET", "HARD")
+        wait_until(lambda: "noaddr" in str(seed.call("CLUSTER", "NODES")), "the address is dropped")
+        assert lost_id[:8] in ctl(f"cluster call --addr {seed.address} ACL DELUSER app", status=1)
+
 
 @pytest.mark.parametrize(
     "line",
