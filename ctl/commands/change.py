@@ -23,12 +23,14 @@ from ctl.commands.common import (
 )
 from ctl.commands.report_files import html_option, require_writable, write_pages
 from ctl.errors import CtlError
-from ctl.execute.change import ChangeResult, ChangeTarget, check_may_begin, run_change
+from ctl.execute.change import ChangeResult, ChangeTarget, check_may_begin, require_lockable, run_change
 from ctl.execute.deployment import Deployment
 from ctl.execute.durable import required_replicas
+from ctl.execute.fix import apply_repairs
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather, require_own_addresses
 from ctl.execute.journal import at_work, unfinished
+from ctl.execute.only_copy import require_other_copies
 from ctl.execute.slots.capacity import find_shortages
 from ctl.execute.slots.estimate import costs_of
 from ctl.plan.capacity import may_evict, require_no_shortages
@@ -161,22 +163,31 @@ def propose(opts: ChangeOptions, change: Change) -> None:
     if not change.steps:
         _nothing(change, as_json=opts.as_json)
     elif opts.dry_run or opts.out is not None:
+        if opts.dry_run:
+            run(lambda: require_lockable(opts.location))
+            require_may_begin(change, opts)
         _show_only(change, opts)
     else:
         ask_and_run(change, opts)
 
 
-def ask_and_run(change: Change, opts: ChangeOptions) -> None:
-    """Checks that the change may start before asking for confirmation, then runs it. Raises CtlError."""
+def require_may_begin(change: Change, opts: ChangeOptions) -> None:
+    """Raises CtlError if the plan is outdated, or another change must be finished first."""
     snapshot = run(opts.location.look)
     require_own_addresses(snapshot.members)
     # The lock rejects a change that is still running, and can name who runs it.
     stopped = [each for each in unfinished(opts.location.journals, snapshot) if not at_work(each)]
     check_may_begin(change, snapshot, stopped)
+
+
+def ask_and_run(change: Change, opts: ChangeOptions) -> None:
+    """Checks that the change may start before asking for confirmation, then runs it. Raises CtlError."""
+    require_may_begin(change, opts)
     if not opts.as_json:
         print_plan(stderr(), change, brief="dry_run" in click.get_current_context().params)
     confirm("Do this?", yes=opts.yes, as_json=opts.as_json)
-    run_and_report(opts, lambda on_event: run_change(opts.location, change, on_event))
+    runner = apply_repairs if change.verb == "fix" else run_change
+    run_and_report(opts, lambda on_event: runner(opts.location, change, on_event))
 
 
 async def build(
@@ -186,6 +197,7 @@ async def build(
     no capacity for what it would get.
     """
     require_able_holders(snapshot, steps)
+    await require_other_copies(fleet, snapshot, steps)
     moves = [step for step in steps if isinstance(step, Move)]
     required = await required_replicas(fleet, snapshot)
     require_writable_targets(snapshot, moves, required)

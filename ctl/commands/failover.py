@@ -22,6 +22,7 @@ from ctl.errors import CtlError, UsageError
 from ctl.execute.failover import FailoverReport, run_failover
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import require_own_addresses
+from ctl.execute.rolling import require_complete
 from ctl.plan.failover import (
     Failover,
     Mode,
@@ -92,7 +93,9 @@ def command(
         risks = voter_risks(snapshot, voter_steps(snapshot, planned.voters))
         for text in (f"{lost_majority(snapshot)}, so the voters are replaced too.", FORCE_WARNING, *risks):
             warn(stderr(), text)
-    if mode != "graceful":
+    if mode == "graceful":
+        require_complete(snapshot, planned.replica.node_id)
+    else:
         if (
             not as_json
             and planned.replica.view

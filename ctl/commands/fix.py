@@ -21,7 +21,8 @@ from ctl.commands.common import (
     yes_option,
 )
 from ctl.errors import EXIT_FAILED
-from ctl.execute.fix import carry_out, collisions_of, stable_inspection
+from ctl.execute.change import ChangeTarget, require_lockable
+from ctl.execute.fix import can_lock, carry_out, collisions_of, stable_inspection
 from ctl.execute.gather import require_own_addresses
 from ctl.inspection import Inspection
 from ctl.plan.check import check
@@ -100,6 +101,8 @@ def command(
     where = target(addr, directory, user, password)
     wishes = FixOptions(cover_uncovered, cast(Keep, keep or ""), forget)
     looked, diagnosis = run(lambda: _diagnose(where, wishes, patience))
+    if dry_run and diagnosis.change.steps and can_lock(looked.snapshot):
+        run(lambda: require_lockable(ChangeTarget(where.seeds, where.credentials, where.local, timeout)))
     if out is not None:
         write_plan(out, diagnosis.change)
     stops = dry_run or out is not None or not diagnosis.change.steps

@@ -27,7 +27,8 @@ from ctl.execute.deployment import Deployment
 from ctl.execute.fleet import Credentials, Fleet, as_ctl_errors
 from ctl.execute.journal import AUTOPILOT, Journal, UnfinishedChange, journals_of, unfinished
 from ctl.execute.local.cluster import LocalCluster
-from ctl.execute.lock import locked
+from ctl.execute.lock import locked, require_unlocked
+from ctl.execute.only_copy import require_other_copies
 from ctl.execute.slots.capacity import find_shortages
 from ctl.execute.slots.move_step import MoveMeter, MoverSelector, NumberedMove
 from ctl.execute.slots.slot_move import agreed
@@ -38,6 +39,7 @@ from ctl.plan.change import (
     Change,
     CopyUsers,
     Join,
+    Leave,
     Move,
     Pause,
     Restart,
@@ -199,6 +201,13 @@ async def _go_on(
         journal.close()
 
 
+async def require_lockable(where: ChangeTarget) -> None:
+    """Raises what `locked_context` would raise, but writes nothing."""
+    async with where.deployment() as deployment:
+        snapshot = await deployment.look(where.seeds)
+        await require_unlocked(deployment.fleet, deployment.lockable(snapshot), len(snapshot.views))
+
+
 @asynccontextmanager
 async def locked_context(
     where: ChangeTarget, change: Change, on_event: OnChangeEvent
@@ -310,6 +319,8 @@ class ChangeRunner:
 
     async def forward(self) -> None:
         left = [(number, step) for number, step in enumerate(self._change.steps) if number not in self._done]
+        if removals := [step for _, step in left if isinstance(step, Move | Leave)]:
+            await require_other_copies(self._context.fleet, await self._context.look(), removals)
         await self._check_capacity([step for _, step in left], backward=False)
         await self._expect(left, backward=False)
         for group in _stages(left):

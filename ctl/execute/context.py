@@ -18,6 +18,7 @@ from ctl.execute.failover import Interruption
 from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.local import membership as local_growth
 from ctl.execute.local.cluster import LocalCluster
+from ctl.execute.local.save_state import keeping_edits
 from ctl.execute.lock import Lock
 from ctl.plan.change import Roster
 from ctl.plan.passwords import DEFAULT, NODES
@@ -108,6 +109,18 @@ class ChangeContext:
                 await self.lock.log_in(password, own.password)
             if self.local is not None:
                 self.local = local_growth.with_password(self.local, password, kind)
+
+    async def save(self, node: Address, changed: Collection[str]) -> None:
+        """Makes a node save its users and settings. A local node's files keep their edits, except those of
+        the `changed` directives and users. Raises CtlError.
+        """
+        async with keeping_edits(self.local, node, self.fleet, self.note_once, changed):
+            await self.deployment.save(node)
+
+    def note_once(self, text: str) -> None:
+        if text not in self.shown_notes:
+            self.shown_notes.add(text)
+            self.note(text)
 
     def primary(self, snapshot: ClusterSnapshot, node: str) -> Member:
         """Returns `node` if it is a healthy primary, or else its successor. Raises UnreachableError if

@@ -18,6 +18,7 @@ from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.gather import gather_only, some_are_silent
 from ctl.execute.local import cluster as local
 from ctl.execute.local import ports
+from ctl.execute.local.adopt import without_data
 from ctl.execute.local.cluster import LocalCluster
 from ctl.execute.local.limits import read_limits
 from ctl.execute.local.node_conf import Directive
@@ -151,10 +152,12 @@ def require_unused_directory(directory: Path) -> None:
     if existing is None:
         return
     running = f"{len(existing.running)} of its {count(len(existing.nodes), 'node')}"
-    if existing.phase != "ready" and not existing.running:
+    # Its nodes outlive a ctl that is killed, and may have served since.
+    may_have_served = existing.phase == "creating" and len(without_data(existing)) < len(existing.nodes)
+    if existing.phase != "ready" and not (existing.running or may_have_served):
         local.remove(existing)
         return
-    if existing.phase != "ready":
+    if existing.phase != "ready" and existing.running:
         raise CtlError(
             f"an earlier create in {directory} has not finished ({running} running)",
             f"If no other ctl is running, `{existing.program} destroy` stops them. Then create again.",

@@ -12,6 +12,7 @@ from contextlib import asynccontextmanager
 import trio
 
 from ctl.errors import CtlError, UnreachableError
+from ctl.execute.change import ChangeResult, ChangeTarget
 from ctl.execute.context import ChangeContext
 from ctl.execute.deployment import Deployment
 from ctl.execute.duplicate_keys import find_collisions
@@ -23,15 +24,15 @@ from ctl.execute.lock import locked
 from ctl.execute.runner import run
 from ctl.execute.steps import do
 from ctl.inspection import Inspection
-from ctl.plan.change import Change, Leave, SetVoters, Step
+from ctl.plan.change import Change, Leave, SetVoters, Step, check_current
 from ctl.plan.check import check
 from ctl.plan.findings.slots import open_anywhere, strays
-from ctl.plan.fix import DuplicateKey
+from ctl.plan.fix import DuplicateKey, dead_member
 from ctl.plan.membership import plan_leave
 from ctl.plan.repairs import AssignSlots, BumpEpoch, Meet
 from ctl.plan.step_titles import step_title
 from ctl.plan.steps import Note, OnEvent, StageDone, StageStarted, Waiting
-from ctl.snapshot import Address
+from ctl.snapshot import Address, ClusterSnapshot
 from gossip.slots import key_slot
 from node.resp.client import LinkError, ReplyError
 
@@ -92,13 +93,40 @@ async def carry_out(
             on_event(StageDone(title, round((trio.current_time() - started) * 1000)))
 
 
+async def apply_repairs(where: ChangeTarget, change: Change, on_event: OnEvent) -> ChangeResult:
+    """Like `run_change`, for a plan that `fix` has saved. Raises CtlError."""
+    started = trio.current_time()
+    check_current(change, await where.look())
+    async with Fleet(where.credentials) as fleet:
+        await carry_out(change, fleet, where.credentials, where.seeds, on_event, timeout_s=where.timeout_s)
+    return ChangeResult(
+        change=change,
+        direction="done",
+        slots=0,
+        keys=0,
+        size_bytes=0,
+        atomic_slots=0,
+        longest_pause_ms=None,
+        took_ms=round((trio.current_time() - started) * 1000),
+        snapshot=await where.look(),
+    )
+
+
 async def _do(context: ChangeContext, step: Step) -> None:
     if isinstance(step, AssignSlots | BumpEpoch | Meet | SetVoters):
         await do(context, step)
         return
     assert isinstance(step, Leave), f"not a repair: {step}"
-    plan = plan_leave(await context.look(), step.node)
+    snapshot = await context.look()
+    if snapshot.member(step.node):
+        dead_member(snapshot, step.node)  # it may have returned since the plan was made
+    plan = plan_leave(snapshot, step.node)
     await run(plan, context.fleet, lambda _: None, timeout_s=context.timeout_s)
+
+
+def can_lock(snapshot: ClusterSnapshot) -> bool:
+    """Whether the cluster serves the lock's key."""
+    return key_slot(LOCK_KEY) not in snapshot.uncovered and all(view.state_ok for view in snapshot.views)
 
 
 @asynccontextmanager
@@ -111,7 +139,7 @@ async def _lock_if_possible(
 ) -> AsyncIterator[Callable[[], None]]:
     """Takes the cluster's lock. Runs without it if the cluster refuses writes, as a broken one may."""
     snapshot = await gather(fleet, seeds)
-    if key_slot(LOCK_KEY) in snapshot.uncovered or not all(view.state_ok for view in snapshot.views):
+    if not can_lock(snapshot):
         on_event(
             Note(
                 "The cluster refuses writes, so ctl cannot take its lock. Make sure that no other ctl is "

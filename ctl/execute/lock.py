@@ -38,7 +38,7 @@ import re
 import secrets
 import socket
 import time
-from collections.abc import AsyncIterator, Callable, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
@@ -201,12 +201,12 @@ class Lock:
         Raises ReplyError, LinkError, CtlError.
         """
         asked = trio.current_time()
-        if rival := await self._rival():
+        if rival := await self.rival():
             return rival
         value, lease_ms = self._owner.value(), round(self._lease_s * 1000)
         try:
             while await self._key.write("SET", value, "NX", "PX", lease_ms) is None:
-                if rival := await self._rival():
+                if rival := await self.rival():
                     return rival
                 if await self._key.write("GETEX", "PX", lease_ms) == value:
                     break
@@ -215,13 +215,13 @@ class Lock:
             asked = trio.current_time()
             await self._key.claim(self._owner)
             self._is_claim = True
-        if rival := await self._rival():
+        if rival := await self.rival():
             await self._withdraw()
             return rival
         self._sure_until = asked + self._lease_s
         return None
 
-    async def _rival(self) -> Lease | None:
+    async def rival(self) -> Lease | None:
         """The lease of another ctl. The key is read first, which also finds its primary."""
         lease = await self._key.lease()
         if lease is not None and lease.owner != self._owner:
@@ -278,7 +278,7 @@ class Lock:
             asked = trio.current_time()
             await self._key.claim(self._owner)
             self._is_claim = True
-            self._record(await self._rival())
+            self._record(await self.rival())
         else:
             if not isinstance(found, bytes):
                 self._lost_to = "it is gone"
@@ -302,6 +302,8 @@ class LockKey:
     """
 
     def __init__(self, fleet: Fleet, seeds: tuple[Address, ...], lease_s: float, mark: str = MARK) -> None:
+        if not seeds:
+            raise UnreachableError("no primary answers", "Start one or promote a replica, and try again.")
         self._mark = mark
         self.fleet = fleet
         self.seeds = seeds
@@ -417,9 +419,7 @@ async def locked(
     A shielded task renews the lock until the block ends, so work that finishes under a shield after a
     cancellation still holds the lock.
     """
-    if not seeds:
-        raise UnreachableError("no primary answers", "Start one or promote a replica, and try again.")
-    lease_s = LEASE_S * max(1, node_count / LEASE_NODES)
+    lease_s = _lease_s(node_count)
     async with Fleet(credentials) as fleet, trio.open_nursery() as nursery:
         key = LockKey(fleet, seeds, lease_s)
         lock = await _acquire(key, LockOwner.me(verb), on_wait, lease_s, outage_s)
@@ -466,14 +466,14 @@ async def claimed(
         nursery.cancel_scope.cancel()
 
 
-async def require_unlocked(fleet: Fleet, seeds: tuple[Address, ...]) -> None:
-    """Raises what `locked` would raise for another ctl's lock, but writes nothing: for a dry run."""
-    key, left_ms = LockKey(fleet, seeds, LEASE_S), math.inf
-    while lease := await key.lease() or next(iter(await key.claims()), None):
-        if lease.left_ms > left_ms or lease.left_ms < 0:
-            raise _held_by(lease.owner)
-        left_ms = lease.left_ms
-        await trio.sleep(LOOK_EVERY_S)
+async def require_unlocked(fleet: Fleet, seeds: tuple[Address, ...], node_count: int = 1) -> None:
+    """Raises what `locked` would raise, but writes nothing: for a dry run."""
+    lease_s = _lease_s(node_count)
+    await _acquire(LockKey(fleet, seeds, lease_s), LockOwner.me(""), lambda _: None, lease_s, 0, Lock.rival)
+
+
+def _lease_s(node_count: int) -> float:
+    return LEASE_S * max(1, node_count / LEASE_NODES)
 
 
 def _held_by(holder: LockOwner) -> LockedError:
@@ -486,7 +486,12 @@ def _held_by(holder: LockOwner) -> LockedError:
 
 
 async def _acquire(
-    key: LockKey, owner: LockOwner, on_wait: Callable[[str], None], lease_s: float, outage_s: float
+    key: LockKey,
+    owner: LockOwner,
+    on_wait: Callable[[str], None],
+    lease_s: float,
+    outage_s: float,
+    attempt: Callable[[Lock], Awaitable[Lease | None]] = Lock.take,
 ) -> Lock:
     outage_end = trio.current_time() + outage_s
     deadline = trio.current_time() + lease_s + 2 * LOOK_EVERY_S
@@ -495,7 +500,7 @@ async def _acquire(
         lock = Lock(key, owner, lease_s)
         is_last = trio.current_time() > deadline  # before asking: a late reply may show an expired lease
         try:
-            rival = await lock.take()
+            rival = await attempt(lock)
         except LinkError as error:
             if isinstance(error, TimedOut) and not is_last:
                 on_wait(str(error))

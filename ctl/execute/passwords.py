@@ -185,15 +185,11 @@ class PasswordRotator:
             return
         if commands[0][:2] == ("ACL", "SETUSER"):
             await self._mark(node)
+        directives = (command[2] for command in commands if command[0] == "CONFIG")
         try:
-            await self._context.deployment.save(node)
+            await self._context.save(node, {f"user {self._step.user}", *directives})
         except CtlError as error:
-            self._note(f"{node} will lose its password changes when it restarts: {error.text}.")
-
-    def _note(self, text: str) -> None:
-        if text not in self._context.shown_notes:
-            self._context.shown_notes.add(text)
-            self._context.note(text)
+            self._context.note_once(f"{node} will lose its password changes when it restarts: {error.text}.")
 
     def _readable(self, wanted: Collection[str], found: RoundResult) -> str | None:
         """The plain text for one of the `wanted` hashes, if ctl was given it or a node stores it."""

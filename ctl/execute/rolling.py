@@ -125,10 +125,7 @@ async def promote(
     fleet: Fleet, snapshot: ClusterSnapshot, replica: str, on_step: Callable[[str], None], timeout_s: float
 ) -> FailoverReport:
     """Runs a planned failover to the replica with this id. Raises CtlError."""
-    if lacks := lacking(snapshot, replica):
-        raise CtlError(
-            lacks, "It must not take over. Restart it first, so that it copies all data of its primary."
-        )
+    require_complete(snapshot, replica)
     failover = plan_failover(snapshot, replica, "graceful")
     on_step(f"{failover.replica.name} takes over from {failover.primary.name}")
     observers = [view.address for view in snapshot.views]
@@ -179,6 +176,14 @@ def unwell(snapshot: ClusterSnapshot, nodes: int) -> str:
     if any(view.owners() != owners for view in snapshot.views):
         return "nodes disagree on the slot map"
     return ""
+
+
+def require_complete(snapshot: ClusterSnapshot, replica: str) -> None:
+    """Raises CtlError if a planned failover to this replica would lose writes."""
+    if lacks := lacking(snapshot, replica):
+        raise CtlError(
+            lacks, "It must not take over. Restart it first, so that it copies all data of its primary."
+        )
 
 
 def lacking(snapshot: ClusterSnapshot, node: str) -> str:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from contextlib import AsyncExitStack
 
 import trio
 
@@ -46,6 +45,7 @@ from ctl.plan.create import require_empty
 from ctl.plan.durable import CONFIRMED, POLICY
 from ctl.plan.failover import find_one
 from ctl.plan.membership import plan_attach, plan_join, plan_leave
+from ctl.plan.only_copy import require_other_copy
 from ctl.plan.passwords import AddPassword, AwaitLogins, DropPasswords
 from ctl.plan.records import lacking_records
 from ctl.plan.repairs import AssignSlots, BumpEpoch, Meet
@@ -206,6 +206,7 @@ async def restore_roles(context: ChangeContext, nodes: Collection[str]) -> None:
             continue
         if member.view is None:
             raise UnreachableError(f"{member.name} does not answer: {member.reason}")
+        require_other_copy(snapshot, member)
         context.check_lock()
         for step in before_leaving(snapshot, [node]):
             await _set_voters(context, step)
@@ -248,6 +249,8 @@ async def _leave(context: ChangeContext, step: Leave) -> None:
         raise CtlError(
             f"{context.roster.name(step.node)} is still a voter", "Name others with `ctl cluster voters`."
         )
+    if member is not None:
+        require_other_copy(snapshot, member)
     is_reused = any(v.address == step.address and v.myself.node_id != step.node for v in snapshot.views)
     if step.address is not None and step.stop and not is_reused:
         await local_growth.end_node(_local(context), step.address.port, remove=context.delete_first)
@@ -288,6 +291,8 @@ async def _attach(context: ChangeContext, step: Attach) -> None:
     primary = context.primary(snapshot, step.primary)
     if is_needed_there(snapshot, replica, step):
         primary = context.primary(snapshot, replica.line.primary_id or "")
+    if replica.line.primary_id not in context.roster.shard_of(primary.node_id):
+        require_other_copy(snapshot, replica)
     assert replica.view is not None
     await _run(context, plan_attach(addresses(snapshot), replica.view, primary.node_id))
 
@@ -366,16 +371,13 @@ async def _set(context: ChangeContext, member: Member, values: Mapping[str, str]
 
 
 async def _rewrite(context: ChangeContext, member: Member, changed: Collection[str]) -> None:
-    """Makes the node save the `changed` directives. A local node's file keeps its other edits."""
-    address, cluster = _address_of(member), context.local
+    """Makes the node save the `changed` directives."""
+    address = _address_of(member)
     command = context.deployment.rewrite_command(address)
-    async with AsyncExitStack() as kept:
-        for node in cluster.servers if cluster else ():
-            if cluster and cluster.address(node) == address:
-                conf = cluster.conf_path(node)
-                await kept.enter_async_context(
-                    keeping_edits(cluster, node, conf, context.fleet, context.note, changed)
-                )
+    if "requirepass" in changed:  # at a start, an ACL file overrides it
+        await context.save(address, {*changed, "user default"})
+        return
+    async with keeping_edits(context.local, address, context.fleet, context.note, changed, users=False):
         await _call(context, member, " ".join(command), *command)
 
 

@@ -110,8 +110,9 @@ def plan_remove(snapshot: ClusterSnapshot, member: Member, own: Sequence[Address
     """
     steps: list[Step] = []
     moves: Sequence[Move] = ()
-    if member.line.slots:
+    if member.line.slots or any(member.node_id in m.line.migrating.values() for m in snapshot.slot_owners):
         require_stable_slots(snapshot)
+    if member.line.slots:
         moves = _emptied(snapshot, member)
     primaries = _new_primaries(snapshot, member)
     added = {primary.node_id for primary in primaries}
@@ -126,8 +127,10 @@ def plan_remove(snapshot: ClusterSnapshot, member: Member, own: Sequence[Address
     # replicas for a moment, and the cluster might move that primary's own replica away.
     moves = sorted(moves, key=lambda move: move.target in added)
     steps[:0] = [*before_leaving(snapshot, [member.node_id]), *moves]
-    steps.append(Leave(member.node_id, member.address, stop=member.address in own))
-    if member.address is not None and member.address in own:
+    is_reused = not member.reachable and any(view.address == member.address for view in snapshot.views)
+    is_own = member.address in own and not is_reused
+    steps.append(Leave(member.node_id, member.address, stop=is_own))
+    if member.address is not None and is_own:
         steps.append(Stop(member.address, remove=True))
     return tuple(steps)
 

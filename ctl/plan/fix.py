@@ -34,7 +34,7 @@ from ctl.plan.records import promotion_advice, stranded_replica
 from ctl.plan.repairs import AssignSlots, BumpEpoch, Keep, Meet
 from ctl.plan.steps import PlanError
 from ctl.plan.voters import before_leaving, voter_risks
-from ctl.snapshot import Member
+from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import slots_named
 from gossip.slots import SlotSet
 
@@ -117,6 +117,23 @@ def plan_fix(inspection: Inspection, collisions: Sequence[DuplicateKey], wishes:
     return _Planner(inspection, collisions, wishes).plan()
 
 
+def dead_member(snapshot: ClusterSnapshot, name: str) -> Member:
+    """The member to forget. Raises PlanError if it answers, or a replica of it does."""
+    member = find_one(snapshot, name)
+    if member.reachable:
+        raise PlanError(
+            f"{member.name} answers, and a live node cannot be forgotten",
+            f"`ctl cluster remove-node {member.name}` moves its slots away first.",
+        )
+    if any(each.reachable for each in snapshot.replicas_of(member.node_id)):
+        best = best_replica(snapshot, member)
+        raise PlanError(
+            f"{member.name} has a replica with its data, {best.name}",
+            f"First: ctl cluster failover {best.name} --force",
+        )
+    return member
+
+
 class _Planner:
     def __init__(
         self, inspection: Inspection, collisions: Sequence[DuplicateKey], wishes: FixOptions
@@ -126,7 +143,7 @@ class _Planner:
         self._collisions = collisions
         self._wishes = wishes
         self._left: list[UnfixedProblem] = []
-        self._forgotten = [self._dead(name) for name in wishes.forget]
+        self._forgotten = [dead_member(self._snapshot, name) for name in wishes.forget]
 
     def plan(self) -> Diagnosis:
         steps: list[Step] = [*before_leaving(self._snapshot, [member.node_id for member in self._forgotten])]
@@ -144,21 +161,6 @@ class _Planner:
         return Diagnosis(change, tuple(self._left), tuple(self._collisions))
 
     # nodes
-
-    def _dead(self, name: str) -> Member:
-        member = find_one(self._snapshot, name)
-        if member.reachable:
-            raise PlanError(
-                f"{member.name} answers, and a live node cannot be forgotten",
-                f"`ctl cluster remove-node {member.name}` moves its slots away first.",
-            )
-        if any(each.reachable for each in self._snapshot.replicas_of(member.node_id)):
-            best = best_replica(self._snapshot, member)
-            raise PlanError(
-                f"{member.name} has a replica with its data, {best.name}",
-                f"First: ctl cluster failover {best.name} --force",
-            )
-        return member
 
     def _introductions(self) -> list[Step]:
         """One introduction per pair of nodes is enough, since a handshake is mutual."""

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import fcntl
 import os
+import re
 import secrets
 import shutil
 from collections.abc import Iterable, Iterator, Sequence
@@ -18,10 +19,12 @@ from ctl.errors import CtlError, UsageError
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import JOURNALS, LocalCluster, LocalNode
 from ctl.execute.local.node_conf import relocated
+from ctl.execute.local.node_files import parse_directives, users_file
 from ctl.execute.local.proxy_port import ports_for_copy
 from ctl.plan.new_ids import new_id, own_id, renew
 
 NODES_CONF = "nodes.conf"
+ADOPTED_USERS = "adopted.acl"
 SUFFIX = ".adopted"
 
 
@@ -69,12 +72,27 @@ def adopt_local(
             conf = cluster.conf_path(old)
             home = made.node_directory(new)
             text = relocated(_read(conf), cluster.address(old), made.address(new), home, proxy_ports)
-            written.append((conf, text))
+            written.append((conf, _with_own_users(cluster, old, text)))
         _replace_all(written)
         _rename(cluster, made)
     shutil.rmtree(cluster.directory / JOURNALS, ignore_errors=True)  # they belong to the original
     local.save(made)
     return made, [AdoptedNode(str(made.address(new)), new_id(ids[old], name), ids[old]) for old, new in pairs]
+
+
+def _with_own_users(cluster: LocalCluster, node: LocalNode, text: str) -> str:
+    """Copies an ACL file outside the directory, which is the original's too. Returns the node.conf `text`
+    for that copy. Raises CtlError.
+    """
+    home = cluster.node_directory(node)
+    users = users_file(home, parse_directives(text))
+    if users is None or users.resolve().is_relative_to(cluster.directory.resolve()) or not users.exists():
+        return text
+    try:
+        _written(home / ADOPTED_USERS, _read(users))
+    except OSError as error:
+        raise CtlError(f"cannot write {error.filename}: {error.strerror}") from error
+    return re.sub(r"(?im)^ *aclfile .*$", f"aclfile {ADOPTED_USERS}", text)
 
 
 def without_data(cluster: LocalCluster) -> list[LocalNode]:

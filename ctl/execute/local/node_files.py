@@ -42,7 +42,11 @@ def remove_tree(directory: Path) -> None:
 
 def read_directives(path: Path) -> list[Directive]:
     """The directives of a node.conf, in order. Raises CtlError."""
-    lines = [line.strip() for line in read_text(path).splitlines()]
+    return parse_directives(read_text(path))
+
+
+def parse_directives(text: str) -> list[Directive]:
+    lines = [line.strip() for line in text.splitlines()]
     pairs = [line.partition(" ") for line in lines if line and not line.startswith("#")]
     return [(name.lower(), value.strip()) for name, _, value in pairs]
 

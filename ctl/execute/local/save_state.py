@@ -3,32 +3,34 @@
 That state is users made with ACL SETUSER and settings made with CONFIG SET. The nodes write the files
 themselves. What was edited in a file since its baseline is then put back: it is meant for the next start.
 
-A client may also have made the node write the file, so that a change since the baseline is no edit. If that
-was the last write, nothing was edited. Otherwise the file wins for directives and the node for users, since
-a deleted user or an old password must never come back.
+A client may also have made a node write or load the file, so that a change since the baseline is no edit. If
+that was the last write, nothing was edited. Otherwise the file wins for directives and the node for users,
+and a user that either has removed stays removed: a deleted user or an old password must never come back.
 """
 
 from __future__ import annotations
 
 import time
 from collections import defaultdict
-from collections.abc import AsyncIterator, Callable, Collection, Iterable
+from collections.abc import AsyncIterator, Callable, Collection, Iterable, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 from pathlib import Path
+from typing import NamedTuple
 
 import trio
 
 from ctl.errors import CtlError
-from ctl.execute.fleet import Fleet, concurrently
+from ctl.execute.fleet import Fleet, as_ctl_errors, concurrently
 from ctl.execute.local.baseline import Baseline, read_baseline, write_baseline
 from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.log_files import tail
-from ctl.execute.local.node_conf import differing, reconciled, without_usual_user
+from ctl.execute.local.node_conf import differing, lines_by_name, reconciled, without_usual_user
 from ctl.execute.local.node_files import put, read_text, settings_files
-from ctl.execute.users import save
+from ctl.execute.users import save, users_of
 from ctl.plan.log_lines import parse_line
-from ctl.snapshot import parse_info
+from ctl.plan.users import parse_users
+from ctl.snapshot import Address, parse_info
 from node.resp.client import LinkError, ReplyError
 
 REWRITTEN = "CONFIG REWRITE executed with success"
@@ -44,58 +46,121 @@ async def save_state(cluster: LocalCluster, nodes: Iterable[LocalNode], fleet: F
     async def one(node: LocalNode) -> None:
         note = notes[node.port].append
         try:
-            files = settings_files(cluster.conf_path(node))
-            async with writing[files[-1]], AsyncExitStack() as kept:
-                for file in files:
-                    await kept.enter_async_context(keeping_edits(cluster, node, file, fleet, note))
-                await save(fleet, cluster.address(node))
+            address, users = cluster.address(node), settings_files(cluster.conf_path(node))[-1]
+            if node.is_sentinel:
+                await _save_sentinel(cluster, node, users)
+                return
+            async with writing[users], keeping_edits(cluster, address, fleet, note):
+                await save(fleet, address)
         except CtlError as error:
             note(f"Unsaved users and settings of {cluster.address(node)} will be lost: {error.text}.")
 
-    await concurrently(partial(one, node) for node in nodes if node.running and not node.is_sentinel)
+    await concurrently(partial(one, node) for node in nodes if node.running)
     return [note for port in sorted(notes) for note in notes[port]]
+
+
+async def _save_sentinel(cluster: LocalCluster, node: LocalNode, users: Path) -> None:
+    """A sentinel saves every change by itself, except those of its users. Raises CtlError."""
+    async with Fleet(cluster.sentinel_credentials) as fleet:
+        with as_ctl_errors():
+            present = await users_of(fleet, cluster.address(node))
+            if present is not None and present != parse_users(read_text(users).splitlines()):
+                command = ("SENTINEL", "FLUSHCONFIG") if users == cluster.conf_path(node) else ("ACL", "SAVE")
+                await fleet.call(cluster.address(node), *command)
 
 
 @asynccontextmanager
 async def keeping_edits(
+    cluster: LocalCluster | None,
+    address: Address,
+    fleet: Fleet,
+    on_note: Callable[[str], None],
+    overridden: Collection[str] = (),
+    *,
+    users: bool = True,
+) -> AsyncIterator[None]:
+    """Wraps a block in which a node writes its node.conf once, and with `users` its ACL file. Afterwards a
+    local server's files have their edits again, except the `overridden` ones. Raises CtlError.
+    """
+    async with AsyncExitStack() as kept:
+        for node in cluster.servers if cluster else ():
+            if cluster and cluster.address(node) == address:
+                conf = cluster.conf_path(node)
+                for file in settings_files(conf) if users else [conf]:
+                    await kept.enter_async_context(_keeping(cluster, node, file, fleet, on_note, overridden))
+        yield
+
+
+@asynccontextmanager
+async def _keeping(
     cluster: LocalCluster,
     node: LocalNode,
     file: Path,
     fleet: Fleet,
     on_note: Callable[[str], None],
-    overridden: Collection[str] = (),
+    overridden: Collection[str],
 ) -> AsyncIterator[None]:
-    """Wraps a block in which the node writes `file` once. Afterwards the file has its edits again, except
-    those of the `overridden` directives. Raises CtlError.
-    """
     home, is_conf = cluster.node_directory(node), file == cluster.conf_path(node)
-    saves, started_s = await _saves(fleet, cluster, node, "config|rewrite" if is_conf else "acl|save")
+    uses = await _uses(fleet, cluster, node, file)
     before, modified_s = read_text(file), file.stat().st_mtime
     recorded = read_baseline(home, file)
-    baseline = recorded or Baseline({}, 0, started_s)
+    baseline = recorded or Baseline({}, 0, uses.started_s)
     edits, unsure = baseline.edits(before) - {*overridden}, set[str]()
     logged_s = _last_rewrite_s(cluster.log_path(node)) if is_conf and edits else 0
     if (logged_s > baseline.at_s and modified_s <= logged_s + LOG_PRECISION_S) or (
-        not recorded and modified_s <= started_s
+        not recorded and modified_s <= uses.started_s
     ):
         edits = set()
-    elif not recorded or saves != baseline.saves or logged_s > baseline.at_s:
-        unsure = {name for name in edits if name.startswith("user ")}
+    elif edits and (
+        not recorded
+        or uses.may_differ_from(baseline)
+        or logged_s > baseline.at_s
+        or await _is_saved_by_other(fleet, cluster, node, file)
+    ):
+        lines = lines_by_name(before)
+        unsure = {name for name in edits if _may_be_outdated(name, lines.get(name, []), is_conf=is_conf)}
     yield
     rewritten = read_text(file)
     own = without_usual_user(before, rewritten)
     text, names = reconciled(before, own, edits - unsure)
     if text != rewritten:
         put(file, text)
-    write_baseline(home, file, own, saves + 1)
-    for other in () if file.is_relative_to(home) else cluster.servers:  # what one node saves is no edit
-        theirs = read_baseline(place := cluster.node_directory(other), file)
-        if theirs and file in settings_files(cluster.conf_path(other)):
-            write_baseline(place, file, own, theirs.saves)
+    write_baseline(home, file, own, uses.total + 1)
+    for other, theirs in _sharers(cluster, node, file):  # what one node saves is no edit
+        write_baseline(cluster.node_directory(other), file, own, theirs.saves)
     if names:
         on_note(f"{file} was edited after its node started; the file wins for: {', '.join(names)}.")
     if users := [name for name in differing(before, own) if name in unsure]:
         on_note(f"{file} was also written by its node; the node wins for: {', '.join(users)}.")
+
+
+def _may_be_outdated(name: str, lines: list[str], *, is_conf: bool) -> bool:
+    """Whether these lines may be a user that the node once had. It loads only an ACL file while it runs, and
+    writes each user with a rule for @all and without plain passwords.
+    """
+    if not (lines and name.startswith("user ")):
+        return name == "user default"
+    return not is_conf or all("@all" in line and " >" not in line for line in lines)
+
+
+def _sharers(cluster: LocalCluster, node: LocalNode, file: Path) -> Iterator[tuple[LocalNode, Baseline]]:
+    """The other nodes that use this file, with their baselines of it."""
+    for other in () if file.is_relative_to(cluster.node_directory(node)) else cluster.servers:
+        theirs = read_baseline(cluster.node_directory(other), file)
+        if other.port != node.port and theirs and file in settings_files(cluster.conf_path(other)):
+            yield other, theirs
+
+
+async def _is_saved_by_other(fleet: Fleet, cluster: LocalCluster, node: LocalNode, file: Path) -> bool:
+    """Whether a client may have made another node write the file. One that has crashed cannot say."""
+    for other, theirs in _sharers(cluster, node, file):
+        try:
+            if (await _uses(fleet, cluster, other, file)).may_differ_from(theirs):
+                return True
+        except CtlError:
+            if not other.is_stopped:
+                return True
+    return False
 
 
 def _last_rewrite_s(log: Path) -> float:
@@ -104,12 +169,26 @@ def _last_rewrite_s(log: Path) -> float:
     return max((line.at_s for line in lines if line), default=0)
 
 
-async def _saves(fleet: Fleet, cluster: LocalCluster, node: LocalNode, command: str) -> tuple[int, float]:
-    """How often the node has run `command`, and its start time in Unix seconds, up to a second too late."""
+class _Uses(NamedTuple):
+    """How often a node has written or loaded a file, unless CONFIG RESETSTAT has reset that count.
+    `started_s` is its start time in Unix seconds, up to a second too late.
+    """
+
+    total: int
+    is_reset: bool
+    started_s: float
+
+    def may_differ_from(self, baseline: Baseline) -> bool:
+        return self.is_reset or self.total != baseline.saves
+
+
+async def _uses(fleet: Fleet, cluster: LocalCluster, node: LocalNode, file: Path) -> _Uses:
     try:
         reply = await fleet.call(cluster.address(node), "INFO", "server", "commandstats")
     except (LinkError, ReplyError) as error:
         raise CtlError(str(error)) from error
     info = parse_info(reply.decode(errors="replace") if isinstance(reply, bytes) else "")
-    calls = info.get(f"cmdstat_{command}", "").removeprefix("calls=").partition(",")[0]
-    return int(calls or 0), time.time() - int(info.get("uptime_in_seconds", "0"))
+    commands = ["config|rewrite"] if file == cluster.conf_path(node) else ["acl|save", "acl|load"]
+    calls = (info.get(f"cmdstat_{each}", "0").removeprefix("calls=").partition(",")[0] for each in commands)
+    started_s = time.time() - int(info.get("uptime_in_seconds", "0"))
+    return _Uses(sum(map(int, calls)), "cmdstat_config|resetstat" in info, started_s)

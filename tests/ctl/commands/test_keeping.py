@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 import subprocess
 import time
 from collections.abc import Callable, Iterator
@@ -210,12 +211,17 @@ def test_a_new_node_gets_the_settings_or_a_warning_while_a_member_is_dead(
 
 
 def test_a_server_that_joins_sentinels_is_compared_with_the_others(
-    watched: Any, free_run: Callable[[int], int], start_peer: Any
+    watched: Any, free_run: Callable[[int], int], node: Callable[..., Any], start_peer: Any
 ) -> None:
     port = free_run(8)
     ports = ("--base-port", str(port), "--sentinel-port", str(port + 4))
     watched("create", "--replicas", "1", "--sentinels", "1", *ports, "--node-option", "maxmemory=100mb")
-    said = watched("add", start_peer("redis-server").address, "--yes")
+    users = watched.directory.with_name("users.acl")
+    users.touch()
+    node(port).execute_command(*ALICE)
+    node(port + 1).execute_command(*ALICE)
+    said = watched("add", start_peer("redis-server", "--aclfile", str(users)).address, "--yes")
+    assert "user alice " in users.read_text()
     assert "maxmemory is 0 there, and 104857600 on the others." in said
 
 
@@ -338,3 +344,78 @@ def test_a_restore_names_users_whom_the_cluster_lacks(
     assert "ACL users" not in ctl("restore", backup, "--dry-run")
     node(port).acl_deluser("alice")
     assert "These are missing or different here: alice." in ctl("restore", backup, "--dry-run")
+
+
+@pytest.mark.parametrize("how", ["RESETSTAT", "LOAD", "another node", "in the file"])
+def test_a_user_deleted_beside_an_acl_file_stays_deleted(
+    ctl: Any, free_run: Callable[[int], int], node: Callable[..., Any], how: str
+) -> None:
+    port, users = free_run(2), ctl.directory.with_name("users.acl")
+    users.write_text("user alice on >secret\n" if how == "in the file" else "")
+    ctl("create", *SHARD, "--base-port", str(port), "--node-option", f"aclfile={users}")
+    if how == "LOAD":
+        users.write_text("user alice on >secret\n")
+        ctl("call", "ACL", "LOAD")
+    else:
+        ctl("call", *ALICE)
+        node(port if how == "another node" else port + 1).acl_save()
+    if how == "RESETSTAT":
+        ctl("call", "CONFIG", "RESETSTAT")
+    if how == "in the file":
+        users.write_text("".join(line for line in users.read_text().splitlines(True) if "alice" not in line))
+    else:
+        ctl("call", "ACL", "DELUSER", "alice")
+    ctl("stop", str(port + 1))
+    ctl("start")
+    assert node(port + 1).acl_users() == ["default"]
+
+
+def test_a_rotation_keeps_manual_edits(
+    ctl: Any, free_run: Callable[[int], int], node: Callable[..., Any]
+) -> None:
+    port = free_run(1)
+    ctl("create", "--nodes=1", "--replicas=0", f"--base-port={port}", "--node-option=user=app on >old")
+    node(port).config_resetstat()
+    conf = ctl.directory / str(port) / "node.conf"
+    conf.write_text(conf.read_text() + "timeout 77\nuser carl on >secret\n")
+    ctl("rotate-password", "app", "--quiet-for=0", "--yes", SHOAL_NEW_PASSWORD="new")
+    ctl("stop")
+    ctl("start")
+    assert node(port).config_get("timeout") == {"timeout": "77"}
+    assert node(port).auth("new", "app")
+    assert node(port).auth("secret", "carl")
+
+
+def test_a_password_is_saved_in_the_acl_file(ctl: Any, free_run: Callable[[int], int]) -> None:
+    """At a start, that file overrides requirepass."""
+    (users := ctl.directory.with_name("users.acl")).write_text("user default on nopass ~* &* +@all\n")
+    ctl("create", "--nodes=1", "--replicas=0", f"--base-port={free_run(1)}", f"--node-option=aclfile={users}")
+    ctl("set-config", "requirepass", "secret", "--yes")
+    assert "nopass" not in users.read_text()
+
+
+def test_an_adopted_copy_has_its_own_acl_file(ctl: Any, free_run: Callable[[int], int]) -> None:
+    (users := ctl.directory.with_name("users.acl")).write_text("user bob on >secret\n")
+    port, original = free_run(1), ("--dir", str(ctl.directory.with_name("original")))
+    ctl(
+        "create", "--nodes=1", "--replicas=0", f"--base-port={port}", *original, "--", "--aclfile", str(users)
+    )
+    ctl("stop", *original)
+    shutil.copytree(original[1], ctl.directory)
+    ctl("adopt-copy", "--yes")
+    ctl("start")
+    assert "1" in ctl("call", "ACL", "DELUSER", "bob")
+    ctl("stop")
+    assert "user bob " in users.read_text()
+
+
+def test_a_user_deleted_at_a_sentinel_stays_deleted(
+    watched: Any, free_run: Callable[[int], int], node: Callable[..., Any]
+) -> None:
+    port = free_run(3)
+    watched("create", "--replicas=1", "--sentinels=1", f"--base-port={port}", f"--sentinel-port={port + 2}")
+    for line in ("ACL SETUSER alice on >secret", "SENTINEL FLUSHCONFIG", "ACL DELUSER alice"):
+        node(port + 2).execute_command(*line.split())
+    watched("stop", str(port + 2))
+    watched("start")
+    assert node(port + 2).acl_users() == ["default"]

@@ -1,0 +1,45 @@
+"""A dry run refuses what the run would refuse."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from ctl.commands.apply import read_plan
+from ctl.execute.journal import Journal, journals_of
+from ctl.execute.lock import KEY
+
+pytestmark = pytest.mark.extended
+
+
+def test_a_dry_run_needs_the_lock_and_no_unfinished_change(
+    ctl: Any, free_run: Callable[[int], int], tmp_path: Path
+) -> None:
+    port, plan = free_run(3), tmp_path / "plan"
+    ctl(
+        "create", "--nodes", "2", "--replicas", "0", "--base-port", str(port), "--node-option=requirepass=old"
+    )
+    lines = ["add-node", f"remove-node {port}", "set-config timeout 5", "rotate-password"]
+    lines.append(f"reshard --from {port} --to {port + 1} --slots 1")
+
+    def refused(line: str, why: str) -> None:
+        for how in ("--yes", "--dry-run"):
+            assert why in ctl(*line.split(), how, status=1, SHOAL_NEW_PASSWORD="new")
+
+    ctl("set-config", "timeout", "5", "--out", str(plan))
+    journal = Journal.create(journals_of(ctl.cluster)[0], read_plan(plan))
+    journal.begin(0)
+    journal.close()
+    for line in lines:
+        refused(line, "was not finished")
+    ctl("rollback", "--yes")
+
+    ctl("call", "SET", KEY.decode(), "of a user", status=1)
+    for line in lines:
+        refused(line, "is not ctl's lock")
+    other = ctl.cluster.node_id(ctl.cluster.nodes[1])
+    ctl("call", "--node", str(port), "CLUSTER", "SETSLOT", "0", "MIGRATING", other)
+    refused("fix", "is not ctl's lock")
