@@ -302,8 +302,6 @@ class LockKey:
     """
 
     def __init__(self, fleet: Fleet, seeds: tuple[Address, ...], lease_s: float, mark: str = MARK) -> None:
-        if not seeds:
-            raise UnreachableError("no primary answers", "Start one or promote a replica, and try again.")
         self._mark = mark
         self.fleet = fleet
         self.seeds = seeds
@@ -419,10 +417,10 @@ async def locked(
     A shielded task renews the lock until the block ends, so work that finishes under a shield after a
     cancellation still holds the lock.
     """
-    lease_s = _lease_s(node_count)
+    lease_s = _lease_s(seeds, node_count)
     async with Fleet(credentials) as fleet, trio.open_nursery() as nursery:
         key = LockKey(fleet, seeds, lease_s)
-        lock = await _acquire(key, LockOwner.me(verb), on_wait, lease_s, outage_s)
+        lock = await _acquire(key, LockOwner.me(verb), on_wait, lease_s, outage_s, Lock.take)
         keeping = trio.CancelScope(shield=True)
 
         async def keep() -> None:
@@ -468,11 +466,14 @@ async def claimed(
 
 async def require_unlocked(fleet: Fleet, seeds: tuple[Address, ...], node_count: int = 1) -> None:
     """Raises what `locked` would raise, but writes nothing: for a dry run."""
-    lease_s = _lease_s(node_count)
+    lease_s = _lease_s(seeds, node_count)
     await _acquire(LockKey(fleet, seeds, lease_s), LockOwner.me(""), lambda _: None, lease_s, 0, Lock.rival)
 
 
-def _lease_s(node_count: int) -> float:
+def _lease_s(seeds: tuple[Address, ...], node_count: int) -> float:
+    """Raises UnreachableError if no node could hold a lease."""
+    if not seeds:
+        raise UnreachableError("no primary answers", "Start one or promote a replica, and try again.")
     return LEASE_S * max(1, node_count / LEASE_NODES)
 
 
@@ -491,7 +492,7 @@ async def _acquire(
     on_wait: Callable[[str], None],
     lease_s: float,
     outage_s: float,
-    attempt: Callable[[Lock], Awaitable[Lease | None]] = Lock.take,
+    attempt: Callable[[Lock], Awaitable[Lease | None]],
 ) -> Lock:
     outage_end = trio.current_time() + outage_s
     deadline = trio.current_time() + lease_s + 2 * LOOK_EVERY_S
