@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 
 import click
 
-from ctl.commands.change import ChangeOptions, change_options, propose
+from ctl.commands.change import ChangeOptions, change_options, propose, require_may_begin
 from ctl.commands.common import Verb, run
 from ctl.commands.rotate_password import counted
 from ctl.errors import UsageError
@@ -78,21 +78,22 @@ def rotate(
             "Put both CA certificates into one file on each machine, and name it.",
         )
 
-    async def plan() -> Change:
+    async def plan() -> tuple[Change, str]:
         async with opts.location.deployment() as deployment:
             snapshot = await deployment.look(opts.location.seeds)
             require_own_addresses(snapshot.members)
             changed = snapshot if sentinels else snapshot.without_sentinels
             current = await deployment.settings(changed, DIRECTIVES)
         steps = plan_certificates(changed, current, pair, authority, both or "", opts.program)
+        now = next(iter(current.values()))[AUTHORITY] if local else ""
         if local is not None:
-            now = next(iter(current.values()))[AUTHORITY]
             check_certificate(*pair, authority or now, local.host)
-            if authority is not None and not opts.dry_run:
-                bundle([now, authority], Path(both or ""))
         whose = counted(snapshot, (NODES, SENTINELS) if sentinels else (NODES,))
-        return Change(
-            "rotate-certificates", f"change the certificates of {whose}", Roster.of(snapshot), steps, ()
-        )
+        title = f"change the certificates of {whose}"
+        return Change("rotate-certificates", title, Roster.of(snapshot), steps, ()), now
 
-    propose(opts, run(plan))
+    change, trusted = run(plan)
+    if local is not None and authority is not None and not opts.dry_run:
+        require_may_begin(change, opts)  # during an unfinished rotation, the nodes trust this file
+        bundle([trusted, authority], Path(both or ""))
+    propose(opts, change)

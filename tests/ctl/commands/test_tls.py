@@ -94,3 +94,16 @@ def test_conflicting_tls_options_are_rejected(ctl: Any, certificates: Path) -> N
 def test_nodes_without_a_certificate_do_not_start(ctl: Any, free_run: Callable[[int], int]) -> None:
     size = ("--nodes", "1", "--replicas", "0", "--base-port", str(free_run(1)))
     assert "No tls-cert-file configured!" in ctl("create", *size, "--tls", status=1)
+
+
+@pytest.mark.extended
+def test_a_refused_rotation_leaves_the_trusted_authorities_alone(
+    ctl: Any, files: Any, free_run: Callable[[int], int], certificates: Path, tmp_path: Path
+) -> None:
+    ctl("create", "--nodes=1", "--replicas=0", f"--base-port={free_run(1)}", *files("node"))
+    pair = (f"--new-cert={certificates}/node.crt", f"--new-key={certificates}/node.key", "--yes")
+    ctl("rotate-certificates", *pair, f"--new-cacert={certificates}/ca.crt")
+    foreign, more = (certificates / "foreign.crt").read_text().strip(), tmp_path / "more.crt"
+    more.write_text((certificates / "ca.crt").read_text() + foreign)
+    assert "was not finished" in ctl("rotate-certificates", *pair, f"--new-cacert={more}", status=1)
+    assert foreign not in (ctl.directory / "authorities.crt").read_text()
