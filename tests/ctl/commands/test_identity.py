@@ -332,6 +332,8 @@ def test_a_replica_that_is_announced_at_another_server() -> None:
 
 def test_a_server_that_the_sentinels_do_not_watch(monkeypatch: pytest.MonkeyPatch) -> None:
     with Sentinels() as watched, Node() as stranger:
+        for sentinel in watched.sentinels:  # a drill starts only while nobody is suspected
+            sentinel.call("SENTINEL", "SET", "mymaster", "down-after-milliseconds", 120_000)
         primary, connect = watched.primary, Fleet._connect
 
         async def tunnelled(fleet: Fleet, address: Address, password: str | None) -> Any:

@@ -93,6 +93,8 @@ def test_a_saved_repair_gives_up_a_dead_primary(ctl: Any, create: Create, tmp_pa
     ctl("add-node", "--yes")
     ctl("reshard", "--from", str(port), "--to", str(port + 1), "--slot", "0", "--yes")
     ctl("stop", str(port + 1))
+    send(port, "CONFIG SET cluster-node-timeout 1000")
+    wait_until(lambda: "cluster_state:fail" in send(port, "CLUSTER INFO"), "no lock can be taken")
     ctl("fix", "--forget", str(port + 1), "--cover-uncovered", "--patience=0", "--out", plan)
     ctl("apply", plan, "--yes")
     assert send(port, "CLUSTER NODES").endswith(" 0-16383\n")
@@ -142,7 +144,7 @@ def test_sentinels_remove_nothing_while_the_primary_is_dead(
     """They would also forget all replicas, which they learn of only from the primary."""
     port = free_run(4)
     shape = f"--replicas 1 --sentinels 2 --quorum 1 --base-port {port} --sentinel-port {port + 2}"
-    watched("create", *shape.split(), "--down-after", "120000")
+    watched("create", *shape.split(), "--down-after=120000", "--node-option=replica-priority=0")
     assert send(port, "SET a kept", "WAIT 1 0") == 1
     monkeypatch.setattr("ctl.sentinel.commands.remove.confirm", lambda *_, **__: watched("stop", str(port)))
     for node in (port + 1, port + 3):

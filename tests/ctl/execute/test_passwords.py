@@ -64,7 +64,7 @@ class FakeNode:
                 return [[[*entry, b"age-seconds", b"%f" % age_s]] if age_s >= 0 else []]
         return [b"OK"]
 
-    async def save(self, _node: Address) -> None:
+    async def save(self, _node: Address, _changed: object) -> None:
         await trio.sleep(self.save_s)
 
 
@@ -77,11 +77,11 @@ def dropping(node: FakeNode, clusters: Any) -> PasswordRotator:
     deployment = SimpleNamespace(
         fleet_of=lambda _: fleet,
         fleets={},
-        save=node.save,
         renew_logins=AsyncMock(return_value=""),
         program="ctl cluster",
     )
     context = Mock(deployment=deployment, secrets=(), look=AsyncMock(return_value=snapshot), hold=AsyncMock())
+    context.save = node.save
     return PasswordRotator(context, DropPasswords("app", "new", {"a": ["old"]}, "", 3.0, None, since_s=0.0))
 
 
