@@ -18,6 +18,7 @@ from ctl.execute.upgrade import next_server
 from ctl.plan.change import Change
 from ctl.plan.records import after_upgrade
 from ctl.plan.rolling import (
+    PERSISTENCE,
     ServerProgram,
     already_running,
     before_upgrade,
@@ -72,7 +73,7 @@ def command(
 
     async def plan(fleet: Fleet, snapshot: ClusterSnapshot) -> Change:
         program = await _program(opts.where, chosen, restart_command)
-        settings = await current_settings(fleet, snapshot, ("save", "appendonly", "shutdown-on-sigterm"))
+        settings = await current_settings(fleet, snapshot, PERSISTENCE)
         upgrade = plan_upgrade(snapshot, nodes, settings, allow_outage=allow_outage)
         check_mixed_versions(snapshot, program)
         to = program.name or " ".join(program.server) or "the version installed there"

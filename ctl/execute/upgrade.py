@@ -25,8 +25,10 @@ from ctl.execute.gather import gather_only, pause_after
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.node_files import (
+    DATA_NAMES,
     DataFiles,
     data_files,
+    loaded_file,
     read_directives,
     save_data,
     settings_files,
@@ -40,7 +42,8 @@ from ctl.execute.settings import current_settings
 from ctl.execute.users import give_users, save, users_of
 from ctl.plan.bus_contact import STEADY_S, BusContact
 from ctl.plan.change import Change, Restart
-from ctl.plan.rolling import without_replica
+from ctl.plan.rolling import PERSISTENCE, require_persistence, without_replica
+from ctl.plan.steps import PlanError
 from ctl.plan.users import Users, is_changed
 from ctl.plan.voters import SWITCH_BACK
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
@@ -48,8 +51,6 @@ from ctl.text import listed
 
 SYNCS_MAX = 3
 """How many full syncs a replica may start before it counts as failed."""
-
-_AOF_ONLY = {"appendonly": "yes", "save": ""}
 
 
 class OtherNodeExitedError(CtlError):
@@ -109,6 +110,7 @@ class _NodeUpgrade:
         if member is None:
             raise CtlError(f"{self._name} is no longer a member", "Make the plan again.")
         users: Users = {}
+        only_copy = ""
         if member.view is not None:
             if self._has_it(member):
                 await self._until_believed(BusContact(self._step.node))
@@ -118,11 +120,12 @@ class _NodeUpgrade:
             users = await users_of(self._context.fleet, member.view.address) or {}
             if self._step.server:
                 await self._keep()
+            only_copy = await self._secure_only_copy(snapshot)
         context, seen = self._context, self._context.interruption
         async with out_of_service(
             context.fleet, snapshot, member.node_id, context.say, seen, context.timeout_s
         ):
-            after = await (self._by_ctl() if self._step.server else self._by_command(snapshot, member))
+            after = await (self._by_ctl() if self._step.server else self._by_command(member, only_copy))
         await self._give_back(users, after)
         if self._step.server:
             cluster, _ = self._local()
@@ -158,6 +161,32 @@ class _NodeUpgrade:
         cluster, node = self._local()
         for note in await save_state(cluster, [node], self._context.fleet):
             self._context.note(note)
+
+    async def _secure_only_copy(self, snapshot: ClusterSnapshot) -> str:
+        """Returns the `loaded_file` of a shard's only node, and "" for any other node.
+
+        Settings and replicas may have changed since the plan. Raises RevertedError if data would be lost.
+        """
+        member = snapshot.member(self._step.node)
+        if member is None or member.view is None or not without_replica(snapshot, [member]):
+            return ""
+        settings = await self._persistence(snapshot)
+        try:
+            require_persistence(member, settings)
+        except PlanError as error:
+            raise RevertedError(error.text, error.hint) from error
+        written = loaded_file([*settings.items()])
+        if self._step.server:
+            cluster, node = self._local()
+            if (loaded := loaded_file(read_directives(cluster.conf_path(node)))) != written:
+                raise RevertedError(
+                    f"{self._name} has no replica, and would load the {loaded} instead of its {written}",
+                    f"Undo that change in {cluster.conf_path(node)}, or first make it with CONFIG SET too.",
+                )
+        elif settings.get("appendonly") == "no":
+            self._context.say(f"save {self._name}")  # the command may kill it before its final save ends
+            await save_data(self._context.fleet, member.view.address)
+        return written
 
     async def _give_back(self, users: Users, snapshot: ClusterSnapshot) -> None:
         """Restores the users that were in none of the node's files. If a file has a user, the file wins."""
@@ -279,40 +308,25 @@ class _NodeUpgrade:
 
     # Restart by the operator's command
 
-    async def _by_command(self, snapshot: ClusterSnapshot, member: Member) -> ClusterSnapshot:
+    async def _by_command(self, member: Member, only_copy: str) -> ClusterSnapshot:
         step = self._step
         restarter = RestartCommand(step.command, self._context.fleet, self._context.timeout_s)
-        before = await self._persistence(snapshot) if without_replica(snapshot, [member]) else {}
-        if before.get("appendonly") == "no" and member.view is not None:
-            self._context.say(f"save {self._name}")  # the command may kill it before its final save ends
-            await save_data(self._context.fleet, member.view.address)
         self._context.say(f"restart {self._name}")
         await restarter.stop(member)
         await restarter.start(member)
         after = await self._until_believed(BusContact(step.node))
-        if before:
-            self._check_loaded(before, await self._persistence(after))
+        if only_copy and (loaded := loaded_file([*(await self._persistence(after)).items()])) != only_copy:
+            raise CtlError(
+                f"{self._name} restarted with the {loaded} instead of its {only_copy}, and may lack data",
+                f"Stop its clients and copy the {only_copy} now: a save or CONFIG SET may overwrite it. "
+                "If data is missing, start the node from that copy, with its former settings. "
+                "Then make the files of all nodes match their running settings, and resume.",
+            )
         self._check_version(after, "after the command")
         return after
 
-    def _check_loaded(self, before: dict[str, str], after: dict[str, str]) -> None:
-        """Raises CtlError if a shard's only node may have loaded another file than the one it was writing."""
-        if before == _AOF_ONLY and after.get("appendonly") == "no":
-            raise CtlError(
-                f"{self._name} restarted without loading its AOF, which is the only copy of its data",
-                "Stop its clients, put `appendonly yes` into the files of all nodes, and resume. "
-                "CONFIG SET would now overwrite the AOF.",
-            )
-        if before.get("appendonly") == "no" and after.get("appendonly") == "yes":
-            raise CtlError(
-                f"{self._name} restarted with appendonly on, and may have loaded an old AOF instead of its "
-                "snapshot",
-                "Copy its RDB file now: the next save overwrites it. If data is missing, start the node "
-                "from that copy with `appendonly no`. Then make the files of all nodes match, and resume.",
-            )
-
     async def _persistence(self, snapshot: ClusterSnapshot) -> dict[str, str]:
-        settings = await current_settings(self._context.fleet, snapshot, tuple(_AOF_ONLY))
+        settings = await current_settings(self._context.fleet, snapshot, (*PERSISTENCE, *DATA_NAMES))
         return settings.get(self._step.node, {})
 
     def _check_version(self, snapshot: ClusterSnapshot, when: str) -> None:

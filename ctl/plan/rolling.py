@@ -16,6 +16,7 @@ from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import count
 
 LISTED_MAX = 6
+PERSISTENCE = ("save", "appendonly", "shutdown-on-sigterm")
 
 
 def require_health(snapshot: ClusterSnapshot, why: str) -> None:
@@ -47,6 +48,23 @@ def restart_order(snapshot: ClusterSnapshot, named: Sequence[Member]) -> list[Me
 def without_replica(snapshot: ClusterSnapshot, members: Iterable[Member]) -> list[Member]:
     """The members that own slots but have no replica to hand them to."""
     return [each for each in members if each.line.slots and not snapshot.replicas_of(each.node_id)]
+
+
+def require_persistence(member: Member, settings: Mapping[str, str]) -> None:
+    """Raises PlanError if a shard's only node would lose data in a restart, given its PERSISTENCE."""
+    if settings.get("appendonly") == "yes":
+        return
+    if not settings.get("save"):
+        raise PlanError(
+            f"{member.name} has no replica and writes nothing to disk: a restart would lose its data",
+            f"Give it a replica (`ctl cluster add-node --replica-of {member.name}`), "
+            f"or run `ctl cluster call --node {member.name} CONFIG SET save '3600 1'`.",
+        )
+    if "nosave" in settings.get("shutdown-on-sigterm", ""):
+        raise PlanError(
+            f"{member.name} has no replica and exits without saving: a restart would lose its latest writes",
+            "Run `ctl cluster call CONFIG SET shutdown-on-sigterm default` first.",
+        )
 
 
 def outage(member: Member) -> str:
@@ -89,7 +107,7 @@ def plan_upgrade(
 ) -> Upgrade:
     """Plans an upgrade. Raises PlanError.
 
-    `settings` are `save`, `appendonly` and `shutdown-on-sigterm` by node id.
+    `settings` are those of PERSISTENCE, by node id.
     """
     require_health(snapshot, "An upgrade needs a healthy cluster")
     named = [find_one(snapshot, name) for name in nodes]
@@ -98,18 +116,7 @@ def plan_upgrade(
     members = restart_order(snapshot, named)
     alone = without_replica(snapshot, members)
     for member in alone:
-        own = settings.get(member.node_id, {})
-        if own.get("appendonly") != "yes" and not own.get("save"):
-            raise PlanError(
-                f"{member.name} has no replica and writes nothing to disk: a restart would lose its data",
-                f"Give it a replica (`ctl cluster add-node --replica-of {member.name}`), or set save.",
-            )
-        if own.get("appendonly") != "yes" and "nosave" in own.get("shutdown-on-sigterm", ""):
-            raise PlanError(
-                f"{member.name} has no replica and exits without saving: "
-                "a restart would lose its latest writes",
-                "Run `ctl cluster call CONFIG SET shutdown-on-sigterm default` first.",
-            )
+        require_persistence(member, settings.get(member.node_id, {}))
     if alone and not allow_outage:
         raise PlanError(outage(alone[0]), "Give it a replica, or accept the outage with --allow-outage.")
     return Upgrade(tuple(members), outages(alone))

@@ -22,7 +22,7 @@ ASIDE = "set-aside"
 COPIES_MAX = 5
 REMOVALS_MAX = 5
 LOOK_EVERY_S = 0.05
-_DATA = {"dbfilename": "dump.rdb", "appenddirname": "appendonlydir", "appendfilename": "appendonly.aof"}
+DATA_NAMES = {"dbfilename": "dump.rdb", "appenddirname": "appendonlydir", "appendfilename": "appendonly.aof"}
 
 
 def remove_tree(directory: Path) -> None:
@@ -90,7 +90,14 @@ def put(path: Path, text: str) -> None:
 def data_files(directives: Sequence[Directive]) -> list[str]:
     """The names under which a node keeps its data, in its directory."""
     given = dict(directives)
-    return [given.get(name, usual).strip("\"'") for name, usual in _DATA.items()]
+    return [given.get(name, usual).strip("\"'") for name, usual in DATA_NAMES.items()]
+
+
+def loaded_file(directives: Sequence[Directive]) -> str:
+    """The kind and name of the file that a node loads at its start, such as `snapshot dump.rdb`."""
+    snapshot, folder, aof = data_files(directives)
+    has_aof = dict(directives).get("appendonly", "").strip("\"'").lower() == "yes"
+    return f"AOF {folder}/{aof}" if has_aof else f"snapshot {snapshot}"
 
 
 async def copy_data(fleet: Fleet, node: Address, source: Path, target: Path, names: Sequence[str]) -> None:

@@ -219,19 +219,28 @@ def test_a_server_that_joins_sentinels_is_compared_with_the_others(
     assert "maxmemory is 0 there, and 104857600 on the others." in said
 
 
+@pytest.mark.parametrize(
+    ("save", "options"),
+    [("", "--appendonly no"), ("3600 1", "--appendonly no"), ("", "--appendonly yes --appenddirname other")],
+)
 def test_an_upgrade_stops_when_a_command_restarts_the_only_copy_without_its_aof(
-    ctl: Any, free_run: Callable[[int], int], node: Callable[..., Any], redis_server_path: str
+    ctl: Any,
+    free_run: Callable[[int], int],
+    node: Callable[..., Any],
+    redis_server_path: str,
+    save: str,
+    options: str,
 ) -> None:
     port = free_run(1)
     ctl("create", "--nodes", "1", "--replicas", "0", "--base-port", str(port), "--server", redis_server_path)
-    node(port).config_set("save", "", "appendonly", "yes")
+    node(port).config_set("save", save, "appendonly", "yes")
     command = (
-        f"{program('redis-cli')} -p {port} SHUTDOWN NOSAVE; "
-        f"{redis_server_path} {ctl.directory}/{port}/node.conf --appendonly no --daemonize yes"
+        f"{program('redis-cli')} -p {port} SHUTDOWN NOSAVE FORCE; "
+        f"{redis_server_path} {ctl.directory}/{port}/node.conf {options} --daemonize yes"
     )
     where = ("--addr", f"127.0.0.1:{port}", "--allow-outage", "--yes")
     try:
-        assert "without loading its AOF" in ctl("upgrade", *where, "--restart-command", command, status=1)
+        assert "instead of its AOF" in ctl("upgrade", *where, "--restart-command", command, status=1)
     finally:
         subprocess.run([program("redis-cli"), "-p", str(port), "SHUTDOWN", "NOSAVE"], check=False)
 
@@ -254,6 +263,24 @@ def test_a_command_does_not_silently_set_the_only_copy_back(
         assert "instead of its snapshot" in ctl(*upgrade, f"{command} yes", status=1)
     finally:
         subprocess.run([program("redis-cli"), "-p", str(port), "SHUTDOWN", "NOSAVE"], check=False)
+
+
+def test_the_only_copy_is_checked_again_before_its_restart(
+    ctl: Any, free_run: Callable[[int], int], node: Callable[..., Any], redis_server_path: str
+) -> None:
+    port = free_run(1)
+    ctl("create", "--nodes", "1", "--replicas", "0", "--base-port", str(port), "--server", redis_server_path)
+    plan, conf = str(ctl.directory / "plan.json"), ctl.directory / str(port) / "node.conf"
+    ctl("upgrade", "--allow-outage", "--out", plan)
+    node(port).set("key", "value")
+    node(port).config_set("save", "")
+    assert "a restart would lose its data" in ctl("apply", plan, "--yes", status=1)
+    ctl("set-config", "save", "3600 1", "--yes")
+    conf.write_text(conf.read_text() + "appendonly yes\n")
+    assert "instead of its snapshot" in ctl("apply", plan, "--yes", status=1)
+    ctl("call", "CONFIG", "SET", "appendonly", "yes")
+    ctl("apply", plan, "--yes")
+    assert node(port).get("key") == b"value"
 
 
 def test_a_rollback_runs_the_command_although_the_version_is_the_same(
