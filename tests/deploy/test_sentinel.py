@@ -50,7 +50,7 @@ class Containers:
         self.services, self.root, self.directory, self.ports = services, root, directory, ports
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
 
-    def start(self, name: str) -> None:
+    def start(self, name: str, delay_s: int = 0, stderr: int | None = None) -> None:
         service, home = self.services[name], self.directory / name
         home.mkdir(exist_ok=True)
         words = [self.ports.get(word, word) for word in service["command"]]
@@ -58,8 +58,9 @@ class Containers:
         self.processes[name] = subprocess.Popen(
             [*service["entrypoint"], *words],
             cwd=home,
-            env={**os.environ, **service["environment"], "PATH": path, "SHOAL_RESTART_DELAY": "0"},
+            env={**os.environ, **service["environment"], "PATH": path, "SHOAL_RESTART_DELAY": str(delay_s)},
             stdout=subprocess.DEVNULL,
+            stderr=stderr,
         )
 
     def role(self, name: str) -> str | None:
@@ -123,6 +124,22 @@ def test_a_primary_that_was_replaced_comes_back_as_a_replica(containers: Contain
         assert time.monotonic() < deadline
         time.sleep(0.05)
     assert file.stat().st_mode & 0o077 == 0  # it holds the password
+
+
+@pytest.mark.extended
+def test_a_restarted_replica_cannot_be_promoted_while_its_primary_is_delayed(containers: Containers) -> None:
+    """It would lack the writes between its own stop and that of the primary."""
+    containers.start("server-2")
+    containers.wait({"server-2": "slave down"})
+    containers.processes["server-2"].terminate()
+    containers.processes["server-2"].wait()
+    log = containers.directory / "log"
+    with log.open("w") as file:
+        containers.start("server-2", delay_s=100, stderr=file.fileno())
+    wait_until(lambda: "waits" in log.read_text() or containers.role("server-2"), "it has started")
+    assert containers.role("server-2") is None
+    containers.start("server-1")
+    containers.wait({"server-2": "slave up"})
 
 
 def _is_whole(sentinel: Redis) -> bool:
