@@ -50,6 +50,23 @@ def without_replica(snapshot: ClusterSnapshot, members: Iterable[Member]) -> lis
     return [each for each in members if each.line.slots and not snapshot.replicas_of(each.node_id)]
 
 
+def require_persistence(member: Member, settings: Mapping[str, str]) -> None:
+    """Raises PlanError if a shard's only node would lose data in a restart, given its PERSISTENCE."""
+    if settings.get("appendonly") == "yes":
+        return
+    if not settings.get("save"):
+        raise PlanError(
+            f"{member.name} has no replica and writes nothing to disk: a restart would lose its data",
+            f"Give it a replica (`ctl cluster add-node --replica-of {member.name}`), "
+            f"or run `ctl cluster call --node {member.name} CONFIG SET save '3600 1'`.",
+        )
+    if "nosave" in settings.get("shutdown-on-sigterm", ""):
+        raise PlanError(
+            f"{member.name} has no replica and exits without saving: a restart would lose its latest writes",
+            "Run `ctl cluster call CONFIG SET shutdown-on-sigterm default` first.",
+        )
+
+
 def outage(member: Member) -> str:
     return f"{member.name} has no replica: its slots are unavailable while it restarts"
 
@@ -90,7 +107,7 @@ def plan_upgrade(
 ) -> Upgrade:
     """Plans an upgrade. Raises PlanError.
 
-    `settings` are `save`, `appendonly` and `shutdown-on-sigterm` by node id.
+    `settings` are those of PERSISTENCE, by node id.
     """
     require_health(snapshot, "An upgrade needs a healthy cluster")
     named = [find_one(snapshot, name) for name in nodes]
@@ -98,27 +115,11 @@ def plan_upgrade(
         raise ArgumentError(f"{twice.name} is named twice")
     members = restart_order(snapshot, named)
     alone = without_replica(snapshot, members)
-    require_persistence(alone, settings)
+    for member in alone:
+        require_persistence(member, settings.get(member.node_id, {}))
     if alone and not allow_outage:
         raise PlanError(outage(alone[0]), "Give it a replica, or accept the outage with --allow-outage.")
     return Upgrade(tuple(members), outages(alone))
-
-
-def require_persistence(alone: Iterable[Member], settings: Mapping[str, Mapping[str, str]]) -> None:
-    """Raises PlanError if a restart would lose data of these members, which have no replica."""
-    for member in alone:
-        own = settings.get(member.node_id, {})
-        if own.get("appendonly") != "yes" and not own.get("save"):
-            raise PlanError(
-                f"{member.name} has no replica and writes nothing to disk: a restart would lose its data",
-                f"Give it a replica (`ctl cluster add-node --replica-of {member.name}`), or set save.",
-            )
-        if own.get("appendonly") != "yes" and "nosave" in own.get("shutdown-on-sigterm", ""):
-            raise PlanError(
-                f"{member.name} has no replica and exits without saving: "
-                "a restart would lose its latest writes",
-                "Run `ctl cluster call CONFIG SET shutdown-on-sigterm default` first.",
-            )
 
 
 def already_running(upgrade: Upgrade, program: ServerProgram) -> tuple[str, ...]:

@@ -142,7 +142,9 @@ async def _require_persistence(fleet: Fleet, planned: Drill) -> None:
     """Raises PlanError if the drill would restart a node whose memory is the only copy of its keys."""
     restarted = planned.victims if planned.kind in ("kill", "restart-rolling") else ()
     alone = {m: m.view for m in without_replica(planned.snapshot, restarted) if m.view and m.view.key_count}
-    require_persistence(alone, await settings_of(fleet, alone.values(), PERSISTENCE, CONFIG))
+    settings = await settings_of(fleet, alone.values(), PERSISTENCE, CONFIG)
+    for member in alone:
+        require_persistence(member, settings.get(member.node_id, {}))
 
 
 def _opts(
