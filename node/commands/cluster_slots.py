@@ -16,8 +16,10 @@ from node.config.config import Config
 from node.dataset.changes import EventClass, Propagated
 from node.dataset.database import Database
 from node.dataset.lazyfree import LazyFree
+from node.formats.stream_marks import FLUSHED_SLOT
 from node.registry.args import integer
 from node.registry.spec import ADMIN, NO_ASYNC_LOADING, WRITE, Route, Trait, command
+from node.replication.service import Replication
 from node.resp.encode import OK
 
 KEYS_PER_DEL = 128
@@ -39,11 +41,17 @@ def _drop(
 
 @command(
     b"CLUSTER|FLUSHSLOT", arity=-3, group="cluster", since="9.0.0", flags=WRITE | ADMIN | NO_ASYNC_LOADING,
-    categories=("keyspace",), complexity="O(N), N: keys in the slot", needs=(ClusterAccess, LazyFree, Config),
-    route=Route.CLUSTER_ONLY, traits=Trait.ALL_DATABASES,
+    categories=("keyspace",), complexity="O(N), N: keys in the slot",
+    needs=(ClusterAccess, LazyFree, Config, Replication), route=Route.CLUSTER_ONLY,
+    traits=Trait.ALL_DATABASES,
 )  # fmt: skip
 def flushslot(
-    access: ClusterAccess, lazyfree: LazyFree, config: Config, client: Client, argv: list[bytes]
+    access: ClusterAccess,
+    lazyfree: LazyFree,
+    config: Config,
+    replication: Replication,
+    client: Client,
+    argv: list[bytes],
 ) -> bytes:
     """Removes all keys of a slot from this node."""
     access.require()
@@ -60,6 +68,8 @@ def flushslot(
         propagated += [(database.index, [b"DEL", *batch]) for batch in batches]
     if propagated:
         client.changes.rewritten = propagated
+        if replication.stream.is_produced:
+            replication.stream.feed_bare([b"PING", b"%b%d" % (FLUSHED_SLOT, slot)])
     return OK
 
 

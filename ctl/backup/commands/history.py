@@ -43,8 +43,8 @@ def command(folder: Path, flushes: bool, key: bytes | None, db: int | None, **op
     FOLDER is that of `ctl cluster backup --follow`; no cluster has to run. Each command is listed with the
     last restorable time before it, for `ctl cluster restore --at`.
 
-    Commands appear as replicas receive them. A script shows as its writes. Expiry, eviction and Shoal's
-    CLUSTER FLUSHSLOT show as DEL or UNLINK, so only --key finds them.
+    Commands appear as replicas receive them. A script shows as its writes. With --key, expiry, eviction and
+    Shoal's CLUSTER FLUSHSLOT show as DEL or UNLINK.
     """
     if flushes and key is not None:
         raise UsageError("--flushes and --key are mutually exclusive", "--key also lists the key's flushes.")

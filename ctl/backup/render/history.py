@@ -25,7 +25,7 @@ _SHOWN_ARGUMENTS = 8
 _SHOWN_CHARACTERS = 40
 _TIME_WIDTH = len(format_time(0))
 _HIDDEN_FLUSHES = (
-    "A renamed flush needs --rename-command, and Shoal's CLUSTER FLUSHSLOT shows only with --key."
+    "A renamed flush needs --rename-command. Before Shoal 0.11, a slot flush shows only with --key."
 )
 _HIDDEN_COMPACTIONS = "What a compaction rule writes to a time series is listed only under the rule's source."
 _FOR_ANY_TYPE = KEYLESS | {b"del", b"unlink", b"restore", b"rename", b"pexpireat", b"persist"}

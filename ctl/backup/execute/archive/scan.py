@@ -20,6 +20,7 @@ from ctl.backup.plan.archive.records import Checkpoint, Chunk, Position, Record,
 from ctl.backup.plan.archive.segment import DAMAGED
 from ctl.backup.plan.backup import BackupError, ShardFile
 from ctl.backup.plan.stream import Argv, database
+from node.formats.stream_marks import FLUSHED_SLOT
 from node.resp.request import RequestParser
 
 KEPT_ARGUMENT_BYTES = 200
@@ -60,6 +61,8 @@ class _StreamParser:
             argv = commands[at]
             name = argv[0].lower()
             name = self._original_names.get(name, name)
+            if name == b"ping" and key is None and argv[-1].startswith(FLUSHED_SLOT):
+                name, argv = b"cluster", [b"CLUSTER", b"FLUSHSLOT", argv[-1].removeprefix(FLUSHED_SLOT)]
             if name == b"select":
                 self.db = database(argv[1])
             elif name in (b"multi", b"exec"):
@@ -70,7 +73,7 @@ class _StreamParser:
                 yield self._logged(
                     name, argv, offsets.of(at) if self._transaction is None else self._transaction
                 )
-            else:
+            elif name != b"ping":
                 ordinary.add(argv[0])
         if multi is not None:
             self._transaction = offsets.of(multi)

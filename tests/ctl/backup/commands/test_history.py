@@ -113,6 +113,18 @@ def test_a_flush_of_the_cluster_is_one_line_and_can_be_undone(ctl, cluster, arch
     assert cluster.primary_of("kept").call("GET", "kept") == b"1"
 
 
+def test_a_slot_flush_is_listed_and_can_be_undone(ctl, cluster, archiver):
+    node, slot = cluster.primary_of("kept"), cluster.slot_of("kept")
+    node.call("SET", "kept", "2")
+    since = format_time(archiver.moment())
+    node.call("CLUSTER", "FLUSHSLOT", slot)
+    assert lines(history(ctl, archiver, "--key", "kept", "--since", since)) == ["DEL kept"]
+    output = ctl("history", str(archiver.folder), "--flushes")
+    assert f"FLUSHSLOT of slot {slot}" in output
+    paste(ctl, cluster, output)
+    assert node.call("GET", "kept") == b"2"
+
+
 def test_the_database_is_known_after_a_snapshot_and_a_failover(ctl, cluster, tmp_path):
     send(cluster.primary_of("n"), "SELECT 2", "SET n 1", "WAIT 1 0")
     with Archiver(tmp_path / "backups", "--addr", cluster.nodes[0].address) as archiver:
