@@ -22,7 +22,7 @@ from ctl.backup.commands.options import (
     store_of,
     store_options,
 )
-from ctl.backup.commands.series import BackupLoop
+from ctl.backup.commands.series import BackupLoop, require_exact
 from ctl.backup.execute.archive.archiver import ArchiveJob, archive
 from ctl.backup.execute.files import check_new, remove_abandoned
 from ctl.backup.execute.schedule import RestoreTest, Schedule
@@ -183,7 +183,7 @@ def _only_look(where: Path, test: RestoreTest | None, store: ObjectStore, option
         check_folder(where, store, test, limits, as_json=as_json)
     else:
         _check_max_age(options)
-        _write_page(html, check_one(where, test, as_json=as_json), where, as_json=as_json)
+        _write_page(html, check_one(where, store, test, as_json=as_json), where, as_json=as_json)
 
 
 def _check_max_age(options: Mapping[str, Any]) -> None:
@@ -216,3 +216,4 @@ def _take_one(ask: BackupRequest, test: RestoreTest | None, html: Path | None, *
             _, compared = run(lambda: test.run(where.parent, taken, on_progress), ends=ENDS)
     show_one(manifest, where, {"done": True}, compared, as_json=as_json)
     _write_page(html, manifest, where, as_json=as_json)
+    require_exact(manifest, as_json=as_json)

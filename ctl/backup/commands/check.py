@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import shutil
 import time
-from contextlib import ExitStack, suppress
-from dataclasses import dataclass, replace
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
@@ -14,16 +16,16 @@ from ctl.backup.execute.archive.verify import summarize, verify_archive
 from ctl.backup.execute.files import partial_directory, read_manifest, verify
 from ctl.backup.execute.schedule import RestoreTest
 from ctl.backup.execute.segments.folder import has_archive
-from ctl.backup.execute.series import is_here, read_all, read_record, write_record
-from ctl.backup.execute.store import ObjectStore
+from ctl.backup.execute.series import is_here, read_all, read_record, record_check
+from ctl.backup.execute.store import HINTS, FetchError, ObjectStore
 from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.archive.summary import ArchiveSummary
 from ctl.backup.plan.backup import BackupError, Manifest
-from ctl.backup.plan.series import PARTLY_REMOVED, SavedBackup, latest_good
+from ctl.backup.plan.series import PARTLY_REMOVED, BackupStatus, SavedBackup, latest_good
 from ctl.backup.render import report as show
 from ctl.backup.render.archive import archive_document, print_archive
 from ctl.commands.common import ENDS, run
-from ctl.errors import EXIT_FAILED
+from ctl.errors import EXIT_FAILED, UsageError
 from ctl.render import json_output
 from ctl.render.console import say, stdout
 from ctl.text import count, span
@@ -42,9 +44,33 @@ def check(where: Path, *, as_json: bool) -> Manifest:
     return manifest
 
 
-def check_one(where: Path, test: RestoreTest | None, *, as_json: bool) -> Manifest:
-    """Verifies one backup. Raises BackupError."""
-    manifest, compared = check(where, as_json=as_json), None
+@contextmanager
+def files_of(where: Path, store: ObjectStore) -> Iterator[Path]:
+    """The directory with the backup's files: `where`, or a copy from the store. Raises CtlError."""
+    taken = _saved(where) if where.is_dir() else None
+    if not (_is_elsewhere(where.parent, taken) if taken else store.fetch):
+        yield where
+        return
+    if not store.fetch:
+        raise UsageError(f"the files of {where.name} are in a store", HINTS["fetch"])
+    with partial_directory(where) as copy:
+        run(partial(store.get, where.name, copy, taken.manifest if taken else None), ends=ENDS)
+        yield copy
+
+
+def _saved(where: Path) -> SavedBackup:
+    return SavedBackup(where.name, read_manifest(where), read_record(where))
+
+
+def _is_elsewhere(folder: Path, taken: SavedBackup) -> bool:
+    return taken.record.stored and not is_here(folder, taken)
+
+
+def check_one(where: Path, store: ObjectStore, test: RestoreTest | None, *, as_json: bool) -> Manifest:
+    """Verifies one backup. Raises CtlError."""
+    manifest, compared = read_manifest(where), None
+    with files_of(where, store) as directory:
+        check(directory, as_json=as_json)
     if test is not None:
         compared = _test(where, test, as_json=as_json)
     show_one(manifest, where, {"verified": True}, compared, as_json=as_json)
@@ -76,7 +102,7 @@ def show_one(
 
 def _test(where: Path, test: RestoreTest, *, as_json: bool) -> int:
     """How many keys were compared. Raises CtlError."""
-    taken = SavedBackup(where.name, read_manifest(where), read_record(where))
+    taken = _saved(where)
     with show.transfer_progress(quiet=as_json) as on_progress:
         return run(lambda: test.run(where.parent, taken, on_progress), ends=ENDS)[1]
 
@@ -131,32 +157,53 @@ def check_folder(
     folder: Path, store: ObjectStore, test: RestoreTest | None, limits: AgeLimits, *, as_json: bool
 ) -> None:
     """Checks each backup in the folder and records any damage, so that `restore` and --keep-… skip it.
-    Backups in a store are checked only if there is a command to fetch them.
+
+    Backups in a store are checked only if there is a command to fetch them. One that cannot be fetched counts
+    as damaged if the store still returns another, or an outage would block restores.
     """
-    for taken in read_all(folder)[0]:
-        if taken.record.failure == PARTLY_REMOVED:
+    backups = read_all(folder)[0]
+    stored = [each.name for each in reversed(backups) if each.record.stored]
+    for where in (folder / each.name for each in backups):
+        if (record := _record_of(where)) is None:
             continue
-        is_elsewhere = taken.record.stored and not is_here(folder, taken)
-        if is_elsewhere and not store.fetch:
-            say(f"ctl: {taken.name} is in the store and was not checked: --fetch-with gets it", err=True)
+        if not store.fetch and _is_elsewhere(folder, _saved(where)):
+            say(f"ctl: {where.name} is in the store and was not checked: --fetch-with gets it", err=True)
             continue
-        with ExitStack() as stack:
-            where = folder / taken.name
-            try:
-                if is_elsewhere:
-                    copy = stack.enter_context(partial_directory(where))
-                    run(partial(store.get, taken.name, copy), ends=ENDS)
-                check(copy if is_elsewhere else where, as_json=as_json)
-                failure = ""
-            except BackupError as error:
-                failure = error.text
-        if failure != taken.record.failure and not taken.record.failed_test:  # only a test can clear that
-            write_record(where, replace(taken.record, failure=failure, tested_at=""))
+        error = _check_files(where, store, as_json=as_json)
+        if error and _record_of(where) != record:
+            say(f"ctl: {where.name} was stored or removed meanwhile, and was not checked", err=True)
+            continue
+        if isinstance(error, FetchError) and not _can_fetch(where, store, stored):
+            raise error
+        failure = error.text if error else ""
+        if failure != record.failure and not record.failed_test:  # only a test can clear that
+            record_check(where, failure)
         if test is not None and not failure:
             with suppress(BackupError):  # the backup's record reports the failure
                 _test(where, test, as_json=as_json)
     archive = _check_archive(folder, store, as_json=as_json) if has_archive(folder) else None
     _show_folder(folder, archive, limits, as_json=as_json)
+
+
+def _can_fetch(where: Path, store: ObjectStore, stored: list[str]) -> bool:
+    """Whether the store works, and the disk has room for the backup."""
+    has_room = shutil.disk_usage(where).free > read_manifest(where).size_bytes
+    return has_room and run(partial(store.has_any, stored), ends=ENDS)
+
+
+def _record_of(where: Path) -> BackupStatus | None:
+    """None once the backup's removal has begun."""
+    record = read_record(where)
+    return record if where.is_dir() and record.failure != PARTLY_REMOVED else None
+
+
+def _check_files(where: Path, store: ObjectStore, *, as_json: bool) -> BackupError | FetchError | None:
+    try:
+        with files_of(where, store) as directory:
+            check(directory, as_json=as_json)
+    except (BackupError, FetchError) as error:
+        return error
+    return None
 
 
 def _check_archive(folder: Path, store: ObjectStore, *, as_json: bool) -> ArchiveSummary:

@@ -17,10 +17,12 @@ from ctl.backup.execute.archive.reader import open_archive
 from ctl.backup.execute.rebuild import Rebuilder, ReplayOptions
 from ctl.backup.execute.restore.run import RestoreTarget, check_cluster
 from ctl.backup.execute.restore.trial import temporary_folder
+from ctl.backup.execute.series import read_all
 from ctl.backup.plan.archive.moment import blind_spots
 from ctl.backup.plan.archive.times import TIME_FORMS, parse_time, starting_point_for
 from ctl.backup.plan.restore import RestoreSource
 from ctl.backup.plan.selection import KeySelection
+from ctl.backup.plan.series import passed_over
 from ctl.backup.render import report as show
 from ctl.backup.render.archive import print_store_only
 from ctl.commands.common import ENDS, run
@@ -87,7 +89,10 @@ def rebuilt(
             await check_cluster(into, selection)
             rebuilder = Rebuilder(archive, point, scratch, replay, on_progress)
             if flush is None:
-                return await rebuilder.at(time_ms)
+                is_latest = is_recent and not archive.is_store_only
+                notes = passed_over(read_all(folder)[0], time_ms) if is_latest else []
+                source = await rebuilder.at(time_ms)
+                return replace(source, notes=(*source.notes, *notes))
             # Where nothing was flushed, a live cluster's keys were changed or deleted on purpose.
             source = await rebuilder.before(flush, now_ms, only_flushed=into.existing != "refuse")
             return replace(source, notes=(*source.notes, *blind_spots(flush, archive.index, at_ms, now_ms)))

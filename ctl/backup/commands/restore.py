@@ -10,20 +10,19 @@ from typing import Any, Literal
 
 import click
 
-from ctl.backup.commands.check import check
+from ctl.backup.commands.check import check, files_of
 from ctl.backup.commands.options import fetch_option, store_of
 from ctl.backup.commands.point_in_time import is_point_in_time, point_in_time_options, rebuilt
 from ctl.backup.commands.selection import selection_of, selection_options
-from ctl.backup.execute.files import partial_directory, read_manifest
 from ctl.backup.execute.restore.dry_run import Prediction, predict_restore
 from ctl.backup.execute.restore.run import RestoreTarget, look_at, restore, with_selection
-from ctl.backup.execute.series import is_folder_of_backups, is_here, read_all, read_record
+from ctl.backup.execute.series import is_folder_of_backups, read_all
 from ctl.backup.execute.store import ObjectStore
 from ctl.backup.plan.archive.index import CHANGES
 from ctl.backup.plan.backup import TransferProgress
 from ctl.backup.plan.restore import Existing, RestorePlan, RestoreResult, RestoreSource, backup_source
 from ctl.backup.plan.selection import EVERYTHING
-from ctl.backup.plan.series import SavedBackup, choose_for_restore
+from ctl.backup.plan.series import choose_for_restore
 from ctl.backup.render import report as show
 from ctl.commands.common import (
     ENDS,
@@ -96,7 +95,9 @@ def command(where: Path, replace: bool, skip_existing: bool, dry_run: bool, **op
 
 def _checked_backup(where: Path, store: ObjectStore, *, as_json: bool) -> RestoreSource:
     backup, notes = chosen(where)
-    directory = found(backup, store)
+    directory = click.get_current_context().with_resource(files_of(backup, store))
+    if directory != backup:
+        say(f"ctl: fetched {backup.name} from the store", err=True)
     source = backup_source(directory, check(directory, as_json=as_json))
     if (where / CHANGES).is_dir():
         notes.append(
@@ -112,24 +113,6 @@ def chosen(where: Path) -> tuple[Path, list[str]]:
     backups, damaged = read_all(where)
     taken, notes = choose_for_restore(where, backups)
     return where / taken.name, [*notes, *(f"Damaged, and passed over: {each}." for each in damaged)]
-
-
-def found(where: Path, store: ObjectStore) -> Path:
-    """The directory with the backup's files: `where`, or a copy fetched from the store. The copy is removed
-    when ctl exits. Raises CtlError.
-    """
-    if where.is_dir():
-        taken = SavedBackup(where.name, read_manifest(where), read_record(where))
-        if not taken.record.stored or is_here(where.parent, taken):
-            return where
-    if not store.fetch:
-        if where.is_dir():
-            raise UsageError(f"the files of {where.name} are in a store", "Give --fetch-with COMMAND.")
-        return where  # `check` will report that it cannot be read
-    copy = click.get_current_context().with_resource(partial_directory(where))
-    say(f"ctl: fetching {where.name} from the store", err=True)
-    run(lambda: store.get(where.name, copy), ends=ENDS)
-    return copy
 
 
 def wanted(plan: RestorePlan, *, dry_run: bool, yes: bool, as_json: bool) -> bool:

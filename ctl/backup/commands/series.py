@@ -5,17 +5,31 @@ from __future__ import annotations
 from dataclasses import dataclass
 from pathlib import Path
 
+import click
 import trio
 
 from ctl.backup.execute.schedule import RETRY_S, Schedule, add_backup, due_in_s
 from ctl.backup.execute.take import BackupRequest
+from ctl.backup.plan.backup import Manifest
 from ctl.backup.render import report as show
 from ctl.backup.render.page import backup_page
 from ctl.commands.common import ENDS, run
 from ctl.commands.report_files import write_pages
-from ctl.errors import CtlError, UsageError
+from ctl.errors import EXIT_FAILED, CtlError, UsageError
 from ctl.render.console import say, stdout
 from ctl.text import json_text, span
+
+
+def require_exact(manifest: Manifest, *, as_json: bool) -> None:
+    """Fails, after the backup has been shown, if it may hold part of a transaction."""
+    if not manifest.is_inexact:
+        return
+    if as_json:
+        click.get_current_context().exit(EXIT_FAILED)
+    raise CtlError(
+        "the backup may hold part of a transaction across shards",
+        "It is kept, and can be restored. Take another when the nodes are less busy.",
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +48,7 @@ class BackupLoop:
         Raises CtlError, or KeyboardInterrupt. An interrupt between backups just returns.
         """
         if self.every_s is None:
-            self._once()
+            require_exact(self._once(), as_json=self.as_json)
             return
         wait_s = due_in_s(self.schedule.folder, self.every_s)
         while True:
@@ -63,7 +77,7 @@ class BackupLoop:
             return False
         return True
 
-    def _once(self) -> None:
+    def _once(self) -> Manifest:
         with show.transfer_progress(quiet=self.as_json) as on_progress:
             added = run(lambda: add_backup(self.ask, self.schedule, on_progress), ends=ENDS)
         if self.as_json:
@@ -73,6 +87,7 @@ class BackupLoop:
         if self.html is not None:
             page = backup_page(added.manifest, self.schedule.folder / added.name)
             write_pages({self.html: page}, quiet=self.as_json)
+        return added.manifest
 
     def _report_failure(self, error: CtlError) -> None:
         if self.as_json:

@@ -37,9 +37,9 @@ class Fence:
 
 
 @asynccontextmanager
-async def fenced(fleet: Fleet, primaries: Iterable[Member]) -> AsyncIterator[Fence]:
+async def fenced(fleet: Fleet, primaries: Iterable[Member], lease_ms: int = LEASE_MS) -> AsyncIterator[Fence]:
     nodes = sorted((each for each in primaries if is_shoal(each)), key=lambda each: each.node_id)
-    lease_ms, fence = LEASE_MS + LEASE_MS_PER_NODE * len(nodes), Fence()
+    lease_ms, fence = lease_ms + LEASE_MS_PER_NODE * len(nodes), Fence()
     raised: list[Address] = []
 
     async def ask(node: Address, duration_ms: int) -> Reply:

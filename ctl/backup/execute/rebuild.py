@@ -119,6 +119,7 @@ class Rebuilder:
             databases=frozenset(keys),
             notes=(*moment.notes, *_limitations(paths)),
             users=manifest.users,
+            nodes=manifest.nodes,
             time_ms=moment.time_ms,
         )
 

@@ -23,7 +23,15 @@ from ctl.backup.execute.files import DiskFullError, partial_directory, remove_ab
 from ctl.backup.execute.restore.trial import try_restore
 from ctl.backup.execute.segments.retention import needed_backups, prune_stopped_archive
 from ctl.backup.execute.segments.sealed import Report
-from ctl.backup.execute.series import drop_files, is_here, locked, read_all, remove, write_record
+from ctl.backup.execute.series import (
+    drop_files,
+    is_here,
+    locked,
+    read_all,
+    record_check,
+    remove,
+    write_record,
+)
 from ctl.backup.execute.store import ObjectStore
 from ctl.backup.execute.take import BackupRequest, take_backup
 from ctl.backup.plan.backup import MANIFEST, BackupError, Manifest, TransferProgress
@@ -62,7 +70,7 @@ class RestoreTest:
         """Returns the backup with its new record, and the number of keys compared. Raises BackupError, which
         is also stored in the record, or another CtlError if the test could not run at all.
         """
-        record = replace(taken.record, tested_at=datetime.now(UTC).isoformat(timespec="seconds"), failure="")
+        tested_at = datetime.now(UTC).isoformat(timespec="seconds")
         with ExitStack() as stack:
             directory = folder / taken.name
             try:
@@ -76,9 +84,9 @@ class RestoreTest:
                     "`ctl cluster backup --verify DIR --test-restore` tests it.",
                 ) from None
             except BackupError as error:
-                write_record(folder / taken.name, replace(record, failure=error.text))
+                record_check(folder / taken.name, error.text, tested_at)
                 raise
-        write_record(folder / taken.name, record)
+        record = record_check(folder / taken.name, "", tested_at)
         return replace(taken, record=record), compared
 
     async def check_stored(self, folder: Path, taken: SavedBackup) -> None:
@@ -93,7 +101,7 @@ class RestoreTest:
         originals are still here, any failure marks them to be stored again and is a plain CtlError.
         """
         try:
-            await self.store.get(taken.name, directory)
+            await self.store.get(taken.name, directory, taken.manifest)
             await trio.to_thread.run_sync(verify, directory, taken.manifest)
         except CtlError as error:
             if not is_here(folder, taken):
@@ -165,7 +173,7 @@ async def add_backup(
         added.notes += [f"Damaged, and left alone: {each}." for each in damaged]
         series = series_of([*there, SavedBackup(name, added.manifest)], added.manifest.nodes)
         if schedule.store.store:
-            series = [await _store(folder, each, schedule.store, on_progress) for each in series]
+            series = [await _store(each, schedule, on_progress) for each in series]
         if schedule.test is not None:
             try:
                 series[0], added.compared = await schedule.test.run(folder, series[0], on_progress)
@@ -175,7 +183,8 @@ async def add_backup(
                     "Restore will use the previous backup. No older backup was removed.",
                 ) from error
         added.notes += await _drop_stored(folder, series, schedule.test, tested=name)
-        added.notes += await _notify_nodes(ask, added.manifest, schedule.max_age_s)
+        if not manifest.is_inexact:
+            added.notes += await _notify_nodes(ask, added.manifest, schedule.max_age_s)
         added.removed = await remove_old(series, schedule, added.notes.append)
         added.kept = len(series) - len(added.removed)
         return added
@@ -191,9 +200,9 @@ async def make_room(schedule: Schedule, snapshot: ClusterSnapshot, report: Repor
     series = series_of(read_all(folder)[0], (member.node_id for member in snapshot.members))
     if series:
         with suppress(DiskFullError):  # the backups may yet make room
-            await prune_stopped_archive(folder, schedule.store, report, schedule.keep_changes_s)
+            await prune_stopped_archive(folder, series, schedule.store, report, schedule.keep_changes_s)
         if schedule.store.store:
-            series = [await _store(folder, each, schedule.store, lambda _: None) for each in series]
+            series = [await _store(each, schedule, lambda _: None) for each in series]
         for note in await _drop_stored(folder, series, schedule.test):
             report(note)
         await remove_old(series, schedule, report)
@@ -225,17 +234,18 @@ async def _notify_nodes(ask: BackupRequest, manifest: Manifest, max_age_s: float
     return refusals
 
 
-async def _store(
-    folder: Path, taken: SavedBackup, store: ObjectStore, on_progress: OnProgress
-) -> SavedBackup:
+async def _store(taken: SavedBackup, schedule: Schedule, on_progress: OnProgress) -> SavedBackup:
     """Stores the backup unless it is stored already, and returns it updated. Raises CtlError."""
     if taken.record.stored or taken.record.failure:
         return taken
+    folder, store = schedule.folder, schedule.store
     on_progress(TransferProgress(f"storing {taken.name}", 0, None, 0, 0.0))
     try:
         await store.put(folder / taken.name, taken.manifest)
+        if schedule.test is None:  # which would fetch every file
+            await store.require_copy(taken.name, folder / taken.name / MANIFEST)
     except CtlError as error:
-        raise CtlError(error.text, LEFT) from error
+        raise CtlError(error.text, f"{error.hint} {LEFT}".strip()) from error
     stored = replace(taken, record=replace(taken.record, stored=True))
     write_record(folder / taken.name, stored.record)
     return stored
@@ -263,7 +273,8 @@ async def _drop_stored(
 def _going(series: Sequence[SavedBackup], schedule: Schedule, report: Report) -> list[SavedBackup]:
     """The outdated backups, except for those that nothing else can replace."""
     reasons = dict.fromkeys(
-        needed_backups(schedule.folder, schedule.keep_changes_s), "the archive of changes starts from it"
+        needed_backups(schedule.folder, schedule.keep_changes_s, schedule.keep.covered_s),
+        "the archive of changes starts from it",
     )
     for each in before_losses(series):
         reasons[each.name] = f"keys may have been lost: {loss_text(each, series[0])}"
@@ -277,15 +288,15 @@ def _going(series: Sequence[SavedBackup], schedule: Schedule, report: Report) ->
 async def remove_old(series: Sequence[SavedBackup], schedule: Schedule, report: Report) -> list[str]:
     """Removes the backups that are no longer retained, and returns their names. Raises CtlError.
 
-    Interrupted removals come last. A failure there probably means that the file is gone, but that is believed
-    only if the command has worked for some other file in this run.
+    Damaged backups and interrupted removals come last. A failure there probably means that the file is gone,
+    but that is believed only if the command has worked for some other file in this run.
     """
-    going = sorted(_going(series, schedule, report), key=lambda each: each.record.failure == PARTLY_REMOVED)
+    going = sorted(_going(series, schedule, report), key=lambda each: bool(each.record.failure))
     store, command_works = schedule.store, False
     for each in going:
         if each.record.stored and not store.remove:
             report(f"The files of {each.name} stay in the store: there is no --remove-with.")
-        elif each.record.failure == PARTLY_REMOVED:
+        elif each.record.stored and each.record.failure:
             errors = await store.take_away_rest(each.name, each.manifest)
             if not command_works and len(errors) > len(each.manifest.shards):  # the manifest too
                 raise errors[MANIFEST]
@@ -301,5 +312,5 @@ async def remove_old(series: Sequence[SavedBackup], schedule: Schedule, report: 
             command_works = True
         remove(schedule.folder / each.name)
     if schedule.keep:
-        await prune_stopped_archive(schedule.folder, store, report, schedule.keep_changes_s)
+        await prune_stopped_archive(schedule.folder, series, store, report, schedule.keep_changes_s)
     return [each.name for each in going]

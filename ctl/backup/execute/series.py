@@ -21,7 +21,7 @@ from typing import IO
 
 from ctl.backup.execute.files import read_manifest, write_atomically, write_error
 from ctl.backup.plan.backup import MANIFEST, BackupError
-from ctl.backup.plan.series import RECORD, BackupStatus, SavedBackup
+from ctl.backup.plan.series import PARTLY_REMOVED, RECORD, BackupStatus, SavedBackup
 from ctl.errors import CtlError, UsageError
 
 LOCK = ".lock"
@@ -119,6 +119,15 @@ def write_record(directory: Path, record: BackupStatus) -> None:
         write_atomically(directory / RECORD, (json.dumps(asdict(record), indent=1) + "\n").encode())
     except OSError as error:
         raise write_error(f"cannot write {directory / RECORD}", error, "The backup itself exists.") from error
+
+
+def record_check(directory: Path, failure: str, tested_at: str = "") -> BackupStatus:
+    """Reads the record again, since a check takes no lock and may overlap an upload. Raises CtlError."""
+    record = read_record(directory)
+    if record.failure != PARTLY_REMOVED:
+        record = BackupStatus(record.stored, tested_at, failure)
+        write_record(directory, record)
+    return record
 
 
 def is_here(folder: Path, taken: SavedBackup) -> bool:

@@ -13,17 +13,26 @@ half-way.
 
 from __future__ import annotations
 
+import shutil
+import tempfile
+from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 import trio
 
-from ctl.backup.execute.files import read_manifest
-from ctl.backup.plan.backup import MANIFEST, Manifest
+from ctl.backup.execute.files import read_manifest, write_error
+from ctl.backup.plan.backup import MANIFEST, BackupError, Manifest, from_json
 from ctl.errors import CtlError, UsageError
 from ctl.execute.shell import run_shell
 
 FILE_TIMEOUT_S = 3600.0
+OWN_PREFIX = "Give each cluster its own prefix in the store."
+
+
+class FetchError(CtlError):
+    """The command has failed: the file is absent, or the store does not work."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,8 +46,48 @@ class ObjectStore:
 
     async def put(self, directory: Path, manifest: Manifest) -> None:
         """Copies a backup to the store. Raises CtlError."""
+        if await self._has_foreign(directory.name, manifest):
+            raise CtlError(f"the store has a backup {directory.name} of another cluster", OWN_PREFIX)
         for file in _files(manifest):
             await self.put_file(directory.name, file, directory / file)
+
+    async def _has_foreign(self, name: str, manifest: Manifest) -> bool:
+        if not self.fetch:
+            return False
+        try:
+            there = from_json((await self.read(name, MANIFEST)).decode(errors="replace"))
+        except CtlError:
+            return False
+        return there != manifest and set(there.nodes).isdisjoint(manifest.nodes)
+
+    async def has_any(self, names: Iterable[str]) -> bool:
+        """Whether it returns the manifest of one of these backups."""
+        for name in names:
+            with suppress(FetchError):
+                await self.read(name, MANIFEST)
+                return True
+        return False
+
+    async def require_copy(self, name: str, path: Path) -> None:
+        """Raises CtlError if there is a command to fetch this small file, and it does not return it.
+
+        A full disk skips the check, because it may take uploads to make room.
+        """
+        if not self.fetch or _free_in_tmpdir() < 2 * (await trio.Path(path).stat()).st_size:
+            return
+        if await self.read(name, path.name) != await trio.Path(path).read_bytes():
+            raise CtlError(f"the store returns another {name}/{path.name} than it was given")
+
+    async def read(self, name: str, file: str) -> bytes:
+        """Fetches a small file into TMPDIR, since the backups' disk may be full. Raises CtlError."""
+        try:
+            with tempfile.TemporaryDirectory(prefix="shoal-fetched-") as directory:
+                await self.get_file(name, file, Path(directory, file))
+                return await trio.Path(directory, file).read_bytes()
+        except OSError as error:
+            raise write_error(
+                f"cannot fetch {name}/{file} into TMPDIR", error, "Set it to a folder with room."
+            ) from error
 
     async def take_away(self, name: str, manifest: Manifest) -> None:
         """Removes a backup from the store. Raises CtlError."""
@@ -57,10 +106,12 @@ class ObjectStore:
                 errors[file] = error
         return errors
 
-    async def get(self, name: str, directory: Path) -> Manifest:
-        """Fills the empty `directory` with the backup. Raises CtlError."""
+    async def get(self, name: str, directory: Path, expected: Manifest | None) -> Manifest:
+        """Fills the empty `directory` with the backup, whose manifest may be known. Raises CtlError."""
         await self.get_file(name, MANIFEST, directory / MANIFEST)
         manifest = read_manifest(directory)
+        if expected not in (None, manifest):
+            raise BackupError(f"the store has another backup under the name {name}", OWN_PREFIX)
         for shard in manifest.shards:
             await self.get_file(name, shard.file, directory / shard.file)
         return manifest
@@ -69,7 +120,10 @@ class ObjectStore:
         await self._run(self.store, "store", name, file, path)
 
     async def get_file(self, name: str, file: str, path: Path) -> None:
-        await self._run(self.fetch, "fetch", name, file, path)
+        try:
+            await self._run(self.fetch, "fetch", name, file, path)
+        except CtlError as error:
+            raise FetchError(error.text, error.hint, status=error.status) from error
 
     async def remove_file(self, name: str, file: str) -> None:
         await self._run(self.remove, "remove", name, file, None)
@@ -89,6 +143,13 @@ HINTS = {
     "fetch": "Give --fetch-with COMMAND.",
     "remove": "Give --remove-with COMMAND.",
 }
+
+
+def _free_in_tmpdir() -> int:
+    try:
+        return shutil.disk_usage(tempfile.gettempdir()).free
+    except OSError:
+        return 0
 
 
 def _files(manifest: Manifest) -> list[str]:

@@ -151,7 +151,7 @@ async def _take(
         users = await shared_users(fleet, [view.address for view in before.views])
         meter = TransferMeter(on_progress, "waiting for snapshots")
         async with AsyncExitStack() as stack:
-            takers, inexact = await _cut(fleet, before, sources, ask.timeout_s, stack)
+            takers, cut_notes, is_inexact = await _cut(fleet, before, sources, ask.timeout_s, stack)
             cuts = [taker.cut_at for taker in takers]
             meter.title = count(len(takers), "shard")
             await concurrently(partial(taker.take, temporary, meter) for taker in takers)
@@ -170,11 +170,12 @@ async def _take(
             cluster=cluster_of(before),
             current_epoch=max(view.current_epoch for view in before.views),
             shards=shards,
-            notes=(*unreported, *inexact, *_notes(before, takers)),
+            notes=(*unreported, *cut_notes, *_notes(before, takers)),
             users={name: user_digest(rules) for name, rules in users.items()},
             nodes=tuple(member.node_id for member in before.members),
             number=ask.number,
             format=format_of(shards),
+            is_inexact=is_inexact,
         )
         await trio.to_thread.run_sync(commit, manifest)
         return manifest
@@ -216,32 +217,35 @@ async def _cut(
     sources: tuple[ShardSource, ...],
     timeout_s: float,
     stack: AsyncExitStack,
-) -> tuple[list[ShardWriter], list[str]]:
+) -> tuple[list[ShardWriter], list[str], bool]:
     """Starts the snapshots between two transactions across shards.
 
-    If that keeps failing, a backup with a note is better than none.
+    Each attempt allows more time. If all fail, an inexact backup is better than none: the result has a note,
+    and True.
     """
     if not await _has_transactions(fleet, snapshot):
-        return await _open_all(fleet, sources, timeout_s, stack), []
+        return await _open_all(fleet, sources, timeout_s, stack), [], False
     primaries = data_primaries(snapshot)
-    for attempts_left in reversed(range(CUT_ATTEMPTS)):
+    for attempt in range(1, CUT_ATTEMPTS + 1):
         async with AsyncExitStack() as links:
-            async with fenced(fleet, primaries.values()) as fence:
-                goals = await _wait_for_replicas(fleet, sources)
+            async with fenced(fleet, primaries.values(), attempt * LEASE_MS) as fence:
+                goals = await _wait_for_replicas(fleet, sources, attempt * LEASE_MS / 2000)
                 takers = await _open_all(fleet, sources, timeout_s, links)
             behind = [
                 each.source.giver.name for each in takers if each.offset < goals.get(each.source.address, 0)
             ]
             why = fence.failure or (f"{behind[0]} was behind its primary" if behind else "")
-            if not why or not attempts_left:
+            if not why or attempt == CUT_ATTEMPTS:
                 await stack.enter_async_context(links.pop_all())
                 break
         await trio.sleep(LEASE_MS / 1000)  # the transactions that have waited go first
+    is_inexact = bool(why)
     if fence.unaware:
         why = f"{primaries[min(fence.unaware)].name} runs an earlier release"
     elif silent := [each.primary.name for each in sources if not each.primary.reachable]:
         why = f"{silent[0]} did not answer"
-    return takers, [f"Transactions across shards may be in the backup in part: {why}."] if why else []
+    notes = [f"Transactions across shards may be in the backup in part: {why}."] if why else []
+    return takers, notes, is_inexact
 
 
 async def _has_transactions(fleet: Fleet, snapshot: ClusterSnapshot) -> bool:
@@ -255,7 +259,9 @@ async def _has_transactions(fleet: Fleet, snapshot: ClusterSnapshot) -> bool:
     return any(each.get(TRANSACTIONS) == "yes" for each in found.values())
 
 
-async def _wait_for_replicas(fleet: Fleet, sources: tuple[ShardSource, ...]) -> dict[Address, int]:
+async def _wait_for_replicas(
+    fleet: Fleet, sources: tuple[ShardSource, ...], patience_s: float
+) -> dict[Address, int]:
     """Gives the sources that are replicas a moment to reach their primaries' offsets, and returns those."""
     goals: dict[Address, int] = {}
 
@@ -266,7 +272,7 @@ async def _wait_for_replicas(fleet: Fleet, sources: tuple[ShardSource, ...]) -> 
 
     async def wait(replica: Address, primary: Address) -> None:
         goals[replica] = await offset_of(primary)
-        with trio.move_on_after(LEASE_MS / 2000):
+        with trio.move_on_after(patience_s):
             while await offset_of(replica) < goals[replica]:
                 await trio.sleep(0.002)
 

@@ -98,7 +98,7 @@ class Manifest:
     `cluster` identifies the cluster: a digest of its primaries' ids. Times are Unix milliseconds.
     `users` has a digest of each ACL user's rules, by name: a backup contains no users, but lists them.
     `nodes` are the ids of all members. `number` is the backup's sequence number in a series, and 0 outside
-    of one.
+    of one. `is_inexact`: the nodes failed to hold back transactions across shards.
 
     Older versions ignore unknown fields in the manifest, but not in a `ShardFile`.
     """
@@ -115,6 +115,7 @@ class Manifest:
     nodes: tuple[str, ...] = ()
     number: int = 0
     format: int = FORMAT
+    is_inexact: bool = False
 
     @property
     def keys(self) -> int:

@@ -66,7 +66,8 @@ class SourceFile:
 class RestoreSource:
     """The files of a backup, or of the moment `time_ms` in an archive.
 
-    `title`, `lines` and `notes` go into the plan. `databases` have keys, and `users` is as in a manifest.
+    `title`, `lines` and `notes` go into the plan. `databases` have keys, and `users` and `nodes` are as in a
+    manifest.
     """
 
     title: str
@@ -76,6 +77,7 @@ class RestoreSource:
     databases: frozenset[int]
     notes: tuple[str, ...]
     users: Mapping[str, str]
+    nodes: tuple[str, ...]
     time_ms: int | None = None
 
 
@@ -169,6 +171,7 @@ def backup_source(directory: Path, manifest: Manifest) -> RestoreSource:
         databases=frozenset(int(db) for shard in manifest.shards for db in shard.databases),
         notes=manifest.notes,
         users=manifest.users,
+        nodes=manifest.nodes,
     )
 
 
@@ -187,8 +190,20 @@ def plan_restore(
     keys = check_target(snapshot, existing, own_keys)
     targets = [member for member in snapshot.primaries if member.line.slots]
     risks = [*source.notes, *at_risk(keys, existing, "backup")]
+    if keys and source.nodes and not any(member.node_id in source.nodes for member in snapshot.members):
+        risks.append("The backup is of another cluster.")
     into = f"into {count(len(targets), 'primary')}: {', '.join(member.name for member in targets)}"
     return RestorePlan(source.title, (*source.lines, into), tuple(risks), source.time_ms)
+
+
+def replaced_primaries(before: ClusterSnapshot, after: ClusterSnapshot) -> list[str]:
+    """The names of those that have stopped, restarted or failed over, and so may have lost writes."""
+    runs = {(each.node_id, each.view.info.get("run_id")) for each in after.primaries if each.view}
+    return [
+        each.name
+        for each in before.primaries
+        if each.view and each.line.slots and (each.node_id, each.view.info.get("run_id")) not in runs
+    ]
 
 
 def how_to_continue(source: RestoreSource, existing: Existing) -> str:

@@ -14,10 +14,14 @@ backup is never removed. Retention follows restic's rules: keep the latest backu
 
 A backup of a cluster that has lost its data succeeds too. So retention and restores ask `superseded_by`
 before they prefer a later backup.
+
+A failed check may be the checker's fault, and a damaged backup still has its other shards. So a failure never
+shortens a backup's life: the rules apply to all backups, and again to the good ones alone.
 """
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -32,7 +36,8 @@ PARTLY_REMOVED = "partly removed"
 """The `failure` of a backup from the start of its removal from a store."""
 DAY_S = 86_400.0
 LOSS_NOTICED_MS = 7 * 86_400_000
-"""After this long, a cluster that has shrunk is taken to have done so on purpose."""
+LOSS_NOTICED_BACKUPS = 7
+"""After that long and this many backups, a cluster that has shrunk is taken to have done so on purpose."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,6 +84,11 @@ class Retention:
     def __bool__(self) -> bool:
         return any((self.last, self.daily, self.weekly, self.monthly))
 
+    @property
+    def covered_s(self) -> float:
+        """How far back a full series always reaches. Its first and last periods may add next to nothing."""
+        return DAY_S * max(0, self.daily - 2, 7 * (self.weekly - 2), 28 * (self.monthly - 2))
+
 
 @dataclass
 class ScheduleResult:
@@ -120,26 +130,37 @@ def series_of(backups: Iterable[SavedBackup], nodes: Iterable[str]) -> list[Save
 
 
 def superseded_by(earlier: SavedBackup, later: SavedBackup) -> bool:
-    """False if `later` looks like the result of a loss: the cluster, or one of its shards, has less than half
-    of the keys. That lasts for a week, or for good if `later` is empty.
+    """False if `later` looks like the result of a loss: the cluster, a shard or a database has less than half
+    of the keys. That lasts until the loss must have been noticed, or for good if `later` is empty.
     """
     old, new = earlier.manifest, later.manifest
-    if new.keys and new.started_ms - old.started_ms > LOSS_NOTICED_MS:
+    is_old = new.started_ms - old.started_ms > LOSS_NOTICED_MS
+    if new.keys and is_old and (not old.number or new.number - old.number > LOSS_NOTICED_BACKUPS):
         return True
-    keys = {shard.slots: shard.keys for shard in new.shards}
-    return 2 * new.keys >= old.keys and all(
-        2 * keys.get(shard.slots, shard.keys) >= shard.keys for shard in old.shards
+    keys, by_database = {shard.slots: shard.keys for shard in new.shards}, _keys_by_database(new)
+    return (
+        2 * new.keys >= old.keys
+        and all(2 * keys.get(shard.slots, shard.keys) >= shard.keys for shard in old.shards)
+        and all(2 * by_database[db] >= number for db, number in _keys_by_database(old).items())
     )
 
 
+def _keys_by_database(manifest: Manifest) -> Counter[str]:
+    return sum((Counter(shard.databases) for shard in manifest.shards), Counter[str]())
+
+
 def before_losses(backups: Iterable[SavedBackup]) -> list[SavedBackup]:
-    """The good backups that no later one supersedes, apart from the latest. Latest first."""
-    good = sorted((each for each in backups if not each.record.failure), key=_order, reverse=True)
-    found = good[:1]
-    for each in good[1:]:
-        if not any(superseded_by(each, later) for later in found):
+    """The backups before the latest good one that no later good one supersedes. Latest first."""
+    good: list[SavedBackup] = []
+    found = []
+    for each in sorted(backups, key=_order, reverse=True):
+        if each.record.failure == PARTLY_REMOVED or any(superseded_by(each, later) for later in good):
+            continue
+        if good:
             found.append(each)
-    return found[1:]
+        if not each.record.failure:
+            good.append(each)
+    return found
 
 
 def loss_text(earlier: SavedBackup, latest: SavedBackup) -> str:
@@ -150,16 +171,19 @@ def loss_text(earlier: SavedBackup, latest: SavedBackup) -> str:
 
 
 def outdated(series: Sequence[SavedBackup], keep: Retention) -> list[SavedBackup]:
-    """The backups that `keep` lets go, oldest first; `series` is latest first. The latest backup and the
-    latest that passed its test are always kept. A backup that failed its test does not count towards `keep`.
+    """The backups that `keep` lets go, oldest first; `series` is latest first. The latest backup, the latest
+    that passed its test and the latest exact one are always kept.
     """
     if not keep:
         return []
     good = [each for each in series if not each.record.failure]
-    kept = {each.name for each in [*series[:1], *good[: keep.last]]}
-    kept.update(each.name for each in [each for each in good if each.record.passed][:1])
-    for number, period_of in ((keep.daily, _day), (keep.weekly, _week), (keep.monthly, _month)):
-        kept |= _latest_of_each(good, number, period_of)
+    tested = [each for each in good if each.record.passed]
+    exact = [each for each in good if not each.manifest.is_inexact]
+    kept = {each.name for each in [*series[:1], *tested[:1], *exact[:1]]}
+    for counted in (good, [each for each in series if each.record.failure != PARTLY_REMOVED]):
+        kept.update(each.name for each in counted[: keep.last])
+        for number, period_of in ((keep.daily, _day), (keep.weekly, _week), (keep.monthly, _month)):
+            kept |= _latest_of_each(counted, number, period_of)
     return [each for each in reversed(series) if each.name not in kept]
 
 
@@ -170,7 +194,7 @@ def latest_good(backups: Iterable[SavedBackup]) -> SavedBackup | None:
 
 
 def choose_for_restore(folder: Path, backups: Sequence[SavedBackup]) -> tuple[SavedBackup, list[str]]:
-    """The latest good backup of a folder, and notes on earlier ones that the user may mean instead.
+    """The latest good backup of a folder, and notes on others that the user may mean instead.
 
     Raises CtlError if it has lost keys, and is empty or of another cluster.
     """
@@ -187,7 +211,17 @@ def choose_for_restore(folder: Path, backups: Sequence[SavedBackup]) -> tuple[Sa
         if is_foreign or not latest.manifest.keys:
             raise CtlError(text, f"Name the backup that you want, such as {folder / earlier.name}.")
         notes.append(f"Keys may have been lost: {text}.")
-    return latest, notes
+    return latest, [*notes, *passed_over(backups, latest.manifest.started_ms)]
+
+
+def passed_over(backups: Iterable[SavedBackup], time_ms: int) -> list[str]:
+    """Notes on the last good and the last failed backup after `time_ms`, the time of the data to restore."""
+    later = [each for each in backups if each.manifest.started_ms > time_ms]
+    later.sort(key=lambda each: each.manifest.started_ms)
+    return [
+        f"The later backup {each.name} is passed over: {each.record.failure or 'name it to restore it'}."
+        for each in {bool(each.record.failure): each for each in later}.values()
+    ]
 
 
 def _order(taken: SavedBackup) -> tuple[int, int]:

@@ -67,7 +67,7 @@ async def open_archive(
             raise UsageError(f"{folder} has no archive of changes", hint)
         try:
             catalog = await latest_catalog(
-                copies.fetch, folder.name if is_archive_name(folder.name) else CHANGES
+                copies.fetch_again, folder.name if is_archive_name(folder.name) else CHANGES
             )
         except BackupError:
             raise
@@ -146,6 +146,10 @@ class _Copies:
                 self._complete.add(path)
         return path
 
+    async def fetch_again(self, name: str, file: str) -> Path:
+        self._complete.discard(self._path(name, file))
+        return await self.fetch(name, file)
+
     def pin(self, path: Path) -> Path | None:
         """A name for a local file that stays valid if the archiver drops it; None if it is gone already."""
         link = self._path(f"local-{path.parent.name}", path.name)
@@ -173,6 +177,8 @@ class Archive:
 
     def leave_out(self, damaged: Sequence[Damage]) -> None:
         self.index, self._damaged = self.index.without(damaged), {each.segment for each in damaged}
+        if not self.index.damage:
+            self.index = replace(self.index, damage=self.catalog.index.lost_end(self.index.starting_points))
 
     def segment_after_damage(self, segment: int) -> int | None:
         """Where the log can be read again; None unless the damage is known, and a backup has followed."""
@@ -204,6 +210,8 @@ class Archive:
             if segment < latest.first_segment:
                 raise CtlError(f"{CHANGES}/{file} has just expired", "Choose a later time.")
             if segment >= latest.first_local:
+                with suppress(CtlError):  # a full disk may have kept the upload out of the catalog
+                    return await self._copies.fetch(self.catalog.name, file)
                 raise BackupError(f"{CHANGES}/{file} is missing", DAMAGED)
         return await self._copies.fetch(self.catalog.name, file)
 

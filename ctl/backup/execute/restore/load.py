@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import re
 import time
+from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
@@ -44,6 +45,7 @@ BATCH_KEYS = 500
 BATCH_BYTES = 1 << 20
 QUEUED_BATCHES = 2
 IN_THREAD_BYTES = 16 << 20
+EXPIRY_STEP_MS = 60_000
 FOOTER_BYTES = 10
 """The size of a payload's version and checksum."""
 
@@ -71,7 +73,7 @@ class KeyLoader:
     ) -> None:
         self.routes = routes
         self.outcome = outcome
-        self.expiring = 0
+        self.expiring = Counter[int]()  # written keys, by the step of time in which they may expire
         self.keeps_expired = False
         self.clock_offset_ms = 0  # how far the cluster's clock is ahead of ours
         self.series = RuleTracker()
@@ -100,6 +102,10 @@ class KeyLoader:
     def expired_until_ms(self) -> float:
         """Keys that expire by this time are left out."""
         return 0 if self.keeps_expired else time.time() * 1000 + self.clock_offset_ms
+
+    def possibly_expired(self, now_ms: int) -> int:
+        """How many of the written keys may be gone by `now_ms`."""
+        return sum(keys for step, keys in self.expiring.items() if step * EXPIRY_STEP_MS <= now_ms)
 
     async def add(self, entries: Iterable[Entry]) -> None:
         """Queues the entries, and waits while too many are pending. Each key goes into the database that its
@@ -155,7 +161,10 @@ class KeyLoader:
                 self.outcome.restored += 1
                 if entry.kind == SERIES:
                     self.series.written.add((entry.db, entry.key))
-                self.expiring += entry.expire_at_ms is not None or entry.kind == EXPIRING_FIELDS
+                if entry.kind == EXPIRING_FIELDS:
+                    self.expiring[0] += 1
+                elif entry.expire_at_ms is not None:
+                    self.expiring[entry.expire_at_ms // EXPIRY_STEP_MS] += 1
                 self.outcome.size_bytes += _size_bytes(entry)
             self._on_written(batch.size_bytes, len(batch.entries))
 

@@ -31,6 +31,7 @@ from ctl.backup.plan.restore import (
     check_target,
     how_to_continue,
     plan_restore,
+    replaced_primaries,
 )
 from ctl.backup.plan.selection import EVERYTHING, KeySelection
 from ctl.errors import CtlError, StoppedByUserError, UnreachableError
@@ -134,7 +135,7 @@ async def restore(
         async def work() -> None:
             await load_source(source, snapshot, loader, functions, databases, meter)
             outcome.notes += loader.series.notes()
-            await verify_counts(into, loader, meter)
+            await verify_counts(into, snapshot, loader, meter)
 
         await stoppable(work, outcome, how_to_continue(source, into.existing))
         outcome.took_ms = round((trio.current_time() - meter.started) * 1000)
@@ -224,10 +225,13 @@ def unreadable(path: Path | str, error: OSError) -> CtlError:
     return CtlError(f"cannot read {path}: {(error.strerror or str(error)).lower()}")
 
 
-async def verify_counts(into: RestoreTarget, loader: KeyLoader, meter: TransferMeter) -> None:
+async def verify_counts(
+    into: RestoreTarget, before: ClusterSnapshot, loader: KeyLoader, meter: TransferMeter
+) -> None:
     """Checks that a formerly empty cluster has as many keys as were written. Raises CtlError if not.
 
-    Keys with an expiry may be gone by now, or no longer counted.
+    Keys may have expired by now. Among other keys a count proves nothing, so there the primaries must still
+    be those of `before`.
     """
     outcome = loader.outcome
     snapshot = await gather(loader.routes.fleet, into.seeds)
@@ -238,8 +242,12 @@ async def verify_counts(into: RestoreTarget, loader: KeyLoader, meter: TransferM
     outcome.keys_in_cluster = sum(counts) - (0 if has_lock == 0 else LOCK_KEYS)
     meter.keys = outcome.restored
     if into.existing != "refuse" or outcome.conflict_count:
+        if outcome.restored and (replaced := replaced_primaries(before, snapshot)):
+            raise CtlError(f"{replaced[0]} restarted or failed over, and may have lost restored keys")
         return
-    if not outcome.restored - loader.expiring <= outcome.keys_in_cluster <= outcome.restored:
+    times_us = (view.info.get("server_time_usec") or time.time_ns() // 1000 for view in snapshot.views)
+    expired = loader.possibly_expired(max(map(int, times_us)) // 1000)
+    if not outcome.restored - expired <= outcome.keys_in_cluster <= outcome.restored:
         raise CtlError(
             f"{count(outcome.restored, 'key', 'was')} written, but the cluster has "
             f"{outcome.keys_in_cluster:,}",

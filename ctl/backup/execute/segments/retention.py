@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -15,35 +16,55 @@ from ctl.backup.execute.segments.folder import (
     usable_points,
 )
 from ctl.backup.execute.segments.sealed import Report, SealedSegments
-from ctl.backup.execute.series import FolderLockedError
+from ctl.backup.execute.series import FolderLockedError, read_all
 from ctl.backup.execute.store import ObjectStore
 from ctl.backup.plan.archive.catalog import oldest_needed
+from ctl.backup.plan.archive.index import ArchiveIndex, StartingPoint
+from ctl.backup.plan.series import PARTLY_REMOVED, SavedBackup
 
 
-def needed_backups(folder: Path, keep_changes_s: float | None) -> set[str]:
+def needed_backups(folder: Path, keep_changes_s: float | None, covered_s: float) -> set[str]:
     """The latest starting point, and the latest that the store's index knows. Without them, no new change
-    could be restored. Also those that lead to the times of `keep_changes_s`. Raises CtlError.
+    could be restored. Also those that lead to the times of `keep_changes_s`, or without it to the last
+    `covered_s`, which a young series would not reach. Raises CtlError.
     """
     if (catalog := read_catalog(folder)) is None:
         return set()
     points = usable_points(folder, catalog.index)
     needed = [each for each in points if each == points[-1] or each.backup == catalog.stored_backup]
-    since_ms = catalog.kept_since_ms(keep_changes_s, round(time.time() * 1000))
-    if keep_changes_s and (first := oldest_needed(points, points, since_ms)):
-        later = points[points.index(first) :]
-        needed += [first, *(each for each in later if each.closes_gap)]
-        for damage in read_damage(folder):
-            needed += [each for each in later if each.segment > damage.segment][:1]
+    now_ms = round(time.time() * 1000)
+    since_ms = (
+        catalog.kept_since_ms(keep_changes_s, now_ms) if keep_changes_s else now_ms - round(covered_s * 1000)
+    )
+    for counted in (points, _present_points(folder, catalog.index)):
+        if (keep_changes_s or covered_s) and (first := oldest_needed(counted, counted, since_ms)):
+            later = counted[counted.index(first) :]
+            needed += [first, *(each for each in later if each.closes_gap)]
+            for damage in read_damage(folder):
+                needed += [each for each in later if each.segment > damage.segment][:1]
     return {each.backup for each in needed}
 
 
+def _present_points(folder: Path, index: ArchiveIndex) -> list[StartingPoint]:
+    """Includes those whose backups have failed a check, and may yet pass one."""
+    present = {each.name for each in read_all(folder)[0] if each.record.failure != PARTLY_REMOVED}
+    return [each for each in index.starting_points if each.backup in present]
+
+
 async def prune_stopped_archive(
-    folder: Path, store: ObjectStore, report: Report, keep_changes_s: float | None
+    folder: Path,
+    series: Sequence[SavedBackup],
+    store: ObjectStore,
+    report: Report,
+    keep_changes_s: float | None,
 ) -> None:
-    """Removes the changes that are not retained, unless an archiver runs and does so. Raises CtlError."""
+    """Removes the changes that are not retained, unless an archiver runs and does so, or the archive is of
+    another cluster than `series`. Raises CtlError.
+    """
     if not has_archive(folder):
         return
     with suppress(FolderLockedError), archive_lock(folder):
-        if (catalog := read_catalog(folder)) is not None:
+        catalog, names = read_catalog(folder), {each.name for each in series}
+        if catalog is not None and any(each.backup in names for each in catalog.index.starting_points):
             require_current(folder, catalog)
             await SealedSegments(folder, catalog, store, report).prune(keep_changes_s)

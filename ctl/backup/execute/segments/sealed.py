@@ -23,6 +23,7 @@ from ctl.backup.execute.segments.folder import SEGMENTS, read_damage, usable_poi
 from ctl.backup.execute.segments.stored_index import latest_catalog
 from ctl.backup.execute.store import ObjectStore
 from ctl.backup.plan.archive.catalog import (
+    FIRST_INDEX,
     INDEX,
     NEXT_INDEX,
     ArchiveCatalog,
@@ -34,6 +35,7 @@ from ctl.backup.plan.archive.catalog import (
     signposts,
 )
 from ctl.backup.plan.archive.index import CHANGES, ArchiveIndex, StartingPoint
+from ctl.backup.plan.archive.segment import segment_name
 from ctl.errors import CtlError
 from ctl.text import count
 
@@ -50,7 +52,7 @@ class SealedSegments:
         self._store = store
         self._report = report
         self._stored_index: ArchiveIndex | None = None
-        self._is_old_copy = self._keeps_shortcuts = False
+        self._is_old_copy = self._keeps_shortcuts = self._is_store_checked = False
         self._committing, self._uploading, self._pruning = trio.Lock(), trio.Lock(), trio.Lock()
 
     async def commit(self, change: Callable[[ArchiveCatalog], ArchiveCatalog]) -> None:
@@ -98,6 +100,11 @@ class SealedSegments:
             else:  # waiting for it would keep all later changes out of the store
                 self._report(f"{CHANGES}/{file} is missing, and was not stored.")
 
+        last = self._directory / segment_name(segment)
+        if not self._is_store_checked and await trio.Path(last).exists():
+            await self._store.require_copy(self.catalog.name, last)
+            self._is_store_checked = True
+
         def stored(catalog: ArchiveCatalog) -> ArchiveCatalog:
             first = catalog.first_stored if catalog.first_stored < catalog.first_local else segment
             return replace(catalog, first_stored=first, first_local=segment + 1)
@@ -134,8 +141,10 @@ class SealedSegments:
         await self._store.put_file(stored.name, path.name, path)
         if stored.previous and not stored.stored_backup:
             await self._store.put_file(stored.previous, NEXT_INDEX, path)
+        if stored.index_number == 1 and not await self._has_first_index():
+            await self._put_shortcut(CHANGES, FIRST_INDEX, path)
         for name in (stored.name, CHANGES):
-            await self._put_shortcut(name, path)
+            await self._put_shortcut(name, INDEX, path)
         await self.commit(
             lambda latest: replace(
                 latest,
@@ -148,18 +157,22 @@ class SealedSegments:
         for each in self._directory.glob(numbered_index(0).replace("0", "[0-9]")):
             each.unlink()
 
-    async def _put_shortcut(self, name: str, path: Path) -> None:
+    async def _has_first_index(self) -> bool:
+        """False without a command to fetch it, since this archive is then not linked to an earlier one."""
+        with suppress(CtlError):
+            return bool(self._store.fetch and decode_catalog(await self._store.read(CHANGES, FIRST_INDEX)))
+        return False
+
+    async def _put_shortcut(self, name: str, file: str, path: Path) -> None:
         """A store may refuse to replace one. Only the very first is essential."""
         try:
-            await self._store.put_file(name, INDEX, path)
+            await self._store.put_file(name, file, path)
         except CtlError as error:
             if not self.catalog.stored_backup and not self.catalog.previous:
                 raise
             if not self._keeps_shortcuts:
                 self._keeps_shortcuts = True
-                self._report(
-                    f"The store keeps an old {name}/{INDEX}, which only slows restores: {error.text}"
-                )
+                self._report(f"The store keeps an old {name}/{file}, which only slows restores: {error.text}")
 
     async def _fetch_catalog(self, name: str) -> ArchiveCatalog | None:
         """None if it cannot be had, which usually means that there is none."""

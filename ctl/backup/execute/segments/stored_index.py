@@ -2,21 +2,26 @@
 
     changes-…/index-000000000017.json   each upload adds one, and none is ever replaced
     changes-…/next.json                 the first index of the archive that followed; written once
+    changes/first.json                  the first index of the first archive; written once
     changes-…/index.json                a shortcut: a copy of a recent index
     changes/index.json                  the same, of a recent archive
 
-The search only starts at a shortcut, so it does no harm if a store keeps an old one. Shortcuts are refreshed
-for stores that expire old files. Archives of earlier releases have nothing else.
+The search only starts at a shortcut, so one may be old, torn or missing. Shortcuts are refreshed for stores
+that expire old files, and for earlier releases, which know nothing else.
+
+A failed fetch is the only sign of an absent file. So the search runs twice, and the store must return a known
+file in between: one outage cannot hide an index from both runs.
 """
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from functools import partial
+from contextlib import suppress
 from pathlib import Path
 
 from ctl.backup.execute.segments.folder import read_file
 from ctl.backup.plan.archive.catalog import (
+    FIRST_INDEX,
     INDEX,
     NEXT_INDEX,
     ArchiveCatalog,
@@ -25,49 +30,91 @@ from ctl.backup.plan.archive.catalog import (
     numbered_index,
 )
 from ctl.backup.plan.archive.index import CHANGES
+from ctl.backup.plan.archive.segment import NewerFormatError
 from ctl.backup.plan.backup import BackupError
 from ctl.errors import CtlError
 
 Fetch = Callable[[str, str], Awaitable[Path]]
-"""Gets a file from a directory of the store. Raises CtlError."""
+"""Gets a file from a directory of the store, and never from a cache. Raises CtlError."""
+DAMAGED_INDEXES_MAX = 3
+"""Beyond that, the command probably returns an error page for every absent file."""
 
 
 async def latest_catalog(fetch: Fetch, name: str) -> ArchiveCatalog:
     """That of the archive `name`, or of the latest archive if that is `changes`. Raises CtlError."""
-    read = partial(_read, fetch)
-    try:
-        catalog = await read(name, INDEX)
-    except CtlError:
-        if name == CHANGES or (first := await _if_present(read(name, numbered_index(1)))) is None:
+    search = _Search(fetch, name)
+    catalog = await search.continue_from(await search.start())
+    await search.require_store()
+    return await search.continue_from(catalog)
+
+
+class _Search:
+    def __init__(self, fetch: Fetch, name: str) -> None:
+        self._fetch, self._name = fetch, name
+        self._present: list[tuple[str, str]] = []
+
+    async def start(self) -> ArchiveCatalog:
+        try:
+            return await self._read(self._name, INDEX)
+        except NewerFormatError:
             raise
-        catalog = first
-    seen = {catalog.name}
-    while name == CHANGES and (following := await _if_present(read(catalog.name, NEXT_INDEX))):
-        if following.name in seen:
-            break
-        catalog = await _if_present(read(following.name, INDEX)) or following
-        seen.add(catalog.name)
-    number, absent = catalog.index_number, set[int]()
-    while untried := [each for each in later_numbers(number) if each not in absent]:
-        if (later := await _if_present(read(catalog.name, numbered_index(untried[0])))) is None:
-            absent.add(untried[0])
-            continue
-        number = untried[0]
-        if later.open_segment >= catalog.open_segment:  # an earlier release may have continued the archive
-            catalog = later
-    return catalog
+        except CtlError:
+            file = FIRST_INDEX if self._name == CHANGES else numbered_index(1)
+            if (first := await self._if_present(self._name, file)) is None:
+                raise
+        return await self._shortcut_from(first)
 
+    async def continue_from(self, catalog: ArchiveCatalog) -> ArchiveCatalog:
+        seen = {catalog.name}
+        while self._name == CHANGES and (following := await self._if_present(catalog.name, NEXT_INDEX)):
+            if following.name in seen:
+                break
+            catalog = await self._shortcut_from(following)
+            seen.add(catalog.name)
+        return await self._latest_intact(catalog)
 
-async def _read(fetch: Fetch, name: str, file: str) -> ArchiveCatalog:
-    hint = f"The store has other copies: give `{CHANGES}`, or its directory `{CHANGES}-…`, as the folder."
-    return decode_catalog(read_file(await fetch(name, file)) or b"", hint)
+    async def require_store(self) -> None:
+        for name, file in self._present[1:]:
+            with suppress(CtlError):  # a running archiver may have removed it
+                await self._fetch(name, file)
+                return
+        await self._fetch(*self._present[0])
 
+    async def _latest_intact(self, catalog: ArchiveCatalog) -> ArchiveCatalog:
+        found, damaged, tried = catalog.index_number, list[int](), set[int]()
+        while True:
+            untried = {each for known in (found, *damaged) for each in later_numbers(known)} - tried
+            if (number := max(untried, default=0)) <= found:
+                return catalog
+            tried.add(number)
+            try:
+                later = await self._if_present(catalog.name, numbered_index(number))
+            except BackupError as error:
+                if isinstance(error, NewerFormatError) or len(damaged) == DAMAGED_INDEXES_MAX:
+                    raise
+                damaged.append(number)
+                continue
+            if later is not None:
+                found = number
+                if later.open_segment >= catalog.open_segment:  # an earlier release may have gone further
+                    catalog = later
 
-async def _if_present(reading: Awaitable[ArchiveCatalog]) -> ArchiveCatalog | None:
-    """A failed fetch is the only sign of an absent file."""
-    try:
-        return await reading
-    except BackupError:
-        raise
-    except CtlError:
-        return None
+    async def _shortcut_from(self, first: ArchiveCatalog) -> ArchiveCatalog:
+        try:
+            return await self._read(first.name, INDEX)
+        except CtlError:
+            return first
+
+    async def _read(self, name: str, file: str) -> ArchiveCatalog:
+        hint = f"The store has other copies: give `{CHANGES}`, or its directory `{CHANGES}-…`, as the folder."
+        catalog = decode_catalog(read_file(await self._fetch(name, file)) or b"", hint)
+        self._present.append((name, file))
+        return catalog
+
+    async def _if_present(self, name: str, file: str) -> ArchiveCatalog | None:
+        try:
+            return await self._read(name, file)
+        except BackupError:
+            raise
+        except CtlError:
+            return None

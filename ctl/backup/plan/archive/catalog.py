@@ -24,6 +24,8 @@ INDEX = "index.json"
 SPARE_INDEX = "index-spare.json"
 NEXT_INDEX = "next.json"
 """In a store, the first index of the archive that has followed this one."""
+FIRST_INDEX = "first.json"
+"""In a store, the first index of its first archive."""
 DAMAGE = "damage.json"
 REPLACE_INDEX = f"Replace it with a current copy, or move `{CHANGES}` away. The backups do not depend on it."
 

@@ -100,11 +100,19 @@ class ArchiveIndex:
         for lost in self.starting_points:
             if lost.closes_gap and lost not in points and lost.time_ms > points[0].time_ms:
                 later = [each.time_ms for each in points if each.time_ms > lost.time_ms]
-                reason = f"the backup {lost.backup} is missing or damaged"
                 periods = _before(periods, lost.time_ms) + (
-                    _since(periods, later[0], reason) if later else ()
+                    _since(periods, later[0], _lost_text(lost)) if later else ()
                 )
         return replace(self, starting_points=points, periods=periods)
+
+    def lost_end(self, usable: Sequence[StartingPoint]) -> str:
+        """Why these starting points do not lead to the end of the log; empty if they do."""
+        later = (each for each in self.starting_points if usable and each.time_ms > usable[-1].time_ms)
+        return next((_lost_text(each) for each in later if each.closes_gap), "")
+
+
+def _lost_text(point: StartingPoint) -> str:
+    return f"the backup {point.backup} is missing or damaged"
 
 
 def _before(periods: Iterable[Period], time_ms: int) -> tuple[Period, ...]:

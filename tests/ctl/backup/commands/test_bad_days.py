@@ -402,7 +402,11 @@ def test_no_cut_goes_through_a_transaction_across_shards(
             wait_until(lambda: cluster.primary_of("a").call("GET", "a"))
             for number in range(6):
                 taken = ctl.json(
-                    "backup", str(tmp_path / str(number)), *seed, *["--from-replicas"] * (number % 2)
+                    "backup",
+                    str(tmp_path / str(number)),
+                    *seed,
+                    *["--from-replicas"] * (number % 2),
+                    status=None,
                 )
                 assert len(restored(tmp_path / str(number))) == 1 or "in part" in taken["notes"][0]
             with Archiver(tmp_path / "backups", *seed) as running:

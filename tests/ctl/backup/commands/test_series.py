@@ -168,6 +168,8 @@ def test_a_value_that_a_restore_changes_fails_the_test(
     assert f"{good[:10]}T{good[11:13]}" in taken[0]
     take(source, folder, "--keep-last", "2")
     assert good in backups(folder)
+    assert len(backups(folder)) == 3
+    take(source, folder, "--keep-last", "2")
     assert len(backups(folder)) == 2
 
 

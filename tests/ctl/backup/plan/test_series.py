@@ -70,7 +70,7 @@ def test_the_latest_tested_backup_is_kept_and_failed_ones_do_not_count() -> None
     series = daily(6)
     series[4] = taken(2, START, tested_at="then")
     series[1] = taken(5, START, failure="a checksum")
-    assert kept(series, Retention(last=2)) == [6, 4, 2]
+    assert kept(series, Retention(last=2)) == [6, 5, 4, 2]
     assert latest_good(series) == series[0]
     assert latest_good(series[1:]) == series[2]
     assert latest_good([]) is None

@@ -16,11 +16,14 @@ from archive_folders import (
     save_backup,
 )
 from ctl.backup.execute import schedule
+from ctl.backup.execute.archive.reader import open_archive
 from ctl.backup.execute.archive.writer import ArchiveSettings, open_writer
 from ctl.backup.execute.series import read_all, remove, write_record
 from ctl.backup.execute.store import ObjectStore
 from ctl.backup.plan.archive.index import StartingPoint
 from ctl.backup.plan.archive.lineage import Lineage
+from ctl.backup.plan.archive.times import parse_time
+from ctl.backup.plan.backup import BackupError
 from ctl.backup.plan.series import BackupStatus, Retention, ScheduleResult, series_of
 
 
@@ -115,6 +118,9 @@ async def test_no_backup_stands_in_for_one_that_closed_a_gap(folder: Path) -> No
         assert await restorable(folder) == [1, 2, 3, 4, 5, 6, 9, 10]
         remove(folder / saved.name)
         assert await restorable(folder) == [1, 2, 3, 4, 5, 6]
+        async with open_archive(folder, NO_STORE) as archive:
+            with pytest.raises(BackupError, match="at-9 is missing"):
+                parse_time("latest", 0, archive.index)
         await back_up(writer, folder)
     assert await restorable(folder) == [1, 2, 3, 4, 5, 6, 11]
 

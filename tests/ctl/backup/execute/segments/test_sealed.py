@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import itertools
 import json
 import shutil
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -177,3 +179,68 @@ async def test_the_stored_archive_of_an_earlier_release_is_read_and_continued(tm
     async with open_writer(folder, store, pytest.fail) as writer:
         await advance(writer)
     assert await restorable(tmp_path / "lost", store) == [1, 2, 3]
+
+
+async def fill(folder: Path, store: DirectoryStore, first: int, last: int) -> None:
+    """A new archive, with an index for each second."""
+    async with open_writer(folder, store, print) as writer:
+        await advance(writer, first - 1)
+        await back_up(writer, folder, store)
+        for _ in range(first, last):
+            await writer.upload()
+            await advance(writer)
+
+
+@pytest.mark.parametrize("is_removed", [False, True])
+async def test_no_restore_needs_a_file_that_is_uploaded_twice(tmp_path: Path, is_removed: bool) -> None:
+    store = DirectoryStore(root=tmp_path / "store")
+    await fill(tmp_path / "old", store, 1, 2)
+    await fill(tmp_path / "new", store, 5, 7)
+    for path in store.root.glob("*/index.json"):
+        path.unlink() if is_removed else path.write_bytes(b"{")
+    assert await restorable(tmp_path / "lost", store) == [5, 6, 7]
+
+
+@pytest.mark.parametrize(("torn", "last"), [(4, 3), (2, 4)])
+async def test_a_torn_index_hides_no_other(tmp_path: Path, torn: int, last: int) -> None:
+    store = DirectoryStore(root=tmp_path / "store", on_existing="skip")
+    await fill(tmp_path / "folder", store, 1, 4)
+    next(store.root.glob(f"*/index-*{torn}.json")).write_bytes(b"{")
+    assert (await restorable(tmp_path / "lost", store))[-1] == last
+
+
+@pytest.mark.parametrize("length", [1, 3, 99])
+async def test_an_outage_does_not_pass_for_the_end_of_the_archive(tmp_path: Path, length: int) -> None:
+    def fail(_verb: str) -> None:
+        if 0 <= next(requests) < length:
+            raise CtlError("service unavailable")
+
+    store = DirectoryStore(root=tmp_path / "store", on_existing="skip")
+    await fill(tmp_path / "old", store, 1, 2)
+    await fill(tmp_path / "new", store, 5, 7)
+    for start in range(15):
+        requests = itertools.count(-start)
+        with suppress(CtlError):
+            async with open_archive(tmp_path / "lost", replace(store, before=fail)) as archive:
+                assert archive.index.periods[-1].last_ms == 7000
+
+
+async def test_segments_stay_if_the_store_does_not_return_them(tmp_path: Path) -> None:
+    folder, root, warnings = tmp_path / "folder", tmp_path / "store", list[str]()
+    store = DirectoryStore(root=root, before=lambda _: shutil.rmtree(root, ignore_errors=True))
+    async with open_writer(folder, store, warnings.append) as writer:
+        await back_up(writer, folder)
+        await advance(writer)
+    assert await restorable(folder) == [1, 2]
+    assert "only in the folder" in warnings[0]
+
+
+async def test_a_segment_is_found_though_a_full_disk_kept_its_upload_out_of_the_index(tmp_path: Path) -> None:
+    folder, store = tmp_path / "folder", DirectoryStore(root=tmp_path / "store")
+    async with open_writer(folder, store, pytest.fail) as writer:
+        await back_up(writer, folder, store)
+        await advance(writer)
+        await writer.seal()
+        index = (folder / "changes/index.json").read_bytes()
+    (folder / "changes/index.json").write_bytes(index)
+    assert await restorable(folder, store) == [1, 2]

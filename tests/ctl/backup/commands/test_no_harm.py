@@ -1,0 +1,258 @@
+"""No run leaves less to recover than there was, and none reports a success that it has not checked."""
+
+from __future__ import annotations
+
+import shutil
+import time
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from archiving import Archiver, now_ms
+from ctl.backup.commands import check
+from ctl.backup.execute import series, take
+from ctl.backup.execute.fence import Fence
+from ctl.backup.execute.restore import run
+from ctl.backup.plan.series import BackupStatus
+from ctl.execute.lock import KEY
+from shoal.testing import Cluster, Server
+from waiting import wait_until
+
+pytestmark = pytest.mark.extended
+
+
+@pytest.fixture(scope="module")
+def shared() -> Iterator[tuple[Cluster, Cluster]]:
+    with (
+        Cluster(shards=1, replicas=0, config={"cluster-databases": 2}) as first,
+        Cluster(shards=2, replicas=0, config={"cluster-proxy-transactions": "yes"}) as second,
+    ):
+        yield first, second
+
+
+@pytest.fixture
+def source(shared: tuple[Cluster, Cluster]) -> Server:
+    shared[0].reset()
+    shared[0].nodes[0].call("SET", "key", "value")
+    return shared[0].nodes[0]
+
+
+@pytest.fixture
+def other(shared: tuple[Cluster, Cluster]) -> Server:
+    shared[1].reset()
+    return shared[1].primary_of("key")
+
+
+@pytest.fixture
+def folder(tmp_path: Path) -> Path:
+    return tmp_path / "backups"
+
+
+@pytest.fixture
+def store(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    root = tmp_path / "store"
+    monkeypatch.setenv("SHOAL_STORE_WITH", f'install -D "$BACKUP_FILE" "{root}/$BACKUP_NAME"')
+    monkeypatch.setenv("SHOAL_FETCH_WITH", f'cp "{root}/$BACKUP_NAME" "$BACKUP_FILE"')
+    monkeypatch.setenv("SHOAL_REMOVE_WITH", f'rm "{root}/$BACKUP_NAME"')
+    return root
+
+
+def back_up(ctl: Any, node: Server, folder: Path, *options: str, keep: int = 9, status: int = 0) -> Any:
+    """Returns the name of the backup, or else the error."""
+    options += ("--addr", node.address, "--keep-last", str(keep))
+    document = ctl.json("backup", str(folder), *options, status=status)
+    return document.get("name") or document["error"]
+
+
+def restore(ctl: Any, node: Server, folder: Path, *options: str, status: int = 0) -> str:
+    said = ctl("restore", str(folder), "--addr", node.address, "--yes", *options, status=status)
+    return " ".join(said.split())
+
+
+def names(folder: Path) -> set[str]:
+    return {each.name for each in series.read_all(folder)[0]}
+
+
+def test_a_check_that_is_itself_at_fault_costs_no_backup(
+    ctl: Any, source: Server, folder: Path, store: Path
+) -> None:
+    old = {back_up(ctl, source, folder) for _ in range(2)}
+    ctl("backup", "--verify", str(folder), "--fetch-with", 'echo access denied >"$BACKUP_FILE"', status=1)
+    back_up(ctl, source, folder)
+    assert {each.parent.name for each in store.glob("*/*.rdb")} > old
+    ctl("backup", "--verify", str(folder))
+
+
+def test_an_upload_to_the_wrong_place_removes_nothing(
+    ctl: Any, source: Server, folder: Path, store: Path
+) -> None:
+    old = back_up(ctl, source, folder, keep=1)
+    back_up(ctl, source, folder, "--store-with", f'cp "$BACKUP_FILE" {store}', keep=1, status=1)
+    assert (store / old / "shard-00.rdb").exists()
+    assert "1 key written" in restore(ctl, source, folder, "--replace")
+
+
+def test_another_clusters_backup_in_the_store_is_not_overwritten(
+    ctl: Any, source: Server, other: Server, folder: Path, store: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("ctl.backup.execute.schedule.name_at", lambda *_: "2026-07-01T030000Z")
+    file = store / back_up(ctl, source, folder) / "shard-00.rdb"
+    content = file.read_bytes()
+    assert "another cluster" in back_up(ctl, other, folder.with_name("other"), status=1)
+    assert file.read_bytes() == content
+
+
+def test_an_overwritten_backup_is_neither_verified_nor_restored(
+    ctl: Any, source: Server, other: Server, folder: Path, store: Path
+) -> None:
+    stored = store / back_up(ctl, source, folder)
+    shutil.rmtree(stored)
+    ctl("backup", str(stored), "--addr", other.address, SHOAL_STORE_WITH="")
+    assert "another backup" in restore(ctl, source, folder, "--replace", status=1)
+    ctl("backup", "--verify", str(folder), status=1)
+
+
+def test_a_backup_that_the_store_has_lost_does_not_count(
+    ctl: Any, source: Server, folder: Path, store: Path
+) -> None:
+    def good() -> list[bool]:
+        return [each["good"] for each in ctl.json("backup", "--list", str(folder), status=None)["backups"]]
+
+    first, second, third = (back_up(ctl, source, folder) for _ in range(3))
+    ctl("backup", "--verify", str(folder), "--fetch-with", "false", status=1)
+    assert good() == [True] * 3
+    shutil.rmtree(store / first)
+    (store / third / "shard-00.rdb").unlink()
+    ctl("backup", "--verify", str(folder), status=1)
+    assert good() == [False, True, False]
+    ctl("backup", "--verify", str(folder / second))
+    back_up(ctl, source, folder, keep=1)
+    assert len(names(folder)) == 1
+
+
+def test_a_check_during_an_upload_does_not_forget_the_upload(
+    ctl: Any, source: Server, folder: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def upload_first(*arguments: Any) -> None:
+        series.write_record(backup, BackupStatus(stored=True))
+        (backup / "shard-00.rdb").unlink()
+        verify(*arguments)
+
+    backup, verify = folder / back_up(ctl, source, folder), check.verify
+    monkeypatch.setattr(check, "verify", upload_first)
+    ctl("backup", "--verify", str(folder), status=None)
+    assert series.read_record(backup) == BackupStatus(stored=True)
+
+
+def test_a_weekly_backup_after_a_loss_keeps_the_one_before(
+    ctl: Any, source: Server, folder: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    source.call("MSET", "{a}1", 1, "{a}2", 2)
+    with monkeypatch.context() as patch:
+        patch.setattr(time, "time", lambda: now_ms() / 1000 - 7.01 * 86_400)
+        good = back_up(ctl, source, folder, keep=1)
+    source.call("DEL", "{a}1", "{a}2")
+    back_up(ctl, source, folder, keep=1)
+    assert good in names(folder)
+
+
+def test_an_emptied_database_is_a_loss(ctl: Any, source: Server, folder: Path) -> None:
+    source.call("COPY", "key", "key", "DB", 1)
+    good = back_up(ctl, source, folder, keep=1)
+    source.call("FLUSHDB")
+    back_up(ctl, source, folder, keep=1)
+    assert good in names(folder)
+
+
+def test_daily_retention_keeps_the_changes_of_the_first_day(ctl: Any, source: Server, folder: Path) -> None:
+    with Archiver(folder, "--addr", source.address, "--keep-daily", 7, "--every", "0.5s") as running:
+        source.call("FLUSHALL")
+        source.call("SET", "other", "refilled")
+        flushed_ms = running.moment()
+        wait_until(lambda: running.index().starting_points[-1].time_ms > flushed_ms)
+        finished = running.output.count("  backup  ")
+        wait_until(lambda: running.output.count("  backup  ") > finished)
+    restore(ctl, source, folder, "--before-flush", "--skip-existing")
+    assert source.call("GET", "key") == b"value"
+
+
+def test_a_restore_names_the_later_backups_that_it_passes_over(
+    ctl: Any, source: Server, folder: Path
+) -> None:
+    _, damaged = (back_up(ctl, source, folder) for _ in range(2))
+    (folder / damaged / "shard-00.rdb").write_bytes(b"")
+    ctl("backup", "--verify", str(folder), status=1)
+    ctl("backup", str(folder / "by-hand"), "--addr", source.address)
+    said = restore(ctl, source, folder, "--replace")
+    assert (damaged in said, "by-hand" in said) == (True, True)
+
+
+def test_the_end_of_a_stopped_archive_is_not_the_latest_data(ctl: Any, source: Server, folder: Path) -> None:
+    with Archiver(folder, "--addr", source.address) as running:
+        running.stop()
+    source.call("SET", "key", "later")
+    later = back_up(ctl, source, folder)
+    assert later in restore(ctl, source, folder, "--at", "latest", "--replace")
+
+
+def test_a_backup_of_another_cluster_leaves_the_archive_alone(
+    ctl: Any, source: Server, other: Server, folder: Path
+) -> None:
+    with Archiver(folder, "--addr", source.address) as running:
+        running.stop()
+    segments = set(folder.glob("changes/*.log"))
+    back_up(ctl, other, folder, "--store-with", "true")
+    assert set(folder.glob("changes/*.log")) == segments
+
+
+def test_a_restore_says_that_the_keys_at_risk_are_another_clusters(
+    ctl: Any, source: Server, other: Server, folder: Path
+) -> None:
+    back_up(ctl, source, folder)
+    for node, warns in ((source, False), (other, False), (other, True)):
+        assert ("another cluster" in restore(ctl, node, folder, "--replace")) == warns
+
+
+@pytest.mark.parametrize("options", [(), ("--skip-existing",)])
+def test_a_restore_fails_if_a_primary_loses_its_keys_meanwhile(
+    ctl: Any, source: Server, folder: Path, monkeypatch: pytest.MonkeyPatch, options: tuple[str, ...]
+) -> None:
+    async def load_and_crash(*arguments: Any) -> None:
+        await load(*arguments)
+        victim.kill()
+        victim.restart()
+
+    with Cluster(shards=2, replicas=0, config={"appendonly": "no"}) as cluster:
+        key = next(each for each in "ab" if cluster.primary_of(each) != cluster.primary_of(KEY))
+        victim, load = cluster.primary_of(key), run.load_source
+        source.call("FLUSHALL")
+        source.call("SET", key, "value", "EX", 86_400)
+        back_up(ctl, source, folder)
+        monkeypatch.setattr(run, "load_source", load_and_crash)
+        assert "run the same restore again" in restore(ctl, victim, folder, *options, status=1)
+
+
+def test_the_lock_of_another_ctl_does_not_fail_a_restore_test(ctl: Any, source: Server, folder: Path) -> None:
+    source.call("SET", KEY, "held", "EX", 600)
+    back_up(ctl, source, folder, "--test-restore")
+
+
+def test_a_backup_that_may_split_a_transaction_fails_and_replaces_no_exact_one(
+    ctl: Any, other: Server, folder: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    @asynccontextmanager
+    async def fenced(*_: object) -> AsyncIterator[Fence]:
+        yield fence
+
+    fence = Fence()
+    monkeypatch.setattr(take, "fenced", fenced)
+    monkeypatch.setattr(take, "CUT_ATTEMPTS", 1)
+    exact = back_up(ctl, other, folder, keep=1)
+    fence.failure = "a node was slow"
+    for _ in range(2):
+        assert {exact, back_up(ctl, other, folder, keep=1, status=1)} == names(folder)
+    ctl("backup", str(single := folder.with_name("single")), "--addr", other.address, status=1)
+    assert "in part" in restore(ctl, other, single)
