@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import struct
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -12,7 +11,7 @@ import hiredis
 import pytest
 
 from connections import raw_client
-from preloaded import preloaded
+from preloaded import SHIFTED_CLOCK, SharedNumber, preloaded
 from waiting import wait_until
 
 pytestmark = pytest.mark.extended
@@ -21,44 +20,14 @@ HOUR_S = 3600
 HOUR_MS = 1000 * HOUR_S
 DAY_S = 24 * HOUR_S
 
-SHIFTED_CLOCK = r"""
-#include <fcntl.h>
-#include <stdint.h>
-#include <stdlib.h>
-#include <sys/mman.h>
-#include <sys/syscall.h>
-#include <time.h>
-#include <unistd.h>
-
-static volatile int64_t *shift_s;
-
-__attribute__((constructor)) static void map_shift(void) {
-    int fd = open(getenv("CLOCK_SHIFT"), O_RDONLY);
-    shift_s = mmap(NULL, sizeof *shift_s, PROT_READ, MAP_SHARED, fd, 0);
-    close(fd);
-}
-
-int clock_gettime(clockid_t clock, struct timespec *now) {
-    int result = syscall(SYS_clock_gettime, clock, now);
-    if (clock == CLOCK_REALTIME && shift_s) now->tv_sec += *shift_s;
-    return result;
-}
-"""
-
 
 @pytest.fixture
 def set_clock(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[[int], None]:
     """Sets the wall clock of the nodes that the test starts: so many seconds ahead of ours."""
-    shift = tmp_path / "shift"
-    shift.write_bytes(bytes(8))
+    shift = SharedNumber(tmp_path / "shift")
     monkeypatch.setenv("LD_PRELOAD", preloaded(SHIFTED_CLOCK, tmp_path))
-    monkeypatch.setenv("CLOCK_SHIFT", str(shift))
-
-    def set_to(ahead_s: int) -> None:
-        with shift.open("r+b") as file:
-            file.write(struct.pack("q", ahead_s))
-
-    return set_to
+    monkeypatch.setenv("CLOCK_SHIFT", str(shift.path))
+    return shift.set
 
 
 def info(client: Any) -> dict[str, str]:
