@@ -1,4 +1,7 @@
-"""A restore to a moment at which clients write and slots move loses no key, and is as exact as promised."""
+"""A restore to a moment at which clients write and slots move loses no key, and is as exact as promised.
+
+Neither it nor a backup has half of a transaction across shards.
+"""
 
 from __future__ import annotations
 
@@ -6,9 +9,10 @@ import os
 import threading
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
+from functools import partial
 from itertools import cycle, pairwise
 from pathlib import Path
 from random import Random
@@ -22,7 +26,7 @@ from random_commands.data_set import Location
 from waiting import PACE_S, wait_until
 from whole_cluster.deployment import Deployment
 from whole_cluster.effects import Effects
-from whole_cluster.operator import Operator
+from whole_cluster.operator import CtlFailedError, Operator
 from whole_cluster.scenario import Setup
 from whole_cluster.session import Session
 
@@ -31,6 +35,20 @@ DATABASES = (0, 1)
 TAGS = [b"{%d}" % number for number in range(8)]
 KEYS = [b"%s%d" % (tag, number) for number in range(100) for tag in TAGS]
 MOVING_SLOTS = {database_slot(1), *map(key_slot, TAGS[:6])}
+
+
+@contextmanager
+def writing(write: Callable[[int, threading.Event], None], arguments: Iterable[int]) -> Iterator[None]:
+    """Runs `write` in a thread for each argument. Its event is set when the block ends."""
+    ended = threading.Event()
+    with ThreadPoolExecutor() as pool:
+        writers = [pool.submit(write, each, ended) for each in arguments]
+        try:
+            yield
+        finally:
+            ended.set()
+    for writer in writers:
+        writer.result()
 
 
 class Counters:
@@ -44,19 +62,7 @@ class Counters:
             with deployment.connect(deployment.proxy_port, ("SELECT", database)) as cluster:
                 cluster.ask([("SET", key, 0) for key in KEYS])
 
-    @contextmanager
-    def counting(self) -> Iterator[None]:
-        ended = threading.Event()
-        with ThreadPoolExecutor() as pool:
-            writers = [pool.submit(self._count, database, ended) for database in DATABASES]
-            try:
-                yield
-            finally:
-                ended.set()
-        for writer in writers:
-            writer.result()
-
-    def _count(self, database: int, ended: threading.Event) -> None:
+    def count(self, database: int, ended: threading.Event) -> None:
         keys = cycle(KEYS[: 3 * len(TAGS)])
         with closing(Session(self._deployment, Random(0), "default", False, database, 2)) as session:
             while not ended.wait(PACE_S):
@@ -126,7 +132,7 @@ def test_restores_during_reshards(certificates: Path, tmp_path: Path, is_atomic:
     operator, rng = Operator(deployment, tmp_path), Random(0)
     with deployment.running():
         counters = Counters(deployment)
-        with counters.counting(), operator.archiver as archiver:
+        with writing(counters.count, DATABASES), operator.archiver as archiver:
             first_ms = archiver.moment()
             caught = reshard_repeatedly(operator, first_ms, is_atomic=is_atomic)
         checkpoints, periods = checkpoints_since(archiver, 0), archiver.index().periods
@@ -136,3 +142,47 @@ def test_restores_during_reshards(certificates: Path, tmp_path: Path, is_atomic:
             last = [each for each in checkpoints if each.time_ms <= time_ms][-1]
             for at, value in restored(operator, archiver.folder, time_ms).items():
                 assert value in counters.possible(at, last.time_ms - last.within_ms, time_ms), (at, last)
+
+
+def transfer(deployment: Deployment, seed: int, ended: threading.Event) -> None:
+    """One account pays all the others, so every shard takes part and the total stays 0."""
+    rng = Random(seed)
+    with closing(Session(deployment, rng, "default", True, 0, 2)) as session:
+        while not ended.is_set():
+            payer, amount = rng.choice(TAGS), rng.randrange(1, 1_000_000)
+            payments = [("DECRBY", payer, amount * len(TAGS)), *(("INCRBY", each, amount) for each in TAGS)]
+            assert session.send(payer, ("MULTI",), *payments, ("EXEC",))[-1].startswith(b"*")
+
+
+def restored_balances(operator: Operator, *origin: object) -> list[int]:
+    with operator.deployment.connect(operator.deployment.proxy_port) as cluster:
+        cluster.call("FLUSHALL")
+        operator.ctl("restore", *origin, "--yes")
+        return [int(each) for each in cluster.call("MGET", *TAGS)]
+
+
+@pytest.mark.extended
+def test_transfers_across_shards_keep_their_total(certificates: Path, tmp_path: Path) -> None:
+    def back_up() -> Path | None:
+        """On a busy machine, a backup may give up the clean cut and say so."""
+        directory = tmp_path / f"backup-{now_ms()}"
+        try:
+            said = operator.ctl("backup", directory)
+        except CtlFailedError as failed:
+            if "in part" not in (said := str(failed)):
+                raise
+        return None if "in part" in said else directory
+
+    deployment = Deployment(Setup(replicas=0, archive="1d"), Effects(0), certificates, tmp_path / "run.log")
+    operator = Operator(deployment, tmp_path)
+    with deployment.running():
+        assert len({deployment.cluster.primary_of(each).port for each in TAGS}) == deployment.setup.shards
+        with writing(partial(transfer, deployment), range(2)):
+            wait_until(lambda: deployment.cluster.primary_of(TAGS[0]).call("EXISTS", TAGS[0]))
+            backups = [wait_until(back_up, "a backup is cut cleanly") for _ in range(2 * MOMENTS)]
+            with operator.archiver as archiver:
+                times = [as_argument(archiver.moment()) for _ in range(MOMENTS)]
+        for origins in ([(each,) for each in backups], [(archiver.folder, "--at", each) for each in times]):
+            balances = [restored_balances(operator, *each) for each in origins]
+            assert not any(map(sum, balances)), (origins, balances)
+            assert balances[0] != balances[-1], "no transfer ran meanwhile"
