@@ -67,6 +67,7 @@ that the clients keep their speed.
 NODE_RUN = [
     "tests/compat",
     "tests/random",
+    "--ignore=tests/random/test_no_harm.py",  # it tests ctl
     "tests/integration/proxy",
     "tests/integration/test_bus_messages.py",
     "tests/integration/test_search.py",

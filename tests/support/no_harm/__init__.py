@@ -1,0 +1,1 @@
+"""Imports, backups, archives and restores under faults: see tests/random/README.md."""
