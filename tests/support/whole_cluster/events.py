@@ -10,7 +10,7 @@ from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import replace
 from functools import partial, reduce
 from itertools import chain
-from operator import or_
+from operator import CtlFailedError, or_
 from random import Random
 from typing import NamedTuple
 
@@ -212,7 +212,12 @@ class Action:
 
     def backup(self) -> None:
         options = self._rng.choice(((), ("--from-replicas",))) if self._deployment.setup.replicas else ()
-        self._operator.change("backup", self._operator.directory / f"backup-{time.monotonic_ns()}", *options)
+        directory = self._operator.directory / f"backup-{time.monotonic_ns()}"
+        try:
+            self._operator.change("backup", directory, *options)
+        except CtlFailedError as error:
+            if "may hold part of a transaction" not in str(error):  # starved nodes outlast every fence
+                raise
 
     def save(self) -> None:
         """A node refuses if it is already saving."""
