@@ -128,15 +128,18 @@ class Import(FollowingJob):
         """Once the source has lost keys, a resumed import removes none, not even those deleted before."""
         has_only_copy = bool(self._arrived.keys() & self.source.lost.keys())
         kept = self._arrived.keys() | self.source.lost.keys() if has_only_copy else self.source.lost.keys()
-        surplus = set(kept).difference(*states)
+        surplus = kept - states[-1].keys()
         return differences({key: copy[key] for key in copy.keys() - surplus}, states, self._shift_ms)
 
     def _require_no_loss(self, copy: Data) -> None:
         """What has arrived stays, and only grows, unless a client has deleted it."""
-        for key in self._arrived.keys() & (self.source.data | self.source.lost).keys():
+        written = self.source.data | self.source.lost
+        for key in copy.keys() & written.keys():
+            assert written[key].extends(copy[key]), f"{key} is {copy[key]}, which the source never had"
+        for key in self._arrived.keys() & written.keys():
             old, new = self._arrived[key], copy.get(key)
             assert new, f"the imported {key} is gone"
-            assert b"".join(new.parts).startswith(b"".join(old.parts)), f"{key} was {old}, and is {new}"
+            assert new.extends(old), f"{key} was {old}, and is {new}"
         self._arrived = copy
 
 

@@ -27,6 +27,9 @@ class Value(NamedTuple):
     parts: tuple[bytes, ...] = ()
     expires_ms: int = -1
 
+    def extends(self, earlier: Value) -> bool:
+        return self.kind == earlier.kind and b"".join(self.parts).startswith(b"".join(earlier.parts))
+
     def __repr__(self) -> str:
         content = b"".join(self.parts)
         return (
