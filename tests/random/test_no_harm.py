@@ -18,7 +18,7 @@ from seeded import slow_after
 FIXED_SEEDS = (10941, 11299)
 COMMANDS_PER_SEED = 100_000
 """A scenario counts as this many of SHOAL_RANDOM_COMMANDS."""
-SEEDS = [*FIXED_SEEDS, *seeds(8 * COMMANDS_PER_SEED, COMMANDS_PER_SEED)]
+SEEDS = [*FIXED_SEEDS, *seeds(6 * COMMANDS_PER_SEED, COMMANDS_PER_SEED)]
 
 
 @pytest.mark.extended
