@@ -10,7 +10,7 @@ from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import replace
 from functools import partial, reduce
 from itertools import chain
-from operator import CtlFailedError, or_
+from operator import or_
 from random import Random
 from typing import NamedTuple
 

@@ -41,7 +41,7 @@ from ctl.execute.gather import gather
 from ctl.execute.lock import KEY, locked
 from ctl.execute.rdb import READ_BYTES, Cutter, Entry
 from ctl.execute.routes import SlotRouter
-from ctl.execute.steady_time import steady_ms
+from ctl.execute.steady_time import steady_ms, steady_us
 from ctl.execute.users import shared_users
 from ctl.snapshot import Address, ClusterSnapshot
 from ctl.text import count
@@ -245,7 +245,7 @@ async def verify_counts(
         if outcome.restored and (replaced := replaced_primaries(before, snapshot)):
             raise CtlError(f"{replaced[0]} restarted or failed over, and may have lost restored keys")
         return
-    times_us = (view.info.get("server_time_usec") or time.time_ns() // 1000 for view in snapshot.views)
+    times_us = (view.info.get("server_time_usec") or steady_us() for view in snapshot.views)
     expired = loader.possibly_expired(max(map(int, times_us)) // 1000)
     if not outcome.restored - expired <= outcome.keys_in_cluster <= outcome.restored:
         raise CtlError(
