@@ -185,7 +185,7 @@ cdef class Stream(Held):
         to_first(&cursor.position)
         while cursor.position.chunk < stream.nodes.size:
             node = <const Node*> entry_at(&stream.nodes, &cursor.position)
-            assert node.live and removed_in(node) >= 0
+            assert removed_in(node) >= (not node.live)  # as in Redis, MINID can leave only removed entries
             live += node.live
             move_on(&stream.nodes, &cursor.position)
         assert live == stream.length
