@@ -2,24 +2,27 @@
 
 from __future__ import annotations
 
+import random
 import socket
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 
 import pytest
 import redis
 
+from random_commands import large_collections
 from shoal.testing import Cluster, Node
 from waiting import wait_until
 
 pytestmark = pytest.mark.extended
 
-LENGTH = 5000
-KEYS = [f"list:{number}" for number in range(12)]
+LENGTH = 200_000
+KEYS = [f"string:{number}" for number in range(12)]
 
 
 def fill(client):
     for key in KEYS:
-        client.rpush(key, *range(LENGTH))
+        client.set(key, b"x" * LENGTH)
 
 
 def begin_save(node):
@@ -33,24 +36,24 @@ def end_save(node):
     assert b"rdb_last_bgsave_status:ok" in node.call("INFO", "persistence")
 
 
-def push_in_every_way(client):
+def append_in_every_way(client):
     def in_pipeline(keys, *, transaction):
         pipeline = client.pipeline(transaction=transaction)
         for key in keys:
-            pipeline.llen(key).rpush(key, "new").llen(key)
+            pipeline.strlen(key).append(key, "y").strlen(key)
         assert pipeline.execute() == [LENGTH, LENGTH + 1, LENGTH + 1] * len(keys)
 
     with ThreadPoolExecutor(3) as pool:
         jobs = [
             pool.submit(in_pipeline, KEYS[:5], transaction=True),
             pool.submit(in_pipeline, KEYS[5:10], transaction=False),
-            pool.submit(client.eval, "return redis.call('RPUSH', KEYS[1], 'new')", 1, KEYS[10]),
+            pool.submit(client.eval, "return redis.call('APPEND', KEYS[1], 'y')", 1, KEYS[10]),
         ]
     for job in jobs:
         job.result()
     with socket.create_connection(("127.0.0.1", client.get_connection_kwargs()["port"])) as hangs_up:
-        hangs_up.sendall(f"RPUSH {KEYS[11]} new\r\n".encode())
-    wait_until(lambda: {client.llen(key) for key in KEYS} == {LENGTH + 1})
+        hangs_up.sendall(f"APPEND {KEYS[11]} y\r\n".encode())
+    wait_until(lambda: {client.strlen(key) for key in KEYS} == {LENGTH + 1})
 
 
 @pytest.mark.parametrize("workers", [1, 2])
@@ -61,10 +64,51 @@ def test_the_writes_run_and_the_file_has_none_of_them(workers):
     ):
         fill(client)
         begin_save(node)
-        push_in_every_way(client)
+        append_in_every_way(client)
         end_save(node)
         node.call("DEBUG", "RELOAD", "NOSAVE")
-        assert {client.llen(key) for key in KEYS} == {LENGTH}
+        assert {client.strlen(key) for key in KEYS} == {LENGTH}
+
+
+def test_workers_change_large_collections_side_by_side():
+    def change(key):
+        rng = random.Random(key)
+        for _ in range(20):
+            with suppress(redis.ResponseError):  # RENAME of a missing key
+                client.execute_command(*large_collections.changed(rng, key)[0])
+
+    with (
+        Node(config={"worker-threads": 4, "busy-reply-threshold": 600_000}) as node,
+        redis.Redis.from_url(node.url, socket_timeout=60) as client,
+        ThreadPoolExecutor(5) as pool,
+    ):
+        for key in large_collections.CHANGES:
+            for request in large_collections.created(key):
+                node.call(*request)
+        digest = node.call("DEBUG", "DIGEST")
+        begin_save(node)
+        list(pool.map(change, large_collections.CHANGES))
+        end_save(node)
+        assert node.call("DEBUG", "DIGEST") != digest
+        node.call("DEBUG", "RELOAD", "NOSAVE")
+        assert node.call("DEBUG", "DIGEST") == digest
+
+
+def test_the_old_parts_of_a_large_hash_evict_nothing_and_are_freed():
+    def write_fields(letter):
+        for start in range(0, 4000, 20):
+            client.hset("hash", mapping=dict.fromkeys(range(start, start + 20), letter * 2000))
+
+    with Node() as node, redis.Redis.from_url(node.url, socket_timeout=60) as client:
+        write_fields("a")
+        limit_bytes = client.info()["used_memory"] + (4 << 20)
+        node.call("CONFIG", "SET", "maxmemory", limit_bytes, "maxmemory-policy", "allkeys-random")
+        begin_save(node)
+        write_fields("b")
+        assert client.info()["current_cow_size"] > 4000 * 2000
+        end_save(node)
+        wait_until(lambda: client.info()["used_memory"] < limit_bytes)
+        assert (client.hlen("hash"), client.info()["evicted_keys"]) == (4000, 0)
 
 
 def test_info_names_the_snapshot_as_the_reason_why_waiting_writes_stop_the_workers():
@@ -77,7 +121,7 @@ def test_info_names_the_snapshot_as_the_reason_why_waiting_writes_stop_the_worke
             client.flushall()
             fill(client)
             begin_save(node)
-            push_in_every_way(client)
+            append_in_every_way(client)
             end_save(node)
             threads = client.info("threads")
             assert threads["exclusive_usec_mode"] == 0
@@ -115,7 +159,7 @@ def test_through_a_proxy_port_while_primaries_and_replicas_save():
         wait_until(are_replicas_current)
         for node in cluster.nodes:
             begin_save(node)
-        push_in_every_way(client)
+        append_in_every_way(client)
         wait_until(are_replicas_current)
         for node in cluster.nodes:
             end_save(node)

@@ -5,6 +5,7 @@ The slow tests share SHOAL_RANDOM_COMMANDS among them.
 
 from __future__ import annotations
 
+import random
 from collections.abc import Callable, Iterable
 from contextlib import closing
 from functools import partial
@@ -12,7 +13,8 @@ from functools import partial
 import pytest
 
 from programs import program
-from random_commands.clients import CHECKPOINT, Turn
+from random_commands import large_collections
+from random_commands.clients import CHECKPOINT, WRITER, Turn
 from random_commands.copies import compare
 from random_commands.crowd import TEAMS, Crowd
 from random_commands.data_set import DataSet, read_data_set
@@ -98,6 +100,23 @@ def test_slot_migrations(
         return [turn for turn in turns if not flushes(turn.requests)]
 
     run(Search(Migrating, config), numbers, turns_of, report_count)
+
+
+@pytest.mark.parametrize(
+    ("config", "numbers"),
+    [extended({}, [1], id="short"), slow(WORKERS, long_run(0.05), id="long with workers")],
+)
+def test_large_collections(report_count: Count, config: Config, numbers: Iterable[int]) -> None:
+    def turns_of(seed: int) -> list[Turn]:
+        rng, turns, keys = random.Random(seed), [], list(large_collections.CHANGES)
+        for kind in KINDS:
+            turns += [Turn(WRITER, large_collections.created(key)) for key in keys]
+            turns += [Turn(WRITER, large_collections.changed(rng, key)) for key in keys]
+            turns.append(Turn(SNAPSHOT, [[PRIMARY, kind, HELD_US]]))
+            turns += [Turn(WRITER, large_collections.changed(rng, key)) for key in keys * 6]
+        return turns
+
+    run(Search(Snapshotting, config), numbers, turns_of, report_count)
 
 
 @pytest.mark.parametrize("numbers", [extended([4, 5], id="short"), slow(long_run(0.1, 12_000), id="long")])

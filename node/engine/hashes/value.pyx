@@ -20,14 +20,15 @@ from node.engine.core.memory cimport Progress, allocate, free
 from node.engine.core.records cimport (
     STRING, VALUE, changed_record, free_record, new_record, timed_record,
 )
+from node.engine.core.shadows cimport Shadow, kept_copy, register_shadow, shadow_of, share_buckets, unshare_record
 from node.engine.core.table cimport (
     close_some, defragment_entry, find, hash_of, insert, next_entry_to_move, open_table, put_back, record_at, records_bytes,
     replace, store_at, table_bytes, take,
 )
 from node.engine.core.values cimport register_type
 from node.engine.core.ranking cimport (
-    Entry, add_entry, close_chunks, defragment_ranked, defragment_ranking, fill, rank_of, ranking_bytes, sort_entries,
-    take_entry,
+    Chunk, Entry, add_entry, close_chunks, defragment_ranked, defragment_ranking, entry_of, fill, rank_of, ranking_bytes,
+    sort_entries, take_entry,
 )
 from node.engine.core.templates cimport HAS_TEMPLATE, head_of, names_of, template_of
 from node.engine.hashes.packed cimport (
@@ -136,9 +137,18 @@ cdef bint set_field(
     return is_new
 
 
+cdef inline void _unshare(BigHash* hash, const char* name, size_t size, bint needs_value) noexcept nogil:
+    """Call before a field is added, changed or removed: see shadows.pyx."""
+    cdef Shadow* shadow = shadow_of(&hash.head)
+    cdef char* copy = NULL if shadow == NULL else unshare_record(shadow, &hash.table, name, size, needs_value)
+    if copy != NULL and copy[0] & TIMED:
+        entry_of(&hash.expiring, copy, <double> expiry_of(copy)).record = copy
+
+
 cdef bint _set_big(
     BigHash* hash, const char* name, size_t size, const char* text, size_t text_size, bint keeps_expiry
 ) noexcept nogil:
+    _unshare(hash, name, size, False)
     cdef uint64_t hashed = hash_of(name, size)
     cdef uint64_t* entry = find(&hash.table, name, size, hashed)
     cdef int64_t expire_at_ms
@@ -162,6 +172,7 @@ cdef bint remove_field(Key* key, const char* name, size_t size) noexcept nogil:
     if not is_big(key.record):
         return remove_packed(key, name, size)
     hash, hashed = big_hash(key.record), hash_of(name, size)
+    _unshare(hash, name, size, False)
     entry = find(&hash.table, name, size, hashed)
     if entry == NULL:
         return False
@@ -182,6 +193,7 @@ cdef void set_field_expiry(Key* key, const char* name, size_t size, int64_t expi
             set_packed_expiry(key, place.position, expire_at_ms)
         return
     hash = big_hash(key.record)
+    _unshare(hash, name, size, True)
     entry = find(&hash.table, name, size, hash_of(name, size))
     record = record_at(entry)
     if record[0] & TIMED:
@@ -280,6 +292,16 @@ cdef Value* _copy(const Value* value) noexcept nogil:
     return &other.head
 
 
+cdef void _fill_shadow(Shadow* shadow) noexcept nogil:
+    """Of the ranking, encoders need only the earliest expiry time."""
+    cdef BigHash* old = <BigHash*> shadow.old
+    cdef Chunk first
+    share_buckets(shadow, &old.table)
+    if old.expiring.count:
+        first = Chunk(<Entry*> kept_copy(shadow, entries_of(old.expiring.chunks), sizeof(Entry)), 0, 1, 1)
+        old.expiring = Ranking(<Chunk*> kept_copy(shadow, &first, sizeof(first)), 1, 1, 1)
+
+
 cdef bint _free(void* value, size_t* at) noexcept nogil:
     cdef BigHash* hash = <BigHash*> value
     if close_chunks(&hash.expiring) or close_some(&hash.table, at):
@@ -309,3 +331,4 @@ hash_type.free = _free
 hash_type.defragment = _defragment
 hash_type.due_ms = next_expiry
 register_type(&hash_type, SMALL_HASH)
+register_shadow(&hash_type, sizeof(BigHash), _fill_shadow, NULL)

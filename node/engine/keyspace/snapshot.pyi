@@ -8,6 +8,7 @@ class KeySnapshot:
     key_count: int
     keys_done: int
     room_bytes: int
+    shadow_bytes_max: int
     is_frozen: bool
 
     def __init__(

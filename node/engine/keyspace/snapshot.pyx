@@ -3,10 +3,14 @@
 
 The snapshot starts by flipping the mark of each table, which makes all its keys *pending* (table.pxd). A walk then
 encodes the pending keys and flips their marks. Code that is about to change a key calls `preserve`, which does the
-same out of turn. So each key is encoded once, and no data is copied.
+same out of turn. So each key is encoded once.
 
 The walk writes a big value in steps. The key stays pending until the last one, so that `preserve` can finish it.
 Nothing may interrupt a value in the output, so keys that are preserved meanwhile are *set aside*, to follow it.
+
+A large collection gets a *shadow* instead (shadows.pyx), when the walk or a write first comes to it. Its key is then no
+longer pending, and the shadow is encoded before the walk goes on. Writes wait for it only while the shadows keep more
+than `shadow_bytes_max`.
 
 The snapshot owns a reference to each table that it has yet to walk, so it is not affected when a database is
 flushed or swapped, or loses a slot. Such *dropped* tables are walked first, to free their memory.
@@ -19,16 +23,19 @@ from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport int64_t
 from libc.string cimport memmove
 
+from node.base.atomics cimport peek_int64
 from node.base.clock cimport now_ns
-from node.base.parallel cimport Mutex, lock, pthread_mutex_init, unlock
+from node.base.parallel cimport Mutex, is_parallel, lock, pthread_mutex_init, unlock
 from node.engine.core.buffer cimport append, close
 from node.engine.core.memory cimport allocate, free, prefetch
 from node.engine.core.records cimport (
     KIND, TYPE, big_value, changed_record, free_record, is_big, key_bytes, key_of, record_bytes, share_value, value_bytes, value_of,
 )
+from node.engine.core.shadows cimport Shadow, can_shadow, close_shadow, open_shadow, shadow_of
 from node.engine.core.table cimport (
     HAS_CHANGED, MARK, WILL_BE_FREED, Bucket, Preserver, bucket_of, find, find_hashed, hash_of, is_pending, record_at,
 )
+from node.engine.core.values cimport Value, shared
 from node.engine.files.value cimport close_saving, is_large
 from node.engine.keyspace.database cimport Keyspace
 from node.engine.keyspace.partition cimport release_table, share_table
@@ -38,6 +45,8 @@ cdef enum:
     FORCED_WORK_MAX = 256 << 10  # that writes may force between two calls of `take`: see `Saving.work`
     CHEAP_BYTES = 1024  # encoding such a record costs little more than the write itself
     KEPT_BYTES = 2 << 20  # of an empty buffer
+    SHADOW_BYTES = 32 << 20
+    FEW_SHADOWS = 256  # more do not wait for the reader
     BATCH_KEYS = 16  # that are prefetched together
     LINE_BYTES = 64
     FETCHED_LINES = 4  # of a record
@@ -59,6 +68,7 @@ cdef struct OwnedKey:  # with a big value
     char* record  # a copy, which has a reference to the value; NULL: no key
     Source* source
     Table* table  # in which the key is pending, or NULL
+    Shadow* shadow  # whose old value the record has, or NULL
 
 
 cdef struct WantedKey:  # a write waits for it
@@ -106,6 +116,9 @@ cdef class KeySnapshot:
     cdef Saving _main, _aside
     cdef OwnedKey _current  # half-written
     cdef Buffer _removed  # of OwnedKey: large values whose keys are gone
+    cdef Buffer _shadowed  # of OwnedKey
+    cdef int64_t _shadow_bytes
+    cdef bint _shadows_dropped_value
     cdef Buffer _wanted  # of WantedKey
     cdef size_t _forced_work
     cdef bint _is_aside_taken  # some of what follows the current value
@@ -113,7 +126,7 @@ cdef class KeySnapshot:
     cdef bint _is_cancelled, _has_missed_change
     cdef readonly bint is_frozen
     cdef readonly size_t key_count, keys_done
-    cdef public Py_ssize_t room_bytes
+    cdef public Py_ssize_t room_bytes, shadow_bytes_max
 
     def __init__(self, databases, Encoder encoder not None, slots=None, bint is_frozen=False):
         cdef list filled = [each for each in databases if each.count]
@@ -122,7 +135,7 @@ cdef class KeySnapshot:
         cdef Py_ssize_t number, at
         self._encoder, self.is_frozen, self._value_end, self.room_bytes = encoder, is_frozen, -1, KEPT_BYTES
         self._main.compresses, self._main.reader, self._main.in_steps = encoder.compresses, encoder.reader, True
-        self._aside = self._main
+        self._aside, self.shadow_bytes_max = self._main, SHADOW_BYTES
         self._sources = <Source*> allocate((len(filled) + 1) * sizeof(Source))
         for number, database in enumerate(filled):
             self._sources[number] = Source(Preserver(_preserve), <void*> self, database.index, database.count, len(database.expiries))
@@ -154,25 +167,43 @@ cdef class KeySnapshot:
     @property
     def goes_on(self):
         """Whether more steps are needed."""
-        return self._next_table < self._table_count or self._current.record != NULL or self._removed.size != 0
+        return self._next_table < self._table_count or self._current.record != NULL or self._removed.size + self._shadowed.size != 0
 
     @property
     def is_urgent(self):
-        """Whether there are large values that writes wait for, or it `holds_dropped_data`."""
+        """Whether there are large values that writes wait for or soon will, or it `holds_dropped_data`."""
+        self._look_for_dropped_values()
+        return self._is_urgent()
+
+    cdef inline bint _is_urgent(self) noexcept nogil:
+        if self._shadow_bytes > self.shadow_bytes_max // 2 or self._shadowed.size > FEW_SHADOWS * sizeof(OwnedKey):
+            return True
         return self._wanted.size != 0 or self._holds_dropped_data()
 
     @property
     def holds_dropped_data(self):
         """Whether it keeps tables or large values in memory that the databases no longer have."""
+        if not is_parallel:
+            self._look_for_dropped_values()
         lock(&_mutex)
         cdef bint holds = self._holds_dropped_data()
         unlock(&_mutex)
         return holds
 
     cdef inline bint _holds_dropped_data(self) noexcept nogil:
-        if self._current.record != NULL and self._current.table == NULL and not self.is_frozen:
+        if self._current.record != NULL and self._current.table == NULL and self._current.shadow == NULL and not self.is_frozen:
+            return True
+        if self._shadows_dropped_value or peek_int64(&self._shadow_bytes) > self._buffered_shadow_bytes_max():
             return True
         return self._removed.size != 0 or self._next_table < self._dropped_end or self._has_new_dropped
+
+    cdef void _look_for_dropped_values(self) noexcept nogil:
+        """A key with a shadow is not pending, so nothing reports its removal."""
+        cdef size_t at
+        cdef const Shadow* current = NULL if self._current.record == NULL else self._current.shadow
+        self._shadows_dropped_value = current != NULL and current.live.owners == 1
+        for at in range(self._shadowed.size // sizeof(OwnedKey)):
+            self._shadows_dropped_value |= (<OwnedKey*> self._shadowed.start)[at].shadow.live.owners == 1
 
     @property
     def is_full(self):
@@ -187,11 +218,15 @@ cdef class KeySnapshot:
 
     @property
     def memory_bytes(self):
-        """The size of its buffers."""
+        """The size of its buffers and shadows."""
         lock(&_mutex)
         cdef size_t size = self._main.out.capacity + self._aside.out.capacity + self._tables.capacity
         unlock(&_mutex)
-        return 0 if self._is_cancelled else size
+        return 0 if self._is_cancelled else size + min(peek_int64(&self._shadow_bytes), self._buffered_shadow_bytes_max())
+
+    cdef inline int64_t _buffered_shadow_bytes_max(self) noexcept nogil:
+        """The rest counts as dropped data. Only a request that removes much at once, as LTRIM can, gets that far."""
+        return self.shadow_bytes_max + self.shadow_bytes_max // 8
 
     @property
     def is_exact(self):
@@ -213,14 +248,16 @@ cdef class KeySnapshot:
             self._position = 0  # entries may have moved within the bucket
         if self._has_new_dropped:
             self._put_dropped_first()
-        while keys_max or self._wanted.size or self._holds_dropped_data():
+        self._look_for_dropped_values()
+        while keys_max or self._is_urgent():
             if self._current.record != NULL:
                 self._continue_value()
             elif self._wanted.size:
                 self._begin_wanted()
             elif self._removed.size:
-                self._removed.size -= sizeof(OwnedKey)
-                self._begin_value((<OwnedKey*> (self._removed.start + self._removed.size))[0])
+                self._begin_value(_pop(&self._removed))
+            elif self._shadowed.size:
+                self._begin_value(_pop(&self._shadowed))
             elif self._next_table < self._dropped_end and not self._is_cancelled:
                 self._walk(BATCH_KEYS, end_bytes)
             elif self._next_table == self._table_count or not keys_left:
@@ -247,17 +284,20 @@ cdef class KeySnapshot:
         self._cancel()
 
     cdef void _cancel(self) noexcept:
-        cdef size_t at
         if self._is_cancelled:
             return
         self._is_cancelled = True
         close_saving(&self._main)
         close_saving(&self._aside)
         if self._current.record != NULL:
-            free_record(self._current.record)
+            _disown(self._current)
             self._current.record = NULL
-        for at in range(self._removed.size // sizeof(OwnedKey)):
-            free_record((<OwnedKey*> self._removed.start)[at].record)
+        while self._removed.size:
+            _disown(_pop(&self._removed))
+        while self._shadowed.size:
+            _disown(_pop(&self._shadowed))
+        self._shadows_dropped_value = False
+        close(&self._shadowed)
         close(&self._removed)
         close(&self._wanted)
 
@@ -298,7 +338,7 @@ cdef class KeySnapshot:
                 return at
             self._position = batch[at] - bucket.entries + 1
             if is_big(record_at(batch[at])):
-                self._begin_value(_own(record_at(batch[at]), walked.source, NULL if self.is_frozen else walked.table))
+                self._begin_value(self._claim(walked.table, batch[at], walked.source))
                 return at + 1
             self._write_whole(record_at(batch[at]), walked.source)
             if not self.is_frozen:
@@ -352,6 +392,24 @@ cdef class KeySnapshot:
                 self.keys_done += 1
                 return max(work, to.out.size - start)
 
+    cdef OwnedKey _claim(self, Table* table, uint64_t* entry, Source* source) noexcept nogil:
+        """Takes a key whose big value is about to be written in steps."""
+        if self.is_frozen or not self._may_shadow(record_at(entry)):
+            return _own(record_at(entry), source, NULL if self.is_frozen else table)
+        entry[0] ^= MARK
+        return self._shadow(record_at(entry), source)
+
+    cdef inline bint _has_shadow_room(self) noexcept nogil:
+        return peek_int64(&self._shadow_bytes) < self.shadow_bytes_max
+
+    cdef inline bint _may_shadow(self, const char* record) noexcept nogil:
+        return is_big(record) and self._has_shadow_room() and can_shadow(big_value(record)) and is_large(record)
+
+    cdef OwnedKey _shadow(self, const char* record, Source* source) noexcept nogil:
+        cdef Shadow* shadow = open_shadow(big_value(record), &self._shadow_bytes)
+        cdef Value* old = shared(shadow.old)
+        return OwnedKey(changed_record(record, record[0] & (KIND | TYPE), <const char*> &old, sizeof(old)), source, NULL, shadow)
+
     cdef void _begin_value(self, OwnedKey key) noexcept nogil:
         self._current = key
         self._select(key.source, &self._main)
@@ -364,9 +422,10 @@ cdef class KeySnapshot:
             return
         if (entry := _pending_entry(self._current.table, record)) != NULL:
             entry[0] ^= MARK
-        free_record(record)
+        _disown(self._current)
         self._current.record = NULL
         self.keys_done += 1
+        self._shadows_dropped_value &= self._shadowed.size != 0
         if self._is_aside_taken:
             self._value_end, self._is_aside_taken = self._main.out.size, False
         if self._aside.out.size:
@@ -377,8 +436,8 @@ cdef class KeySnapshot:
         """Begins the first wanted value. It leaves the queue only when it is complete."""
         cdef WantedKey wanted = (<WantedKey*> self._wanted.start)[0]
         cdef const char* record = find_hashed(wanted.table, wanted.hashed)
-        if _pending_entry(wanted.table, record) != NULL:
-            self._begin_value(_own(record, <Source*> wanted.table.preserver, wanted.table))
+        if (entry := _pending_entry(wanted.table, record)) != NULL:
+            self._begin_value(self._claim(wanted.table, entry, <Source*> wanted.table.preserver))
         else:
             self._wanted.size -= sizeof(WantedKey)
             memmove(self._wanted.start, self._wanted.start + sizeof(WantedKey), self._wanted.size)
@@ -387,7 +446,7 @@ cdef class KeySnapshot:
 
     cdef void _preserve(self, Table* table, uint64_t* entry, int occasion) noexcept nogil:
         cdef const char* record = record_at(entry)
-        cdef OwnedKey removed
+        cdef OwnedKey removed, shadowed
         entry[0] ^= MARK
         if self._is_cancelled:
             return
@@ -399,6 +458,10 @@ cdef class KeySnapshot:
         elif occasion == WILL_BE_FREED and is_large(record):
             removed = _own(record, <Source*> table.preserver, NULL)
             append(&self._removed, &removed, sizeof(removed))
+        elif self._may_shadow(record):
+            shadowed = self._shadow(record, <Source*> table.preserver)
+            append(&self._shadowed, &shadowed, sizeof(shadowed))
+            self._forced_work += shadowed.shadow.kept_bytes
         else:
             self._forced_work += self._write_whole(record, <Source*> table.preserver)
 
@@ -419,6 +482,8 @@ cdef class KeySnapshot:
         for at in range(self._wanted.size // sizeof(WantedKey)):
             if queue[at].table == table and queue[at].hashed == wanted.hashed:
                 return True
+        if not self._is_current(record) and self._may_shadow(record):
+            return False
         append(&self._wanted, &wanted, sizeof(wanted))
         return True
 
@@ -431,13 +496,15 @@ cdef void _preserve(Table* table, uint64_t* entry, int occasion) noexcept nogil:
 
 cdef bint must_wait(Table* table, const uint64_t* entry) noexcept nogil:
     """Whether a write to this key should wait for the snapshot: its buffer is full, writes have used up their share
-    of this turn, or the value is large.
+    of this turn, or the value is large and cannot be copied on write.
 
     In the last case, the snapshot turns to that value next.
     """
     cdef bint waits
     if not is_pending(table, entry):
-        return False
+        if table.preserver == NULL or (<KeySnapshot> (<Source*> table.preserver).snapshot)._has_shadow_room():
+            return False
+        return is_big(record_at(entry)) and shadow_of(big_value(record_at(entry))) != NULL
     lock(&_mutex)
     waits = (<KeySnapshot> (<Source*> table.preserver).snapshot)._must_wait(table, record_at(entry))
     unlock(&_mutex)
@@ -446,7 +513,18 @@ cdef bint must_wait(Table* table, const uint64_t* entry) noexcept nogil:
 
 cdef OwnedKey _own(const char* record, Source* source, Table* table) noexcept nogil:
     share_value(record)
-    return OwnedKey(changed_record(record, record[0] & (KIND | TYPE), value_of(record), value_bytes(record)), source, table)
+    return OwnedKey(changed_record(record, record[0] & (KIND | TYPE), value_of(record), value_bytes(record)), source, table, NULL)
+
+
+cdef void _disown(OwnedKey key) noexcept nogil:
+    free_record(key.record)
+    if key.shadow != NULL:
+        close_shadow(key.shadow)
+
+
+cdef OwnedKey _pop(Buffer* keys) noexcept nogil:
+    keys.size -= sizeof(OwnedKey)
+    return (<OwnedKey*> (keys.start + keys.size))[0]
 
 
 cdef uint64_t* _pending_entry(Table* table, const char* record) noexcept nogil:

@@ -10,6 +10,8 @@ The array of chunks also has spare capacity at both ends, so adding a chunk ther
 A list with a `depth` (list-compress-depth) compresses all but that many chunks at each end, with LZF. Its
 chunks hold 16 KB, because short ones compress badly. A reader decompresses one chunk at a time into a shared
 buffer, and leaves the list as it is. A writer compresses the chunks that it has changed before it returns.
+
+A shadow (shadows.pyx) may share the memory of a chunk: `_unshare` it before writing to it, and free it with `free_part`.
 """
 
 from libc.stdint cimport int64_t, uint8_t, uint32_t
@@ -21,6 +23,7 @@ from node.engine.lists.runs cimport (
     Cut, count_equal, cut_of, read_before, spliced_text, text_at, text_bytes, write_spliced, write_text, write_without,
 )
 from node.engine.core.memory cimport allocate, allocate_movable, allocated_bytes, count_heap, free
+from node.engine.core.shadows cimport Shadow, free_part, shadow_of, unshared_part
 
 
 cdef enum:
@@ -52,6 +55,12 @@ cdef unsigned char* _scratch() noexcept nogil:
 
 cdef inline uint32_t _chunk_bytes(const BigList* big) noexcept nogil:
     return COMPRESSED_CHUNK_BYTES if big.depth else CHUNK_BYTES
+
+
+cdef inline void _unshare(BigList* big, Chunk* chunk) noexcept nogil:
+    cdef Shadow* shadow = shadow_of(&big.head)
+    if shadow != NULL:
+        chunk.memory = <char*> unshared_part(shadow, chunk.memory, chunk.slots + chunk.end, chunk.slots + chunk.capacity)
 
 
 cdef void locate(const BigList* big, Py_ssize_t index, Position* position) noexcept nogil:
@@ -87,16 +96,16 @@ cdef size_t span_bytes(const BigList* big, Py_ssize_t start, Py_ssize_t stop) no
 # Compression
 
 
-cdef void _compress(Chunk* chunk) noexcept nogil:
+cdef void _compress(BigList* big, Chunk* chunk) noexcept nogil:
     """Compresses the sizes and the text of a plain chunk as one string, if that saves memory."""
     cdef size_t size = chunk.count + chunk.end - chunk.start, packed = 0
-    _fit(chunk)
+    _fit(big, chunk)
     if size <= COMPRESSED_BYTES_MAX:
         packed = pack(<const unsigned char*> chunk.memory, size, _scratch())
     if not packed:
         chunk.state = INCOMPRESSIBLE
         return
-    free(chunk.memory)
+    free_part(&big.head, chunk.memory)
     chunk.memory = <char*> memcpy(allocate_movable(packed), _scratch(), packed)
     chunk.state, chunk.slots, chunk.capacity = COMPRESSED, 0, <uint32_t> packed
 
@@ -112,13 +121,13 @@ cdef Run decompressed_run(const Chunk* chunk) noexcept nogil:
     return run
 
 
-cdef inline void _make_plain(Chunk* chunk) noexcept nogil:
+cdef inline void _make_plain(BigList* big, Chunk* chunk) noexcept nogil:
     """Prepares a chunk for a change in place."""
     cdef char* memory
     if chunk.state == COMPRESSED:
         memory = <char*> allocate_movable(chunk.count + chunk.end)
         unpack(<const unsigned char*> chunk.memory, chunk.capacity, <unsigned char*> memory, chunk.count + chunk.end)
-        free(chunk.memory)
+        free_part(&big.head, chunk.memory)
         chunk.memory, chunk.slots, chunk.capacity = memory, chunk.count, chunk.end
     chunk.state = PLAIN
 
@@ -130,9 +139,9 @@ cdef void _apply_depth(BigList* big, Py_ssize_t start, Py_ssize_t stop) noexcept
         return
     for at in range(max(start, 0), min(stop, big.size)):
         if at < big.depth or at >= big.size - big.depth:
-            _make_plain(chunks_of(big) + at)
+            _make_plain(big, chunks_of(big) + at)
         elif chunks_of(big)[at].state == PLAIN:
-            _compress(chunks_of(big) + at)
+            _compress(big, chunks_of(big) + at)
 
 
 cdef inline void _apply_depth_at_ends(BigList* big) noexcept nogil:
@@ -153,9 +162,10 @@ cdef void push_item(BigList* big, const Item* item, bint left) noexcept nogil:
     if not big.size or chunk.count == CHUNK_ITEMS or chunk.end - chunk.start + text > _chunk_bytes(big):
         chunk = _begin_chunk(big, text, left)
     elif left and (not chunk.first or chunk.start < text):
-        _widen(chunk, text, left, big.size == 1)
+        _widen(big, chunk, text, left, big.size == 1)
     elif not left and (chunk.first + chunk.count == chunk.slots or chunk.capacity - chunk.end < text):
-        _widen(chunk, text, left, big.size == 1)
+        _widen(big, chunk, text, left, big.size == 1)
+    _unshare(big, chunk)
     sizes = <unsigned char*> chunk.memory
     if left:
         chunk.first -= 1
@@ -179,7 +189,7 @@ cdef Chunk* _begin_chunk(BigList* big, uint32_t text, bint left) noexcept nogil:
     if big.size > 1:
         neighbour = chunk + 1 if left else chunk - 1
         chunk.number = neighbour.number + (0 if left else neighbour.count)
-        _fit(neighbour)
+        _fit(big, neighbour)
         slots, capacity = LIKELY_ITEMS, capacity + (min(neighbour.capacity, <uint32_t> CHUNK_BYTES) >> 3)
     chunk.memory = <char*> allocate_movable(slots + capacity)
     chunk.slots, chunk.capacity, chunk.count, chunk.state = slots, capacity, 0, PLAIN
@@ -189,7 +199,7 @@ cdef Chunk* _begin_chunk(BigList* big, uint32_t text, bint left) noexcept nogil:
     return chunk
 
 
-cdef void _widen(Chunk* chunk, uint32_t text, bint left, bint is_alone) noexcept nogil:
+cdef void _widen(BigList* big, Chunk* chunk, uint32_t text, bint left, bint is_alone) noexcept nogil:
     """Grows a chunk at one end for one more string of `text` bytes; a lone chunk grows a little at both."""
     cdef uint32_t used = chunk.end - chunk.start
     cdef uint32_t spare = text + min((used >> 3) + SPARE_BYTES, <uint32_t> CHUNK_BYTES)
@@ -197,25 +207,25 @@ cdef void _widen(Chunk* chunk, uint32_t text, bint left, bint is_alone) noexcept
     cdef uint8_t free_positions = min(<int> (chunk.count >> 3) + SPARE_ITEMS, CHUNK_ITEMS - chunk.count)
     cdef uint8_t others = free_positions >> 2 if is_alone else 0
     if left:
-        _move(chunk, chunk.count + free_positions, free_positions - others, used + spare + other, spare)
+        _move(big, chunk, chunk.count + free_positions, free_positions - others, used + spare + other, spare)
     else:
-        _move(chunk, chunk.count + free_positions, others, used + spare + other, other)
+        _move(big, chunk, chunk.count + free_positions, others, used + spare + other, other)
 
 
-cdef void _fit(Chunk* chunk) noexcept nogil:
+cdef void _fit(BigList* big, Chunk* chunk) noexcept nogil:
     """Shrinks a chunk to fit its content."""
     cdef uint32_t used = chunk.end - chunk.start
     if chunk.state != COMPRESSED and chunk.slots + chunk.capacity != chunk.count + used:
-        _move(chunk, chunk.count, 0, used, 0)
+        _move(big, chunk, chunk.count, 0, used, 0)
 
 
-cdef void _move(Chunk* chunk, uint8_t slots, uint8_t first, uint32_t capacity, uint32_t start) noexcept nogil:
+cdef void _move(BigList* big, Chunk* chunk, uint8_t slots, uint8_t first, uint32_t capacity, uint32_t start) noexcept nogil:
     """Moves a chunk's content to a new allocation with this layout."""
     cdef char* memory = <char*> allocate_movable(slots + capacity)
     cdef uint32_t used = chunk.end - chunk.start
     memcpy(memory + first, chunk.memory + chunk.first, chunk.count)
     memcpy(memory + slots + start, chunk.memory + chunk.slots + chunk.start, used)
-    free(chunk.memory)
+    free_part(&big.head, chunk.memory)
     chunk.memory, chunk.slots, chunk.first = memory, slots, first
     chunk.capacity, chunk.start, chunk.end = capacity, start, start + used
 
@@ -231,11 +241,11 @@ cdef void drop_items(BigList* big, Py_ssize_t count, bint left) noexcept nogil:
         chunk = chunks_of(big) + (0 if left else big.size - 1)
         if count >= chunk.count:
             count -= chunk.count
-            free(chunk.memory)
+            free_part(&big.head, chunk.memory)
             big.first += left
             big.size -= 1
             continue
-        _make_plain(chunk)
+        _make_plain(big, chunk)
         run = run_in(chunk)
         if left:
             chunk.start += <uint32_t> (text_at(&run, count) - run.start)
@@ -273,7 +283,7 @@ cdef void put_item(BigList* big, const Position* position, size_t gone, const It
     big.count += 1 - <Py_ssize_t> gone
     if run.count == gone or (run.count - gone < CHUNK_ITEMS and spliced_text(&run, &cut, item) <= _chunk_bytes(big)):
         _splice(chunk, &run, cut, item)
-        free(old)
+        free_part(&big.head, old)
         _apply_depth(big, position.chunk, position.chunk + 1)
         if not gone:
             _number(big, position.chunk, position.chunk)
@@ -284,7 +294,7 @@ cdef void put_item(BigList* big, const Position* position, size_t gone, const It
     _splice(chunk + 2, &run, cut_of(&run, 0, position.at + gone), NULL)
     _splice(chunk + 1, &run, cut_of(&run, 0, run.count), item)
     _splice(chunk, &run, cut_of(&run, position.at, run.count - position.at), NULL)
-    free(old)
+    free_part(&big.head, old)
     _tidy(big, position.chunk, position.chunk + 3)
 
 
@@ -302,7 +312,7 @@ cdef size_t remove_equal(BigList* big, const Item* unwanted, size_t limit, bint 
             if gone == run.count:
                 chunks[at].count = 0
             else:
-                _remove_from(&chunks[at], unwanted, there - gone if from_end else 0, gone)
+                _remove_from(big, &chunks[at], unwanted, there - gone if from_end else 0, gone)
                 _apply_depth(big, at, at + 1)  # at once, so that the whole list is never decompressed
             removed += gone
             low, high = min(low, at), max(high, at + 1)
@@ -313,11 +323,12 @@ cdef size_t remove_equal(BigList* big, const Item* unwanted, size_t limit, bint 
     return removed
 
 
-cdef void _remove_from(Chunk* chunk, const Item* unwanted, size_t skip, size_t count) noexcept nogil:
+cdef void _remove_from(BigList* big, Chunk* chunk, const Item* unwanted, size_t skip, size_t count) noexcept nogil:
     """Removes `count` matches of `unwanted` after the first `skip`, in place."""
     cdef Run run
     cdef char* end
-    _make_plain(chunk)
+    _make_plain(big, chunk)
+    _unshare(big, chunk)
     run = run_in(chunk)
     end = write_without(&run, unwanted, skip, count, <unsigned char*> run.sizes, <char*> run.start)
     chunk.end -= <uint32_t> (run.end - end)
@@ -336,12 +347,12 @@ cdef void _tidy(BigList* big, Py_ssize_t start, Py_ssize_t stop) noexcept nogil:
     kept, number = start, chunks[start].number
     for at in range(start, stop):
         if not chunks[at].count:
-            free(chunks[at].memory)
+            free_part(&big.head, chunks[at].memory)
         elif kept > start and _are_small(&chunks[kept - 1], &chunks[at]):
-            _join(&chunks[kept - 1], &chunks[at])
+            _join(big, &chunks[kept - 1], &chunks[at])
         else:
             chunks[kept] = chunks[at]
-            _fit(&chunks[kept])
+            _fit(big, &chunks[kept])
             kept += 1
     _close(big, kept, stop - kept)
     if big.size:
@@ -358,15 +369,15 @@ cdef inline bint _are_small(const Chunk* one, const Chunk* other) noexcept nogil
     )
 
 
-cdef void _join(Chunk* chunk, Chunk* other) noexcept nogil:
+cdef void _join(BigList* big, Chunk* chunk, Chunk* other) noexcept nogil:
     """Appends the content of `other` to a chunk, and frees it."""
     cdef uint32_t used = chunk.end - chunk.start, more = other.end - other.start
-    _make_plain(chunk)
-    _make_plain(other)
-    _move(chunk, chunk.count + other.count, 0, used + more, 0)
+    _make_plain(big, chunk)
+    _make_plain(big, other)
+    _move(big, chunk, chunk.count + other.count, 0, used + more, 0)
     memcpy(chunk.memory + chunk.count, other.memory + other.first, other.count)
     memcpy(chunk.memory + chunk.slots + used, other.memory + other.slots + other.start, more)
-    free(other.memory)
+    free_part(&big.head, other.memory)
     chunk.count += other.count
     chunk.end += more
 
@@ -440,7 +451,7 @@ cdef void copy_chunks(const BigList* big, BigList* other) noexcept nogil:
         chunk[0] = chunks_of(big)[at]
         size = chunk.slots + chunk.capacity
         chunk.memory = <char*> memcpy(allocate_movable(size), chunk.memory, size)
-        _fit(chunk)
+        _fit(other, chunk)
 
 
 cdef bint close_chunks(BigList* big) noexcept nogil:

@@ -30,11 +30,12 @@ from libc.string cimport memcpy, memmove
 from node.engine.core.buffer cimport append, reserve
 from node.engine.core.memory cimport Progress, allocate, defragmented, free
 from node.engine.core.records cimport VALUE, changed_record
+from node.engine.core.shadows cimport Shadow, expect_parts, kept_copy, register_shadow, share_part
 from node.engine.core.table cimport record_at, replace
 from node.engine.core.values cimport Value, register_type, release
 from node.engine.files.listpacks cimport entry_bytes
 from node.engine.lists.chunks cimport (
-    Position, chunks_bytes, close_chunks, copy_chunks, drop_items, locate, push_item, put_item, remove_equal, span_bytes,
+    Chunk, Position, chunks_bytes, close_chunks, copy_chunks, drop_items, locate, push_item, put_item, remove_equal, span_bytes,
 )
 from node.engine.lists.runs cimport (
     Cut, count_equal, cut_of, find_equal, spliced_text, text_at, text_bytes, write_spliced, write_text, write_without,
@@ -481,6 +482,16 @@ cdef Value* _copy(const Value* value) noexcept nogil:
     return &other.head
 
 
+cdef void _fill_shadow(Shadow* shadow) noexcept nogil:
+    cdef BigList* old = <BigList*> shadow.old
+    cdef Py_ssize_t at
+    old.memory = <Chunk*> kept_copy(shadow, chunks_of(old), old.size * sizeof(Chunk))
+    old.first, old.capacity = 0, old.size
+    expect_parts(shadow, old.size)
+    for at in range(old.size):
+        share_part(shadow, old.memory[at].memory)
+
+
 cdef bint _free(void* value, size_t* _at) noexcept nogil:
     if close_chunks(<BigList*> value):
         return True
@@ -510,3 +521,4 @@ list_type.free = _free
 list_type.defragment = _defragment
 list_type.inflated_bytes = _inflated_bytes
 register_type(&list_type, SMALL_LIST)
+register_shadow(&list_type, sizeof(BigList), _fill_shadow, NULL)

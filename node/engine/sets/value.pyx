@@ -26,6 +26,7 @@ from node.engine.core.records cimport (
     TRUE, VALUE, changed_record, free_record, key_bytes, key_of, new_record, stretched_record, value_bytes,
     value_of,
 )
+from node.engine.core.shadows cimport Shadow, register_shadow, shadow_of, share_buckets, unshare_record
 from node.engine.core.table cimport (
     bucket_of, close_some, defragment_table, find, following, hash_of, home_index, insert, open_table, prefetch,
     prefetch_entry, put_back, random_record, record_at, records_bytes, replace, table_bytes, take,
@@ -144,9 +145,17 @@ cdef void _add_count(Key* key, int more) noexcept nogil:
     memcpy(value_of(key.record), &count, COUNT_BYTES)
 
 
+cdef inline void _unshare(BigSet* set, const char* text, size_t size) noexcept nogil:
+    """Call before a member is added or removed: see shadows.pyx."""
+    cdef Shadow* shadow = shadow_of(&set.head)
+    if shadow != NULL:
+        unshare_record(shadow, &set.table, text, size, False)
+
+
 cdef bint _add_big(BigSet* set, const char* text, size_t size, uint64_t hashed) noexcept nogil:
     if find(&set.table, text, size, hashed) != NULL:
         return False
+    _unshare(set, text, size)
     insert(&set.table, new_record(text, size, TRUE, NULL, 0, 0, NULL), hashed)
     return True
 
@@ -247,6 +256,7 @@ cdef bint remove_member(Key* key, const Member* member) noexcept nogil:
         return True
     spell(&spelled, digits)
     if is_big(key.record):
+        _unshare(big_set(key.record), spelled.text, spelled.size)
         record = take(&big_set(key.record).table, spelled.text, spelled.size, _hash(&spelled))
         if record == NULL:
             return False
@@ -393,6 +403,10 @@ cdef Value* _copy(const Value* value) noexcept nogil:
     return &other.head
 
 
+cdef void _fill_shadow(Shadow* shadow) noexcept nogil:
+    share_buckets(shadow, &(<BigSet*> shadow.old).table)
+
+
 cdef bint _free(void* value, size_t* at) noexcept nogil:
     if close_some(&(<BigSet*> value).table, at):
         return True
@@ -415,3 +429,4 @@ register_type(&set_type, PACKED_SET)
 register_type(&set_type, ints_kind(2))
 register_type(&set_type, ints_kind(4))
 register_type(&set_type, ints_kind(8))
+register_shadow(&set_type, sizeof(BigSet), _fill_shadow, NULL)

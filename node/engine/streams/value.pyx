@@ -25,6 +25,9 @@ from libc.string cimport memcpy, memmove
 
 from node.engine.files.listpacks cimport FRAME_BYTES_MAX, LISTPACK_END, SHORT_MAX, put_bytes, write_number, write_text
 from node.engine.core.memory cimport Progress, allocate, allocate_movable, defragmented, free, resized
+from node.engine.core.shadows cimport (
+    Shadow, count_kept, expect_parts, free_part, register_shadow, shadow_of, share_part, unshared_part,
+)
 from node.engine.streams.elements cimport element_before, is_text, read_number, skip
 from node.engine.streams.groups cimport Group, close_some_groups, copy_groups, defragment_group, groups_bytes
 from node.engine.streams.ids cimport LAST_ID, make_id, ms_of, seq_of
@@ -41,6 +44,7 @@ cdef enum:
     NUMBERS_BYTES = 40
     ELEMENTS_UNKNOWN = 0xFFFF
     BLOCK_BYTES = 8  # what the allocator adds to a block
+    SHADOW_COPY_BYTES_MAX = 2 << 20  # of groups and producers, which a shadow does not share
 
 
 cdef inline const char* _end_of(const Node* node) noexcept nogil:
@@ -212,6 +216,13 @@ cdef int64_t removed_in(const Node* node) noexcept nogil:
     return removed
 
 
+cdef inline void _unshare(Stream* stream, Node* node) noexcept nogil:
+    """Call before a node's listpack changes: see shadows.pyx. `node` may be NULL."""
+    cdef Shadow* shadow = shadow_of(&stream.head)
+    if shadow != NULL and node != NULL:
+        node.pack = <char*> unshared_part(shadow, node.pack, node.size, node.capacity)
+
+
 cdef void set_counts(Node* node, int64_t live, int64_t removed) noexcept nogil:
     """Writes the node's counts of live and removed entries."""
     cdef char[COUNTS_BYTES_MAX] counts
@@ -322,6 +333,7 @@ cdef void append_entry(
     cdef int flags = SAME_FIELDS, step = 2, arg = 1, elements
     cdef char* at
     cdef int64_t removed = removed_in(node) if node != NULL else 0
+    _unshare(stream, node)
     if removed:
         removed = _cut_from(stream, node, id, removed)
     if node != NULL and (
@@ -376,15 +388,18 @@ cdef bint remove_entry(Stream* stream, StreamId id) noexcept nogil:
     cdef Entry entry
     cdef Node* node
     cdef bint is_first
+    cdef size_t offset
     if not find_entry(&cursor, stream, id, &entry):
         return False
     node = <Node*> cursor.node
     if node.live == 1:
-        free(node.pack)
+        free_part(&stream.head, node.pack)
         take_from(&stream.nodes, node.base)
     else:
-        is_first = entry.start == node.pack + node.first
-        (<char*> entry.start)[0] |= REMOVED
+        offset = entry.start - node.pack
+        is_first = offset == node.first
+        _unshare(stream, node)
+        node.pack[offset] |= REMOVED
         set_counts(node, node.live - 1, removed_in(node) + 1)
         if is_first:
             _pass_removed(stream, &cursor.position)
@@ -411,7 +426,7 @@ cdef void _drop_nodes(Stream* stream, uint32_t count, int64_t removed) noexcept 
     cdef uint32_t _
     to_first(&position)
     for _ in range(count):
-        free((<Node*> entry_at(&stream.nodes, &position)).pack)
+        free_part(&stream.head, (<Node*> entry_at(&stream.nodes, &position)).pack)
         move_on(&stream.nodes, &position)
     if count:
         take_first(&stream.nodes, count)
@@ -426,6 +441,7 @@ cdef int64_t _remove_first(Stream* stream, Position* position, int64_t count, St
     cdef Entry entry
     cdef Node* node
     cdef int64_t removed = 0
+    _unshare(stream, <Node*> entry_at(&stream.nodes, position))
     cursor.stream, cursor.position = stream, position[0]
     open_node(&cursor)
     node = <Node*> cursor.node
@@ -530,8 +546,43 @@ cdef size_t _bytes(const Value* value, size_t samples) noexcept nogil:
         move_on(&stream.nodes, &position)
     if seen:
         total = <size_t> (<double> total / seen * stream.nodes.count)
-    total += order_bytes(&stream.nodes) + groups_bytes(&stream.groups) + producers_bytes(stream.producers)
-    return sizeof(Stream) + total
+    return sizeof(Stream) + total + order_bytes(&stream.nodes) + _clients_bytes(stream)
+
+
+cdef size_t _clients_bytes(const Stream* stream) noexcept nogil:
+    return groups_bytes(&stream.groups) + producers_bytes(stream.producers)
+
+
+cdef void _copy_all_but_entries(const Stream* stream, Stream* other) noexcept nogil:
+    copy_order(&stream.nodes, &other.nodes)
+    copy_groups(&stream.groups, &other.groups)
+    other.producers = copy_producers(stream.producers)
+
+
+cdef bint _free_all_but_entries(void* value, size_t* _at) noexcept nogil:
+    cdef Stream* stream = <Stream*> value
+    if close_some_groups(&stream.groups):
+        return True
+    close_order(&stream.nodes)
+    close_producers(stream.producers)
+    return False
+
+
+cdef bint _is_shadow_cheap(const Value* value) noexcept nogil:
+    return _clients_bytes(<const Stream*> value) <= SHADOW_COPY_BYTES_MAX
+
+
+cdef void _fill_shadow(Shadow* shadow) noexcept nogil:
+    cdef Stream* old = <Stream*> shadow.old
+    cdef Position position
+    _copy_all_but_entries(<Stream*> shadow.live, old)
+    shadow.close = _free_all_but_entries
+    count_kept(shadow, order_bytes(&old.nodes) + _clients_bytes(old))
+    expect_parts(shadow, old.nodes.count)
+    to_first(&position)
+    while position.chunk < old.nodes.size:
+        share_part(shadow, (<Node*> entry_at(&old.nodes, &position)).pack)
+        move_on(&old.nodes, &position)
 
 
 cdef Value* _copy(const Value* value) noexcept nogil:
@@ -542,9 +593,7 @@ cdef Value* _copy(const Value* value) noexcept nogil:
     cdef Position position
     other[0] = stream[0]
     other.head.owners = 1
-    copy_order(&stream.nodes, &other.nodes)
-    copy_groups(&stream.groups, &other.groups)
-    other.producers = copy_producers(stream.producers)
+    _copy_all_but_entries(stream, other)
     to_first(&position)
     while position.chunk < other.nodes.size:
         node = <Node*> entry_at(&other.nodes, &position)
@@ -555,7 +604,7 @@ cdef Value* _copy(const Value* value) noexcept nogil:
     return &other.head
 
 
-cdef bint _free(void* value, size_t* _at) noexcept nogil:
+cdef bint _free(void* value, size_t* at) noexcept nogil:
     cdef Stream* stream = <Stream*> value
     cdef Position position
     if stream.nodes.size:
@@ -564,10 +613,8 @@ cdef bint _free(void* value, size_t* _at) noexcept nogil:
             free((<Node*> entry_at(&stream.nodes, &position)).pack)
             move_on(&stream.nodes, &position)
         close_last(&stream.nodes)
-    if stream.nodes.size or close_some_groups(&stream.groups):
+    if stream.nodes.size or _free_all_but_entries(stream, at):
         return True
-    close_order(&stream.nodes)
-    close_producers(stream.producers)
     free(stream)
     return False
 
@@ -599,3 +646,4 @@ stream_type.bytes = _bytes
 stream_type.copy = _copy
 stream_type.free = _free
 stream_type.defragment = _defragment
+register_shadow(&stream_type, sizeof(Stream), _fill_shadow, _is_shadow_cheap)

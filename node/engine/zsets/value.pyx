@@ -27,14 +27,17 @@ from node.engine.core.records cimport (
     DOUBLE, VALUE, changed_record, double_of, free_record, key_bytes, key_of, new_record, stretched_record,
     value_bytes, value_of,
 )
+from node.engine.core.shadows cimport (
+    Shadow, expect_parts, kept_copy, register_shadow, shadow_of, share_buckets, share_part, unshare_record, unshared_part,
+)
 from node.engine.core.table cimport (
     close_some, find, following, hash_of, insert, next_entry_to_move, open_table, put_back, record_at, records_bytes, replace,
     table_bytes, take,
 )
 from node.engine.core.values cimport register_type, release
 from node.engine.core.ranking cimport (
-    Entry, add_entry, close_chunks, defragment_ranked, defragment_ranking, fill, locate, rank_of, ranking_bytes, sort_entries,
-    take_entries, take_entry,
+    Chunk, Entry, add_entry, close_chunks, defragment_ranked, defragment_ranking, entry_of, fill, locate, rank_of, ranking_bytes,
+    sort_entries, take_entries, take_entry,
 )
 
 
@@ -274,6 +277,46 @@ cdef void _remove_small(Key* key, size_t start, size_t stop) noexcept nogil:
     put_back(key.entry, key.record)
 
 
+# Big sets with a shadow (shadows.pyx)
+
+
+cdef void _fill_shadow(Shadow* shadow) noexcept nogil:
+    cdef BigZset* old = <BigZset*> shadow.old
+    cdef Py_ssize_t at
+    share_buckets(shadow, &old.table)
+    old.ranking.chunks = <Chunk*> kept_copy(shadow, old.ranking.chunks, old.ranking.size * sizeof(Chunk))
+    expect_parts(shadow, old.ranking.size)
+    for at in range(old.ranking.size):
+        share_part(shadow, old.ranking.chunks[at].memory)
+
+
+cdef void _unshare_chunks(Shadow* shadow, Ranking* ranking, Py_ssize_t first, Py_ssize_t last) noexcept nogil:
+    cdef Py_ssize_t at
+    cdef size_t size
+    for at in range(max(first, 0), min(last + 1, ranking.size)):
+        size = ranking.chunks[at].capacity * sizeof(Entry)
+        ranking.chunks[at].memory = <Entry*> unshared_part(shadow, ranking.chunks[at].memory, size, size)
+
+
+cdef char* _unshare_member(Shadow* shadow, BigZset* zset, char* record) noexcept nogil:
+    """Call before a record enters or leaves the ranking. Returns the record to use instead."""
+    cdef Position position
+    cdef Py_ssize_t rank = rank_of(&zset.ranking, double_of(record), key_of(record), key_bytes(record))
+    if zset.ranking.count:
+        locate(&zset.ranking, min(rank, zset.ranking.count - 1), &position)
+        _unshare_chunks(shadow, &zset.ranking, position.chunk, position.chunk + 1)  # `take_entry` may join them
+    cdef char* copy = unshare_record(shadow, &zset.table, key_of(record), key_bytes(record), True)
+    if copy == NULL:
+        return record
+    entry_of(&zset.ranking, copy, double_of(copy)).record = copy
+    return copy
+
+
+cdef inline char* _unshared(BigZset* zset, char* record) noexcept nogil:
+    cdef Shadow* shadow = shadow_of(&zset.head)
+    return record if shadow == NULL else _unshare_member(shadow, zset, record)
+
+
 # Any set: changes
 
 
@@ -300,16 +343,17 @@ cdef int _set_big(BigZset* zset, const char* text, size_t size, double score) no
     cdef uint64_t* entry = find(&zset.table, text, size, hashed)
     cdef char* record
     if entry == NULL:
-        record = new_record(text, size, DOUBLE, <const char*> &score, 8, 0, NULL)
+        record = _unshared(zset, new_record(text, size, DOUBLE, <const char*> &score, 8, 0, NULL))
         insert(&zset.table, record, hashed)
         add_entry(&zset.ranking, record, score)
         return ADDED
     record = record_at(entry)
     if double_of(record) == score:
         return SAME
+    record = _unshared(zset, record)
     take_entry(&zset.ranking, record, double_of(record))
     memcpy(value_of(record), &score, 8)
-    add_entry(&zset.ranking, record, score)
+    add_entry(&zset.ranking, _unshared(zset, record), score)
     return CHANGED
 
 
@@ -328,7 +372,8 @@ cdef bint remove_member(Key* key, const char* text, size_t size) noexcept nogil:
     entry = find(&zset.table, text, size, hashed)
     if entry == NULL:
         return False
-    take_entry(&zset.ranking, record_at(entry), double_of(record_at(entry)))
+    cdef char* record = _unshared(zset, record_at(entry))
+    take_entry(&zset.ranking, record, double_of(record))
     free_record(take(&zset.table, text, size, hashed))
     return True
 
@@ -346,10 +391,16 @@ cdef void remove_span(Key* key, Span span) noexcept nogil:
         return
     zset = big_zset(key.record)
     locate(&zset.ranking, span.start, &position)
+    cdef Shadow* shadow = shadow_of(&zset.head)
+    cdef Py_ssize_t first_chunk = position.chunk
     for _ in range(span.stop - span.start):
         record = entry_in(&zset.ranking, &position).record
         move_on(&zset.ranking, &position)
+        if shadow != NULL:
+            unshare_record(shadow, &zset.table, key_of(record), key_bytes(record), True)
         free_record(take(&zset.table, key_of(record), key_bytes(record), hash_of(key_of(record), key_bytes(record))))
+    if shadow != NULL:
+        _unshare_chunks(shadow, &zset.ranking, first_chunk - 2, position.chunk + 1)  # `take_entries` may join them
     take_entries(&zset.ranking, span.start, span.stop)
 
 
@@ -516,3 +567,4 @@ zset_type.copy = _copy
 zset_type.free = _free
 zset_type.defragment = _defragment
 register_type(&zset_type, SMALL_ZSET)
+register_shadow(&zset_type, sizeof(BigZset), _fill_shadow, NULL)

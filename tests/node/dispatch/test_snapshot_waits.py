@@ -16,6 +16,11 @@ from node.resp.encode import command
 
 LENGTH = 2000
 PUSH = "return redis.call('RPUSH', 'large', 'new')"
+FILL = """for n = 1, 10000 do
+    local argv = {}
+    for at, each in ipairs(ARGV) do argv[at] = each:format(n) end
+    redis.call(unpack(argv))
+end"""
 MODULE = '''
 from node.modules.api import RW, WRITE, Commands, command, key, number
 
@@ -44,11 +49,50 @@ class Stepped:
 
 @pytest.fixture
 def snapshot(node, client):
+    """It has no room for shadows."""
     client.call("RPUSH", "large", *range(LENGTH))
     client.call("HSET", "skewed", *range(1200), "long", b"x" * 200_000)
     client.call("MSET", "string", b"x" * 200_000, "a", 1, "b", 1, "c", 1, "d", 1)
     client.call("TS.CREATE", "series", "LABELS", "a", "b")
-    return Stepped(node)
+    stepped = Stepped(node)
+    stepped.keys.shadow_bytes_max = 0
+    return stepped
+
+
+@pytest.mark.parametrize("steps_before", [0, 1])
+@pytest.mark.parametrize(
+    "write", ["HSET k %s v", "SADD k m%s", "ZADD k 1 %s", "RPUSH k element%s", "XADD k * f %s"]
+)
+def test_a_write_to_a_large_collection_neither_waits_nor_encodes(node, client, write, steps_before):
+    client.call("EVAL", FILL, 1, "k", *write.split())
+    snapshot = Stepped(node)
+    snapshot.keys.step(0, 1, steps_before)
+    snapshot.keys.take()
+    before_bytes = snapshot.keys.memory_bytes
+    assert client.raw(*(write % "new").split()) is not None
+    assert (snapshot.keys.keys_done, snapshot.keys.take()) == (0, (b"", -1, b""))
+    assert 0 <= snapshot.keys.memory_bytes - before_bytes < 64 << 10
+
+
+def test_writes_wait_while_shadows_keep_too_much(node, client):
+    client.call("RPUSH", "large", *[b"x" * 100] * LENGTH)
+    snapshot = Stepped(node)
+    snapshot.keys.shadow_bytes_max = 100_000
+    assert client.feed(b"LTRIM large 0 500\r\nRPUSH large new\r\n") == b"+OK\r\n"
+    assert snapshot.keys.holds_dropped_data
+    assert snapshot.save_wanted().count(b"x" * 100) == LENGTH
+    assert client.transport.sent == b":502\r\n"
+
+
+def test_a_stream_with_many_pending_entries_is_not_copied(node, client):
+    client.call("EVAL", FILL, 1, "k", *["XADD", "k", "*", "f", "v"])
+    for group in range(6):
+        client.call("XGROUP", "CREATE", "k", group, 0)
+        client.raw("XREADGROUP", "GROUP", group, "c", "STREAMS", "k", ">")
+    snapshot = Stepped(node)
+    assert client.raw("XTRIM", "k", "MAXLEN", 0) is None
+    snapshot.save_wanted()
+    assert client.transport.sent == b":10000\r\n"
 
 
 def test_a_write_waits_with_its_pipeline_while_others_go_on(snapshot, client, new_client):
@@ -162,11 +206,11 @@ def test_the_write_of_a_killed_client_is_dropped(snapshot, client, new_client):
 
 
 def test_cancelling_the_snapshot_resumes_writes(node, client):
-    client.call("RPUSH", "large", *range(LENGTH))
+    client.call("SET", "large", b"x" * 200_000)
     running = node.snapshots.start("test", node.snapshots.rdb())
-    assert client.raw("RPUSH", "large", "x") is None
+    assert client.raw("APPEND", "large", "x") is None
     running.close()
-    assert client.transport.sent == b":2001\r\n"
+    assert client.transport.sent == b":200001\r\n"
 
 
 def test_clients_take_turns_at_a_full_buffer(snapshot, client, new_client):

@@ -23,6 +23,7 @@ from node.formats.rdb.file import OP_END
 from node.formats.rdb.key_writer import RdbEncoder
 from node.formats.rdb.primitives import RdbDialect
 from node.resp.request import RequestParser
+from random_commands import large_collections
 from random_commands.clients import POLICIES, filling
 from random_commands.mixture import MODULE, Mixture
 from random_commands.seeds import seeds
@@ -133,6 +134,32 @@ def test_random_commands(node: Node, client: Any, new_client: Callable[[], Any],
             pytest.fail("\n".join([*sent, "The snapshot:", *differences[:6]]), pytrace=False)
 
 
+@pytest.mark.parametrize("key", large_collections.CHANGES)
+@pytest.mark.parametrize("seed", seeds(STEPS_PER_SEED, STEPS_PER_SEED, share=0.02))
+@pytest.mark.extended
+def test_a_large_collection_changes_between_any_two_steps(
+    node: Node, client: Any, key: str, seed: int
+) -> None:
+    rng = random.Random(f"{key} {seed}")
+    for _ in range(12):
+        client.call("CONFIG", "SET", "list-compress-depth", rng.randrange(2))
+        client.feed(packed(large_collections.created(key)))
+        for _ in range(rng.randrange(4)):
+            client.feed(packed(large_collections.changed(rng, key)))
+        snapshot = Stepped(node, as_commands=rng.random() < 0.3)
+        for _ in range(8):
+            snapshot.step(keys_max=rng.randrange(2))
+            client.feed(packed(large_collections.changed(rng, key)))
+            node.lazyfree.work(60)
+        DefragCycle(node.databases, True).run(60_000_000)
+        if rng.random() < 0.1:
+            snapshot.keys.cancel()
+        else:
+            assert not snapshot.differences()
+        del snapshot
+        node.databases[0].check()
+
+
 FIELDS = ("HSET k a 1 b 2", "HPEXPIRE k 1 FIELDS 1 a")
 RULE = ("TS.CREATE k", "TS.CREATE sums", "TS.CREATERULE k sums AGGREGATION sum 10", "TS.MADD k 1 1 k 11 1")
 LARGE = ("SADD k " + " ".join(f"{number:0100}" for number in range(3000)),)
@@ -168,11 +195,14 @@ def test_a_key_is_preserved_when(node: Node, client: Any, case: str) -> None:
         assert not snapshot.differences()
 
 
-def test_fields_of_a_large_hash_are_hidden_until_the_snapshot_has_it(node: Node, client: Any) -> None:
+def test_fields_of_a_large_hash_without_a_shadow_are_hidden_until_the_snapshot_has_it(
+    node: Node, client: Any
+) -> None:
     client.call("HSET", "large", *(f"{number:0100}" for number in range(6000)))
     client.call("HSETEX", "large", "PX", 1, "FIELDS", 1, "a", 1)
     client.call("HSETEX", "small", "PX", 2, "FIELDS", 1, "a", 1)
     snapshot, database = Stepped(node), node.databases[0]
+    snapshot.keys.shadow_bytes_max = 0
     node.clock.now_ms += 5
     assert not node.cron.expire(60)
     assert [client.call("HGET", "large", "a"), client.call("HLEN", "large")] == [None, 3000]
