@@ -1,9 +1,9 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """Postpones writes that would make a running snapshot encode too much at once.
 
-A snapshot encodes a key before it changes (`node.engine.keyspace.snapshot`). For a large value that would stall all
-clients, so the write waits while the value is encoded in steps. It also waits while the snapshot's buffer is full, or
-for one turn if earlier writes have had many values encoded. Then it runs again through all checks,
+A snapshot encodes a key before it changes (`node.engine.keyspace.snapshot`). For a large value without a shadow that
+would stall all clients, so the write waits while the value is encoded in steps. It also waits while the snapshot's buffer
+is full, or for one turn if earlier writes have had many values encoded. Then it runs again through all checks,
 like a write to a key in flight or on a paused node.
 
 The snapshot is correct without any wait. Keys that a request does not declare are encoded at once.
@@ -134,6 +134,9 @@ cdef class SnapshotWaits:
         for hear in self.on_wait:
             hear()
         return 0
+
+    def has_waiters(self):
+        return bool(self._waiting)
 
     def set_running(self, bint is_running):
         self._is_running = is_running

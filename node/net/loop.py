@@ -14,8 +14,8 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable
-from contextlib import closing
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
 from typing import TYPE_CHECKING, Protocol
 
 import trio
@@ -59,6 +59,7 @@ class EventLoop(Turns):
         super().__init__(clock)
         self._parked = trio.CancelScope()
         self._task_turns = TaskTurns(self.end_task_step)
+        self._hold: trio.Event | None = None
         self.bus_handler: BusHandler | None = None
         self.after_bus_due: list[Callable[[], None]] = []
         self.threads: Workers | None = None
@@ -67,6 +68,16 @@ class EventLoop(Turns):
     def interrupt(self) -> None:
         """Ends the parked wait, because a client or the bus needs attention."""
         self._parked.cancel()
+
+    @contextmanager
+    def holding_clients(self) -> Iterator[None]:
+        """Lets other tasks run without a turn between their steps. The bus waits too, so keep it short."""
+        self._hold = hold = trio.Event()
+        try:
+            yield
+        finally:
+            self._hold = None
+            hold.set()
 
     def end_last_turn(self) -> None:
         """Sends the last replies at shutdown. Clients that cancelled tasks release later are not served."""
@@ -157,6 +168,9 @@ class EventLoop(Turns):
             served_s = time.monotonic()
             while idleness.may_wait() and time.monotonic() - served_s < silence_s:
                 await trio.lowlevel.checkpoint()
+                if self._hold is not None:
+                    await self._hold.wait()
+                    await trio.lowlevel.checkpoint_if_cancelled()
                 if self._steps(idleness):
                     served_s = time.monotonic()
         finally:

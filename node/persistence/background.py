@@ -1,7 +1,10 @@
 """Encodes a snapshot in time slices between the clients' turns, at the pace of its reader.
 
 Writes force keys out however slow the reader is. That output goes to a spool, and from there to disk. Only if
-the disk is too slow as well do writes to pending keys wait.
+the disk is too slow as well do writes to pending keys wait. If it stalls meanwhile, the snapshot *gives way*:
+it ends, and its creator tries again.
+
+Beside busy clients, a snapshot gets up to a third of the time. After slow requests it catches up.
 """
 
 from __future__ import annotations
@@ -22,6 +25,8 @@ PIECE_BYTES = 512 * 1024
 SLICE_S = 0.001
 PAUSE_S = 0.002  # at most, between two slices
 PAUSE_FACTOR = 8  # a round trip takes up to so many times the server's work
+SLOW_TURNS_S = 0.008  # of CPU time between two slices; ordinary requests take less, however many
+CATCH_UP_S_MAX = 0.25
 POLL_S = 0.005  # for keys that writes have forced out, while the walk stands still
 READ_AHEAD_BYTES = 1 << 20
 SPILL_BYTES = 3 << 20
@@ -29,12 +34,18 @@ SPILL_BYTES = 3 << 20
 FULL_BYTES = 8 << 20
 FULL_SHARE = 0.02  # of the data
 FULL_TIMEOUT_S = 10
+PATIENCE_S = 0.5  # with a stalled disk, while writes wait
+POLL_S_MAX = 0.05  # the rest of a longer wait is not the disk's fault
 
 _KEYS, _ASIDE = 1, 2  # lanes of the spool
 
 
 class SnapshotError(Exception):
     """The snapshot is incomplete; the message says why."""
+
+
+class GaveWayError(SnapshotError):
+    """It ended so that clients need not wait for the disk. Nothing has failed."""
 
 
 class Trailer(Protocol):
@@ -68,11 +79,17 @@ class Snapshot:
         content: Content,
         keys: KeySnapshot,
         key_delay_us: Callable[[], int],
+        patience_s: float,
+        is_awaited: Callable[[], bool],
         on_progress: Callable[[], None],
         on_close: Callable[[], None],
     ) -> None:
         self._stats = context.stats
         self._errors = context.errors
+        self._log = context.log
+        self._loop = context.loop
+        self._patience_s = patience_s
+        self._is_awaited = is_awaited
         self._head: Iterator[bytes] | None = content.head
         self._tail: Iterator[bytes] | None = content.tail
         self._trailer = content.trailer
@@ -83,6 +100,7 @@ class Snapshot:
         self._directory = context.config[DIR]
         self._spool = Spool(self._directory, SPILL_BYTES)
         self._full_bytes = keys.room_bytes = max(FULL_BYTES, int(FULL_SHARE * counted_bytes()))
+        keys.shadow_bytes_max = max(keys.shadow_bytes_max, self._full_bytes)
         self._scope = trio.CancelScope()
         self._reader = trio.lowlevel.ParkingLot()
         self._writer = trio.lowlevel.ParkingLot()
@@ -92,6 +110,7 @@ class Snapshot:
         self._served = context.stats.commands_processed, context.stats.turns_ns  # at the last pause
         self.started_s = self._delayed_s = time.monotonic()
         self.key_count = keys.key_count
+        self.is_encoded = self.gave_way = False
         self.peak_bytes = 0
         self.reader_bytes = 0  # what the reader has read and still holds, if it keeps count
 
@@ -116,7 +135,7 @@ class Snapshot:
         except OSError as failed:
             self._stop(f"cannot read the snapshot's temporary file: {failed.strerror}")
         if self._failure:
-            raise SnapshotError(self._failure)
+            raise (GaveWayError if self.gave_way else SnapshotError)(self._failure)
         self._writer.unpark()
         if self._trailer is None:
             return piece
@@ -152,6 +171,10 @@ class Snapshot:
                 nursery.start_soon(self._spill)
                 try:
                     await self._encode()
+                except GaveWayError as reason:
+                    self._log.warning(f"The snapshot gives way to clients: {reason}")
+                    self.gave_way = True
+                    self._stop(str(reason))
                 except (SnapshotError, OSError) as failed:
                     self._stop(str(failed))
                 except Exception as failed:  # noqa: BLE001  a bug costs only this snapshot
@@ -168,25 +191,47 @@ class Snapshot:
             self._stop(f"cannot buffer the snapshot in {self._directory}: {failed.strerror}")
 
     async def _encode(self) -> None:
-        stuck_s, memory_bytes = 0.0, 0
+        stalled_s = awaited_s = owed_s = 0.0
         while self._tail is not None:
-            has_room = self._spool.memory_bytes < self._full_bytes // 2  # the rest is for small writes
-            has_worked = has_room and self._step()
-            if has_room or self._spool.memory_bytes < memory_bytes:
-                stuck_s = 0.0
-            elif stuck_s > FULL_TIMEOUT_S:
-                raise SnapshotError(
-                    f"the disk has taken nothing of the snapshot for {FULL_TIMEOUT_S} seconds"
-                )
-            self._collect_keys()
-            memory_bytes = self._spool.memory_bytes
-            if has_worked:
-                await self._serve_clients()
-            else:
-                since_s = trio.current_time()
-                with trio.move_on_after(POLL_S):
-                    await self._writer.park()
-                stuck_s += min(trio.current_time() - since_s, 1)  # more is a pause of this process
+            has_worked = self._work()
+            if has_worked and owed_s:
+                await self._catch_up(min(owed_s, CATCH_UP_S_MAX))
+            memory_bytes, requests = self._spool.memory_bytes, self._stats.commands_processed
+            since_s, since_cpu_s = trio.current_time(), time.process_time()
+            await (self._serve_clients() if has_worked else self._wait_for_reader(POLL_S))
+            away_s = trio.current_time() - since_s
+            was_slow = min(away_s, time.process_time() - since_cpu_s) > SLOW_TURNS_S
+            owed_s = away_s / 2 if was_slow and self._stats.commands_processed > requests else 0
+            if self._has_room() or self._spool.memory_bytes < memory_bytes:
+                stalled_s = awaited_s = 0.0
+                continue
+            stalled_s += min(away_s, POLL_S_MAX)
+            awaited_s += min(away_s, POLL_S_MAX) if self._is_awaited() else 0
+            if stalled_s > FULL_TIMEOUT_S or awaited_s > self._patience_s:
+                raise GaveWayError(f"the disk has taken nothing for {stalled_s:.1f} seconds")
+
+    def _has_room(self) -> bool:
+        return self._spool.memory_bytes < self._full_bytes // 2  # the rest is for small writes
+
+    def _work(self) -> bool:
+        has_worked = self._has_room() and self._step()
+        self._collect_keys()
+        return has_worked
+
+    async def _wait_for_reader(self, seconds: float) -> bool:
+        with trio.move_on_after(seconds) as waiting:
+            await self._writer.park()
+        return not waiting.cancelled_caught
+
+    async def _catch_up(self, seconds: float) -> None:
+        """Works without serving clients, as long as the reader keeps up."""
+        end_s = time.monotonic() + seconds
+        with self._loop.holding_clients():
+            while self._tail is not None and time.monotonic() < end_s:
+                if self._work():
+                    await trio.lowlevel.checkpoint()
+                elif not await self._wait_for_reader(seconds / 4):
+                    return
 
     async def _serve_clients(self) -> None:
         """Pauses for longer the busier the clients are.
@@ -215,6 +260,7 @@ class Snapshot:
             raise SnapshotError("internal error: a key changed before the snapshot had saved it")
         elif self._tail is not None:
             self._tail = self._copy_some(self._tail)
+            self.is_encoded = self._tail is None
         return True
 
     def _keys_allowed(self) -> int:

@@ -21,7 +21,7 @@ from queue import Empty, SimpleQueue
 import trio
 
 from node.persistence import files
-from node.persistence.background import Snapshot, SnapshotError
+from node.persistence.background import GaveWayError, Snapshot, SnapshotError
 
 QUEUE_BYTES = 2 << 20
 STUCK_S = 60
@@ -38,6 +38,7 @@ class FileJob:
         self.snapshot = snapshot
         self.is_closed = False
         self.is_stuck = False
+        self.gave_way = False  # and the disk responds again
         self.installing = threading.Lock()
         self.thread = threading.Thread(target=self._work, name="snapshot file", daemon=True)
         self.path = path
@@ -60,12 +61,11 @@ class FileJob:
             except RuntimeError as refused:
                 return str(refused)
             try:
-                while self._hand_over(await self.snapshot.read()):
-                    while self.snapshot.reader_bytes >= QUEUE_BYTES:
-                        await self._wait_for_thread()
+                await self._hand_over_all()
                 while True:
                     await self._wait_for_thread()
             except SnapshotError as failed:
+                self.gave_way = isinstance(failed, GaveWayError)
                 return str(failed)
         return self._failure
 
@@ -79,6 +79,16 @@ class FileJob:
                 self._queue.get_nowait()
         self._queue.put(None)
         self.snapshot.close()
+
+    async def _hand_over_all(self) -> None:
+        try:
+            while self._hand_over(await self.snapshot.read()):
+                while self.snapshot.reader_bytes >= QUEUE_BYTES:
+                    await self._wait_for_thread()
+        except GaveWayError:
+            while self._unwritten:  # an earlier attempt would meet the same stall
+                await self._wait_for_thread()
+            raise
 
     def _hand_over(self, piece: bytes) -> bool:
         """Queues a piece for the thread; False at the end."""

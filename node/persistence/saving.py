@@ -5,7 +5,8 @@ background (`node.persistence.file_writer`). Both write a temporary file next to
 only once it is complete and on disk. So a failed save, a crash and a full disk leave the old file unchanged.
 
 A background save that failed is tried again after `RETRY_DELAY_S`. Until one succeeds, clients' writes are
-refused if save points are set and stop-writes-on-bgsave-error says so (StateFlag.SAVE_FAILED).
+refused if save points are set and stop-writes-on-bgsave-error says so (StateFlag.SAVE_FAILED). A save that
+gave way to clients has not failed: it is scheduled again.
 
 A replica cannot refuse its primary's writes. In that condition it follows redis-server's rule and exits on
 the first change from its primary, because it cannot persist it. With replica-ignore-disk-write-errors it
@@ -251,7 +252,10 @@ class SnapshotSaver:
         failure = await job.write()
         if job.is_closed:
             return
-        if failure:
+        if job.gave_way:
+            self._log.notice("Background saving will start again")
+            self.scheduled = True
+        elif failure:
             self._fail(f"Background saving error: {failure}")
         else:
             self._changes_before = changes

@@ -28,7 +28,7 @@ from node.formats.rdb.foreign import AFTER_KEYS, BEFORE_KEYS
 from node.formats.rdb.key_writer import RdbEncoder
 from node.formats.rdb.primitives import RdbDialect
 from node.persistence.aof.key_commands import CommandEncoder
-from node.persistence.background import PIECE_BYTES, SLICE_S, Content, Snapshot
+from node.persistence.background import FULL_TIMEOUT_S, PATIENCE_S, PIECE_BYTES, SLICE_S, Content, Snapshot
 from node.resp.encode import command
 
 LINEAGE_FIELD = b"shoal-aof"
@@ -82,6 +82,8 @@ class Snapshots:
         self._started: list[Snapshot] = []
         self._queue = trio.StrictFIFOLock()
         self._changed = trio.lowlevel.ParkingLot()
+        self._patience_s = PATIENCE_S
+        self.is_awaited: Callable[[], bool] = lambda: False  # by a write
         self.current: Snapshot | None = None
         self.kind = ""  # what it is for
         self.key_delay_us = context.config[RDB_KEY_SAVE_DELAY]
@@ -179,19 +181,24 @@ class Snapshots:
             keys.step(SLICE_S, PIECE_BYTES)
             yield keys.take()[0]
 
-    def start(self, kind: str, content: Content) -> Snapshot:
-        """Takes a snapshot, which is encoded in the background. None may be running."""
+    def start(self, kind: str, content: Content, *, is_retried: bool = True) -> Snapshot:
+        """Takes a snapshot, which is encoded in the background. None may be running.
+
+        Unless it `is_retried`, it gives way to clients as late as possible.
+        """
         assert not self.kind, f"a snapshot is running already: {self.kind}"
         while self._keys is not None and self._keys.goes_on:  # cancelled a moment ago
             self._keys.step(SLICE_S, PIECE_BYTES)
         self._keys = KeySnapshot(self._databases, content.encoder, content.slots)
-        snapshot = Snapshot(
+        snapshot: Snapshot = Snapshot(
             self._context,
             content=content,
             keys=self._keys,
             key_delay_us=lambda: self.key_delay_us,
+            patience_s=self._patience_s if is_retried else FULL_TIMEOUT_S,
+            is_awaited=self.is_awaited,
             on_progress=self._progressed,
-            on_close=lambda: self._set_current("", None),
+            on_close=lambda: self._closed(snapshot),
         )
         self._started.append(snapshot)
         self._set_current(kind, snapshot)
@@ -219,6 +226,13 @@ class Snapshots:
             while not self._started:
                 await self._changed.park()
             await self._started.pop(0).run()
+
+    def _closed(self, snapshot: Snapshot) -> None:
+        if snapshot.gave_way:  # a disk that often stalls must not prevent all snapshots
+            self._patience_s = min(2 * self._patience_s, FULL_TIMEOUT_S)
+        elif snapshot.is_encoded:
+            self._patience_s = PATIENCE_S
+        self._set_current("", None)
 
     def _set_current(self, kind: str, snapshot: Snapshot | None) -> None:
         self.kind, self.current = kind, snapshot

@@ -10,6 +10,7 @@ from node.persistence.spill_file import SpillFile
 
 READ_BYTES = 512 * 1024
 WRITE_BYTES = 1 << 20
+BATCH_BYTES = 4 << 20  # so that a slow disk is seen to make progress
 
 
 class _Piece:
@@ -85,7 +86,7 @@ class Spool:
             while self.memory_bytes <= self._memory_bytes_max:
                 await self._overflow.park()
             end = end if self.disk_bytes else 0
-            pieces = self._newest(self.memory_bytes - self._memory_bytes_max + WRITE_BYTES)
+            pieces = self._newest(min(self.memory_bytes - self._memory_bytes_max + WRITE_BYTES, BATCH_BYTES))
             await self._file.write(end, [piece.data for piece in pieces])
             for piece in pieces:
                 if piece in self._in_memory:  # else it was read meanwhile

@@ -54,7 +54,7 @@ class Snapshotter:
         await self._snapshots.idle()
         if job.ended:  # after this task was woken, and before it ran
             raise MigrationFailed(job.message)
-        snapshot = self._snapshots.start(SNAPSHOT_KIND, slots_content(slots, dialect))
+        snapshot = self._snapshots.start(SNAPSHOT_KIND, slots_content(slots, dialect), is_retried=False)
         try:
             supported = SupportedCommands(names, export.lacks) if names else None
             self._feed.begin(slots, export.feed, dialect, supported)

@@ -270,6 +270,9 @@ class Aof:
         failure = await job.write()
         if job.is_closed:
             return
+        if job.gave_way:
+            self.restart_rewrite()
+            return
         self.rewrites.last_peak_bytes = job.snapshot.peak_bytes
         self.rewrites.ended(not failure)
         self._bases.close_current()

@@ -6,7 +6,8 @@ import os
 import socket
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
+from typing import Any
 
 import pytest
 import trio
@@ -15,6 +16,7 @@ import trio.testing
 from node.app.node import Node
 from node.client.client import Client
 from node.net.loop import EventLoop
+from node.persistence import background
 from waiting import wait_until_async
 
 SLICE_S = 0.002  # as in turns.pyx
@@ -209,3 +211,27 @@ async def test_the_bus_is_served_when_readable_and_when_due(
     await wait_until_async(lambda: bus.calls == ["due", "first", "due"], "only its deadline counts")
     loop.poll_bus(bus.ours.fileno())
     await wait_until_async(lambda: bus.calls[-1] == "second", "it is polled again")
+
+
+async def test_a_snapshot_takes_many_steps_after_a_slow_request(
+    node: Node, client: Any, stack: ExitStack, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def serve_slowly() -> None:
+        end_s = time.process_time() + 0.02
+        while time.process_time() < end_s:
+            client.call("PING")
+
+    monkeypatch.setattr(background, "PIECE_BYTES", 1)  # one key for each step
+    client.call("MSET", *range(400))
+    busy = Ready(0, [], stack)
+    busy.then = serve_slowly
+    node.loop.add(busy.ours.fileno(), busy)
+    nursery.start_soon(node.loop.run)
+    nursery.start_soon(node.snapshots.run)
+    await wait_until_async(lambda: busy.served)
+    with closing(node.snapshots.start("test", node.snapshots.rdb())) as snapshot:
+        while await snapshot.read():
+            pass
+    count = len(busy.served)
+    assert count < snapshot.key_count
+    await wait_until_async(lambda: len(busy.served) > count)

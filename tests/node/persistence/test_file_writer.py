@@ -15,7 +15,8 @@ import trio.testing
 
 from held_snapshots import HELD_US
 from node.config import table as directives
-from node.persistence import file_writer, files
+from node.persistence import background, file_writer, files
+from node.persistence.spill_file import SpillFile
 from waiting import wait_until_async
 
 MB = 1 << 20
@@ -109,6 +110,36 @@ async def test_a_stuck_disk_fails_the_save_and_keeps_the_old_file(
     assert not list(tmp_path.glob("temp-*"))
     assert saved_value(client) == b"first"
     assert client.call("SAVE") == b"OK"
+
+
+@pytest.mark.parametrize("start", ["BGSAVE", "BGREWRITEAOF", "CONFIG SET appendonly yes"])
+async def test_a_stalled_snapshot_gives_way_to_writes_and_is_tried_again(
+    running, node, client, new_client, stall, monkeypatch, start
+):
+    def has_ended() -> bool:
+        node.saving.tick()
+        node.aof.tick()
+        return not (node.saving.in_progress or node.aof.rewriting or node.aof.scheduled)
+
+    monkeypatch.setattr(SpillFile, "write", lambda *_: trio.sleep_forever())
+    monkeypatch.setattr(background, "FULL_SHARE", 0)
+    monkeypatch.setattr(background, "FULL_TIMEOUT_S", 3600)
+    client.call("CONFIG", "SET", "save", "3600 1")
+    fill(client, 300)
+    disk = stall(os, "open")
+    client.call(*start.split())
+    client.feed(b"".join(b"DEL %d\r\n" % number for number in range(300)))
+    await wait_until_async(lambda: node.loop.end_turn() or node.snapshots.key_count == 1)
+    client = new_client()
+    assert client.call("SET", "k", "second") == b"OK"
+    assert not has_ended()
+    disk.end()
+    await wait_until_async(has_ended)
+    assert field(client, "rdb_last_bgsave_status") == field(client, "aof_last_bgrewrite_status") == "ok"
+    if start == "BGSAVE":
+        assert saved_value(client) == b"second"
+    else:
+        assert field(client, "aof_rewrites") == "2"
 
 
 async def test_a_slow_disk_holds_the_walk_back_and_evicts_nothing(running, node, client, stall):
