@@ -87,7 +87,7 @@ def _graph_records(
         for name, field, graph in graphs:
             for piece in graph:
                 value = msgpack.packb((name, field, piece))
-                yield writer.begin_aux(GRAPH, len(value)) + value  # vectors do not compress
+                yield writer.begin_aux(GRAPH, len(value)) + value if piece else b""  # vectors do not compress
     except OSError as failed:
         raise OSError(f"cannot buffer a vector graph in {directory}: {failed.strerror}") from None
 

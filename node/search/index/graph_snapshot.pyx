@@ -3,20 +3,26 @@
 
 Nodes are written in order. Before an unwritten node first changes, its old form is appended to an undo log:
 usually only its links, and its key and vector too if it moves or is removed. Beyond a small share of the graph's
-size, the log continues in an anonymous file.
+size, the log continues in an anonymous file (undo_file.py). A piece then has *gaps*, which the file's thread fills.
 """
 
 import os
+from functools import partial
 
 cimport cython
+from libc.errno cimport EIO, errno
 from libc.stdint cimport uint32_t, uint64_t
 from libc.string cimport memcpy, memset
+from posix.unistd cimport pread
 
-from node.engine.core.buffer cimport Buffer, append, close
+from node.engine.core.buffer cimport Buffer, append, close, reserve
 from node.engine.core.memory cimport allocate, free
 from node.engine.core.records cimport key_bytes, key_of
 from node.engine.vectors.nodes cimport Graph, Node, Watcher, graph_bytes, links_in, node_at, vector_at
 from node.search.index.vectors cimport Head, Vectors
+
+from node.persistence.background import FULL_BYTES, GaveWayError
+from node.search.index.undo_file import UndoFile
 
 cdef enum:
     VECTOR, LINKS, PARTS  # of a saved node; the first includes its key and level
@@ -31,7 +37,32 @@ cdef enum:
 
 
 cdef struct Page:
-    uint64_t[PAGE_NODES][PARTS] logged  # offsets in the log, where a part follows its size; 0: unchanged
+    uint64_t[PAGE_NODES][PARTS] logged  # offsets in the log
+    uint32_t[PAGE_NODES][PARTS] sizes  # 0: unchanged
+
+
+cdef struct Gap:
+    size_t start, size  # in the piece
+    uint64_t offset  # in the file
+
+
+def _filled(bytearray piece, bytes gaps, int descriptor):
+    cdef char* start = piece
+    cdef const char* packed = gaps
+    cdef size_t at, count = len(gaps) // sizeof(Gap)
+    cdef Py_ssize_t size
+    cdef int error = 0
+    cdef Gap gap
+    with nogil:
+        for at in range(count):
+            memcpy(&gap, packed + at * sizeof(Gap), sizeof(Gap))
+            size = pread(descriptor, start + gap.start, gap.size, gap.offset)
+            if size != <Py_ssize_t> gap.size:
+                error = errno if size < 0 else EIO
+                break
+    if error:
+        raise OSError(error, os.strerror(error))
+    return bytes(piece)
 
 
 cdef void _put_part(Buffer* out, const Graph* graph, uint32_t position, int part) noexcept nogil:
@@ -63,7 +94,8 @@ cdef void _before_change(void* snapshot, uint32_t position, bint leaves) noexcep
 cdef class GraphSnapshot:
     """An iterator over the pieces that `Vectors.load` takes. Dropping it cancels the snapshot.
 
-    `open_file` returns an anonymous binary file. If that file fails, the next piece raises OSError.
+    `open_file` returns an anonymous binary file. If that file fails, a later piece raises OSError, and if it is too slow,
+    GaveWayError. An empty piece means that the file is still being read.
     """
 
     cdef Vectors _vectors  # None once closed
@@ -74,7 +106,8 @@ cdef class GraphSnapshot:
     cdef Buffer _log
     cdef size_t _memory_bytes_max, _kept_bytes, _spilled_bytes
     cdef object _open_file, _file
-    cdef tuple _error
+    cdef object _new_error
+    cdef bint _is_reading
 
     def __cinit__(self, Vectors vectors not None, open_file):
         cdef Graph* graph = &vectors.graph
@@ -96,9 +129,13 @@ cdef class GraphSnapshot:
 
     def __next__(self):
         cdef Head* head = &self._head
-        cdef Buffer out = Buffer(NULL, 0, 0)
-        if self._error is not None:
-            raise OSError(*self._error)
+        cdef Buffer out = Buffer(NULL, 0, 0), gaps = Buffer(NULL, 0, 0)
+        if self._new_error is not None:
+            raise self._new_error()
+        if self._is_reading:
+            piece = self._file.result()
+            self._is_reading = not piece
+            return piece
         if head.end == head.count:
             self._close()
             raise StopIteration
@@ -106,12 +143,17 @@ cdef class GraphSnapshot:
         append(&out, head, sizeof(Head))
         try:
             while head.end < head.count and head.end - head.start < PIECE_NODES and out.size < PIECE_BYTES:
-                self._put_old(&out, head.end, VECTOR)
-                self._put_old(&out, head.end, LINKS)
+                self._put_old(&out, &gaps, head.end, VECTOR)
+                self._put_old(&out, &gaps, head.end, LINKS)
                 head.end += 1
             memcpy(out.start, head, sizeof(Head))
-            return out.start[:out.size]
+            if not gaps.size:
+                return out.start[:out.size]
+            self._file.begin_read(partial(_filled, bytearray(out.start[:out.size]), gaps.start[:gaps.size]))
+            self._is_reading = True
+            return b""
         finally:
+            close(&gaps)
             close(&out)
 
     def spill(self):
@@ -122,12 +164,10 @@ cdef class GraphSnapshot:
             return
         try:
             if self._file is None:
-                self._file = self._open_file()
-            data = self._log.start[self._kept_bytes:self._log.size]
-            while data:
-                data = data[os.write(self._file.fileno(), data):]
-        except OSError as failed:
-            self._error = failed.args
+                self._file = UndoFile(self._open_file, max(self._memory_bytes_max, FULL_BYTES))
+            self._file.append(self._log.start[self._kept_bytes:self._log.size])
+        except (OSError, GaveWayError) as failed:
+            self._new_error = partial(type(failed), *failed.args)  # a traceback would refer to this object
             self._close()
         else:
             self._spilled_bytes += self._log.size - self._kept_bytes
@@ -135,41 +175,35 @@ cdef class GraphSnapshot:
 
     cdef void _preserve(self, uint32_t position, int part) noexcept nogil:
         cdef Page* page
-        cdef uint32_t size = 0
-        cdef size_t start = self._log.size + sizeof(size)
+        cdef size_t start = self._log.size
         if not self._head.end <= position < self._head.count:
             return
         page = self._pages[position // PAGE_NODES]
         if page == NULL:
             page = self._pages[position // PAGE_NODES] = <Page*> memset(allocate(sizeof(Page)), 0, sizeof(Page))
-        if page.logged[position % PAGE_NODES][part]:
+        if page.sizes[position % PAGE_NODES][part]:
             return
         page.logged[position % PAGE_NODES][part] = self._spilled_bytes + start
-        append(&self._log, &size, sizeof(size))
         _put_part(&self._log, &self._vectors.graph, position, part)
-        size = <uint32_t> (self._log.size - start)
-        memcpy(self._log.start + start - sizeof(size), &size, sizeof(size))
+        page.sizes[position % PAGE_NODES][part] = <uint32_t> (self._log.size - start)
 
-    cdef int _put_old(self, Buffer* out, uint32_t position, int part) except -1:
-        """Appends a part of a node as it was at the start."""
+    cdef void _put_old(self, Buffer* out, Buffer* gaps, uint32_t position, int part) noexcept:
+        """Appends a part of a node as it was at the start, or a gap for it."""
         cdef const Page* page = self._pages[position // PAGE_NODES]
-        cdef uint64_t at = 0 if page == NULL else page.logged[position % PAGE_NODES][part]
-        cdef uint32_t size
-        if not at:
+        cdef size_t size = 0 if page == NULL else page.sizes[position % PAGE_NODES][part]
+        cdef uint64_t at = page.logged[position % PAGE_NODES][part] if size else 0
+        cdef Gap gap
+        if not size:
             _put_part(out, &self._vectors.graph, position, part)
-            return 0
-        data = self._logged(at - sizeof(size), sizeof(size))
-        memcpy(&size, <const char*> data, sizeof(size))
-        data = self._logged(at, size)
-        append(out, <const char*> data, len(data))
-        return 0
-
-    cdef bytes _logged(self, uint64_t at, size_t size):
-        if at >= self._kept_bytes + self._spilled_bytes:
-            at -= self._spilled_bytes
-        elif at >= self._kept_bytes:
-            return os.pread(self._file.fileno(), size, at - self._kept_bytes)
-        return self._log.start[at:at + size]
+        elif at < self._kept_bytes:
+            append(out, self._log.start + at, size)
+        elif at >= self._kept_bytes + self._spilled_bytes:
+            append(out, self._log.start + (at - self._spilled_bytes), size)
+        else:
+            gap = Gap(out.size, size, at - self._kept_bytes)
+            append(gaps, &gap, sizeof(gap))
+            reserve(out, size)
+            out.size += size
 
     cdef int _close(self) except -1:
         cdef Watcher** link

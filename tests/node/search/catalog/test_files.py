@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import random
 import struct
+import tempfile
+import threading
 from collections.abc import Iterator
-from itertools import chain
+from itertools import chain, islice
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +18,8 @@ from node.config.table import DIR
 from node.formats.rdb.file import RdbWriter
 from node.formats.rdb.foreign import AFTER_KEYS, BEFORE_KEYS
 from node.formats.rdb.primitives import RdbDialect
-from node.persistence.background import SnapshotError
+from node.persistence.background import GaveWayError, SnapshotError
+from node.search.index import graph_snapshot
 
 FIELD = "v VECTOR HNSW 10 TYPE FLOAT32 DIM 512 DISTANCE_METRIC L2 M 4 EF_CONSTRUCTION 10"
 
@@ -57,6 +60,34 @@ def test_later_changes_are_not_in_the_records(client: Any) -> None:
     assert b"".join(later) == expected
     assert b"alias" in expected
     assert b"alias" not in b"".join(records(client))
+
+
+@pytest.mark.parametrize("is_too_long", [False, True])
+def test_nothing_waits_for_a_stalled_disk(
+    client: Any, monkeypatch: pytest.MonkeyPatch, is_too_long: bool
+) -> None:
+    disk, open_file = threading.Event(), tempfile.TemporaryFile
+
+    def open_late(**options: Any) -> Any:
+        assert threading.current_thread() is not threading.main_thread()
+        disk.wait()
+        return open_file(**options)
+
+    monkeypatch.setattr(tempfile, "TemporaryFile", open_late)
+    monkeypatch.setattr(graph_snapshot, "FULL_BYTES", 0 if is_too_long else 1 << 30)
+    write_documents(client, 0, 1200)
+    expected, later = b"".join(records(client)), records(client)
+    try:
+        write_documents(client, 1, 1200)
+        if is_too_long:
+            with pytest.raises(GaveWayError):
+                list(later)
+            return
+        start = b"".join(islice(later, 50))
+    finally:
+        disk.set()
+    assert len(start) < len(expected)
+    assert start + b"".join(later) == expected
 
 
 def test_a_large_catalog_comes_in_short_pieces(client: Any) -> None:

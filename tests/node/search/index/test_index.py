@@ -31,6 +31,7 @@ from node.search.query.options import QueryOptions
 from node.search.query.ordering import first_matches
 from node.search.query.parser import parse_query
 from search_model import edits
+from waiting import wait_until
 
 CONFIG = Config()
 
@@ -324,7 +325,7 @@ def test_recall_of_a_graph_with_removals_and_filters(metric):
 
 
 def saved(indexed: Indexed, open_file=tempfile.TemporaryFile):
-    return indexed.index.saved_graphs(open_file)[b"v"]
+    return filter(None, indexed.index.saved_graphs(open_file)[b"v"])
 
 
 def small_graph() -> tuple[Indexed, bytes]:
@@ -378,7 +379,7 @@ def test_a_graph_is_saved_as_it_was_while_writes_change_it(keys, dimensions):
     running.clear()
     assert not indexed.index.vectors[b"v"].is_being_saved
     assert bool(files) == (dimensions == 2048)
-    assert all(file.closed for file in files)
+    wait_until(lambda: all(file.closed for file in files))
 
 
 def test_a_loaded_graph_and_the_later_writes_give_the_same_graph():
