@@ -77,7 +77,7 @@ class Primary(Sender):
         self._spawn = spawn
         self._makes_stream = makes_stream
         self._expected = expected
-        self._transfer: SnapshotTransfer | None = None
+        self._transfers: list[SnapshotTransfer] = []
         self._pinged_ms = context.clock.steady_ms
         self._alone_since_ms = context.clock.steady_ms
         self.spill = StreamSpill(context, sender=self, stream=stream, spawn=spawn, hold_writes=hold_writes)
@@ -210,10 +210,11 @@ class Primary(Sender):
                 for callback in self.on_urgent_sync:
                     callback()
             return
-        if self._transfer is None and waiting and self._is_time(self.next_to_sync()):
+        is_free = not any(transfer.needs_snapshot for transfer in self._transfers)
+        if is_free and waiting and self._is_time(self.next_to_sync()):
             transfer = SnapshotTransfer(self._context, self, self._snapshots)
             if self._spawn(transfer.run):
-                self._transfer = transfer
+                self._transfers.append(transfer)
 
     def needed_for_writes(self) -> list[Replica]:
         """The replicas that are still syncing while writes are refused for lack of replicas."""
@@ -295,8 +296,8 @@ class Primary(Sender):
         for callback in self.on_online:
             callback()
 
-    def transfer_ended(self) -> None:
-        self._transfer = None
+    def transfer_ended(self, transfer: SnapshotTransfer) -> None:
+        self._transfers.remove(transfer)
         self.start_waiting()
 
     # What replicas say
@@ -319,8 +320,8 @@ class Primary(Sender):
         if replica is None:
             return
         self._log.notice(f"Connection with replica {replica.name} lost.")
-        if self._transfer is not None:
-            self._transfer.remove(replica)
+        for transfer in self._transfers:
+            transfer.remove(replica)
         self.spill.start_soon()
         self._alone_since_ms = self._clock.steady_ms
         self.update_state()
@@ -352,7 +353,7 @@ class Primary(Sender):
         now_ms = self._clock.steady_ms
         self._drop_silent(now_ms)
         self._ping(now_ms)
-        for replica in self.replicas.waiting() + (self._transfer.waiting() if self._transfer else []):
+        for replica in self.replicas.waiting() + [r for each in self._transfers for r in each.waiting()]:
             replica.client.send(b"\n")  # a keep-alive while the replica waits
         self._age_backlog(now_ms)
         self.spill.start_soon()

@@ -5,8 +5,9 @@ same bytes again. Other replicas need the length first (`$<length>`), so the sna
 anonymous temporary file before it is sent. A short snapshot needs no file and is always sent with its length,
 so the stream can follow it at once.
 
-The replicas receive it together, at the pace of the slowest. One that reads nothing for repl-timeout is
-dropped.
+Replicas receive a streamed snapshot together, at the pace of the slowest. Any other is complete before it is
+sent, so each replica has its own pace, and the next transfer can start meanwhile. A replica that reads
+nothing for repl-timeout is dropped.
 
 Source: Redis's replication protocol, "disk-less" and "disk-backed" synchronisation.
 """
@@ -14,6 +15,7 @@ Source: Redis's replication protocol, "disk-less" and "disk-backed" synchronisat
 from __future__ import annotations
 
 import secrets
+from collections.abc import Awaitable, Callable
 from contextlib import closing
 from typing import Protocol
 
@@ -32,6 +34,10 @@ SNAPSHOT_KIND = "sync"
 SHORT_BYTES = 1 << 20
 
 
+Read = Callable[[int, int], Awaitable[bytes]]
+"""Takes an offset and a size. Raises OSError."""
+
+
 class TransferDeps(Protocol):
     """What a transfer needs of the primary's side."""
 
@@ -39,7 +45,8 @@ class TransferDeps(Protocol):
     def is_diskless(self, replicas: list[Replica]) -> bool: ...
     def cut(self, replicas: list[Replica]) -> StreamPosition: ...
     def finish(self, replica: Replica, starts_on_ack: bool) -> None: ...
-    def transfer_ended(self) -> None: ...
+    def start_waiting(self) -> None: ...
+    def transfer_ended(self, transfer: SnapshotTransfer) -> None: ...
 
 
 async def _read_head(snapshot: Snapshot) -> bytearray:
@@ -64,6 +71,7 @@ class SnapshotTransfer:
         self._scope = trio.CancelScope()
         self._replicas: list[Replica] = []
         self._is_sending = False
+        self.needs_snapshot = True
 
     def waiting(self) -> list[Replica]:
         """The replicas that have received nothing of the snapshot yet."""
@@ -92,7 +100,7 @@ class SnapshotTransfer:
         except Exception as failed:  # noqa: BLE001  a bug costs only these replicas
             self._abort(failed, [replica.client for replica in self._replicas])
         finally:
-            self._side.transfer_ended()
+            self._side.transfer_ended(self)
 
     def _fail(self, reason: str) -> None:
         self._log.warning(f"SYNC failed: {reason}")
@@ -108,12 +116,12 @@ class SnapshotTransfer:
         self._log.notice(f"Starting BGSAVE for SYNC with target: {target}")
         position = self._side.cut(self._replicas)
         content = self._snapshots.rdb(position, is_sync=True, dialect=self._replicas[0].dialect)
-        with closing(self._snapshots.start(SNAPSHOT_KIND, content)) as snapshot:
+        is_retried = not any(each.snapshot_only or each.is_observer for each in self._replicas)
+        with closing(self._snapshots.start(SNAPSHOT_KIND, content, is_retried=is_retried)) as snapshot:
             head = await _read_head(snapshot)
             if len(head) <= SHORT_BYTES:
                 snapshot.close()
-                await self._send(b"$%d\r\n" % len(head) + head)
-                self._finish(starts_on_ack=False)
+                await self._from_memory(head)
             elif is_diskless:
                 await self._stream(head, snapshot)
             else:
@@ -122,13 +130,20 @@ class SnapshotTransfer:
     async def _stream(self, head: bytearray, snapshot: Snapshot) -> None:
         mark = secrets.token_hex(20).encode()
         head[:0] = b"$EOF:%b\r\n" % mark
-        await self._send(head)
+        self._is_sending = True
+        await self._send(self._replicas, head)
         head.clear()
         while piece := await snapshot.read():
-            await self._send(piece)
-        await self._send(mark)
+            await self._send(self._replicas, piece)
+        await self._send(self._replicas, mark)
         self._log.notice(f"Diskless rdb transfer done, {len(self._replicas)} replicas still up.")
-        self._finish(starts_on_ack=True)
+        self._finish(self._replicas, starts_on_ack=True)
+
+    async def _from_memory(self, whole: bytearray) -> None:
+        async def read(start: int, size: int) -> bytes:
+            return bytes(whole[start : start + size])
+
+        await self._send_to_each(len(whole), read)
 
     async def _through_file(self, head: bytearray, snapshot: Snapshot) -> None:
         with closing(SpillFile(self._config[directives.DIR])) as file:
@@ -142,27 +157,47 @@ class SnapshotTransfer:
                 size, piece = size + len(piece), await snapshot.read()
             snapshot.close()
             self._log.notice("DB saved on disk")
-            await self._send(b"$%d\r\n" % size)
-            for start in range(0, size, PIECE_BYTES):
-                await self._send(await file.read(start, min(PIECE_BYTES, size - start)))
-            self._finish(starts_on_ack=False)
+            await self._send_to_each(size, file.read)
 
-    async def _send(self, data: bytes | bytearray) -> None:
-        """Queues bytes for all replicas, each piece once every socket has accepted the one before."""
-        self._is_sending = True
+    async def _send_to_each(self, size: int, read: Read) -> None:
+        self._is_sending, self.needs_snapshot = True, False
+        self._side.start_waiting()
+        async with trio.open_nursery() as nursery:
+            for replica in self._replicas:
+                nursery.start_soon(self._send_whole, replica, size, read)
+
+    async def _send_whole(self, replica: Replica, size: int, read: Read) -> None:
+        await self._send([replica], b"$%d\r\n" % size)
+        try:
+            for start in range(0, size, PIECE_BYTES):
+                if replica.gone:
+                    return
+                await self._send([replica], await read(start, min(PIECE_BYTES, size - start)))
+        except OSError as failed:
+            self._log.warning(f"SYNC failed: cannot read the snapshot's temporary file: {failed.strerror}")
+            replica.client.close()
+        else:
+            self._finish([replica], starts_on_ack=False)
+
+    def _still_up(self, replicas: list[Replica]) -> list[Replica]:
+        return [replica for replica in replicas if replica in self._replicas]
+
+    async def _send(self, replicas: list[Replica], data: bytes | bytearray) -> None:
+        """Queues bytes for the replicas, each piece once every socket has accepted the one before."""
         for start in range(0, len(data), PIECE_BYTES):
             self._end_turn()  # usually the sockets accept it all, and nothing has to wait
             deadline_s = trio.current_time() + self._config[directives.REPL_TIMEOUT]
-            for replica in self._replicas:
+            for replica in self._still_up(replicas):
                 if not await replica.drained(deadline_s):
                     self._log.warning(f"Disconnecting timedout replica (full sync): {replica.name}")
                     replica.client.close()
             piece = bytes(data[start : start + PIECE_BYTES])
-            for replica in self._replicas:
+            for replica in self._still_up(replicas):
                 replica.client.send(piece)
 
-    def _finish(self, *, starts_on_ack: bool) -> None:
+    def _finish(self, replicas: list[Replica], *, starts_on_ack: bool) -> None:
         """Call this before the last piece leaves, or a replica may acknowledge it too early."""
-        replicas, self._replicas = self._replicas, []
-        for replica in replicas:
+        finished = self._still_up(replicas)
+        self._replicas = [each for each in self._replicas if each not in finished]
+        for replica in finished:
             self._side.finish(replica, starts_on_ack)

@@ -148,6 +148,27 @@ async def test_a_stuck_disk_ends_the_sync_and_its_snapshot(
     assert not node.snapshots.is_busy
 
 
+async def test_a_slow_reader_of_a_file_holds_up_no_other_replica(
+    running: None, node: Node, client: Any, new_replica: Any
+) -> None:
+    def count_online() -> int:
+        return client.call("INFO", "replication").count(b"state=online")
+
+    client.call("CONFIG", "SET", "repl-diskless-sync", "no", "repl-timeout", 3600)
+    client.call("SET", "k", value := random.randbytes(2 * SHORT_BYTES))
+    slow, beside, later = new_replica(), new_replica(), new_replica()
+    for replica in (slow, beside):
+        replica.ask_for_snapshot()
+    slow.transport.full = True
+    await wait_until_async(lambda: count_online() == 1)
+    assert beside.take_snapshot()[2] == {(0, b"k"): value}
+    client.call("APPEND", "k", "more")
+    later.ask_for_snapshot()
+    await wait_until_async(lambda: count_online() == 2)
+    assert later.take_snapshot()[2] == {(0, b"k"): value + b"more"}
+    assert not slow.transport.closed
+
+
 async def test_a_stuck_replica_is_dropped_and_the_other_goes_on(
     running: None, node: Node, client: Any, new_replica: Any, autojump_clock: trio.testing.MockClock
 ) -> None:
