@@ -147,12 +147,12 @@ cdef void locate(const Ranking* ranking, Py_ssize_t rank, Position* position) no
 
 
 cdef void fill(Ranking* ranking, const Entry* entries, Py_ssize_t count) noexcept nogil:
-    """Loads sorted entries into an empty ranking."""
+    """Loads sorted entries into an empty ranking. It gets no spare capacity, which its original may not have had."""
     cdef Py_ssize_t done = 0, size
     cdef Chunk* chunk
     while done < count:
         size = min(count - done, FILLED_ENTRIES)
-        _new_chunk(ranking, ranking.size, size + (size >> 2))
+        _new_chunk(ranking, ranking.size, size)
         chunk = &ranking.chunks[ranking.size - 1]
         memcpy(chunk.memory, entries + done, size * sizeof(Entry))
         chunk.count = <uint16_t> size

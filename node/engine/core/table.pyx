@@ -112,14 +112,15 @@ cdef void open_table(Table* table) noexcept nogil:
 
 
 cdef void expect_keys(Table* table, size_t count) noexcept nogil:
-    """Gives a new table capacity for so many keys, so that it need not grow while they come."""
+    """Gives a new table capacity for so many keys, so that it need not grow while they come, and little more."""
     cdef size_t index
     while count >> table.depth > EXPECTED_KEYS and table.depth < DEPTH_MAX:
         table.depth += 1
     _free(table, table.only)
     if table.depth:
         table.directory = <Bucket**> _allocate(table, sizeof(Bucket*) << table.depth)
-    table.positions_max = max(_capacity_for(count >> table.depth), <uint32_t> FIRST_POSITIONS)
+    count >>= table.depth
+    table.positions_max = max(<uint32_t> (count + (count >> 2) + 2), <uint32_t> FIRST_POSITIONS)
     for index in range(<size_t> 1 << table.depth):
         table.directory[index] = _new_bucket(table, table.positions_max, table.depth)
 
