@@ -83,6 +83,7 @@ from node.persistence.rdb_loader import RdbLoader
 from node.persistence.reload import SnapshotReloader
 from node.persistence.saving import SnapshotSaver
 from node.persistence.snapshot import Snapshots, StreamPosition
+from node.persistence.template_hints import TemplateHints
 from node.proxy.peers.acceptor import LINKS, Acceptor
 from node.replication.service import Replication
 from node.replication.stream import Stream
@@ -302,7 +303,8 @@ class Services:
         self.loading = LoadProgress(self.server_state)
         self.accesses = AccessRecorder(config, self.clock, self.policy.uses)
         self.snapshots = Snapshots(self.context, functions=self.scripting.texts, usage=self.accesses.usage)
-        self.snapshots.aux_data.append(self.search)
+        self.template_hints = TemplateHints(self.server_state)
+        self.snapshots.aux_data += [self.search, self.template_hints]
         stream = Stream()
         writer = AofWriter(
             self.context,

@@ -8,7 +8,6 @@ from node.app.services import Services
 from node.app.wire_types import follow_type_defaults
 from node.config import table as directives
 from node.config.limits import COLLECTION_LIMITS, check_sparse_slices, limits_of
-from node.engine.core import templates
 from node.engine.core.lazyfree import DELETED, EVICTED, EXPIRED, REPLACED, free_later
 from node.scripting.supervision import ScriptDeps
 
@@ -44,7 +43,8 @@ def wire_serving(services: Services) -> None:
     services.loop.after_bus_due.append(services.cron.after_heartbeat)
     services.replication.on_role_change.append(services.cron.stir)
     services.snapshots.on_running.append(lambda _: services.cron.stir())  # a scheduled one may start
-    services.cron.every_second += [services.server.tend, services.replication.every_second, templates.sweep]
+    services.cron.every_second += [services.server.tend, services.replication.every_second]
+    services.cron.every_second.append(services.template_hints.sweep)
     services.cron.every_round.append(services.saving.tick)
     services.cron.due_in_s.append(services.saving.due_in_s)
     _connect_scripts(services)

@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from node.base.plurals import plural
 from node.dataset.database import Database
+from node.engine.core import templates
 from node.formats.rdb.errors import RdbError
 from node.formats.rdb.file import Aux, ForeignKey, Function, Item, Key, RdbReader, SlotImport, Stored, Strings
 from node.formats.rdb.foreign import CATALOG, MEMBER_TTL, SEARCH_RECORDS, ModuleAux
@@ -25,6 +26,7 @@ from node.observe.log import Log
 from node.persistence.files import keep_aside
 from node.persistence.loading import LoadDelay, LoadProgress, TimeSlicer
 from node.persistence.snapshot import StreamPosition
+from node.persistence.template_hints import TEMPLATE_FIELD
 
 PIECE_BYTES = 128 * 1024
 _REPLID_BYTES = 40
@@ -158,6 +160,9 @@ class RdbLoader:
                     yield
             elif type(item) is ModuleAux or (type(item) is Aux and item.name in SEARCH_RECORDS):
                 self._keep(item)
+            elif type(item) is Aux and item.name == TEMPLATE_FIELD:
+                templates.adopt(item.value)
+                yield
             elif type(item) is Aux:
                 self.aux[item.name] = item.value
             elif type(item) is Function:

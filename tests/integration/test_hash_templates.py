@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 import re
 from concurrent.futures import ThreadPoolExecutor
 
@@ -33,7 +34,7 @@ def test_after_a_full_sync_and_a_reload(ready_node):
     call = ready_node("--enable-debug-command", "yes", "--dbfilename", "replica.rdb").connect().call
     call("REPLICAOF", "127.0.0.1", primary.port)
     wait_until(lambda: b"master_link_status:up" in call("INFO", "replication"))
-    assert usage(call) == (1, 97)
+    assert usage(call) == (1, 100)
     call("REPLICAOF", "NO", "ONE")
     assert call("DEBUG", "RELOAD") == b"OK"
     wait_until(lambda: usage(call) == (1, 100))
@@ -60,6 +61,7 @@ def test_workers_create_use_and_release_the_same_templates(request, threaded, ki
 
     def work(number):
         client, keys = clients[number], [f"{number}:{each}" for each in range(40)]
+        rng = random.Random(number)
         for turn in range(30):
             name = b"name%d" % turn
             for command, *args in [
@@ -72,6 +74,12 @@ def test_workers_create_use_and_release_the_same_templates(request, threaded, ki
                 client.send(b"".join(hiredis.pack_command((command, key, *args)) for key in keys))
                 replies = [client.reply() for _ in keys]
             assert replies == [[name, b"%d" % number, b"visits", b"%d" % turn]] * len(keys)
+            for key in keys:  # parts of a list that no hash has in full
+                names = [b"%b:%d" % (name, each) for each in sorted(rng.sample(range(12), 9))]
+                client.send(hiredis.pack_command(("DEL", key)))
+                client.send(hiredis.pack_command(("HSET", key, *(each for each in names for _ in range(2)))))
+            assert [client.reply() for _ in keys * 2] == [1, 9] * len(keys)
+            assert client.call("HKEYS", keys[-1]) == client.call("HVALS", keys[-1]) == names
             if turn % 8 == number:
                 client.call("MEMORY", "PURGE")
 

@@ -13,20 +13,14 @@ cdef enum:
     HEAD_BYTES = 2
     HAS_TEMPLATE = 1
     FLAG_BITS = 3  # the template's number is above them
+    SHORT_VALUE_BYTES = 13  # with a template, a longer value has a length prefix
 
     TEMPLATES_MAX = 1 << (16 - FLAG_BITS)
-    NAMES_MAX = 512  # in one template
-    NAMES_BYTES_MAX = 8192
     CHAIN_BITS = 12
-
-cdef enum Frequency:  # of a list of names that has no template
-    UNSEEN
-    REPEATED
-    COMMON  # it deserves one
 
 
 cdef struct Fingerprint:  # of a list of names; zeros for the empty list
-    uint64_t sum  # of `pair_hash` over all neighbours, so adding or removing a name takes constant time
+    uint64_t sum  # of `pair_hash` over all neighbours, so adding a name takes constant time
     uint64_t last  # the hash of the last name
 
 
@@ -112,5 +106,6 @@ cdef inline const Template* find_template(uint64_t sum) noexcept nogil:
     return found
 
 
-cdef Frequency count_miss(uint64_t sum, uint64_t key_hash) noexcept nogil
-cdef const Template* add_template(Fingerprint fingerprint, const char* pairs, size_t count) noexcept nogil
+cdef const Template* template_for(
+    Fingerprint fingerprint, const char* pairs, size_t count, uint64_t key_hash, bint* is_unseen
+) noexcept nogil

@@ -6,13 +6,15 @@ then preceded by its own expiry time, as an offset from the earliest minus one, 
 absolute expiry time follows the value instead. Valkey writes each expiry time after its value, -1 for none. A
 reader that knows neither format gets the fields without expiry times.
 
+A small hash is written in its own order, on which its template depends. Redis expects a packed hash in the order of its
+expiry times, so any other is written field by field.
+
 Redis 8.10 may write all names before all values: see `node.formats.rdb.templates`.
 
 Source: rdb.c of Redis 2.4 to 8.8 and of Valkey 9.0.
 """
 
 from libc.stdint cimport int64_t, uint64_t
-from libc.stdlib cimport qsort
 from libc.string cimport memset
 
 from node.engine.files.listpacks cimport FRAME_BYTES_MAX, Text, begin_listpack, end_listpack, put_entry, put_integer, write_text
@@ -36,7 +38,6 @@ from node.engine.core.templates cimport SMALL_HASH, Template, add_name
 from node.engine.core.items cimport item_bytes
 from node.engine.hashes.short_strings cimport put_item
 from node.engine.core.limits cimport Limits
-from node.engine.core.memory cimport allocate, free
 from node.engine.core.numbers cimport parse_integer
 from node.engine.core.records cimport STRING, VALUE, new_record
 from node.engine.core.table cimport expect_keys
@@ -64,12 +65,17 @@ cdef enum:  # alone, or the constants above would be unsigned too
 # Saving
 
 
-cdef int _earlier(const void* one, const void* other) noexcept nogil:
-    """Orders fields by expiry time; fields without one come last."""
-    cdef uint64_t first = (<const Field*> one).expire_at_ms - 1, second = (<const Field*> other).expire_at_ms - 1
-    if first == second:
-        return -1 if (<const Field*> one).name < (<const Field*> other).name else 1
-    return -1 if first < second else 1
+cdef bint _is_ordered_by_time(const char* record) noexcept nogil:
+    """Fields without an expiry time must come last."""
+    cdef Cursor cursor
+    cdef Field field
+    cdef uint64_t previous = 0
+    open_cursor(&cursor, record, 0)
+    while next_field(&cursor, &field):
+        if <uint64_t> (field.expire_at_ms - 1) < previous:
+            return False
+        previous = field.expire_at_ms - 1
+    return True
 
 
 cdef void _save_packed(const char* record, Saving* to) noexcept nogil:
@@ -84,21 +90,16 @@ cdef void _save_packed(const char* record, Saving* to) noexcept nogil:
     end_listpack(&to.pack, 2 * hash_length(record))
 
 
-cdef void _save_packed_by_time(const char* record, Saving* to) noexcept nogil:
-    cdef size_t count = hash_length(record), rank
-    cdef Field* fields = <Field*> allocate(count * sizeof(Field))
+cdef void _save_packed_with_times(const char* record, Saving* to) noexcept nogil:
     cdef Cursor cursor
+    cdef Field field
     open_cursor(&cursor, record, 0)
-    for rank in range(count):
-        next_field(&cursor, &fields[rank])
-    qsort(fields, count, sizeof(Field), _earlier)  # Redis looks for expired fields from the front
     begin_listpack(&to.pack)
-    for rank in range(count):
-        put_entry(&to.pack, fields[rank].name, fields[rank].name_size)
-        put_entry(&to.pack, fields[rank].text, fields[rank].size)
-        put_integer(&to.pack, fields[rank].expire_at_ms)
-    end_listpack(&to.pack, 3 * count)
-    free(fields)
+    while next_field(&cursor, &field):
+        put_entry(&to.pack, field.name, field.name_size)
+        put_entry(&to.pack, field.text, field.size)
+        put_integer(&to.pack, field.expire_at_ms)
+    end_listpack(&to.pack, 3 * hash_length(record))
 
 
 cdef void _save_fields(const char* record, Saving* to, int code, int64_t earliest_ms) noexcept nogil:
@@ -120,10 +121,10 @@ cdef void _save_fields(const char* record, Saving* to, int code, int64_t earlies
 cdef int _save(const char* record, Saving* to) noexcept nogil:
     cdef int64_t earliest_ms = next_expiry(record) if to.reader != FOR_ALL else 0
     cdef int code = HASH if not earliest_ms else VALKEY_HASH if to.reader == FOR_VALKEY else TIMED_HASH
-    if is_listpack(record) and code != VALKEY_HASH:
+    if is_listpack(record) and (code == HASH or (code == TIMED_HASH and _is_ordered_by_time(record))):
         if earliest_ms:
             write_time(&to.out, earliest_ms)
-            _save_packed_by_time(record, to)
+            _save_packed_with_times(record, to)
         else:
             _save_packed(record, to)
         save_string(to, to.pack.start, to.pack.size)

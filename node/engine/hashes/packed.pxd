@@ -1,6 +1,6 @@
 """Small hashes: see packed.pyx. `value` is always the start of one, in a record or not."""
 
-from libc.stdint cimport int64_t, uint16_t, uint64_t
+from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy, memset
 
 from node.engine.core.items cimport LONG_ITEM, read_item, skip_item
@@ -10,6 +10,10 @@ from node.engine.core.templates cimport (
 )
 from node.engine.hashes.short_strings cimport are_equal
 from node.engine.request cimport Key
+
+
+cdef extern from *:
+    bint likely(bint condition) noexcept nogil
 
 cdef enum:
     # In the head, beside HAS_TEMPLATE
@@ -23,7 +27,10 @@ cdef enum:
     COUNT_SHIFT = FLAG_BITS + 2
     PLAIN_HEAD_BYTES = 4
 
-    PREFIXED = 15  # the size code of a value that is an item; a lower code is the value's length
+    # Size codes; one up to SHORT_VALUE_BYTES is the value's length
+    GAP = 14  # the hash lacks this field of its template
+    PREFIXED = 15  # the value is an item
+
     EXPIRY_BYTES = 8
 
     # The limits of a small hash with AS_HASHTABLE
@@ -32,7 +39,7 @@ cdef enum:
 
 
 cdef struct Place:  # of a field
-    size_t position
+    size_t position  # gaps count
     const char* name  # its item
     const char* start  # of its value, with any length prefix
     int code
@@ -43,10 +50,34 @@ cdef struct Draft:  # the names of a small hash that is being built
     uint64_t[8] seen  # a bit for each name
 
 
-cdef inline size_t packed_count(const char* value) noexcept nogil:
+cdef inline size_t position_count(const char* value) noexcept nogil:
+    """The number of fields and gaps."""
     if head_of(value) & HAS_TEMPLATE:
         return template_of(value).count
     return (head_of(value) | <size_t> head_of(value + HEAD_BYTES) << 16) >> COUNT_SHIFT
+
+
+cdef inline size_t _gaps_among(uint32_t codes) noexcept nogil:
+    return <uint32_t> ((~codes & codes >> 1 & codes >> 2 & codes >> 3 & 0x11111111U) * 0x11111111U) >> 28
+
+
+cdef inline size_t fields_before(const char* value, size_t position) noexcept nogil:
+    cdef size_t at = 0, gaps = 0
+    cdef uint32_t codes
+    if not head_of(value) & HAS_TEMPLATE:
+        return position
+    while at + 8 <= position:
+        memcpy(&codes, value + HEAD_BYTES + (at >> 1), 4)
+        gaps += _gaps_among(codes)
+        at += 8
+    while at < position:
+        gaps += code_at(value, at) == GAP
+        at += 1
+    return position - gaps
+
+
+cdef inline size_t packed_count(const char* value) noexcept nogil:
+    return fields_before(value, position_count(value))
 
 
 cdef inline void set_head(char* value, size_t head) noexcept nogil:
@@ -88,7 +119,7 @@ cdef inline int code_at(const char* value, size_t position) noexcept nogil:
 
 
 cdef inline const char* read_value(const char* at, int code, const char** text, size_t* size) noexcept nogil:
-    """Like `read_item`, for a value with this size code."""
+    """Like `read_item`, for a value with this size code, which is not GAP."""
     if code == PREFIXED:
         return read_item(at, text, size)
     text[0], size[0] = at, code
@@ -96,7 +127,7 @@ cdef inline const char* read_value(const char* at, int code, const char** text, 
 
 
 cdef inline const char* skip_value(const char* at, int code) noexcept nogil:
-    return skip_item(at) if code == PREFIXED else at + code
+    return at + code if code < GAP else at if code == GAP else skip_item(at)
 
 
 # Lookups
@@ -130,6 +161,11 @@ cdef inline const char* find_name(
 
 cdef inline bint locate(const char* record, const char* name, size_t size, Place* place) noexcept nogil:
     """Finds a field; False if it is missing."""
+    return locate_name(record, name, size, place) and place.code != GAP
+
+
+cdef inline bint locate_name(const char* record, const char* name, size_t size, Place* place) noexcept nogil:
+    """Finds a field or its gap."""
     cdef const char* value = value_of(record)
     cdef const Template* shared
     cdef const char* at
@@ -148,7 +184,10 @@ cdef inline bint locate(const char* record, const char* name, size_t size, Place
     at = value + values_offset(shared.count)
     for pair in range(position >> 1):
         codes = value[HEAD_BYTES + pair]
-        at = skip_value(skip_value(at, codes & 15), codes >> 4)
+        if likely(codes < GAP << 4) and likely(codes & 15 < GAP):
+            at += (codes & 15) + (codes >> 4)
+        else:
+            at = skip_value(skip_value(at, codes & 15), codes >> 4)
     codes = value[HEAD_BYTES + (position >> 1)]
     if position & 1:
         at = skip_value(at, codes & 15)
@@ -178,6 +217,7 @@ cdef inline bint add_to_draft(Draft* draft, const char* value, const char* end, 
 
 cdef const Template* choose_template(char* value, Fingerprint fingerprint, uint64_t key_hash) noexcept nogil
 cdef size_t write_shared(char* to, const Template* shared, const char* value, size_t size) noexcept nogil
+cdef size_t plain_bytes(const char* record) noexcept nogil
 
 cdef bint set_packed(Key* key, const char* name, size_t size, const char* text, size_t text_size, bint keeps_expiry) noexcept nogil
 cdef bint remove_packed(Key* key, const char* name, size_t size) noexcept nogil

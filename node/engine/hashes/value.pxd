@@ -13,7 +13,7 @@ from node.engine.core.values cimport Type, Value
 from node.engine.core.ranking cimport Ranking, entries_of
 from node.engine.core.templates cimport SMALL_HASH
 from node.engine.hashes.packed cimport (
-    AS_HASHTABLE, EXPIRY_BYTES, HAS_EXPIRIES, code_at, expiry_at, has_flag, packed_count, read_value,
+    AS_HASHTABLE, EXPIRY_BYTES, GAP, HAS_EXPIRIES, code_at, expiry_at, has_flag, packed_count, read_value,
 )
 
 
@@ -74,6 +74,7 @@ cdef inline int64_t next_expiry(const char* record) noexcept nogil:
 cdef inline bint next_field(Cursor* cursor, Field* field) noexcept nogil:
     """Reads the next field and advances the cursor; False at the end."""
     cdef const char* record
+    cdef int code
     while True:
         field.expire_at_ms = 0
         if cursor.table != NULL:
@@ -91,8 +92,11 @@ cdef inline bint next_field(Cursor* cursor, Field* field) noexcept nogil:
             if cursor.shared == NULL:
                 cursor.item = read_item(cursor.item, &field.text, &field.size)
             else:
-                cursor.text = read_value(cursor.text, code_at(cursor.shared, cursor.index), &field.text, &field.size)
+                code = code_at(cursor.shared, cursor.index)
                 cursor.index += 1
+                if code == GAP:
+                    continue
+                cursor.text = read_value(cursor.text, code, &field.text, &field.size)
             if cursor.expiries != NULL:
                 field.expire_at_ms = expiry_at(cursor.expiries, 0)
                 cursor.expiries += EXPIRY_BYTES

@@ -31,8 +31,8 @@ from node.engine.core.ranking cimport (
 )
 from node.engine.core.templates cimport HAS_TEMPLATE, head_of, names_of, template_of
 from node.engine.hashes.packed cimport (
-    HASHTABLE_BYTES_MAX, HASHTABLE_FIELDS_MAX, PLAIN_HEAD_BYTES, Place, locate, remove_packed, set_head, set_packed,
-    set_packed_expiry, values_end, values_offset,
+    HASHTABLE_BYTES_MAX, HASHTABLE_FIELDS_MAX, PLAIN_HEAD_BYTES, Place, fields_before, locate, plain_bytes, position_count,
+    remove_packed, set_head, set_packed, set_packed_expiry, values_end, values_offset,
 )
 
 
@@ -71,7 +71,7 @@ cdef bint find_field(const char* record, const char* name, size_t size, Field* f
     if not locate(record, name, size, &place):
         return False
     if has_flag(record, HAS_EXPIRIES):
-        field.expire_at_ms = expiry_at(values_end(record), place.position)
+        field.expire_at_ms = expiry_at(values_end(record), fields_before(value_of(record), place.position))
     read_value(place.start, place.code, &field.text, &field.size)
     return True
 
@@ -128,12 +128,22 @@ cdef bint set_field(
     if is_big(key.record):
         return _set_big(big_hash(key.record), name, size, text, text_size, keeps_expiry)
     cdef bint is_new = set_packed(key, name, size, text, text_size, keeps_expiry)
-    cdef int64_t count = packed_count(value_of(key.record))
-    if count > limits.hash_entries or (
-        has_flag(key.record, AS_HASHTABLE) and (count > HASHTABLE_FIELDS_MAX or value_bytes(key.record) > HASHTABLE_BYTES_MAX)
-    ):
+    if _is_too_big(key.record, limits):
         make_big(key)
     return is_new
+
+
+cdef inline bint _is_too_big(const char* record, const Limits* limits) noexcept nogil:
+    """A template makes no difference, or a small hash could be loaded as a big one."""
+    cdef const char* value = value_of(record)
+    cdef size_t count_max = limits.hash_entries, size_max = value_bytes(record)
+    if head_of(value) & AS_HASHTABLE:
+        count_max = min(count_max, <size_t> HASHTABLE_FIELDS_MAX)
+        if head_of(value) & HAS_TEMPLATE:
+            size_max += PLAIN_HEAD_BYTES + template_of(value).size + template_of(value).count
+        if size_max > HASHTABLE_BYTES_MAX and plain_bytes(record) > HASHTABLE_BYTES_MAX:
+            return True
+    return position_count(value) > count_max and packed_count(value) > count_max
 
 
 cdef bint _set_big(

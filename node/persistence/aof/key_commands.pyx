@@ -14,6 +14,7 @@ from node.engine.arrays.cells cimport DIGITS_MAX as CELL_DIGITS_MAX, read_cell
 from node.engine.core.buffer cimport Buffer, append, reserve
 from node.engine.core.doubles cimport DOUBLE_BYTES_MAX, write_double
 from node.engine.core.memory cimport allocate
+from node.engine.core.name_lists cimport NAMES_MAX
 from node.engine.core.numbers cimport write_integer
 from node.engine.core.records cimport TIMED, expiry_of
 from node.engine.core.values cimport Saving
@@ -53,7 +54,7 @@ cdef struct Payload:
 
 cdef struct ValueWalk:  # the progress of one value
     int phase
-    size_t left, left_in_command  # elements
+    size_t left, left_in_command, per_command  # elements
     hashes.Cursor fields
     lists.Cursor items
     sets.Cursor members
@@ -62,7 +63,7 @@ cdef struct ValueWalk:  # the progress of one value
     StreamWalk stream
     Payload payload
     size_t expiring_count
-    hashes.Field[ELEMENTS_MAX] expiring  # the fields of this command that have an expiry time
+    hashes.Field[NAMES_MAX] expiring  # the fields of this command that have an expiry time
 
 
 @cython.final
@@ -103,7 +104,7 @@ cdef class CommandEncoder(Encoder):
 cdef void _open(ValueWalk* walk, const char* record, Saving* to) noexcept nogil:
     cdef Text text
     walk.left_in_command = walk.expiring_count = walk.payload.size = 0
-    walk.payload.goes_on = False
+    walk.payload.goes_on, walk.per_command = False, ELEMENTS_MAX
     if string_at(record, &text):
         walk.phase = DONE
         begin_command(to, b"SET", record, 1)
@@ -111,6 +112,8 @@ cdef void _open(ValueWalk* walk, const char* record, Saving* to) noexcept nogil:
     elif hashes.is_hash(record):
         walk.phase, walk.left = HASH, hashes.hash_length(record)
         hashes.open_cursor(&walk.fields, record, 0)
+        if hashes.is_listpack(record):  # its template is found by all of its names
+            walk.per_command = NAMES_MAX
     elif lists.is_list(record):
         walk.phase, walk.left = LIST, lists.list_length(record)
     elif sets.is_set(record):
@@ -159,7 +162,7 @@ cdef void _put_commands(ValueWalk* walk, const char* record, Saving* to) noexcep
 cdef inline void _begin_element(ValueWalk* walk, const char* record, Saving* to, const char* command, size_t arguments) noexcept nogil:
     """Counts an element of so many arguments, and begins a command for it if the last one is full."""
     if not walk.left_in_command:
-        walk.left_in_command = min(walk.left, <size_t> ELEMENTS_MAX)
+        walk.left_in_command = min(walk.left, walk.per_command)
         begin_command(to, command, record, arguments * walk.left_in_command)
     walk.left -= 1
     walk.left_in_command -= 1

@@ -96,6 +96,56 @@ def test_restored_hashes_share_names(client, usage, count):
     assert client.call("HGETALL", 29) == pairs
 
 
+def test_removing_fields_never_makes_a_hash_longer(client, usage):
+    names = [b"%d" % number for number in range(101)]
+    key = share(client, usage, names)
+    size = client.call("MEMORY", "USAGE", key)
+    for name in random.sample(names, 100):
+        client.call("HDEL", key, name)
+        names.remove(name)
+        before, size = size, client.call("MEMORY", "USAGE", key)
+        assert size <= before
+        assert (client.call("HLEN", key), client.call("HGETALL", key)) == (len(names), ones(names))
+    assert usage.users == 0
+
+
+@pytest.mark.parametrize("count", [8, 20, 37])
+def test_parts_of_one_list_come_to_share_it(client, usage, count):
+    for number in range(1000):
+        names = [b"optional%d" % each for each in sorted(random.sample(range(40), count))]
+        client.call("HSET", number, *ones(names))
+        assert client.call("HKEYS", number) == names
+    assert usage.users > 600
+    assert usage.count < 40
+
+
+def test_a_payload_keeps_the_order_of_fields_that_expire(client):
+    for name, seconds in (("a", 200), ("b", 300), ("c", 100)):
+        client.call("HSETEX", "key", "EX", seconds, "FIELDS", 1, name, 1)
+    client.call("RESTORE", "copy", 0, client.call("DUMP", "key"))
+    assert client.call("HKEYS", "copy") == [b"a", b"b", b"c"]
+    assert client.call("OBJECT", "ENCODING", "copy") == b"listpackex"
+
+
+@pytest.mark.parametrize(
+    "hint",
+    [
+        b"",
+        b"\2a",
+        b"\1a\1a",
+        b"\xff\1",
+        b"\xff" * 300,
+        b"\xff\1\0\0\0" + b"a" * 295,
+        b"\0" * 513,
+        b"a" * 9800,
+    ],
+    ids=range(8),
+)
+def test_a_damaged_hint_is_ignored(usage, hint):
+    templates.adopt(hint)
+    assert usage.count == 0
+
+
 TWINS = [struct.pack("<4f", 1, 2, 3, 4), struct.pack("<4f", 1, -2, -3, -4)]  # their hashes always collide
 
 
@@ -155,10 +205,14 @@ def test_the_timer_frees_unused_templates(client, node, usage):
         names = [b"%030d%030d" % (group, number) for number in range(120)]
         client.call("DEL", share(client, usage, names, group))
     before, unused_bytes = counted_bytes(), usage.bytes
-    assert templates.sweep in node.cron.every_second
-    templates.sweep()
+    sweep = node.template_hints.sweep
+    assert sweep in node.cron.every_second
+    sweep()
+    node.loading.begin(0)
+    sweep()
+    node.loading.end()
     assert usage.count == 26
-    templates.sweep()
+    sweep()
     assert usage.count == 1
     assert before - counted_bytes() >= unused_bytes - usage.bytes > 150_000
     assert client.call("HGETALL", kept) == ones(NAMES)
@@ -259,7 +313,7 @@ class Model:
         if key in self.hashes:
             self.call("HLEN", key)  # removes expired fields
             self.call("RESTORE", key, 0, self.call("DUMP", key), "REPLACE")
-            # A payload may have another order: by expiry time, or that of a table.
+            # A payload may have the order of a table.
             order = self.call("HKEYS", key)
             self.hashes[key] = dict(sorted(self.hashes[key].items(), key=lambda pair: order.index(pair[0])))
             self.hashtables.discard(key)
