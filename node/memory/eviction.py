@@ -27,7 +27,8 @@ Meanwhile memory may pass the limit by `SNAPSHOT_EXCESS`; beyond that, writes wa
 
 An eviction is propagated to replicas and the AOF as DEL, or UNLINK with lazyfree-lazy-eviction. Replica, AOF
 and snapshot buffers are not counted: a burst of evictions fills them, which would cause more evictions.
-Nor is the memory of search queries, which has a limit of its own (`node.search.budget`).
+Nor is the memory of search queries, which has a limit of its own (`node.search.budget`), or of long
+replies from other nodes (`node.proxy.forwarding.link`).
 
 Source: https://redis.io/docs/reference/eviction/
 """
@@ -45,7 +46,7 @@ from node.context import NodeContext
 from node.dataset.lazyfree import LazyFree
 from node.dispatch.propagation import PropagationLog
 from node.dispatch.snapshot_waits import SnapshotWaits
-from node.engine.core.blob import held_bytes
+from node.engine.core.blob import held_bytes, relayed_bytes
 from node.engine.core.memory import counted_bytes
 from node.engine.keyspace.eviction import KeyEvictor
 from node.observe.access import AccessRecorder
@@ -183,7 +184,7 @@ class Eviction:
     # Measuring
 
     def not_counted_bytes(self) -> int:
-        """The memory of queries, and the replica, AOF and snapshot buffers, which evicting would grow."""
+        """The memory of reads, and the replica, AOF and snapshot buffers, which evicting would grow."""
         queued, shared = self._replication.stream.unsent_bytes()
         queued += self._aof_writer.buffer_bytes + self._replication.primary.spill.buffered_bytes
         shared += self._aof_writer.shared_bytes
@@ -192,7 +193,10 @@ class Eviction:
         for each in self._replication.replicas:
             queued += each.client.output_bytes()
             shared += each.client.shared_output_bytes()
-        return held_bytes(queued, shared) + self._queries.held_bytes()
+        return held_bytes(queued, shared) + self._read_bytes()
+
+    def _read_bytes(self) -> int:
+        return self._queries.held_bytes() + relayed_bytes()
 
     def _over_bytes(self, not_counted_bytes: int) -> int:
         return self._watch.used_bytes() - not_counted_bytes - self._limit_bytes
@@ -279,8 +283,8 @@ class Eviction:
         self._watch.measure(SHARE)
 
     def _recheck_after_sending(self, not_counted_bytes: int) -> None:
-        """The alarm is too high once these buffers have been sent. A cursor may stay for minutes."""
-        if not_counted_bytes - self._queries.held_bytes() > _WAIT_BYTES:
+        """The alarm is too high once these buffers have been sent. A read may last for minutes."""
+        if not_counted_bytes - self._read_bytes() > _WAIT_BYTES:
             self._go_on_soon()
 
     def _has_imported_keys(self) -> bool:

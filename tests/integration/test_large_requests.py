@@ -9,7 +9,9 @@ import hiredis
 import pytest
 
 from node.engine.files.crc64 import crc64
+from shoal import testing
 from waiting import wait_until
+from wire import Wire
 
 pytestmark = pytest.mark.extended
 
@@ -19,11 +21,11 @@ TOO_LARGE = "OOM the reply is too large for the available memory or the output b
 NO_MEMORY = "OOM not enough memory for this command"
 
 
-def _limit(node, more_bytes: int) -> None:
+def _limit(pid: int, more_bytes: int) -> None:
     """Leaves the node that much address space."""
-    with open(f"/proc/{node.process.pid}/statm") as statm:
+    with open(f"/proc/{pid}/statm") as statm:
         size_bytes = int(statm.read().split()[0]) * resource.getpagesize()
-    resource.prlimit(node.process.pid, resource.RLIMIT_AS, (size_bytes + more_bytes, resource.RLIM_INFINITY))
+    resource.prlimit(pid, resource.RLIMIT_AS, (size_bytes + more_bytes, resource.RLIM_INFINITY))
 
 
 def _error(reply) -> str:
@@ -49,7 +51,7 @@ def node(module_starter):
     client.call("RPUSH", "big element", bytes(60 * MB))
     client.call("EVAL", "return 1", 0)
     client.call("MEMORY", "PURGE")
-    _limit(node, 48 * MB)
+    _limit(node.process.pid, 48 * MB)
     return node
 
 
@@ -190,7 +192,7 @@ def test_editing_a_string_that_a_reply_still_refers_to_needs_memory_for_a_copy(r
     client.call("SETRANGE", "k", 100 * MB, "v")
     reader.send(b"GET k\r\n")
     wait_until(lambda: b"cmdstat_get:calls=1," in client.call("INFO", "commandstats"), "the reply is waiting")
-    _limit(node, 24 * MB)  # a worker that is creating its malloc arena may yet return 64 MB
+    _limit(node.process.pid, 24 * MB)  # a worker that is creating its malloc arena may yet return 64 MB
     assert _error(client.call(edit[0], "k", *edit[1:])) == NO_MEMORY
     assert client.call("GETRANGE", "k", 0, 0) == b"\0"
 
@@ -200,5 +202,33 @@ def test_the_dump_of_a_compressed_list_needs_memory_for_its_elements(ready_node)
     client = node.connect()
     for _ in range(100):
         client.call("RPUSH", "k", *[MEMBER] * 1024)
-    _limit(node, 48 * MB)
+    _limit(node.process.pid, 48 * MB)
     assert _error(client.call("DUMP", "k")) == NO_MEMORY
+
+
+def test_a_proxy_port_refuses_replies_of_other_nodes_that_do_not_fit(free_port):
+    port, value = free_port(), b"v" * MB
+    refused = b"-OOM the command was executed, but its reply is too large\r\n"
+    with testing.Cluster(shards=2, replicas=0, node_config=[{"cluster-proxy-port": port}, {}]) as cluster:
+        node = cluster.nodes[0]  # it has b, but not a
+        log = node.directory / "node.log"
+        client, admin = (
+            wait_until(lambda: Wire(port, log), not_yet=ConnectionRefusedError),
+            Wire(node.port, log),
+        )
+        with client.socket, admin.socket:
+            assert client.call(b"MSET", b"a", value, b"b", value) == b"+OK\r\n"
+            _limit(node.pid, 80 * MB)
+            for isolates in (b"no", b"yes"):
+                assert admin.call(b"CONFIG", b"SET", b"cluster-proxy-transactions", isolates) == b"+OK\r\n"
+                for keys in ([b"a", b"b"], [b"a", b"a"]):
+                    assert client.call(b"MGET", *keys * 60) == refused
+                    assert client.call(b"MGET", *keys).count(value) == 2
+            for counter in (b"{a}n", b"{b}n"):
+                client.send([[b"MULTI"], [b"INCR", counter], [b"MGET", *[b"a"] * 120], [b"EXEC"]])
+                assert [client.receive() for _ in range(4)][-1] == refused
+                assert client.call(b"GET", counter) == b"$1\r\n1\r\n"
+            admin.call(b"CONFIG", b"SET", b"client-output-buffer-limit", b"normal 8mb 0 0")
+            client.send([[b"MGET", b"b", *[b"a"] * 120]])
+            assert client.socket.recv(MB) in (b"", refused)
+            assert admin.call(b"EXISTS", b"b") == b":1\r\n"

@@ -13,7 +13,8 @@ from node.base.atomics cimport add_int, add_int64, peek_int64
 from node.engine.core.buffer cimport append, clear
 from node.engine.core.memory cimport free, give_block, resized, take_block
 
-cdef int64_t _orphan_bytes  # of the blobs that are not, or no longer, a key's value
+cdef int64_t _orphan_bytes  # of the blobs that are not, or no longer, a key's value, except relayed ones
+cdef int64_t _relayed_bytes
 
 
 def held_bytes(size_t queued, size_t shared):
@@ -26,8 +27,24 @@ def held_bytes(size_t queued, size_t shared):
 cdef Blob* new_blob(char* start, size_t capacity) noexcept nogil:
     """Takes over an allocation; the caller is its one owner."""
     cdef Blob* blob = <Blob*> take_block(sizeof(Blob))
-    blob[0] = Blob(start, capacity, 1, False)
+    blob[0] = Blob(start, capacity, 1, False, False)
     add_int64(&_orphan_bytes, capacity)
+    return blob
+
+
+def relayed_bytes():
+    """The memory of long replies from other nodes, on their way to this node's clients."""
+    return peek_int64(&_relayed_bytes)
+
+
+cdef void count_relayed(Py_ssize_t change_bytes) noexcept nogil:
+    add_int64(&_relayed_bytes, change_bytes)
+
+
+cdef Blob* new_relayed_blob(char* start, size_t capacity) noexcept nogil:
+    """Like `new_blob`, for an allocation that `count_relayed` has counted. It stays counted until it is freed."""
+    cdef Blob* blob = <Blob*> take_block(sizeof(Blob))
+    blob[0] = Blob(start, capacity, 1, False, True)
     return blob
 
 
@@ -45,7 +62,10 @@ cdef void release_blob(Blob* blob) noexcept nogil:
 
 cdef void unwrap_blob(Blob* blob) noexcept nogil:
     """Frees a blob, but leaves its allocation to its only owner."""
-    mark_blob(blob, True)
+    if blob.is_relayed:
+        count_relayed(-<Py_ssize_t> blob.capacity)
+    else:
+        mark_blob(blob, True)
     give_block(<char*> blob, sizeof(Blob))
 
 

@@ -1,5 +1,8 @@
 """See frames.pyx."""
 
+cdef enum:
+    REPLY_COPIES = 3  # further ones, of a reply that passes through Python
+
 
 cdef struct Scanner:  # all zeros: between two frames
     size_t values  # that have not begun yet

@@ -9,6 +9,8 @@ from libc.string cimport memchr
 
 from node.engine.core.numbers cimport parse_integer
 
+TOO_LARGE = b"-OOM the command was executed, but its reply is too large\r\n"
+
 
 cdef size_t scan(Scanner* scanner, const char* data, size_t size) noexcept nogil:
     """Continues a frame, or begins one. Returns the bytes consumed: up to its end, or else all but an incomplete line."""

@@ -9,24 +9,32 @@ long replies *pauses* while its client has a backlog. Short replies are copies a
 
 A client may write all its requests before it reads. So its input is buffered while a link is paused, even if it is stalled.
 If that input grows too long, the links resume, and only the client's output limit bounds the backlog.
+
+**Memory.** Long replies count as *relayed* from here to the client's socket, and no keys are evicted for them. A reply that
+outgrows the free memory is discarded as it arrives, and an error takes its place. One above the output limit closes the client.
 """
 
 from libc.string cimport memcmp, memset, strlen
 
+from node.base.borrowed cimport bytes_data, bytes_len
+from node.base.free_memory cimport can_allocate
 from node.base.parallel cimport is_parallel
 from node.client.client cimport READABLE
 from node.client.held cimport backlog_of, is_next, release_held
 from node.client.output cimport append_output, share_output
 from node.client.queue cimport dequeue, enqueue, has_items
-from node.engine.core.blob cimport SHARED_BYTES_MIN, new_blob, release_blob
-from node.engine.core.buffer cimport append, clear, close
-from node.engine.core.memory cimport give_block, take_block
+from node.engine.core.blob cimport SHARED_BYTES_MIN, count_relayed, new_blob, release_blob
+from node.engine.core.buffer cimport append, close
+from node.engine.core.memory cimport give_block, resized, take_block
+from node.engine.request cimport LARGE_BYTES
 from node.net.connections cimport Connections
 from node.net.streams cimport Stream
-from node.proxy.forwarding.frames cimport is_inside, scan, split
+from node.proxy.forwarding.frames cimport REPLY_COPIES, is_inside, scan, split
 from node.proxy.forwarding.reply_order cimport ReplyOrder, abandon, fill, order_of
 
 from collections import deque
+
+from node.proxy.forwarding.frames import TOO_LARGE
 
 cdef enum:
     COPIED_BYTES_MAX = 16384  # a longer reply is given away with its buffer
@@ -37,6 +45,7 @@ cdef enum:
 
 cdef Buffer[SPARE_COUNT_MAX] _spare_buffers  # for requests; the node's lock guards them
 cdef int _spare_count
+cdef bytes _TOO_LARGE = TOO_LARGE
 
 # How the replies begin among which node.proxy.peers.refusals finds refusals
 cdef const char** _SUSPECT = [
@@ -70,6 +79,7 @@ cdef class Link(Client):
             _free(sent)
         close(&self._sent.items)
         close(&self._frames)
+        count_relayed(-<Py_ssize_t> self._counted_bytes)
 
     @property
     def is_idle(self):
@@ -104,6 +114,7 @@ cdef class Link(Client):
 
     def report_loss(self):
         """Reports the requests of a link that has been closed."""
+        self._clear_frames()
         while has_items(&self._sent):
             self._hand_over(<Sent*> dequeue(&self._sent), False)
 
@@ -118,7 +129,14 @@ cdef class Link(Client):
                     self._announce(more + self._scanner.bulk_bytes)
                     if self.closing:
                         return size
-                append(&self._frames, data + at, more)
+                if self._is_discarding:
+                    pass
+                elif self._frames.size + more < SHARED_BYTES_MIN:
+                    append(&self._frames, data + at, more)
+                elif more:
+                    self._buffer_long(data + at, more)
+                    if self.closing:
+                        return size
                 at += more
                 is_long |= self._frames.size >= SHARED_BYTES_MIN
                 if is_inside(&self._scanner):
@@ -131,6 +149,47 @@ cdef class Link(Client):
         if is_long and not self._is_paused and self._must_pause():
             self._pause()
         return at
+
+    cdef int _buffer_long(self, const char* data, size_t size) except -1 nogil:
+        """Appends to the current frame, and checks the limits at every LARGE_BYTES. The parts of one request add up."""
+        cdef void* order = _awaiting(self.origin)
+        cdef size_t total = self._frames.size + size
+        cdef const Sent* sent = NULL
+        cdef char kind = self._frames.start[self._frame_at] if self._frames.size > self._frame_at else data[0]
+        if kind != c">" and has_items(&self._sent) and self.on_long_reply is None:
+            sent = (<Sent**> (self._sent.items.start + self._sent.first))[0]
+        if sent != NULL and sent.place == NULL and order != NULL:
+            total = (<ReplyOrder> order).gathered_bytes + size
+            (<ReplyOrder> order).gathered_bytes = total
+        if sent != NULL and total % LARGE_BYTES < size and not self._has_room(sent, total):
+            self._is_discarding, data, size = True, bytes_data(_TOO_LARGE), bytes_len(_TOO_LARGE)
+            self._frames = Buffer(<char*> resized(self._frames.start, self._frame_at + size), self._frame_at, self._frame_at + size)
+        append(&self._frames, data, size)
+        self._recount()
+        return 0
+
+    cdef bint _has_room(self, const Sent* sent, size_t size) except -1 with gil:
+        """Whether a reply may grow beyond this size. One that is given away with its buffer needs no copies."""
+        cdef void* order = NULL if sent.place == NULL else order_of(sent.place)
+        cdef bint is_copied = order == NULL or (<ReplyOrder> order).is_recovering or self._frame_at
+        if 0 < self.main_loop.server.output_limit(self.origin).hard_bytes < size:
+            self.origin.has_overflowed = True  # its own worker closes it
+            self.origin.proceed()
+            return False
+        return can_allocate(REPLY_COPIES * size if is_copied else size // 2 + LARGE_BYTES)
+
+    cdef void _recount(self) noexcept nogil:
+        """Whoever has set `on_long_reply` accounts for the reply itself."""
+        cdef size_t size = self._frames.capacity if self.on_long_reply is None else 0
+        if size != self._counted_bytes:
+            count_relayed(<Py_ssize_t> size - <Py_ssize_t> self._counted_bytes)
+            self._counted_bytes = size
+
+    cdef void _clear_frames(self) noexcept nogil:
+        if self._counted_bytes or self._frames.capacity > 2 * SHARED_BYTES_MIN:
+            close(&self._frames)
+            self._recount()
+        self._frames.size = self._frame_at = self._frame_count = 0
 
     cdef int _announce(self, size_t size) except -1 with gil:
         self.on_long_reply(size)
@@ -180,6 +239,7 @@ cdef class Link(Client):
     cdef int _take_frame(self) except -1 nogil:
         cdef const char* frame = self._frames.start + self._frame_at
         cdef size_t size = self._frames.size - self._frame_at
+        self._is_discarding = False
         if frame[0] == c">" or not has_items(&self._sent):
             return self._take_push()
         cdef Sent* sent = (<Sent**> (self._sent.items.start + self._sent.first))[0]
@@ -199,22 +259,26 @@ cdef class Link(Client):
             (<ReplyOrder> order).on_links = (<ReplyOrder> order).on_links - 1
             fill(sent.place, frame, size)
             _free(sent)
-        clear(&self._frames)
-        self._frame_at = self._frame_count = 0
+        self._clear_frames()
         return 0
 
     cdef int _take_push(self) except -1 with gil:
         frame = self._frames.start[self._frame_at:self._frames.size]
         self._frames.size = self._frame_at
         if not self._frame_at:
-            clear(&self._frames)
+            self._clear_frames()
         if self.on_push is not None:
             self.on_push(frame)
         return 0
 
     cdef int _hand_over(self, Sent* sent, bint is_answered) except -1 with gil:
         cdef bytes frames = self._frames.start[:self._frames.size] if is_answered else None
+        cdef void* order = _awaiting(self.origin)
+        if self._counted_bytes and order != NULL:
+            (<ReplyOrder> order).keep(self._frames.size)
+        self._clear_frames()
         cdef list replies = None if frames is None else [frames] if sent.reply_count == 1 else split(frames)
+        frames = None  # the callback may need its memory
         if self.refusal is not None:
             replies = [self.refusal] * sent.reply_count if sent.place == NULL else []
         if sent.place == NULL:
@@ -222,6 +286,12 @@ cdef class Link(Client):
             self._callbacks.popleft()(replies)
             return 0
         return give_back(sent, replies)
+
+
+cdef inline void* _awaiting(Client client) noexcept nogil:
+    """The client's `ReplyOrder` if it has a place to fill, else NULL."""
+    cdef void* order = <void*> client.proxy
+    return order if client.proxy is not None and (<ReplyOrder> order).awaited else NULL
 
 
 cdef inline bint _skips_place(Client client, const ReplyBatch* place, const char* reply, size_t size) noexcept nogil:

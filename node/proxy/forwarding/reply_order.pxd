@@ -16,12 +16,16 @@ cdef class ReplyOrder(Forwarder):
     cdef int on_links  # those of them whose requests are on links
     cdef uint64_t sent_count  # ever
     cdef size_t sent_bytes  # since none was awaited
+    cdef size_t gathered_bytes  # of long replies that have arrived for the session since it last filled a place
+    cdef size_t _kept_bytes  # of those that links have handed over
     cdef bint is_exclusive  # no further request begins until none is awaited
     cdef bint is_recovering  # a request was not served: all outcomes go to Python until none is awaited
 
     cdef ReplyBatch* reserve(self, Call call) noexcept nogil
     cdef int stall(self, Call call) except -1 nogil
     cdef void end_stall(self) noexcept nogil
+    cdef void keep(self, size_t size) noexcept nogil
+    cdef void _forget_gathered(self) noexcept nogil
     cdef void _answered(self) noexcept nogil
 
 

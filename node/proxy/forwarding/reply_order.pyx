@@ -15,6 +15,7 @@ from node.client.client cimport ON
 from node.client.held cimport hold_reply, insert_before_last, new_batch, release_batch
 from node.client.topics cimport add_interest, drop_interests
 from node.dispatch.checks cimport BLOCKED
+from node.engine.core.blob cimport SHARED_BYTES_MIN, count_relayed
 from node.engine.core.buffer cimport append
 
 from node.client import blocks
@@ -46,7 +47,22 @@ cdef class ReplyOrder(Forwarder):
             self._clients.stop_block(self.client)
             self.client.proceed()
 
+    cdef void keep(self, size_t size) noexcept nogil:
+        """Counts a reply that the session holds as relayed, until the next place is filled."""
+        self._kept_bytes += size
+        count_relayed(size)
+
+    cdef void _forget_gathered(self) noexcept nogil:
+        if self._kept_bytes:
+            count_relayed(-<Py_ssize_t> self._kept_bytes)
+        self.gathered_bytes = self._kept_bytes = 0
+
+    def close(self):
+        """Call when the client has gone."""
+        self._forget_gathered()
+
     cdef void _answered(self) noexcept nogil:
+        self._forget_gathered()
         self.client.schedule()
         if self.awaited == 1:
             self.sent_bytes, self.is_exclusive, self.is_recovering, self.client.blocks_remotely = 0, False, False, False
@@ -75,6 +91,9 @@ cdef void fill(ReplyBatch* place, const char* reply, size_t size) noexcept nogil
     cdef void* order = order_of(place)
     if order != NULL:
         append(&place.replacement, reply, size)
+        if place.replacement.size >= SHARED_BYTES_MIN:
+            place.is_relayed = True
+            count_relayed(place.replacement.capacity)
         (<ReplyOrder> order)._answered()
     release_batch(place)
 

@@ -9,16 +9,18 @@ Redis and Valkey serve one slot at a time, so they get a part for each.
 cimport cython
 from libc.string cimport memchr
 
+from node.base.free_memory cimport can_allocate
 from node.client.modes cimport NO_SLOT, Cursor, Transaction, queued_command, queued_count, read_queued
 from node.dispatch.call cimport append_bulk, append_length
 from node.dispatch.dispatcher cimport Dispatcher
 from node.engine.core.buffer cimport append, close
 from node.engine.core.numbers cimport parse_integer
 from node.engine.core.spliced cimport Run
-from node.proxy.forwarding.frames cimport Scanner, scan
+from node.engine.request cimport LARGE_BYTES
+from node.proxy.forwarding.frames cimport REPLY_COPIES, Scanner, scan
 from node.registry.command cimport SPLIT_COUNTS, SPLIT_PAIRS, SPLIT_VALUES, WATCH, Command
 
-from node.proxy.forwarding.frames import text
+from node.proxy.forwarding.frames import TOO_LARGE, text
 
 cdef enum:
     WATCHED = -1
@@ -129,7 +131,11 @@ cdef class Pieces:
         cdef Buffer joined = Buffer(NULL, 0, 0)
         cdef const Piece* pieces = <Piece*> self._pieces.start
         cdef const Whole* whole
-        cdef size_t index, number
+        cdef size_t index, number, size = 0
+        for part in self._replies:
+            size += len(<bytes> part)
+        if size > LARGE_BYTES and not can_allocate(REPLY_COPIES * size):
+            return TOO_LARGE
         if is_transaction:
             append_length(&joined, c"*", self._wholes.size // sizeof(Whole))
         for index in range(self._wholes.size // sizeof(Whole)):

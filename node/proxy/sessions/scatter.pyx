@@ -20,6 +20,7 @@ from time import monotonic
 from node.proxy.peers.retries import UNKNOWN, SlotRequest, not_served
 from node.proxy.sessions.gathering import PartFailedError, checked
 from node.proxy.peers.refusals import aborted_by, outcome, refusal_in
+from node.proxy.forwarding.frames import TOO_LARGE
 from node.proxy.forwarding.rounds import send
 
 cdef enum:
@@ -88,7 +89,9 @@ cdef class Scatter:
                 elif watch is not None:
                     break
         except PartFailedError as failed:
-            reply = failed.reply if failed.reply.startswith((b"-UNCONFIRMED", b"-CLUSTERDOWN")) else aborted_by(failed.reply)
+            reply = failed.reply
+            if not reply.startswith((b"-UNCONFIRMED", b"-CLUSTERDOWN", TOO_LARGE)):
+                reply = aborted_by(reply)
         yield reply or self._session.client.reply.null_array
 
     # Finding the nodes
@@ -199,12 +202,14 @@ cdef class Scatter:
         self._note_writes(parts)
         answers = yield [(part.link, self._requests.exec, 1) for part in parts]
         for at in range(len(parts)):
-            if _has_failed(answers[at]):
+            if _has_failed(answers[at]) and answers[at] != [TOO_LARGE]:
                 if self._is_write:
                     raise PartFailedError(_IN_PART)
                 yield from self._recover(parts[at], None)
                 return False
         for at in range(len(parts)):
+            if _has_failed(answers[at]):
+                raise PartFailedError(TOO_LARGE)
             (<Part> parts[at]).answer(_last(answers[at]), True)
         return True
 

@@ -108,6 +108,7 @@ class Session(BaseSession):
                 link.hang_up()
 
     def close(self) -> None:
+        super().close()
         self.sender.is_stopped = self._is_draining
         self.relays.close()
         self.written.close()

@@ -111,6 +111,45 @@ def test_a_limit_closes_only_the_client_that_exceeds_it(cluster, configure, node
     assert other.ask("INCR", "{c}n") == 51
 
 
+def not_counted(admin):
+    return int(admin.info("memory")["mem_not_counted_for_evict"])
+
+
+@pytest.mark.parametrize(
+    "requests",
+    [[("GET", "c")], [("MGET", "a", "b", "c")], [("MULTI",), ("GET", "c"), ("EXEC",)]],
+    ids=["GET", "MGET", "EXEC"],
+)
+def test_no_key_is_evicted_for_replies_of_other_nodes(cluster, configure, requests):
+    admin, first = cluster.admins[0], cluster.connect(0, ("SET", "c", LONG * 5), ("MSET", "a", LONG, "b", 1))
+    expected = first.pipeline(*requests) * 3
+    clients = [cluster.connect(0) for _ in range(6)]
+    configure(0, "maxmemory-policy", "allkeys-lru")
+    configure(0, "maxmemory", "1gb")  # measures the code just loaded
+    before = used_memory(admin)
+    configure(0, "maxmemory", before + 8 * MB)
+    for client in clients:
+        client.post(*requests * 3)
+    wait_until(lambda: used_memory(admin) > before + 20 * MB, "the replies wait for their readers")
+    assert first.ask("SET", "{b}new", 1) == b"OK"
+    for client in clients[2:]:
+        client.socket.close()
+    assert all(client.next() == reply for client in clients[:2] for reply in expected)
+    assert admin.ask("DBSIZE") == 2
+    wait_until(lambda: not_counted(admin) == 0, "all memory counts again")
+
+
+def test_the_output_limit_applies_to_the_sum_of_the_parts_as_they_arrive(cluster, configure):
+    client = cluster.connect(0, ("MSET", "a", LONG, "b", LONG, "c", LONG))
+    configure(0, "client-output-buffer-limit", "normal 8mb 0 0")
+    for _ in range(3):
+        assert client.ask("MGET", *"abc" * 2) == [LONG] * 6
+    client.post(("MGET", *"abc" * 5))
+    assert client.socket.recv(MB)[:4] in (b"", b"-OOM")
+    read_until_closed(client)
+    wait_until(lambda: not_counted(cluster.admins[0]) == 0, "all memory counts again")
+
+
 def test_a_write_that_waits_for_a_replica_delays_no_other_client(cluster, configure):
     writer, reader = cluster.connect(0), cluster.connect(0, ("SET", "{c}read", 1))
     wait_until(lambda: reader.ask("GET", "{c}read") and cluster.admins[1].ask("WAIT", 1, 100) == 1)
