@@ -1,0 +1,130 @@
+"""Two rules, for every type: reading or deleting takes no memory, and a copy takes no more than its original.
+
+Sizes are those of MEMORY USAGE, which unlike `used_memory` depends on nothing but the data.
+docs/memory.md lists the exceptions.
+"""
+
+from __future__ import annotations
+
+import random
+import re
+from collections.abc import Callable, Iterator
+from itertools import islice
+
+import pytest
+from node.engine.core.table import BUCKET_KEYS
+
+from random_commands.copies import is_synced, wait_for_snapshots
+from random_commands.generator import Generator, Request
+from random_commands.nodes import Node, Servers
+from random_commands.populations import ELEMENTS, kinds, population
+from random_commands.seeds import seeds
+from random_commands.settings import directives
+from random_commands.table import FAMILIES
+
+pytestmark = pytest.mark.extended
+
+KINDS = kinds(random.Random())
+STEPS_PER_SEED = 400
+GROWTH_MAX = 1.05
+REGROWN_SHARE = 0.4  # more spare capacity, in a big collection that commands have built in another order
+ROUNDING_BYTES = 512
+LEARNING_BYTES = 100_000  # the first hashes that arrive without a snapshot keep their names
+SPLIT_BYTES = 15  # for each element of a table that has just split its buckets
+MEASURE = [
+    b"EVAL_RO",
+    b"""local total = 0
+    for _, key in ipairs(redis.call('KEYS', '*')) do
+        total = total + (redis.call('MEMORY', 'USAGE', key, 'SAMPLES', 0) or 0)
+    end
+    return total""",
+    b"0",
+]
+DELETES = re.compile(rb"DEL|REM|POP(?!LPUSH)|TRIM$|UNLINK|PERSIST|XACK|CLEAR|FORGET")
+LEFT_OUT = {b"SELECT", b"MOVE", b"SWAPDB", b"HELLO", b"CONFIG", b"MULTI"}  # new thresholds apply to copies
+
+
+class Pair:
+    """A node with the data, and one for its copies."""
+
+    def __init__(self, servers: Servers) -> None:
+        config = {"aof-use-rdb-preamble": "no", "repl-diskless-sync-delay": 0}
+        self.source, self.target = (servers.node(name, config) for name in ("source", "target"))
+        self.reads = {each[0].upper() for each in self.source.call("COMMAND") if b"readonly" in each[2]}
+        self.reads -= {name for name in self.reads if name.startswith(b"TDIGEST.")}  # they cache a summary
+
+    def reset(self, seed: int | None) -> None:
+        for node in (self.source, self.target):
+            empty(node)
+            node.configure(directives(seed))
+
+    def send(self, requests: list[Request]) -> int:
+        """Returns the size of the data afterwards."""
+        for start in range(0, len(requests), 1000):
+            self.source.ask(requests[start : start + 1000])
+        return self.source.call(*MEASURE)
+
+    def copies(self) -> Iterator[tuple[str, int]]:
+        """The size of each kind of copy. Restarts load what a sync sends, and slots move as commands."""
+        source, target = self.source, self.target
+        target.call("REPLICAOF", *source.address)
+        target.wait_until(lambda: is_synced(target), "it has synced")
+        target.call("REPLICAOF", "NO", "ONE")
+        yield "a snapshot", target.call(*MEASURE)
+        empty(target)
+        if keys := source.call("KEYS", "*"):
+            source.call("MIGRATE", *target.address, "", 0, 600_000, "COPY", "KEYS", *sorted(keys))
+        yield "RESTORE", target.call(*MEASURE)
+        target.call("CONFIG", "SET", "appendonly", "yes")
+        wait_for_snapshots(target)
+        empty(target)
+        target.call("DEBUG", "LOADAOF")
+        target.call("CONFIG", "SET", "appendonly", "no")
+        yield "commands", target.call(*MEASURE)
+
+
+def empty(node: Node) -> None:
+    """The node also forgets the field names that it has seen. Its AOF stays as it is."""
+    node.call("EVAL", "redis.set_repl(redis.REPL_NONE) redis.call('FLUSHALL', 'SYNC')", 0)
+    node.call("MEMORY", "PURGE")
+
+
+def fits(size: int, before: int) -> bool:
+    return size <= before * GROWTH_MAX + ROUNDING_BYTES
+
+
+@pytest.fixture(scope="module")
+def pair() -> Iterator[Pair]:
+    with Servers() as servers:
+        yield Pair(servers)
+
+
+def test_the_rules_hold_for_random_commands(pair: Pair, report_count: Callable[[int], None]) -> None:
+    for seed in seeds(len(FAMILIES) * STEPS_PER_SEED, STEPS_PER_SEED, 0.02):
+        pair.reset(seed)
+        steps = islice(Generator(seed).steps(), STEPS_PER_SEED)
+        requests = [
+            each for step in steps if LEFT_OUT.isdisjoint(each[0].upper() for each in step) for each in step
+        ]
+        size = 0
+        for request in requests:
+            before, size = size, pair.source.ask_unchecked([request, MEASURE])[1]
+            if request[0].upper() in pair.reads or DELETES.search(request[0].upper()):
+                assert fits(size, before), f"seed {seed}: {request!r:.300}"
+        for name, copied in pair.copies():
+            excess = int(REGROWN_SHARE * size) if name == "commands" else 0
+            assert fits(copied - excess, size), f"seed {seed}: {name}"
+        report_count(len(requests))
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_the_rules_hold_for_many_similar_keys(pair: Pair, kind: str) -> None:
+    for seed in seeds(ELEMENTS, ELEMENTS, 0.02):
+        pair.reset(None)
+        full, thinned = map(pair.send, population(seed, kind))
+        assert fits(thinned - KINDS[kind].gap_bytes * ELEMENTS, full), f"seed {seed}: deleting"
+        excess = LEARNING_BYTES if kind.startswith("hashes") else 0
+        if pair.source.call("DBSIZE") * BUCKET_KEYS < ELEMENTS:
+            excess = SPLIT_BYTES * ELEMENTS
+        for name, copied in pair.copies():
+            assert fits(copied - (0 if name == "a snapshot" else excess), thinned), f"seed {seed}: {name}"
