@@ -30,7 +30,8 @@ loaded (`node.memory.compression`).
 
 An eviction is propagated to replicas and the AOF as DEL, or UNLINK with lazyfree-lazy-eviction. Replica, AOF
 and snapshot buffers are not counted: a burst of evictions fills them, which would cause more evictions.
-Nor is the memory of search queries, which has a limit of its own (`node.search.budget`).
+Nor is the memory of search queries, which has a limit of its own (`node.search.budget`), or of long
+replies from other nodes (`node.proxy.forwarding.link`).
 
 Source: https://redis.io/docs/reference/eviction/
 """
@@ -48,7 +49,7 @@ from node.context import NodeContext
 from node.dataset.lazyfree import LazyFree
 from node.dispatch.propagation import PropagationLog
 from node.dispatch.snapshot_waits import SnapshotWaits
-from node.engine.core.blob import held_bytes
+from node.engine.core.blob import held_bytes, relayed_bytes
 from node.engine.core.dictionaries import overhead_bytes
 from node.engine.core.memory import counted_bytes
 from node.engine.keyspace.eviction import KeyEvictor
@@ -192,7 +193,7 @@ class Eviction:
     # Measuring
 
     def not_counted_bytes(self) -> int:
-        """The memory of queries, and the replica, AOF and snapshot buffers, which evicting would grow."""
+        """The memory of reads, and the replica, AOF and snapshot buffers, which evicting would grow."""
         queued, shared = self._replication.stream.unsent_bytes()
         queued += self._aof_writer.buffer_bytes + self._replication.primary.spill.buffered_bytes
         shared += self._aof_writer.shared_bytes
@@ -204,8 +205,8 @@ class Eviction:
         return held_bytes(queued, shared) + self._lasting_bytes()
 
     def _lasting_bytes(self) -> int:
-        """The part of `not_counted_bytes` that is not about to be sent. A cursor may stay for minutes."""
-        return self._queries.held_bytes() + overhead_bytes()
+        """The part of `not_counted_bytes` that is not about to be sent. A read may last for minutes."""
+        return self._queries.held_bytes() + relayed_bytes() + overhead_bytes()
 
     def _over_bytes(self, not_counted_bytes: int) -> int:
         return self._watch.used_bytes() - not_counted_bytes - self._limit_bytes

@@ -22,7 +22,7 @@ from shoal.testing import Error, Server
 from waiting import wait_until
 from whole_cluster.deployment import directives_for, ports
 from whole_cluster.effects import Effects
-from whole_cluster.operator import Operator
+from whole_cluster.operator import CtlFailedError, Operator
 from whole_cluster.outages import Cause, Outage
 from whole_cluster.scenario import Event, Setup
 from whole_cluster.session import RESUME_S
