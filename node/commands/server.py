@@ -14,7 +14,7 @@ from node.dataset.changes import EventClass
 from node.dataset.database import Database
 from node.dataset.lazyfree import LazyFree
 from node.engine.core.lazyfree import drop_all
-from node.engine.strings.compressed import forget_dictionary
+from node.engine.strings.compressed import forget_dictionary, swap_dictionaries
 from node.housekeeping.shutdown import ShutdownManager, ShutdownOptions
 from node.persistence.saving import SnapshotSaver
 from node.registry.args import SYNTAX, int32, integer
@@ -125,6 +125,7 @@ def swapdb(config: Config, client: Client, argv: list[bytes]) -> bytes:
         )  # it is propagated, and touches nothing
         return OK
     client.databases[first].swap_contents(client.databases[second])
+    swap_dictionaries(first, second)
     for index in (first, second):
         client.changes.log.append((EventClass.DATABASE, b"swapdb", b"", index))
     return OK

@@ -92,6 +92,7 @@ cdef class DictionaryTrial(Walk):
     cdef size_t[SLOTS] _keys_up_to  # and including each slot
     cdef Buffer _samples
     cdef Dictionary* _candidate
+    cdef const void* _rival  # the dictionary at the start; after SWAPDB or a flush, the samples are of other data
     cdef size_t _draws_left, _count, _current_bytes, _candidate_bytes
 
     def __init__(self, Keyspace database not None, uint64_t seed):
@@ -103,6 +104,7 @@ cdef class DictionaryTrial(Walk):
             keys += 0 if table == NULL else table.count
             self._keys_up_to[slot] = keys
         self._database, self._random, self._draws_left, self._is_done = database, seed, keys, not keys
+        self._rival = context_of(database.index).dictionary
 
     def __dealloc__(self):
         close(&self._samples)
@@ -145,7 +147,7 @@ cdef class DictionaryTrial(Walk):
         """Adopts the new dictionary if it has needed less than this share of the bytes."""
         cdef Context* context = context_of(self._database.index)
         context.work = 0
-        if context.dictionary != NULL and self._candidate_bytes < share * self._current_bytes:
+        if self._rival != NULL and self._rival == context.dictionary and self._candidate_bytes < share * self._current_bytes:
             context.dictionary, self._candidate = self._candidate, context.dictionary
             context.is_new = True
         retire(self._candidate)

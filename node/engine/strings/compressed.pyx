@@ -60,6 +60,12 @@ def forget_dictionary(int db):
         memset(&_contexts[db], 0, sizeof(Context))
 
 
+def swap_dictionaries(int first, int second):
+    """Call when two databases exchange their keys."""
+    if max(first, second) < _context_count:
+        _contexts[first], _contexts[second] = _contexts[second], _contexts[first]
+
+
 cdef Context* context_of(int db) noexcept nogil:
     """Only while compression is on."""
     return &_contexts[db]
