@@ -9,7 +9,7 @@ Data that fitted once must fit again, so strings are compressed as they are stor
 
 - by a file, a full sync, RESTORE or a slot import;
 - by any command, once the node is *pressed*: it has exceeded maxmemory and could not evict, or has loaded
-  more than fits. That lasts until a tenth of the memory is free, or keys are evicted.
+  more than fits. That lasts until a tenth of the memory is free, or eviction has removed the excess.
 
 A node that becomes pressed begins a *rescue*: a cycle at full effort that also accepts slightly better
 dictionaries. Until that ends, nothing is evicted or refused, unless memory grows by another `RESCUE_GROWTH`.

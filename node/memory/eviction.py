@@ -332,7 +332,6 @@ class Eviction:
         if time.monotonic() < self._spared_until_s or self._compression.makes_room(over_bytes):
             return True
         if self._evicts and self._evict(over_bytes):
-            self._compression.relax()
             return True
         self._compression.press(over_bytes)
         if self._compression.makes_room(over_bytes):
@@ -357,6 +356,8 @@ class Eviction:
                 self._slice_s, GROWTH_S if freed_bytes < growth_bytes else 0
             ):
                 break
+        if freed_bytes >= over_bytes:  # no sooner, or each rescue would add to the excess of the last
+            self._compression.relax()
         has_more = count + self.evictor.spared > 0
         if has_more and (freed_bytes < over_bytes or not self._lazyfree.is_idle):
             self._go_on_soon()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from itertools import count
 
 import pytest
@@ -125,6 +126,16 @@ def test_a_dictionary_serves_one_database_until_its_flush() -> None:
         wait_until(lambda: not first.info()["compression_dictionary_bytes"])
 
 
+def test_swapped_databases_keep_their_dictionaries() -> None:
+    with Node(config=ON) as node:
+        first, second = connect(node), connect(node, db=1)
+        fill(first, range(1000))
+        fill(second, range(1000), lambda number: document(number, "user"))
+        saved_bytes = at_rest(first)["compression_saved_bytes"]
+        first.swapdb(0, 1)
+        assert at_rest(first)["compression_saved_bytes"] >= saved_bytes
+
+
 def test_the_dictionary_follows_the_data() -> None:
     with Node(config=ON) as node:
         fill(client := connect(node), range(1000))
@@ -141,6 +152,17 @@ def test_no_write_is_refused_while_strings_can_shrink() -> None:
             for start in count(0, 1000):
                 fill(client, range(start, start + 1000))
         assert client.dbsize() * len(document(0)) > 3 * (8 << 20)
+
+
+def test_maxmemory_holds_for_a_queue_that_has_pushed_the_cache_out() -> None:
+    config = {"maxmemory": "4mb", "maxmemory-policy": "allkeys-lru", "maxmemory-protected-databases": 1}
+    with Node(config={**ON, **config, "maxmemory-eviction-tenacity": 0}) as node:
+        cache, queue = connect(node), connect(node, db=1)
+        for turn in range(200):
+            with suppress(redis.OutOfMemoryError):
+                cache.mset({f"{turn}:{number}": "x" for number in range(500)})
+                queue.mset({f"{turn}:{number}": random.randbytes(1000) for number in range(50)})
+        assert queue.dbsize() < 8000
 
 
 @pytest.mark.parametrize("file", ["RDB", "AOF"])
