@@ -11,6 +11,7 @@ from click.testing import CliRunner
 
 from ctl.cli import cli
 from node.config import table as directives
+from node.config.config import Config
 from node.config.file import load, parse_arguments
 from programs import program
 
@@ -27,15 +28,29 @@ def values(unit: str, key: str) -> list[str]:
     return [line.partition("=")[2] for line in unit.splitlines() if line.startswith(f"{key}=")]
 
 
-def test_the_node_understands_what_it_is_started_with(unit: str, tmp_path: Path) -> None:
+def started(root: Path, kind: str, text: str, home: Path) -> tuple[str, Config]:
+    """The program that the unit for port 7000 runs with this configuration file, and what it then reads."""
+    unit = (root / f"deploy/systemd/shoal-{kind}@.service").read_text().replace("%i", "7000")
+    [line], [state] = values(unit.replace("\\\n", " "), "ExecStart"), values(unit, "StateDirectory")
+    (home / f"{kind}.conf").write_text(text)
+    (directory := home / "var/lib" / state).mkdir(parents=True)
+    line = line.replace("/var/", f"{home}/var/").replace("${CREDENTIALS_DIRECTORY}", str(home))
+    line = line.replace("/opt/shoal/", "echo /opt/shoal/")
+    program, *arguments = subprocess.check_output(["sh", "-c", line], cwd=directory, text=True).split()
+    return program, load(parse_arguments(arguments)).config
+
+
+@pytest.mark.parametrize("kind", ["node", "server", "sentinel"])
+def test_the_manuals_tls_settings_leave_no_plain_port(root: Path, tmp_path: Path, kind: str) -> None:
+    [text] = re.findall(r"^port 0\n[^`]*", (root / "docs/operations.md").read_text(), re.MULTILINE)
+    _, config = started(root, kind, text, tmp_path)
+    assert (config[directives.PORT], config[directives.TLS_PORT]) == (0, 6379)
+
+
+def test_the_node_understands_what_it_is_started_with(root: Path, unit: str, tmp_path: Path) -> None:
     """Arguments come after the file, and count more."""
-    (tmp_path / "node.conf").write_text("port 1\ncluster-enabled yes\ndir /\n")
-    (tmp_path / "var/lib/shoal/7000").mkdir(parents=True)
-    [line] = values(unit, "ExecStart")
-    line = line.replace("${CREDENTIALS_DIRECTORY}", str(tmp_path)).replace("/var/", f"{tmp_path}/var/")
-    program, *arguments = line.split()
+    program, config = started(root, "node", "port 1\n# port 0\ncluster-enabled yes\ndir /\n", tmp_path)
     assert program == "/opt/shoal/bin/shoal-node"
-    config = load(parse_arguments(arguments)).config
     assert (config[directives.PORT], config[directives.CLUSTER_ENABLED]) == (7000, True)
     assert config[directives.DIR] == str(tmp_path / "var/lib/shoal/7000")
     assert (config[directives.SUPERVISED], values(unit, "Type")) == ("systemd", ["notify"])
