@@ -42,7 +42,7 @@ from ctl.execute.settings import current_settings
 from ctl.execute.users import give_users, save, users_of
 from ctl.plan.bus_contact import STEADY_S, BusContact
 from ctl.plan.change import Change, Restart
-from ctl.plan.rolling import PERSISTENCE, require_persistence, without_replica
+from ctl.plan.rolling import PERSISTENCE, outage, require_persistence, without_replica
 from ctl.plan.steps import PlanError
 from ctl.plan.users import Users, is_changed
 from ctl.plan.voters import SWITCH_BACK
@@ -165,11 +165,17 @@ class _NodeUpgrade:
     async def _secure_only_copy(self, snapshot: ClusterSnapshot) -> str:
         """Returns the `loaded_file` of a shard's only node, and "" for any other node.
 
-        Settings and replicas may have changed since the plan. Raises RevertedError if data would be lost.
+        Settings and replicas may have changed since the plan. Raises RevertedError if data would be lost,
+        or if the plan did not have this outage.
         """
         member = snapshot.member(self._step.node)
         if member is None or member.view is None or not without_replica(snapshot, [member]):
             return ""
+        if len(self._context.roster.shard_of(member.node_id)) > 1:
+            raise RevertedError(
+                outage(member),
+                f"The plan relies on one. Send `CLUSTER REPLICATE {member.node_id}` to its former replica.",
+            )
         settings = await self._persistence(snapshot)
         try:
             require_persistence(member, settings)

@@ -289,6 +289,28 @@ def test_the_only_copy_is_checked_again_before_its_restart(
     assert node(port).get("key") == b"value"
 
 
+def test_an_upgrade_causes_no_outage_that_its_plan_did_not_have(
+    ctl: Any, free_run: Callable[[int], int], node: Callable[..., Any], redis_server_path: str
+) -> None:
+    port = free_run(4)
+    ctl("create", "--nodes", "4", "--replicas", "1", "--base-port", str(port), "--server", redis_server_path)
+    ctl("set-config", "cluster-allow-replica-migration", "no", "save", "3600 1", "--yes")
+    replica, cli = port + 2, program("redis-cli")
+    assert node(replica).info("replication")["master_port"] == port
+    command = (
+        f"[ $NODE_PORT = {replica} ] || exit 3; "
+        f"{cli} -p {replica} CLUSTER REPLICATE $({cli} -p {port + 1} CLUSTER MYID); "
+        f"{cli} -p {replica} SHUTDOWN NOSAVE; "
+        f"{redis_server_path} {ctl.directory}/{replica}/node.conf --daemonize yes"
+    )
+    where = ("--addr", f"127.0.0.1:{port}", "--yes")
+    try:
+        for verb in (("upgrade", str(replica), str(port), "--restart-command", command), ("resume",)):
+            assert "has no replica: its slots are unavailable" in ctl(*verb, *where, status=1)
+    finally:
+        subprocess.run([cli, "-p", str(replica), "SHUTDOWN", "NOSAVE"], check=False)
+
+
 def test_a_rollback_runs_the_command_although_the_version_is_the_same(
     ctl: Any, free_run: Callable[[int], int], node: Callable[..., Any], redis_server_path: str
 ) -> None:
