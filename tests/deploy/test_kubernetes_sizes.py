@@ -10,7 +10,9 @@ import pytest
 import redis
 from click.testing import CliRunner
 
+from ctl.backup.execute.restore import trial
 from ctl.cli import cli
+from ctl.execute.local import cluster as local
 from manifests import memory_bytes, shipped, volume_bytes
 from shoal.testing import Cluster
 from waiting import wait_until
@@ -101,3 +103,34 @@ def test_the_backup_job_has_the_memory_to_test_a_full_node(
         client.flushall()
         client.set("small in a file", bytes(free))
         assert "a restore cannot be tested here" in CliRunner().invoke(cli, backup).output
+
+
+@pytest.mark.extended
+def test_temporary_nodes_compress_strings_if_the_cluster_does(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Their memory is predicted from the cluster's."""
+    compressing: list[bool] = []
+    commands: set[str] = set()
+    end = trial._end
+
+    async def inspect_and_end(home: Path) -> None:
+        nodes = local.load(home)
+        assert nodes is not None
+        for node in nodes.nodes:
+            with redis.Redis("127.0.0.1", node.port, password=nodes.credentials.password) as each:
+                compressing.append(bool(each.info("memory").get("compression_enabled")))
+                commands.update(each.info("commandstats"))
+        await end(home)
+
+    with Cluster(shards=1, replicas=0) as cluster, redis.Redis("127.0.0.1", cluster.nodes[0].port) as client:
+        monkeypatch.setattr(trial, "_end", inspect_and_end)
+        monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
+        client.config_set("string-compression", "yes")
+        client.set("page", bytes(range(256)))
+        where = [str(tmp_path / "backup"), "--addr", f"127.0.0.1:{cluster.nodes[0].port}"]
+        for verb in (["backup", "--test-restore"], ["verify"]):
+            result = CliRunner().invoke(cli, ["cluster", *verb, *where])
+            assert result.exit_code == 0, result.output
+    assert compressing == [True] * 3
+    assert "cmdstat_restore" in commands, "SET would outrun the compression"

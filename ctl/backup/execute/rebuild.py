@@ -183,7 +183,7 @@ async def _replay(node: ReplayNode, file: ChangeFile, manifest: Manifest) -> Pat
     title = f"the shard of {file.shard.source_address}"
     settings = manifest.shards[0].settings | file.shard.settings
     defaults = {name: settings[name] for name in REPLAY_SETTINGS if name in settings}
-    result = await node.replay(title, file.aof, defaults, file.base)
+    result = await node.replay(title, file.aof, defaults | file.shard.memory_settings, file.base)
     for command, why in result.failures.items():
         raise CtlError(
             f"{title} cannot be replayed: {command} failed: {why}",

@@ -28,6 +28,7 @@ UNSHARDED_FORMAT = 2
 UNSHARDED = "cluster-unsharded-databases"
 ARCHIVED_UNTIL = "cluster-archived-until"
 """Shoal nodes that have this directive also send search definitions to an archiver."""
+COMPRESSION = "string-compression"
 MANIFEST = "manifest.json"
 TYPE_DEFAULTS = (
     "bf-error-rate", "bf-initial-size", "bf-expansion-factor", "cf-initial-size", "cf-bucket-size",
@@ -42,7 +43,7 @@ KEPT_SETTINGS = (
     "hash-max-listpack-entries", "hash-max-listpack-value", "list-max-listpack-size", "list-compress-depth",
     "set-max-intset-entries", "zset-max-listpack-entries", "zset-max-listpack-value",
     "cluster-node-timeout", "cluster-require-full-coverage", "cluster-allow-reads-when-down",
-    *REPLAY_SETTINGS, ARCHIVED_UNTIL,
+    *REPLAY_SETTINGS, ARCHIVED_UNTIL, COMPRESSION,
 )  # fmt: skip
 
 Json: TypeAlias = Mapping[str, Any]
@@ -85,6 +86,11 @@ class ShardFile:
     @property
     def has_unsharded(self) -> bool:
         return self.settings.get(UNSHARDED) == "yes"
+
+    @property
+    def memory_settings(self) -> dict[str, str]:
+        """What a Shoal node needs to hold the file's data in as little memory as its source did."""
+        return {COMPRESSION: "yes" if self.settings.get(COMPRESSION) == "yes" else "no"}
 
     @property
     def ownership(self) -> OwnedKeyFilter:

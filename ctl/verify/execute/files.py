@@ -18,7 +18,7 @@ from ctl.backup.execute import files as backup
 from ctl.backup.execute.restore.memory import KEY_BYTES, loaded_bytes
 from ctl.backup.execute.restore.trial import start_temporary_node, temporary_home
 from ctl.backup.execute.take import TransferMeter
-from ctl.backup.plan.backup import MANIFEST, OwnedKeyFilter, TransferProgress
+from ctl.backup.plan.backup import MANIFEST, OwnedKeyFilter, ShardFile, TransferProgress
 from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet
 from ctl.sources.execute.defaults import defaults_of
@@ -74,9 +74,7 @@ async def _verify_backup(
         if not shard.has_unsharded and not cluster.snapshot.unsharded:
             cluster.slots = shard.slot_set  # keys have the same slots on both sides
         TransferMeter(on_progress, f"loading {title}").add(0)
-        async with _loaded(
-            cluster, file, file, shard.keys, map(int, shard.databases), shard.server
-        ) as source:
+        async with _loaded(cluster, file, file, shard.keys, map(int, shard.databases), shard) as source:
             comparison = job.comparison(source, cluster, checkpoint)
             comparison.ignores, comparison.report = partial(_is_elsewhere, shard.ownership), report
             comparison.is_whole = False
@@ -104,15 +102,16 @@ async def _loaded(
     rdb: Path | None,
     keys: int,
     databases: Iterable[int],
-    server: str = "",
+    shard: ShardFile | None = None,
 ) -> AsyncIterator[ServerReader]:
+    server, settings = (shard.server, shard.memory_settings) if shard else ("", {})
     needed, free = loaded_bytes(rdb, keys, server) if rdb else KEY_BYTES * keys, free_bytes()
     if free is not None and needed > free:
         raise CtlError(
             f"loading {name} takes about {needed >> 20:,} MB of memory, and {free >> 20:,} MB are free",
             "Run ctl on a larger machine, or load the file into a server and name that as the source.",
         )
-    directives = [("cluster-enabled", "no"), ("rdb-version-check", "relaxed")]
+    directives = [("cluster-enabled", "no"), ("rdb-version-check", "relaxed"), *settings.items()]
     directives.append(("databases", str(1 + max([15, *databases]))))
     if cluster.is_behind_us:
         directives.append(KEEP_EXPIRED)

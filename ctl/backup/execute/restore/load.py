@@ -1,6 +1,7 @@
 """Loads keys into a cluster: pipelined, to all primaries at once, in bounded memory.
 
-Keys are written by RESTORE, and plain strings by SET, which is faster.
+Keys are written by RESTORE, and plain strings by SET, which is faster. Nodes that compress strings get those
+by RESTORE too: SET leaves them to the background, so they would need their full size for a while.
 
 Keys are batched per node. A full batch goes to that node's worker, and the producer waits while the worker
 has two queued. So a file is read at the pace of the slowest node that it has keys for.
@@ -39,12 +40,14 @@ from ctl.snapshot import Address
 from ctl.text import name_of
 from node.formats.rdb.foreign import ModuleAux
 from node.formats.rdb.primitives import RdbDialect, Reader
+from node.formats.rdb.value import dump_payload
 from node.resp.client import Reply, ReplyError
 
 BATCH_KEYS = 500
 BATCH_BYTES = 1 << 20
 QUEUED_BATCHES = 2
 IN_THREAD_BYTES = 16 << 20
+COMPRESSIBLE_BYTES = range(64, (64 << 10) + 1)
 EXPIRY_STEP_MS = 60_000
 FOOTER_BYTES = 10
 """The size of a payload's version and checksum."""
@@ -192,6 +195,8 @@ class KeyLoader:
 
     async def _write(self, slots: Sequence[int], entries: Sequence[Entry], db: int) -> list[RoutedReply]:
         """A dry run overrides this."""
+        if self.routes.all_compress:
+            entries = [_for_compression(entry) for entry in entries]
         commands = [restore_command(entry, replace=self._existing == "replace") for entry in entries]
         return await self.routes.send(slots, commands, db=db)
 
@@ -228,6 +233,12 @@ class KeyLoader:
 
 def _size_bytes(entry: Entry) -> int:
     return len(entry.payload) + len(entry.string or b"")
+
+
+def _for_compression(entry: Entry) -> Entry:
+    if entry.string is None or len(entry.string) not in COMPRESSIBLE_BYTES:
+        return entry
+    return entry._replace(payload=dump_payload(entry.string, compress=False), string=None)
 
 
 def restore_command(entry: Entry, *, replace: bool) -> Command:

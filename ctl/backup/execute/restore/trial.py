@@ -216,6 +216,8 @@ async def _start(home: Path, port: int, file: Path, shard: ShardFile, server: tu
 
     def text_of(node: LocalNode) -> str:
         extra = [*_directives(password), *(_alone(databases) if node.port == port else _clustered(databases))]
+        if local.is_own(server):
+            extra += shard.memory_settings.items()
         return render(HOST, node.port, cluster.node_directory(node), extra, None)
 
     local.lay_out(cluster, text_of)
