@@ -17,7 +17,7 @@ from typing import NoReturn
 import trio
 
 from ctl.errors import CtlError
-from ctl.execute.fleet import allow_connections
+from ctl.execute.fleet import allow_connections, primary_exception
 from ctl.execute.local import cluster as local
 from node.resp.client import LinkError, ReplyError
 from shoal.testing.link import Error
@@ -77,7 +77,7 @@ async def _answer(rig: Rig, test: socket.socket, method: str, args: tuple[object
         nursery.start_soon(cancel_when_gone, nursery.cancel_scope)
         try:
             reply = await getattr(rig, method)(*args)
-        except (CtlError, LinkError, ReplyError) as error:  # without ctl's hints, which name its commands
-            reply = Error(str(error))
+        except* (CtlError, LinkError, ReplyError) as errors:  # without ctl's hints, which name its commands
+            reply = Error(str(primary_exception(errors)))
         nursery.cancel_scope.cancel()
     return reply

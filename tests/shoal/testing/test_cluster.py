@@ -134,3 +134,14 @@ def test_a_replica_replaces_a_silent_primary(
         cluster.heal()
         assert {cluster.primary_of(KEY), *cluster.replicas_of(KEY)} == {cluster.nodes[1], cluster.nodes[4]}
         assert read(cluster) == b"Ada"
+
+
+@pytest.mark.extended
+def test_a_refused_reshard_leaves_the_cluster_running() -> None:
+    with Cluster(shards=2, replicas=0) as cluster:
+        source, target = cluster.primary_of("b"), cluster.primary_of("a")
+        source.call("SETRANGE", "b", 20 << 20, "x")
+        target.call("CONFIG", "SET", "maxmemory", "10mb")
+        with pytest.raises(Error, match="has no room"):
+            cluster.reshard([cluster.slot_of("b")], to=target)
+        assert source.call("EXISTS", "b")
