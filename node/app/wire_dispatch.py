@@ -35,7 +35,7 @@ def wire_serving(services: Services) -> None:
     services.loading.on_end.append(partial(services.databases[0].slots_replaced, None))
     services.snapshots.on_running.append(services.snapshot_waits.set_running)
     services.snapshots.on_progress.append(services.snapshot_waits.wake)
-    services.snapshots.is_awaited = services.snapshot_waits.has_waiters
+    services.snapshots.has_waiters.append(services.snapshot_waits.has_waiters)
     services.snapshot_waits.on_wait.append(services.snapshots.hurry)
     services.clients.on_pause.append(services.replication.choose_expiry)
     replicas = services.replication.primary.replicas

@@ -88,7 +88,7 @@ class Snapshots:
         self._queue = trio.StrictFIFOLock()
         self._changed = trio.lowlevel.ParkingLot()
         self._patience_s = PATIENCE_S
-        self.is_awaited: Callable[[], bool] = lambda: False  # by a write
+        self.has_waiters: list[Callable[[], bool]] = []  # of each part that holds writes for a snapshot
         self.current: Snapshot | None = None
         self.kind = ""  # what it is for
         self.key_delay_us = context.config[RDB_KEY_SAVE_DELAY]
@@ -201,7 +201,7 @@ class Snapshots:
             keys=self._keys,
             key_delay_us=lambda: self.key_delay_us,
             patience_s=self._patience_s if is_retried else FULL_TIMEOUT_S,
-            is_awaited=self.is_awaited,
+            is_awaited=lambda: any(each() for each in self.has_waiters),
             on_progress=self._progressed,
             on_close=lambda: self._closed(snapshot),
         )

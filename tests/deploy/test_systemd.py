@@ -35,7 +35,7 @@ def started(root: Path, kind: str, text: str, home: Path) -> tuple[str, Config]:
     (home / f"{kind}.conf").write_text(text)
     (directory := home / "var/lib" / state).mkdir(parents=True)
     line = line.replace("/var/", f"{home}/var/").replace("${CREDENTIALS_DIRECTORY}", str(home))
-    line = line.replace("/opt/shoal/", "echo /opt/shoal/")
+    line = line.replace("exec /opt/shoal/", "echo /opt/shoal/")  # the shell's own echo
     program, *arguments = subprocess.check_output(["sh", "-c", line], cwd=directory, text=True).split()
     return program, load(parse_arguments(arguments)).config
 
