@@ -23,10 +23,10 @@ const COLUMNS = [
   ["Ops/s", ({ figures }) => count(figures.ops_per_s)],
   ["p50", ({ figures }) => micros(figures.p50_us)],
   ["p99", ({ figures }) => micros(figures.p99_us)],
-  ["Memory", ({ figures: { memory_bytes: used, compression_saved_bytes: saved } }) =>
-    bytes(used) + (saved ? ` (${bytes(saved)} saved)` : "")],
+  ["Memory", ({ figures }) => bytes(figures.memory_bytes)],
   ["Hits", ({ figures }) => percent(figures.hit_percent)],
   ["Evicted/s", ({ figures }) => (figures.evicted_per_s ? count(figures.evicted_per_s) : "")],
+  ["Saving", ({ figures }) => (figures.compression_saved_bytes ? bytes(figures.compression_saved_bytes) : "")],
 ];
 
 export class NodeTable {
