@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-import trio
-
 from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import view_of
@@ -21,9 +19,6 @@ KEY_BYTES = 100
 """Roughly what a key needs beyond its name and value."""
 GROWTH = 2
 """Allows for values that are larger in memory than as they are sent, and for the request's buffer."""
-COMPRESSION_POLL_S = 0.1
-COMPRESSION_PATIENCE_S = 10.0
-"""How long a node that compresses strings in the background gets to make room for one batch."""
 
 
 async def find_shortages(fleet: Fleet, snapshot: ClusterSnapshot, steps: Sequence[Step]) -> list[str]:
@@ -64,32 +59,25 @@ class EvictionWatch:
 
     async def check(self, node: Address, commands: Sequence[Command]) -> None:
         """Raises CtlError if `commands` do not fit on `node`, or it evicted keys since the first check."""
-        until_s = trio.current_time() + COMPRESSION_PATIENCE_S
-        while await self._must_wait(node, commands, may_wait=trio.current_time() < until_s):
-            await trio.sleep(COMPRESSION_POLL_S)
-
-    async def _must_wait(self, node: Address, commands: Sequence[Command], *, may_wait: bool) -> bool:
         if node in self._never_evict:
-            return False
+            return
         try:
             reply = await self._fleet.call(node, "INFO")
         except (LinkError, ReplyError):
-            return False  # sending the commands reports this, or finds the node's successor
+            return  # sending the commands reports this, or finds the node's successor
         assert isinstance(reply, bytes), reply
         info = parse_info(reply.decode(errors="replace"))
         capacity, total = Capacity.of(node, info), int(info.get("evicted_keys", 0))
         if not capacity.evicts:
             self._never_evict.add(node)
-            return False
+            return
         if (evicted := total - self._evicted.setdefault(node, total)) > 0:
             raise CtlError(f"{node} has reached its maxmemory and evicted {count(evicted, 'key')}", REMEDY)
         if not commands and capacity.used_bytes > capacity.limit_bytes:
             raise CtlError(f"{node} is above its maxmemory and is about to evict keys", REMEDY)
         sent_bytes = sum(len(arg) for args in commands for arg in args if isinstance(arg, bytes))
-        shortage = capacity.shortage(GROWTH * sent_bytes + KEY_BYTES * len(commands))
-        if shortage and not (may_wait and info.get("compression_running") == "1"):
+        if shortage := capacity.shortage(GROWTH * sent_bytes + KEY_BYTES * len(commands)):
             raise CtlError(shortage, REMEDY)
-        return bool(shortage)
 
     async def check_last(self) -> None:
         """Raises CtlError if the last batches have cost a node keys."""

@@ -195,7 +195,7 @@ class KeyLoader:
 
     async def _write(self, slots: Sequence[int], entries: Sequence[Entry], db: int) -> list[RoutedReply]:
         """A dry run overrides this."""
-        if self.routes.all_compress:
+        if self.routes.any_compress:
             entries = [_for_compression(entry) for entry in entries]
         commands = [restore_command(entry, replace=self._existing == "replace") for entry in entries]
         return await self.routes.send(slots, commands, db=db)
