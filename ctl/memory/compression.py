@@ -12,10 +12,11 @@ from typing import NamedTuple
 
 import lz4.block
 
+from ctl.plan.capacity import COMPRESSIBLE_BYTES
 from ctl.snapshot import Member
 
 SAMPLED_STRINGS = 1000
-BYTES_MIN, BYTES_MAX = 64, 65536
+_THOROUGH_BYTES_MAX = 32 << 10
 _DICTIONARY_BYTES = 65536
 _END_BYTES = 2048
 _HEAD_BYTES = 4
@@ -46,15 +47,18 @@ def mean_saved_bytes(values: Sequence[bytes]) -> float:
     """`values` are in random order. At most half of them go into the dictionary."""
     dictionary, used = b"", 0
     while len(dictionary) < _DICTIONARY_BYTES and used < len(values) // 2:
-        if BYTES_MIN <= len(value := values[used]) <= BYTES_MAX:
+        if len(value := values[used]) in COMPRESSIBLE_BYTES:
             dictionary += value[:_END_BYTES] + value[_END_BYTES:][-_END_BYTES:]
         used += 1
     return sum(_saved_bytes(value, dictionary) for value in values[used:]) / max(1, len(values) - used)
 
 
 def _saved_bytes(value: bytes, dictionary: bytes) -> int:
-    if not BYTES_MIN <= len(value) <= BYTES_MAX or value.startswith(b"HYLL"):
+    if len(value) not in COMPRESSIBLE_BYTES or value.startswith(b"HYLL"):
         return 0
-    block = lz4.block.compress(value, "high_compression", False, compression=_LEVEL, dict=dictionary)
+    if len(value) > _THOROUGH_BYTES_MAX:
+        block = lz4.block.compress(value, store_size=False)
+    else:
+        block = lz4.block.compress(value, "high_compression", False, compression=_LEVEL, dict=dictionary)
     saved_bytes = len(value) - len(block) - _HEAD_BYTES
     return saved_bytes if saved_bytes >= len(value) // 4 else 0

@@ -23,8 +23,9 @@ from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.redirects import REDIRECTS
 from ctl.execute.scan import Scan
-from ctl.memory.compression import BYTES_MAX, Estimate, mean_saved_bytes
+from ctl.memory.compression import Estimate, mean_saved_bytes
 from ctl.memory.plan import MemoryScan, NodeScan, ScannedKey
+from ctl.plan.capacity import COMPRESSIBLE_BYTES
 from ctl.snapshot import ClusterSnapshot, NodeView, keys_by_database
 from node.resp.client import LinkError, Reply, ReplyError
 
@@ -88,7 +89,9 @@ async def estimate_compression(fleet: Fleet, scan: MemoryScan) -> Estimate:
         for member, name in sample.keys:
             assert member.view is not None
             try:
-                values.append(await fleet.call(member.view.address, "GETRANGE", name, 0, BYTES_MAX, db=db))
+                values.append(
+                    await fleet.call(member.view.address, "GETRANGE", name, 0, COMPRESSIBLE_BYTES[-1], db=db)
+                )
             except (LinkError, ReplyError) as error:
                 if not (isinstance(error, ReplyError) and error.code in (*REDIRECTS, "WRONGTYPE")):
                     raise CtlError(f"cannot read strings from {member.name}: {error}") from error

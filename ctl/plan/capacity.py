@@ -16,6 +16,7 @@ from ctl.plan.sizes import size
 from ctl.plan.steps import PlanError
 from ctl.snapshot import Address, ClusterSnapshot, NodeView
 
+COMPRESSIBLE_BYTES = range(64, (128 << 10) + 1)  # the lengths of strings that a node may compress
 REMEDY = (
     "Raise maxmemory there, or give that node less data. For a cache, --ignore-maxmemory goes on anyway, "
     "and the node evicts keys to make room."

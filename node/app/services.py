@@ -295,7 +295,9 @@ class Services:
             lazyfree=self.lazyfree,
             reservations=self.reservations,
         )
-        self.compression = Compression(self.context)
+        self.compression = Compression(
+            self.context, lambda: self.migrations.target.staged_databases() if self.migrations else ()
+        )
         self.defrag = Defrag(self.context, watch=self.memory)
         self.cron.every_round += [self.defrag.tick, self.search.tick]
         self.cron.every_second.append(self.search.every_second)

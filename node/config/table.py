@@ -247,7 +247,7 @@ MAXMEMORY_PROTECTED_DATABASES = special(
     "Databases whose keys are never evicted (Shoal's own).",
 )
 STRING_COMPRESSION = yes_no(
-    "string-compression", False, "Compress strings of 64 bytes to 64 KB in the background (Shoal's own)."
+    "string-compression", False, "Compress strings of 64 bytes to 128 KB in the background (Shoal's own)."
 )
 MAXMEMORY_SAMPLES = integer("maxmemory-samples", 5, "Keys sampled for each eviction.", low=1)
 MAXMEMORY_EVICTION_TENACITY = integer(

@@ -10,6 +10,7 @@ cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.string cimport memcpy
 
+from node.base.free_memory cimport can_allocate
 from node.base.parallel cimport is_parallel
 from node.client.modes cimport NO_SLOT
 from node.client.output cimport iovec, share_output
@@ -188,6 +189,8 @@ cdef class Call(Request):
         return self.reply(PyBytes_AS_STRING(reply), PyBytes_GET_SIZE(reply))
 
     cdef int reply_shared(self, const char* data, size_t size, Blob* blob) noexcept nogil:
+        if blob.is_relayed and self._shared_bytes > UNCHECKED_BYTES_MAX and not can_allocate(size):
+            self.is_cut = True
         if self.is_cut or (self._shared_bytes + size > UNCHECKED_BYTES_MAX and not self._may_queue(self.reply_end() + size)):
             self.is_cut = True
             return 0

@@ -120,6 +120,8 @@ cdef class Checks:
             self._changes_seen = call.client.changes.total
             with gil:
                 self.deps.eviction.relieve(call.client.input.capacity - min(call.client.input.capacity, call.request_bytes))
+                if _is_restore(call) and self.deps.eviction.is_making_room():
+                    return self._postpone(call, self.deps.eviction.postpone(call.client, call.arguments()))
             state = self.state.flags
         if call.from_primary:
             return ADMITTED
@@ -437,3 +439,7 @@ cdef int _reject_if(Call call, bytes error) except -1:
 cdef int _reject_with(Call call, bytes error) except -1:
     call.fail(error)
     return REJECTED
+
+
+cdef bint _is_restore(Call call) except -1:
+    return call.client.is_connected and not call.from_primary and call.command.name in (b"restore", b"restore-asking")

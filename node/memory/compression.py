@@ -13,6 +13,7 @@ Data that fitted once must fit again, so strings are compressed as they are stor
 
 A node that becomes pressed begins a *rescue*: a cycle at full effort that also accepts slightly better
 dictionaries. Until that ends, nothing is evicted or refused, unless memory grows by another `RESCUE_GROWTH`.
+RESTORE and slot imports would use that up, so they wait while a rescue is above the limit.
 """
 
 from __future__ import annotations
@@ -20,16 +21,18 @@ from __future__ import annotations
 import math
 import random
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from itertools import chain
 
 from node.base.state import StateFlag
+from node.client.blocks import POSTPONED, Block
+from node.client.client import Client
 from node.config import table as directives
 from node.context import NodeContext
 from node.dataset.database import Database
 from node.engine.core import dictionaries
 from node.engine.keyspace.compression import CompressionWalk, DictionaryTrial, Walk, needs_trial, needs_walk
-from node.engine.strings.compressed import Mode, set_mode
+from node.engine.strings.compressed import Mode, loaded_bytes, set_mode
 from node.observe.info import Fields
 
 SLICE_US = 500
@@ -43,13 +46,18 @@ _CREDIT_MAX_S = 0.25
 _CYCLE_PERIOD_S = 1.0  # or keys that are rewritten all the time would be compressed all the time
 _CATCH_UP_S = 0.02
 _BUSY_PAUSE_MS = 100
+_POLL_MS = 10
 _RESCUE_TRIALS = 8
 _ADOPTED_SHARE = 0.9  # a new dictionary costs a walk that compresses everything
 _ADOPTED_SHARE_IN_RESCUE = 0.99
 
 
 class Compression:
-    def __init__(self, context: NodeContext) -> None:
+    """`staged` returns the databases that hold the keys of slot imports."""
+
+    def __init__(self, context: NodeContext, staged: Callable[[], Iterable[Database]]) -> None:
+        self._staged = staged
+        self._clients = context.clients
         self._config = context.config
         self._log = context.log
         self._changes = context.changes
@@ -60,6 +68,7 @@ class Compression:
         self._is_forced = self._is_pressed = self._has_loaded = False
         self._is_near_limit = self._is_over_limit = False
         self._rescue_bytes: float | None = None  # during a rescue, the excess that is tolerated
+        self._rescued_until = loaded_bytes()  # only strings that are loaded beyond this earn another rescue
         self._cycle: Iterator[float] | None = None
         self._changes_seen = -1  # at the start of the last cycle
         self._next_cycle_s = self._next_slice_s = self._cpu_s = 0.0
@@ -110,7 +119,11 @@ class Compression:
     @property
     def needs_main_thread(self) -> bool:
         """Whether a worker must leave eviction to the main thread, which asks here first."""
-        return self._is_pressed or (self._has_loaded and bool(self._mode))
+        return self._is_pressed or (bool(self._mode) and (self._has_loaded or self._has_arrivals))
+
+    @property
+    def _has_arrivals(self) -> bool:
+        return loaded_bytes() > self._rescued_until
 
     def follow_loading(self) -> None:
         """Call as a load goes on. Its first dictionary may not suit the rest of the file."""
@@ -124,16 +137,22 @@ class Compression:
         self._is_near_limit = over_bytes > -NEAR_LIMIT * self._config[directives.MAXMEMORY]
         self._is_over_limit = over_bytes > 0
         has_loaded, self._has_loaded = self._has_loaded, False
+        if over_bytes <= 0 and (self._rescue_bytes is not None or not self._is_near_limit):
+            self._rescued_until = min(self._rescued_until, loaded_bytes())
         if has_loaded or not self._is_near_limit:
             self.relax()
         if over_bytes > 0 and (has_loaded or not may_evict):
             self.press(over_bytes)
+        if over_bytes > 0 and self._rescue_bytes is None and self._has_arrivals:
+            self.relax()
+            self.press(0)
 
     def press(self, over_bytes: int) -> None:
         if self._mode is Mode.LOADED:
             self._is_pressed = True
-            growth_bytes = RESCUE_GROWTH * self._config[directives.MAXMEMORY]
-            self._rescue_bytes = over_bytes + max(growth_bytes, RESCUE_GROWTH_BYTES_MIN)
+            limit_bytes = self._config[directives.MAXMEMORY]
+            self._rescue_bytes = over_bytes + max(RESCUE_GROWTH * limit_bytes, RESCUE_GROWTH_BYTES_MIN)
+            self._rescued_until = loaded_bytes() + int(NEAR_LIMIT * limit_bytes)  # unless it succeeds
             self._apply()
             self._start()
 
@@ -148,6 +167,25 @@ class Compression:
             return False
         self._work()
         return True
+
+    @property
+    def is_making_room(self) -> bool:
+        return self._rescue_bytes is not None and self._is_over_limit
+
+    def postpone(self, client: Client, argv: list[bytes]) -> Block:
+        """The block for a request that is run again after `is_making_room`."""
+        block = Block(POSTPONED, None, lambda: b"", lambda: None, retry=True, may_time_out=False)
+
+        def poll() -> None:
+            if client.blocked is not block or client.closing:
+                return
+            if self.is_making_room:
+                self._timers.after(_POLL_MS, poll)
+            else:
+                self._clients.retry_as(client, argv)
+
+        self._timers.after(_POLL_MS, poll)
+        return block
 
     # Cycles
 
@@ -171,18 +209,37 @@ class Compression:
 
     def _slices(self) -> Iterator[float]:
         """Runs a cycle, and yields the useful seconds of each slice."""
-        for database in self._filled():
+        for db in self._filled():
             if self._is_forced:
-                yield from _try_dictionary(database, math.inf)
-            yield from _compress(database)
-        for database in self._filled() * _RESCUE_TRIALS:
-            if self._rescue_bytes is not None and self._is_over_limit:
-                yield from _try_dictionary(database, _ADOPTED_SHARE_IN_RESCUE)
-                if needs_walk(database):
-                    yield from _compress(database)
+                yield from self._try_dictionary(db, math.inf)
+            yield from self._compress(db)
+        for db in self._filled() * _RESCUE_TRIALS:
+            if self.is_making_room:
+                yield from self._try_dictionary(db, _ADOPTED_SHARE_IN_RESCUE)
+                if needs_walk(db):
+                    yield from self._compress(db)
 
-    def _filled(self) -> list[Database]:
-        return [database for database in self._databases if database.count]
+    def _filled(self) -> list[int]:
+        return sorted({each.index for each in chain(self._databases, self._staged()) if each.count})
+
+    def _parts(self, db: int) -> list[Database]:
+        return [self._databases[db], *(each for each in self._staged() if each.index == db)]
+
+    def _compress(self, db: int) -> Iterator[float]:
+        """The strings that lose by a new dictionary come last, once the others have made room."""
+        for useful_s in _run(walk := CompressionWalk(self._parts(db), may_grow=False)):
+            yield useful_s
+            if needs_trial(db):
+                yield from self._try_dictionary(db, _ADOPTED_SHARE)
+        if needs_walk(db):  # the dictionary has changed on the way
+            yield from _run(walk := CompressionWalk(self._parts(db), may_grow=False))
+        if walk.has_left_some:
+            yield from _run(CompressionWalk(self._parts(db), may_grow=True))
+
+    def _try_dictionary(self, db: int, adopted_share: float) -> Iterator[float]:
+        trial = DictionaryTrial(self._parts(db), random.getrandbits(64))
+        yield from _run(trial)
+        trial.decide(adopted_share)
 
     def _work(self) -> tuple[float, float]:
         """Runs a slice; returns its useful and its other CPU time."""
@@ -217,21 +274,6 @@ class Compression:
         self._next_slice_s = max(self._next_slice_s, now_s - _CATCH_UP_S) + period_s
         if self._cycle is not None:
             self._slice_after(max(1, int((self._next_slice_s - time.monotonic()) * 1000)))
-
-
-def _compress(database: Database) -> Iterator[float]:
-    for useful_s in _run(CompressionWalk(database)):
-        yield useful_s
-        if needs_trial(database):
-            yield from _try_dictionary(database, _ADOPTED_SHARE)
-    if needs_walk(database):  # the dictionary has changed on the way
-        yield from _run(CompressionWalk(database))
-
-
-def _try_dictionary(database: Database, adopted_share: float) -> Iterator[float]:
-    trial = DictionaryTrial(database, random.getrandbits(64))
-    yield from _run(trial)
-    trial.decide(adopted_share)
 
 
 def _run(walk: Walk) -> Iterator[float]:

@@ -25,13 +25,13 @@ a primary holds such keys, the import fails, and eviction waits until they are d
 Eviction also waits for a snapshot that has yet to free removed keys, or has no room for evicted ones.
 Meanwhile memory may pass the limit by `SNAPSHOT_EXCESS`; beyond that, writes wait too.
 
-With string-compression, a node compresses what it can before it refuses writes, or evicts what it has just
-loaded (`node.memory.compression`).
+With string-compression, a node compresses what it can before it refuses writes, fails an import, or evicts
+for what it has loaded (`node.memory.compression`).
 
 An eviction is propagated to replicas and the AOF as DEL, or UNLINK with lazyfree-lazy-eviction. Replica, AOF
 and snapshot buffers are not counted: a burst of evictions fills them, which would cause more evictions.
 Nor is the memory of search queries, which has a limit of its own (`node.search.budget`), or of long
-replies from other nodes (`node.proxy.forwarding.link`).
+replies from other nodes (`node.proxy.forwarding.link`) or from compressed strings.
 
 Source: https://redis.io/docs/reference/eviction/
 """
@@ -44,6 +44,8 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Protocol
 
 from node.base.state import StateFlag
+from node.client.blocks import Block
+from node.client.client import Client
 from node.config import table as directives
 from node.context import NodeContext
 from node.dataset.lazyfree import LazyFree
@@ -142,7 +144,7 @@ class Eviction:
         context.config.on_change(directives.MAXMEMORY_EVICTION_TENACITY, self._follow_tenacity)
         replication.on_role_change.append(self.start_afresh)
         if migrations is not None:
-            migrations.target.is_over_limit = self.is_over_limit
+            migrations.target.memory = self
         self._follow_policy()
         self._set_limit(context.config[directives.MAXMEMORY])
         self._follow_tenacity(context.config[directives.MAXMEMORY_EVICTION_TENACITY])
@@ -193,12 +195,14 @@ class Eviction:
     # Measuring
 
     def not_counted_bytes(self) -> int:
-        """The memory of reads, and the replica, AOF and snapshot buffers, which evicting would grow."""
+        """The memory of reads, and the replica, AOF, export and snapshot buffers, which evicting would grow."""
         queued, shared = self._replication.stream.unsent_bytes()
-        queued += self._aof_writer.buffer_bytes + self._replication.primary.spill.buffered_bytes
+        queued += self._aof_writer.buffer_bytes + self._replication.primary.sync_bytes()
         shared += self._aof_writer.shared_bytes
         if self._snapshots.current is not None:
             queued += self._snapshots.current.buffered_bytes
+        if self._migrations is not None:
+            queued += self._migrations.source.memory_bytes()
         for each in self._replication.replicas:
             queued += each.client.output_bytes()
             shared += each.client.shared_output_bytes()
@@ -223,10 +227,18 @@ class Eviction:
         if not self._limit_bytes:
             return False
         self._watch.measure()
-        is_over = self._over_bytes(self.not_counted_bytes()) > 0
-        if is_over:  # the import that asks now fails
+        over_bytes = self._over_bytes(self.not_counted_bytes())
+        self._compression.follow_memory(over_bytes, may_evict=self._is_own_data())
+        if over_bytes > 0 and not self.is_making_room():  # the import that asks now fails
             self._spared_until_s = time.monotonic() + _AFTER_IMPORT_S
-        return is_over
+        return over_bytes > 0
+
+    def is_making_room(self) -> bool:
+        """Whether RESTORE and slot imports should `postpone` their requests."""
+        return self._compression.is_making_room
+
+    def postpone(self, client: Client, argv: list[bytes]) -> Block:
+        return self._compression.postpone(client, argv)
 
     # Evicting
 
@@ -324,12 +336,12 @@ class Eviction:
             self._go_on_soon()
             return True
         over_bytes = self._over_bytes(not_counted_bytes)
-        if over_bytes <= 0 or self._waits_for_snapshot():
+        if over_bytes <= 0 or self._waits_for_snapshot() or self._compression.makes_room(over_bytes):
             return True
         if self._migrations is not None and self._has_imported_keys():
             self._spared_until_s = time.monotonic() + _AFTER_IMPORT_S
             self._migrations.target.release_memory()
-        if time.monotonic() < self._spared_until_s or self._compression.makes_room(over_bytes):
+        if time.monotonic() < self._spared_until_s:
             return True
         if self._evicts and self._evict(over_bytes):
             return True

@@ -112,7 +112,7 @@ class Snapshot:
         self.key_count = keys.key_count
         self.is_encoded = self.gave_way = False
         self.peak_bytes = 0
-        self.reader_bytes = 0  # what the reader has read and still holds, if it keeps count
+        self.reader_bytes = 0  # what the reader still holds: the last piece, unless it keeps count
 
     @property
     def keys_done(self) -> int:
@@ -137,6 +137,7 @@ class Snapshot:
         if self._failure:
             raise (GaveWayError if self.gave_way else SnapshotError)(self._failure)
         self._writer.unpark()
+        self.reader_bytes = len(piece)
         if self._trailer is None:
             return piece
         if piece:

@@ -15,6 +15,7 @@ Source: Redis's replication protocol, "disk-less" and "disk-backed" synchronisat
 from __future__ import annotations
 
 import secrets
+import sys
 from collections.abc import Awaitable, Callable
 from contextlib import closing
 from typing import Protocol
@@ -49,13 +50,10 @@ class TransferDeps(Protocol):
     def transfer_ended(self, transfer: SnapshotTransfer) -> None: ...
 
 
-async def _read_head(snapshot: Snapshot) -> bytearray:
+async def _read_head(snapshot: Snapshot, head: bytearray) -> None:
     """Reads all of a short snapshot, or enough to know that it is long."""
-    head = bytearray()
     while len(head) <= SHORT_BYTES and (piece := await snapshot.read()):
         head += piece
-        snapshot.reader_bytes = len(head)  # later pieces take no more than this
-    return head
 
 
 class SnapshotTransfer:
@@ -71,7 +69,13 @@ class SnapshotTransfer:
         self._scope = trio.CancelScope()
         self._replicas: list[Replica] = []
         self._is_sending = False
+        self._head = bytearray()
         self.needs_snapshot = True
+
+    @property
+    def buffered_bytes(self) -> int:
+        """At most what it holds besides the snapshot's buffers and the replicas' output."""
+        return sys.getsizeof(self._head) + (0 if self.needs_snapshot else PIECE_BYTES * len(self._replicas))
 
     def waiting(self) -> list[Replica]:
         """The replicas that have received nothing of the snapshot yet."""
@@ -118,7 +122,7 @@ class SnapshotTransfer:
         content = self._snapshots.rdb(position, is_sync=True, dialect=self._replicas[0].dialect)
         is_retried = not any(each.snapshot_only or each.is_observer for each in self._replicas)
         with closing(self._snapshots.start(SNAPSHOT_KIND, content, is_retried=is_retried)) as snapshot:
-            head = await _read_head(snapshot)
+            await _read_head(snapshot, head := self._head)
             if len(head) <= SHORT_BYTES:
                 snapshot.close()
                 await self._from_memory(head)
@@ -148,6 +152,7 @@ class SnapshotTransfer:
     async def _through_file(self, head: bytearray, snapshot: Snapshot) -> None:
         with closing(SpillFile(self._config[directives.DIR])) as file:
             size, piece = 0, bytes(head)
+            snapshot.reader_bytes = len(piece)
             head.clear()
             while piece:
                 with trio.move_on_after(STUCK_S) as waiting:  # keep-alives stop the replicas from timing out
@@ -194,6 +199,7 @@ class SnapshotTransfer:
             piece = bytes(data[start : start + PIECE_BYTES])
             for replica in self._still_up(replicas):
                 replica.client.send(piece)
+            del piece  # it would count toward maxmemory while the next one waits
 
     def _finish(self, replicas: list[Replica], *, starts_on_ack: bool) -> None:
         """Call this before the last piece leaves, or a replica may acknowledge it too early."""

@@ -21,7 +21,7 @@ its keys are published, nothing else can make it fail. Keys go on expiring at th
 ones expire here by themselves.
 
 An import that takes the node above maxmemory fails, whatever the eviction policy: evicted keys would be lost
-for nothing if the import failed later.
+for nothing if the import failed later. First it waits for what compression can still free.
 """
 
 from __future__ import annotations
@@ -59,6 +59,8 @@ class ImportDeps(Protocol):
     def now_ms(self) -> float: ...
     def max_pause_ms(self) -> int: ...
     def out_of_memory(self) -> bool: ...
+    def is_making_room(self) -> bool: ...
+    def postpone(self, client: Client, argv: list[bytes]) -> None: ...
     def when_replicated(self, then: Callable[[], None], within_ms: int) -> None: ...
     def offers_record(self, source: str) -> bool: ...
     def take_over(self, incoming: Import, above_epoch: int) -> bool: ...
@@ -104,8 +106,8 @@ class Import:
     def _unapplied_bytes(self) -> int:
         return 0 if self._client is None else self._client.pending_bytes()
 
-    def _is_out_of_memory(self) -> bool:
-        if self._unmeasured_bytes < MEASURE_EVERY_BYTES:
+    def _is_out_of_memory(self, request_bytes: int = 0) -> bool:
+        if self._unmeasured_bytes + request_bytes < MEASURE_EVERY_BYTES:
             return False
         if self._node.out_of_memory():
             return True
@@ -116,14 +118,26 @@ class Import:
 
     def take(self, argv: list[bytes]) -> bool:
         """Handles a request on the link; always returns True."""
-        self.heard_ms = self._node.now_ms()
-        self._count(encoded_bytes([argv]))
-        if argv[0].upper() == b"CLUSTER" and len(argv) > 2 and argv[1].upper() == b"SYNCSLOTS":
-            arg = argv[2].upper()
-            if arg == b"SNAPSHOT-EOF" and self.staging.count and self._node.out_of_memory():
-                self.fail(OUT_OF_MEMORY)
-            else:
-                self._heard(arg, argv[3:])
+        if not self._try_to_take(argv) and self._client is not None:
+            self._node.postpone(self._client, argv)
+        return True
+
+    def _try_to_take(self, argv: list[bytes]) -> bool:
+        """False if the request must wait for memory."""
+        self.heard_ms, size = self._node.now_ms(), encoded_bytes([argv])
+        is_message = argv[0].upper() == b"CLUSTER" and len(argv) > 2 and argv[1].upper() == b"SYNCSLOTS"
+        if is_message:
+            is_last = argv[2].upper() == b"SNAPSHOT-EOF" and self.staging.count > 0
+            is_full = is_last and self._node.out_of_memory()
+        else:
+            is_full = self._takes_data and self._is_out_of_memory(size)
+        if is_full and self._node.is_making_room():
+            return False
+        self._count(size)
+        if is_full:
+            self.fail(OUT_OF_MEMORY)
+        elif is_message:
+            self._heard(argv[2].upper(), argv[3:])
         elif not (self.job.ended or self.is_published) and self.job.state is not MigrationState.CLEANING_UP:
             self._apply(argv)
         return True
@@ -148,9 +162,6 @@ class Import:
             return
         client = self._client
         assert client is not None
-        if self._is_out_of_memory():
-            self.fail(OUT_OF_MEMORY)
-            return
         try:
             self.staging.apply(client, argv)
         except StagingError as wrong:

@@ -38,6 +38,7 @@ from node.slot_migration.staging import Staging
 ACK_S = 0.1
 NOT_READY_S = 1.0
 SURE_MS = 1000  # for this long after our first ACK of changes, the source is sure to be waiting
+_MEMORY_POLL_S = 0.01
 _AT_ONCE = 64  # requests applied before yielding to other tasks
 
 
@@ -190,7 +191,8 @@ class RedisImport(Import):
             self._client.now_ms = self.job.clock()
         requests = self._parser.feed(data)
         for at, request in enumerate(requests):
-            self.take(request)
+            while not self._try_to_take(request):
+                await trio.sleep(_MEMORY_POLL_S)
             if self.job.ended or self.job.state is MigrationState.CLEANING_UP:
                 raise MigrationFailed(self.job.message)
             if at % _AT_ONCE == _AT_ONCE - 1:

@@ -6,6 +6,8 @@ import math
 import time
 from collections.abc import Awaitable, Callable
 from functools import partial
+from typing import Protocol
+from weakref import WeakSet
 
 import trio
 
@@ -13,11 +15,12 @@ from gossip.durable.moves import SlotMoves
 from gossip.member import Member
 from gossip.slots import SlotSet
 from node.base.errors import CommandError
+from node.client.blocks import Block
 from node.client.client import Client
 from node.cluster.service import Cluster
 from node.config import table as directives
 from node.context import NodeContext
-from node.dataset.database import count_in_slots
+from node.dataset.database import Database, count_in_slots
 from node.registry.registry import CommandTable
 from node.replication.service import Replication
 from node.scripting.service import Scripting
@@ -39,6 +42,14 @@ from node.slot_migration.staging import Propagate, Staging
 FINISH_AT_ONCE_KEYS = 20_000
 
 
+class MemoryLimit(Protocol):
+    """See `node.memory.eviction`."""
+
+    def is_over_limit(self) -> bool: ...
+    def is_making_room(self) -> bool: ...
+    def postpone(self, client: Client, argv: list[bytes]) -> Block: ...
+
+
 class MigrationTarget:
     """Manages the node's imports. It also publishes and deletes what a replica has staged.
 
@@ -46,7 +57,7 @@ class MigrationTarget:
     connection.
     """
 
-    is_over_limit: Callable[[], bool]  # measures whether memory use is above maxmemory; set by eviction
+    memory: MemoryLimit  # set by eviction
 
     def __init__(
         self,
@@ -72,6 +83,7 @@ class MigrationTarget:
         self._log = context.log
         self._databases = context.databases
         self._changes = context.changes
+        self._clients = context.clients
         self._cluster = cluster
         self._jobs = jobs
         self._slot_pause = slot_pause
@@ -89,6 +101,7 @@ class MigrationTarget:
         self._new_client = new_client
         self._imports: dict[bytes, Import] = {}  # by name, until clients are served
         self._postponed: set[Import] = set()  # pulls that wait for admission, unknown to our replicas
+        self._stagings = WeakSet[Staging]()  # on a replica too
         self.longest_changes_bytes = 0  # peak size of the changes buffered during a snapshot
         self._deleting = 0  # imports that failed and whose keys are still being deleted
         self._flushes = FlushWatch(watchers, self._flushed)
@@ -227,7 +240,12 @@ class MigrationTarget:
     # What is staged
 
     def new_staging(self, slots: SlotSet) -> Staging:
-        return Staging(self._databases, self._changes, self._table(), self._propagate, slots)
+        staging = Staging(self._databases, self._changes, self._table(), self._propagate, slots)
+        self._stagings.add(staging)
+        return staging
+
+    def staged_databases(self) -> list[Database]:
+        return [database for staging in self._stagings for database in staging.databases]
 
     def publish(self, staging: Staging) -> int:
         """Makes the staged keys visible; returns their number."""
@@ -350,7 +368,13 @@ class MigrationTarget:
         command.run(client, argv)
 
     def out_of_memory(self) -> bool:
-        return self.is_over_limit()
+        return self.memory.is_over_limit()
+
+    def is_making_room(self) -> bool:
+        return self.memory.is_making_room()
+
+    def postpone(self, client: Client, argv: list[bytes]) -> None:
+        self._clients.block(client, self.memory.postpone(client, argv))
 
     def when_replicated(self, then: Callable[[], None], within_ms: int) -> None:
         """Calls `then` when all replicas have caught up, and also after `within_ms` as soon as those have

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import socket
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -10,6 +11,7 @@ from itertools import count
 
 import pytest
 import redis
+from redis.crc import key_slot
 
 from json_documents import document
 from shoal.testing import Error, Node
@@ -18,10 +20,11 @@ from waiting import wait_until
 pytestmark = pytest.mark.extended
 
 ON = {"string-compression": "yes", "enable-debug-command": "yes", "repl-backlog-size": "64kb"}
+TAGS = sorted(range(800), key=lambda tag: key_slot(b"%d" % tag))
 
 
 def key(number: int) -> str:
-    return f"{{{number // 50}}}:{number}"
+    return f"{{{TAGS[number // 50 % len(TAGS)]}}}:{number}"
 
 
 def connect(server, db: int = 0) -> redis.Redis:
@@ -32,6 +35,18 @@ def fill(client: redis.Redis, numbers: Iterable[int], value: Callable[[int], byt
     numbers = list(numbers)
     for start in range(0, len(numbers), 50):
         client.mset({key(number): value(number) for number in numbers[start : start + 50]})
+
+
+def fill_two_kinds(client: redis.Redis, unique_bytes: int = 0) -> None:
+    """Files and moves have the kinds one after the other, so their first dictionary suits only one."""
+
+    def value(number: int) -> bytes:
+        unique = random.randbytes(unique_bytes // 2).hex().encode()
+        return document(number, "user" if number > 30_000 else "order") + unique
+
+    client.config_set("string-compression", "no")
+    fill(client, range(40_000), value)
+    client.config_set("string-compression", "yes")
 
 
 def at_rest(client: redis.Redis) -> dict:
@@ -79,9 +94,9 @@ def test_strings_shrink_unnoticed_and_outlast_the_directive() -> None:
         wait_until(lambda: "compressed_strings" not in client.info())
 
 
-@pytest.mark.parametrize("size", [63, 64, 1000, 16384, 16385, 65536, 65537])
+@pytest.mark.parametrize("size", [63, 64, 1000, 16384, 16385, 32769, 131072, 131073])
 def test_every_command_sees_the_plain_string(size: int) -> None:
-    values = {name: (document(at) * 70)[:size] for at, name in enumerate("abcdefghijkl")}
+    values = {name: (document(at) * 140)[:size] for at, name in enumerate("abcdefghijkl")}
     requests = [
         *map(str.split, ("STRLEN a", "GETRANGE a 5 -5", "APPEND a x", "SETRANGE a 70000 x", "SETBIT a 9 1")),
         *map(str.split, ("INCR a", "DIGEST a", "DUMP a", "TYPE a", "OBJECT ENCODING a", "PFADD a x")),
@@ -95,7 +110,7 @@ def test_every_command_sees_the_plain_string(size: int) -> None:
         node.call("DEBUG", "FORCE-COMPRESSION", int(is_forced))
         for request in requests:
             client.mset(values)
-            assert client.info().get("compressed_strings", 0) == 12 * (is_forced and 64 <= size <= 65536)
+            assert client.info().get("compressed_strings", 0) == 12 * (is_forced and 64 <= size <= 131072)
             try:
                 yield node.call(*request)
             except Error as error:
@@ -167,12 +182,9 @@ def test_maxmemory_holds_for_a_queue_that_has_pushed_the_cache_out() -> None:
 
 @pytest.mark.parametrize("file", ["RDB", "AOF"])
 def test_a_nearly_full_node_restarts_without_evicting(file: str) -> None:
-    """The AOF has the kinds one after the other, so its first dictionary suits only one."""
     with Node(config={**ON, "appendonly": "yes" if file == "AOF" else "no"}) as node:
         client = connect(node)
-        client.config_set("string-compression", "no")
-        fill(client, range(40_000), lambda number: document(number, "user" if number > 30_000 else "order"))
-        client.config_set("string-compression", "yes")
+        fill_two_kinds(client)
         client.save()
         limit_to_95_percent(client)
         client.config_rewrite()
@@ -184,15 +196,47 @@ def test_a_nearly_full_node_restarts_without_evicting(file: str) -> None:
 def test_a_nearly_full_node_syncs_and_reshards_without_evicting(new_cluster) -> None:
     cluster = new_cluster(1, ON)
     (first,) = cluster.nodes
-    fill(connect(first), range(20_000))
-    fill(connect(first), range(20_000, 25_000), lambda _: random.randbytes(8000))  # links need a megabyte
+    fill_two_kinds(connect(first), unique_bytes=300)  # 5 % must cover the half megabyte of the links
     config = {"maxmemory": limit_to_95_percent(connect(first)), "maxmemory-policy": "allkeys-random"}
     second = cluster.join(cluster.start_node(config=config), replica_of=first)
     cluster.failover(second)
-    assert_fits(connect(second), 25_000)
+    assert_fits(connect(second), 40_000)
     third = cluster.join(cluster.start_node(config=config))
     cluster.reshard(range(16384), to=third)
-    assert_fits(connect(third), 25_000)
+    assert_fits(connect(third), 40_000)
+
+
+def test_restored_strings_of_two_kinds_evict_nothing() -> None:
+    with Node(config=ON) as source, Node(config=ON) as target:
+        fill_two_kinds(connect(source))
+        limit_bytes = limit_to_95_percent(connect(source))
+        connect(target).config_set("maxmemory", limit_bytes, "maxmemory-policy", "allkeys-random")
+        for start in range(0, 40_000, 100):
+            keys = map(key, range(start, start + 100))
+            source.call("MIGRATE", "127.0.0.1", target.port, "", 0, 60_000, "KEYS", *keys)
+        assert_fits(connect(target), 40_000)
+
+
+def test_an_import_that_cannot_fit_stops_waiting_and_fails(new_cluster) -> None:
+    cluster = new_cluster(1, ON)
+    fill(connect(cluster.nodes[0]), range(20_000))
+    target = cluster.join(cluster.start_node(config={"maxmemory": "2mb", "maxmemory-policy": "allkeys-lru"}))
+    cluster.nodes[0].call("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", 0, 16383, "NODE", target.node_id)
+    wait_until(lambda: "OOM" in str(target.call("CLUSTER", "GETSLOTMIGRATIONS")))
+    assert sum(node.call("DBSIZE") for node in cluster.nodes) == 20_000
+
+
+def test_unread_replies_of_long_strings_evict_nothing() -> None:
+    with Node(config={**ON, "maxmemory": "10mb", "maxmemory-policy": "allkeys-lru"}) as node:
+        (client := connect(node)).set("page", page := document(0) * 60)
+        assert at_rest(client)["compressed_strings"] == 1
+        with socket.create_connection(("127.0.0.1", node.port)) as slow, slow.makefile("rb") as replies:
+            slow.sendall(b"GET page\r\n" * 500 + b"SET done 1\r\n")
+            wait_until(lambda: client.exists("done") or client.info()["evicted_keys"])
+            assert client.info()["evicted_keys"] == 0
+            expected = b"$%d\r\n%b\r\n" % (len(page), page)
+            assert all(replies.read(len(expected)) == expected for _ in range(500))
+        wait_until(lambda: client.info()["mem_not_counted_for_evict"] < 10 << 20)
 
 
 def test_workers_share_the_dictionaries() -> None:

@@ -33,7 +33,7 @@ cdef Blob* new_blob(char* start, size_t capacity) noexcept nogil:
 
 
 def relayed_bytes():
-    """The memory of long replies from other nodes, on their way to this node's clients."""
+    """The memory of long replies from other nodes or from compressed strings, on their way to this node's clients."""
     return peek_int64(&_relayed_bytes)
 
 

@@ -1,6 +1,6 @@
 """LZ4 with dictionaries, for compressed strings: see dictionaries.pyx."""
 
-from libc.stdint cimport uint16_t
+from libc.stdint cimport uint16_t, uint32_t
 from libc.string cimport memcpy
 
 from node.engine.core.buffer cimport Buffer
@@ -8,14 +8,13 @@ from node.engine.core.buffer cimport Buffer
 cdef enum:
     COMPRESSED = 4 | 64  # OTHER and a TYPE (records.pxd); the value is a `Head` and an LZ4 block
     PLAIN_BYTES_MIN = 64
-    PLAIN_BYTES_MAX = 65536
-    COMPRESSED_BYTES_MAX = PLAIN_BYTES_MAX + 512  # with the head, for input that does not shrink
+    PLAIN_BYTES_MAX = 128 << 10
+    THOROUGH_BYTES_MAX = 32 << 10  # a longer string would stall the node, so it gets LZ4's fast mode and no dictionary
+    COMPRESSED_BYTES_MAX = PLAIN_BYTES_MAX + 1024  # with the head, for input that does not shrink
     DICTIONARY_BYTES = 65536  # LZ4 looks no further back
+    NUMBERS = 1024  # of dictionaries
 
-
-cdef struct Head:
-    uint16_t dictionary  # its number; 0: none
-    uint16_t last  # the string's length less one
+ctypedef uint32_t Head  # the string's length times NUMBERS, plus its dictionary's number
 
 
 cdef struct Dictionary:
@@ -31,7 +30,12 @@ cdef inline Head head_at(const char* value) noexcept nogil:
 
 
 cdef inline size_t plain_bytes(const char* value) noexcept nogil:
-    return <size_t> head_at(value).last + 1
+    return head_at(value) // NUMBERS
+
+
+cdef inline int dictionary_number(const char* value) noexcept nogil:
+    """0: none."""
+    return head_at(value) % NUMBERS
 
 
 cdef void add_sample(Buffer* samples, const char* text, size_t size) noexcept nogil

@@ -22,7 +22,6 @@ from lz4.block import _block
 
 cdef enum:
     LEVEL = 4  # of LZ4's high-compression mode
-    NUMBERS = 1024
     SAMPLE_BYTES_MAX = 4096
     RING_BYTES = 512 << 10
     CACHED_BITS = 10
@@ -35,6 +34,7 @@ cdef struct Lz4:
     int (*load)(void* state, const char* text, int size) noexcept nogil
     void (*attach)(void* state, const void* index) noexcept nogil
     int (*compress)(void* state, const char* text, char* to, int size, int most) noexcept nogil
+    int (*compress_fast)(const char* text, char* to, int size, int most) noexcept nogil
     int (*decompress)(const char* block, char* to, int size, int most, const char* text, int text_size) noexcept nogil
 
 
@@ -55,7 +55,7 @@ cdef Lz4 _lz4
 cdef void** _functions = <void**> &_lz4
 for _at, _name in enumerate(
     b"sizeofStateHC initStreamHC resetStreamHC_fast loadDictHC attach_HC_dictionary compress_HC_continue"
-    b" decompress_safe_usingDict".split()
+    b" compress_default decompress_safe_usingDict".split()
 ):
     _functions[_at] = exported(_block, b"LZ4_" + _name)
 
@@ -119,7 +119,7 @@ cdef void retire(Dictionary* dictionary) noexcept nogil:
 
 
 cdef void count_compressed(const char* value, size_t size, int change) noexcept nogil:
-    add_count(&_users[head_at(value).dictionary], change)
+    add_count(&_users[dictionary_number(value)], change)
     add_count(&_saved_bytes, change * (<int64_t> plain_bytes(value) - <int64_t> size))
 
 
@@ -157,13 +157,17 @@ def overhead_bytes():
 cdef size_t compress(const Dictionary* dictionary, const char* text, size_t size, size_t most, const char** value) noexcept nogil:
     """Returns the size of `value`, which lasts until the thread's next call; 0 if it exceeds `most`. `dictionary` may be NULL."""
     cdef Scratch* scratch = _scratch()
-    cdef Head head = Head(0 if dictionary == NULL else dictionary.number, size - 1)
-    _lz4.reset(scratch.state, LEVEL)
-    if dictionary != NULL:
-        _lz4.attach(scratch.state, dictionary.index)
+    cdef Head head = size * NUMBERS
     # With less room the library would fail, and then clear its whole state.
     cdef size_t room = COMPRESSED_BYTES_MAX - sizeof(Head)
-    size = sizeof(Head) + _lz4.compress(scratch.state, text, scratch.compressed + sizeof(Head), size, room)
+    if size > THOROUGH_BYTES_MAX:
+        size = sizeof(Head) + _lz4.compress_fast(text, scratch.compressed + sizeof(Head), size, room)
+    else:
+        _lz4.reset(scratch.state, LEVEL)
+        if dictionary != NULL:
+            _lz4.attach(scratch.state, dictionary.index)
+            head += dictionary.number
+        size = sizeof(Head) + _lz4.compress(scratch.state, text, scratch.compressed + sizeof(Head), size, room)
     value[0] = <const char*> memcpy(scratch.compressed, &head, sizeof(Head))
     return size if sizeof(Head) < size <= most else 0
 
@@ -175,7 +179,7 @@ cdef const char* decompress(const char* value, size_t size) noexcept nogil:
     cdef char* entry = scratch.ring + cached.position % RING_BYTES
     if cached.size == size and scratch.position - cached.position <= RING_BYTES and not memcmp(entry, value, size):
         return entry + size
-    cdef const Dictionary* dictionary = _by_number[head_at(value).dictionary]
+    cdef const Dictionary* dictionary = _by_number[dictionary_number(value)]
     cdef Buffer text = Buffer(NULL, 0, 0) if dictionary == NULL else dictionary.text
     cdef size_t length = plain_bytes(value), room = RING_BYTES - scratch.position % RING_BYTES
     cached[0] = Cached(scratch.position + (room if room < size + length else 0), size)

@@ -36,7 +36,7 @@ from node.engine.keys.value cimport adopt
 from node.engine.keyspace.field_expiry cimport put_expiry
 from node.engine.request cimport Key, Request
 from node.engine.strings.big cimport new_string
-from node.engine.strings.compressed cimport compress_entry, compression_mode, context_of
+from node.engine.strings.compressed cimport compress_loaded, compression_mode
 
 from node.registry.keyspec import key as key_at
 from node.registry.spec import ASKING, DENYOOM, OW, UPDATE, WRITE, Route, Trait, compiled
@@ -242,7 +242,7 @@ cdef int restore(Request request) noexcept nogil:
         if request.is_followed:
             _propagate(request, &key, &options, expire_at_ms, due_ms != 0)
         if compression_mode:
-            compress_entry(context_of(request.db.index), key.entry)
+            compress_loaded(request.db.index, key.entry)
     close_loaded(&value)
     return request.reply(b"+OK\r\n", 5)
 

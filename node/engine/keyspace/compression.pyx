@@ -23,27 +23,43 @@ cdef enum:
     TRIAL_EVERY_WORK = 16 << 20
 
 
-def needs_walk(Keyspace database not None):
+def needs_walk(int db):
     """Whether the database's dictionary is newer than its last walk."""
-    return context_of(database.index).is_new
+    return context_of(db).is_new
 
 
-def needs_trial(Keyspace database not None):
+def needs_trial(int db):
     """Whether so many strings have arrived that the dictionary may no longer fit them."""
-    return context_of(database.index).work >= TRIAL_EVERY_WORK
+    return context_of(db).work >= TRIAL_EVERY_WORK
 
 
 cdef class Walk:
-    """`useful_ns` is the part of the last `run` that has paid off."""
+    """`parts` are a database and the keys that slot imports have staged for it.
 
-    cdef Keyspace _database
+    `useful_ns` is the part of the last `run` that has paid off.
+    """
+
+    cdef tuple _parts
+    cdef int _db
     cdef bint _is_done
     cdef readonly int64_t useful_ns
+
+    def __init__(self, parts):
+        self._parts, self._db = tuple(parts), parts[0].index
+
+    cdef Table* _table(self, int slot) noexcept:
+        """NULL if the slot has no keys."""
+        cdef Keyspace part
+        cdef Table* table
+        for part in self._parts:
+            if (table := table_at(part.slots, slot)) != NULL and table.count:
+                return table
+        return NULL
 
     def run(self, int64_t slice_us):
         """Works for about `slice_us` microseconds; returns whether anything is left."""
         cdef int64_t end_ns = now_ns() + 1000 * slice_us
-        cdef Context* context = context_of(self._database.index)
+        cdef Context* context = context_of(self._db)
         cdef size_t steps = 0
         self.useful_ns = 0
         while not self._is_done:
@@ -58,18 +74,20 @@ cdef class Walk:
 
 
 cdef class CompressionWalk(Walk):
-    """Brings all strings to the database's current dictionary."""
+    """Brings all strings to the database's current dictionary; without `may_grow`, except those that would grow."""
 
-    cdef bint _retries
+    cdef readonly bint has_left_some
+    cdef bint _retries, _may_grow
     cdef int _slot
     cdef size_t _bucket, _position
 
-    def __init__(self, Keyspace database not None):
-        self._database, self._retries = database, context_of(database.index).is_new
-        context_of(database.index).is_new = False
+    def __init__(self, parts, bint may_grow):
+        super().__init__(parts)
+        self._may_grow, self._retries = may_grow, context_of(self._db).is_new
+        context_of(self._db).is_new = False
 
     cdef bint _step(self, Context* context) noexcept:
-        cdef Table* table = table_at(self._database.slots, self._slot)
+        cdef Table* table = self._table(self._slot)
         cdef const char* record = NULL if table == NULL else following(table, &self._bucket, &self._position)
         if record == NULL:
             self._slot, self._bucket, self._position = self._slot + 1, 0, 0
@@ -77,7 +95,9 @@ cdef class CompressionWalk(Walk):
         if record == NULL or not is_due(context, record, self._retries):
             return False
         cdef int64_t start_ns = now_ns()
-        if is_compressed(compress_entry(context, &table.directory[self._bucket].entries[self._position - 1])):
+        record = compress_entry(context, &table.directory[self._bucket].entries[self._position - 1], self._may_grow)
+        if is_compressed(record):
+            self.has_left_some |= is_due(context, record, False)
             self.useful_ns += now_ns() - start_ns
         return True
 
@@ -95,16 +115,17 @@ cdef class DictionaryTrial(Walk):
     cdef const void* _rival  # the dictionary at the start; after SWAPDB or a flush, the samples are of other data
     cdef size_t _draws_left, _count, _current_bytes, _candidate_bytes
 
-    def __init__(self, Keyspace database not None, uint64_t seed):
+    def __init__(self, parts, uint64_t seed):
+        super().__init__(parts)
         cdef Table* table
         cdef size_t keys = 0
         cdef int slot
         for slot in range(SLOTS):
-            table = table_at(database.slots, slot)
+            table = self._table(slot)
             keys += 0 if table == NULL else table.count
             self._keys_up_to[slot] = keys
-        self._database, self._random, self._draws_left, self._is_done = database, seed, keys, not keys
-        self._rival = context_of(database.index).dictionary
+        self._random, self._draws_left, self._is_done = seed, keys, not keys
+        self._rival = context_of(self._db).dictionary
 
     def __dealloc__(self):
         close(&self._samples)
@@ -119,8 +140,8 @@ cdef class DictionaryTrial(Walk):
             step //= 2
         self._draws_left -= 1
         self._is_done = not self._draws_left
-        cdef Table* table = table_at(self._database.slots, slot)
-        return NULL if table == NULL or not table.count else random_record(table, &self._random)
+        cdef Table* table = self._table(slot)
+        return NULL if table == NULL else random_record(table, &self._random)
 
     cdef bint _step(self, Context* context) noexcept:
         cdef const char* record = self._draw()
@@ -145,7 +166,7 @@ cdef class DictionaryTrial(Walk):
 
     def decide(self, double share):
         """Adopts the new dictionary if it has needed less than this share of the bytes."""
-        cdef Context* context = context_of(self._database.index)
+        cdef Context* context = context_of(self._db)
         context.work = 0
         if self._rival != NULL and self._rival == context.dictionary and self._candidate_bytes < share * self._current_bytes:
             context.dictionary, self._candidate = self._candidate, context.dictionary

@@ -33,4 +33,5 @@ cdef Context* context_of(int db) noexcept nogil
 cdef size_t dictionary_bytes() noexcept nogil
 cdef size_t eligible_text(const char* record, const char** text) noexcept nogil
 cdef bint is_due(const Context* context, const char* record, bint retries) noexcept nogil
-cdef char* compress_entry(Context* context, uint64_t* entry) noexcept nogil
+cdef char* compress_entry(Context* context, uint64_t* entry, bint may_grow) noexcept nogil
+cdef char* compress_loaded(int db, uint64_t* entry) noexcept nogil

@@ -11,18 +11,18 @@ comes from the strings that are offered here, and later ones from `node.engine.k
 from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.string cimport memcmp, memset
 
-from node.base.atomics cimport peek_pointer, poke_pointer
+from node.base.atomics cimport peek_int64, peek_pointer, poke_pointer
 from node.base.parallel cimport Mutex, add_count, lock, pthread_mutex_init, unlock
 from node.engine.core.buffer cimport close
 from node.engine.core.dictionaries cimport (
-    COMPRESSED_BYTES_MAX, DICTIONARY_BYTES, PLAIN_BYTES_MAX, PLAIN_BYTES_MIN, add_sample, compress, decompress, head_at,
-    new_dictionary, plain_bytes, retire,
+    COMPRESSED_BYTES_MAX, DICTIONARY_BYTES, PLAIN_BYTES_MAX, PLAIN_BYTES_MIN, THOROUGH_BYTES_MAX, add_sample, compress,
+    decompress, dictionary_number, new_dictionary, plain_bytes, retire,
 )
 from node.engine.core.memory cimport resized
 from node.engine.core.records cimport EDITED, STRING, changed_record, value_bytes, value_of
 from node.engine.core.table cimport record_at, replace
 from node.engine.core.values cimport Saving, Type, register_type
-from node.engine.files.steps cimport save_string
+from node.engine.files.steps cimport LONG_BYTES, save_string
 from node.engine.files.value cimport STRING_CODE
 from node.engine.strings.big cimport big_string, is_big_string
 
@@ -34,8 +34,11 @@ cdef enum:
     FAILURE_WEIGHT = 8  # a string that does not shrink may be of a new kind
     NOISE_VARIETY = 50  # 64 random bytes have 57 different values on average, and text at most about 40
 
+assert <int> PLAIN_BYTES_MAX <= <int> LONG_BYTES  # a decompressed string does not last for several steps of a snapshot
+
 cdef Context* _contexts
 cdef int _context_count
+cdef int64_t _loaded_bytes
 cdef Mutex _mutex  # of the samples
 pthread_mutex_init(&_mutex, NULL)
 
@@ -50,6 +53,11 @@ def set_mode(Mode mode, int databases):
         _contexts = <Context*> resized(_contexts, databases * sizeof(Context))
         memset(_contexts + _context_count, 0, (databases - _context_count) * sizeof(Context))
         _context_count = databases
+
+
+def loaded_bytes():
+    """The running total of the memory that `compress_loaded` has left to strings."""
+    return peek_int64(&_loaded_bytes)
 
 
 def forget_dictionary(int db):
@@ -111,26 +119,41 @@ cdef bint is_due(const Context* context, const char* record, bint retries) noexc
     """Whether a walk should compress the value. With `retries`, an earlier failure does not count."""
     cdef const char* text
     if is_compressed(record):
-        return context.dictionary != NULL and head_at(value_of(record)).dictionary != context.dictionary.number
+        if context.dictionary == NULL or _length(record) > THOROUGH_BYTES_MAX:
+            return False
+        return dictionary_number(value_of(record)) != context.dictionary.number
     return (retries or not record[0] & TRIED) and _plain_text(record, &text)
 
 
-cdef char* compress_entry(Context* context, uint64_t* entry) noexcept nogil:
-    """Compresses the value if it is a string that shrinks by a quarter, or has an old dictionary. Returns the record."""
+cdef char* compress_entry(Context* context, uint64_t* entry, bint may_grow) noexcept nogil:
+    """Compresses the value if it is a string that shrinks by a quarter, or has an old dictionary. Returns the record.
+
+    Without `may_grow`, it keeps an old dictionary that suits it better.
+    """
     cdef char* record = record_at(entry)
     cdef const char* text
     cdef const char* value
     cdef size_t size = eligible_text(record, &text), work
-    cdef size_t most = COMPRESSED_BYTES_MAX if is_compressed(record) or compression_mode == FORCED else size - size // 4
+    cdef size_t most = COMPRESSED_BYTES_MAX if compression_mode == FORCED else size - size // 4
+    if is_compressed(record):
+        most = COMPRESSED_BYTES_MAX if may_grow else value_bytes(record)
     if size:
         work = size + STRING_WORK
         size = compress(_dictionary_after(context, text, size), text, size, most, &value)
-        add_count(&context.work, work if size else work * FAILURE_WEIGHT)
+        add_count(&context.work, work if size or is_compressed(record) else work * FAILURE_WEIGHT)
     if size:
         replace(entry, changed_record(record, COMPRESSED, value, size))
     elif _plain_text(record, &text):
         record[0] |= TRIED
     return record_at(entry)
+
+
+cdef char* compress_loaded(int db, uint64_t* entry) noexcept nogil:
+    """Like `compress_entry`, for a value that has fitted on another node, or before a restart."""
+    cdef char* record = compress_entry(context_of(db), entry, False)
+    cdef const char* text
+    add_count(&_loaded_bytes, value_bytes(record) if is_compressed(record) else _plain_text(record, &text))
+    return record
 
 
 cdef Dictionary* _dictionary_after(Context* context, const char* text, size_t size) noexcept nogil:

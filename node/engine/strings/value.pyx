@@ -8,7 +8,7 @@ stored in the record; a longer string is a separate value (big.pyx). Either may 
 from libc.stdint cimport INT64_MAX, int64_t
 from libc.string cimport memcpy, memset
 
-from node.engine.core.blob cimport SHARED_BYTES_MIN, is_shared
+from node.engine.core.blob cimport SHARED_BYTES_MIN, Blob, count_relayed, is_shared, new_relayed_blob, release_blob
 from node.engine.core.dictionaries cimport PLAIN_BYTES_MIN, decompress, plain_bytes
 from node.engine.core.memory cimport allocate, free
 from node.engine.core.numbers cimport parse_integer, write_integer
@@ -18,7 +18,7 @@ from node.engine.core.records cimport (
 )
 from node.engine.request cimport FOUND, MISSING, FAILED
 from node.engine.strings.big cimport SPARE_SHARE, BigString, big_string, blob_of, is_big_string, new_string, resize_string, string_in
-from node.engine.strings.compressed cimport ALL, compress_entry, compression_mode, context_of, is_compressed
+from node.engine.strings.compressed cimport ALL, compress_entry, compress_loaded, compression_mode, context_of, is_compressed
 from node.engine.core.table cimport put_back, replace
 
 
@@ -87,7 +87,18 @@ cdef int reply_text(Request request, const Text* text, size_t offset, size_t siz
     """Replies with a part of a key's string, and refers to a long one instead of copying it."""
     if size >= SHARED_BYTES_MIN and text.big != NULL and request.may_share:
         return request.reply_shared(text.start + offset, size, blob_of(<BigString*> text.big))
+    if size > STRING_BYTES_MAX and request.may_share:
+        return _reply_decompressed(request, text.start + offset, size)
     return request.reply_bulk(text.start + offset, size)
+
+
+cdef int _reply_decompressed(Request request, const char* text, size_t size) noexcept nogil:
+    """The plain string's reply would take no memory, so this copy must evict nothing."""
+    cdef Blob* blob = new_relayed_blob(<char*> memcpy(allocate(size), text, size), size)
+    count_relayed(size)
+    request.reply_shared(blob.start, size, blob)
+    release_blob(blob)
+    return 0
 
 
 cdef int64_t longest_string(Request request) noexcept nogil:
@@ -124,12 +135,20 @@ cdef void put_bytes(Request request, Key* key, const char* text, size_t size) no
         made = string_in(request.source, text, size)
         request.put(key, VALUE, &made, sizeof(made))
     if compression_mode and compresses_at_once(request, size):
-        key.record = compress_entry(context_of(request.db.index), key.entry)
+        if _is_loaded(request):
+            key.record = compress_loaded(request.db.index, key.entry)
+        else:
+            key.record = compress_entry(context_of(request.db.index), key.entry, False)
+
+
+cdef inline bint _is_loaded(Request request) noexcept nogil:
+    """A replica must keep up with its primary, but an AOF or an import can wait."""
+    return request.from_primary and not request.db.policy.is_replica
 
 
 cdef bint compresses_at_once(Request request, size_t size) noexcept nogil:
-    """While compression is on. A replica must keep up with its primary, but an AOF or an import can wait."""
-    return size >= PLAIN_BYTES_MIN and (compression_mode >= ALL or (request.from_primary and not request.db.policy.is_replica))
+    """While compression is on."""
+    return size >= PLAIN_BYTES_MIN and (compression_mode >= ALL or _is_loaded(request))
 
 
 cdef void keep_integer(Request request, Key* key, int64_t value) noexcept nogil:

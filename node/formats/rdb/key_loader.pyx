@@ -23,7 +23,7 @@ from node.engine.keyspace.field_expiry cimport FieldExpiries
 from node.engine.keyspace.key_expiry cimport KeyExpiries
 from node.engine.keyspace.slots cimport Slots, table_at
 from node.engine.keyspace.use_clock cimport UseClock
-from node.engine.strings.compressed cimport compress_entry, compression_mode, context_of
+from node.engine.strings.compressed cimport compress_loaded, compression_mode
 
 
 cdef struct Metadata:  # the metadata before a key's type
@@ -122,7 +122,7 @@ def adopt_keys(
             is_there = True
             break
         if compression_mode:
-            compress_entry(context_of(database.index), find(table, key.start, key.size, hashed))
+            compress_loaded(database.index, find(table, key.start, key.size, hashed))
         if metadata.expire_at_ms:
             expiries.add(slot, hashed, metadata.expire_at_ms)
         if value.due_ms:

@@ -42,6 +42,9 @@ class FakeNode:
     def out_of_memory(self) -> bool:
         return self.full
 
+    def is_making_room(self) -> bool:
+        return False
+
     def when_replicated(self, then: Callable[[], None], within_ms: int) -> None:
         assert within_ms == 50
         self.waiting.append(then)

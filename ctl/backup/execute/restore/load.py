@@ -35,6 +35,7 @@ from ctl.execute.rdb import Catalog, Cutter, Entry, Item, Library, functions_pay
 from ctl.execute.routes import RoutedReply, SlotRouter
 from ctl.execute.slots.slot_move import Command
 from ctl.execute.steady_time import steady_ms
+from ctl.plan.capacity import COMPRESSIBLE_BYTES
 from ctl.plan.optional_types import EXPIRING_FIELDS
 from ctl.snapshot import Address
 from ctl.text import name_of
@@ -47,7 +48,6 @@ BATCH_KEYS = 500
 BATCH_BYTES = 1 << 20
 QUEUED_BATCHES = 2
 IN_THREAD_BYTES = 16 << 20
-COMPRESSIBLE_BYTES = range(64, (64 << 10) + 1)
 EXPIRY_STEP_MS = 60_000
 FOOTER_BYTES = 10
 """The size of a payload's version and checksum."""
