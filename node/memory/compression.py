@@ -35,7 +35,7 @@ from node.engine.keyspace.compression import CompressionWalk, DictionaryTrial, W
 from node.engine.strings.compressed import Mode, loaded_bytes, set_mode
 from node.observe.info import Fields
 
-SLICE_US = 500
+SLICE_US = 900  # waking up for a slice costs about 200
 SHARE, SHARE_NEAR_LIMIT = 0.25, 0.5  # of a core
 FRUITLESS_SHARE = 0.025  # of the node's CPU time
 FRUITLESS_SHARE_MIN = 0.003  # of a core
@@ -71,7 +71,7 @@ class Compression:
         self._rescued_until = loaded_bytes()  # only strings that are loaded beyond this earn another rescue
         self._cycle: Iterator[float] | None = None
         self._changes_seen = -1  # at the start of the last cycle
-        self._next_cycle_s = self._next_slice_s = self._cpu_s = 0.0
+        self._next_cycle_s = self._next_slice_s = self._cpu_s = self._longest_slice_s = 0.0
         self._credit_s = _CREDIT_MAX_S
         self._last_slice = (0.0, 0.0)  # the time, and the node's CPU time
         context.config.on_change(directives.STRING_COMPRESSION, self._follow_switch)
@@ -89,6 +89,7 @@ class Compression:
             ("compression_dictionary_bytes", dictionary_bytes),
             ("compression_running", self._cycle is not None or self._is_behind()),
             ("compression_cpu_milliseconds", int(self._cpu_s * 1000)),
+            ("compression_longest_slice_usec", int(self._longest_slice_s * 1e6)),
         )
 
     def force(self, *, is_on: bool) -> None:
@@ -250,6 +251,7 @@ class Compression:
             self._cycle = self._rescue_bytes = None
         took_s = time.thread_time() - start_s
         self._cpu_s += took_s
+        self._longest_slice_s = max(self._longest_slice_s, took_s)
         useful_s = min(useful_s or 0.0, took_s)
         return useful_s, took_s - useful_s
 

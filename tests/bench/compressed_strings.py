@@ -95,6 +95,7 @@ def measure(values: list[bytes], size_bytes: int) -> str:
             f"{mean_bytes} bytes; Valkey uses {used[2] / used[0]:.1f} times the memory "
             f"(resident: {grown[2] / grown[0]:.1f}); background {work_s:.1f} s; GET {cold:.2f}, of ten keys "
             f"{hot:.2f}; SET {own:.2f}, with the background {whole:.2f}; "
+            f"longest slice {clients[0].info('memory')['compression_longest_slice_usec']} µs; "
             f"load {load_s(on):.1f} s instead of {load_s(off):.1f}"
         )
 
