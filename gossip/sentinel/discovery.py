@@ -57,6 +57,8 @@ class Discovery:
         replica.master_address = report.master
         replica.link_up = report.link_up
         replica.link_down_ms = report.link_down_ms
+        if report.link_up or report.link_down_ms >= 0:
+            replica.synced_run_id = report.run_id
         replica.priority = report.priority
         replica.offset = report.offset
         replica.announced = report.announced

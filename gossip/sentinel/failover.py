@@ -11,9 +11,9 @@ leader dies before that, nothing has changed, and another sentinel starts again.
 replicas are left misconfigured, and any sentinel fixes them (`gossip.sentinel.reconfiguration`).
 
 *In an operator's failover* the primary is healthy. We send it FAILOVER, which pauses writes until the
-replica has all of them, so nothing is lost. If the primary does not support FAILOVER, the replica is promoted
-as if the primary were dead. We still ask for votes, to make sure that no other sentinel leads in this epoch.
-If no majority can be reached, the operator's command is enough.
+replica has all of them, so nothing is lost. If the primary refuses, the replica is promoted as if the primary
+were dead, but only if its link is up. We still ask for votes, to make sure that no other sentinel leads in
+this epoch. If no majority can be reached, the operator's command is enough.
 """
 
 from __future__ import annotations
@@ -150,7 +150,7 @@ class Failovers:
         if not failover.ordered and ctx.now_ms < due_ms and self._are_offsets_awaited(master):
             ctx.timers.by(master, due_ms)
             return
-        replica = choose(ctx.state, master, ctx.now_ms)
+        replica = choose(ctx.state, master, ctx.now_ms, ordered=failover.ordered)
         if replica is None:
             self._abort(master, "-failover-abort-no-good-slave", master)
             master.lacks_replica = True
@@ -189,12 +189,9 @@ class Failovers:
         ctx, failover = self._ctx, master.failover
         if not refusal or failover is None or not failover.handing_over or failover.promoted is None:
             return
-        ctx.log(
-            Level.WARNING,
-            f"{master.name} refused a coordinated failover ({refusal}): promoting its replica directly",
-        )
-        failover.handing_over = False
-        ctx.network.append(Follow(failover.promoted.link.id, None))
+        ctx.log(Level.WARNING, f"{master.name} refused a coordinated failover: {refusal}")
+        failover.is_refused = True
+        ctx.look_at(master)
 
     def _await_promotion(self, master: Master, failover: Failover) -> None:
         ctx = self._ctx
@@ -202,9 +199,15 @@ class Failovers:
         assert replica is not None
         if replica.role_reported is Role.MASTER and replica.info_ms >= failover.changed_ms:
             self._promoted(master, failover, replica)
-        else:
-            ctx.look_at(replica.link)
-            self._abort_when_late(master, failover)
+            return
+        if failover.handing_over and failover.is_refused and replica.info_ms >= failover.changed_ms:
+            if not replica.link_up and master.role_reported is Role.MASTER:
+                self._abort(master, "-failover-abort-no-good-slave", master)
+                return
+            failover.handing_over = False
+            ctx.network.append(Follow(replica.link.id, None))
+        ctx.look_at(replica.link)
+        self._abort_when_late(master, failover)
 
     def _abort_when_late(self, master: Master, failover: Failover) -> None:
         limit_ms = master.settings.failover_timeout_ms

@@ -14,7 +14,8 @@ _REPLICA = re.compile(r"slave\d+")
 class InfoReport:
     """The fields of a server's INFO that a sentinel needs.
 
-    For a replica, `master` is its primary, and `link_down_ms` is how long its link has been down.
+    For a replica, `master` is its primary, and `link_down_ms` is how long its link has been down. That is
+    negative if it has had none since its start or the last REPLICAOF.
     """
 
     run_id: str

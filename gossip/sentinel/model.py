@@ -111,6 +111,7 @@ class Replica(Instance):
     master_address: Address | None = None  # the primary that it reports
     link_up: bool = False
     link_down_ms: int = 0  # how long its link to its primary had been down at the last INFO
+    synced_run_id: str | None = None  # its latest run that is known to have had that link
     priority: int = 100
     offset: int = 0
     announced: bool = True
@@ -169,6 +170,7 @@ class Failover:
     step: FailoverStep = FailoverStep.WAIT_START
     promoted: Replica | None = None
     handing_over: bool = False  # the old primary was sent FAILOVER, for an orderly hand-over
+    is_refused: bool = False  # the primary has answered FAILOVER with an error
 
 
 @dataclass(eq=False, slots=True)

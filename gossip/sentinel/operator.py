@@ -80,7 +80,7 @@ class SentinelAdmin:
         master = self.master(name)
         if master.failover is not None:
             raise SentinelError("Failover already in progress", "INPROG")
-        if choose(ctx.state, master, ctx.now_ms) is None:
+        if choose(ctx.state, master, ctx.now_ms, ordered=True) is None:
             raise SentinelError("No suitable replica to promote", "NOGOODSLAVE")
         ctx.log(Level.WARNING, f"Executing user requested FAILOVER of '{name}'")
         self._failovers.begin(master, ordered=True)

@@ -111,7 +111,7 @@ class TestStartNode:
         (tmp_path / "nodes.conf").write_text(OTHER + line + VARS)
         assert "sleep" not in finished(start(tmp_path, "start-node", SHOAL_RESTART_DELAY="10"))[1]
 
-    def test_a_watched_replica_starts_in_the_end_without_its_primary(
+    def test_a_watched_replica_starts_without_its_primary(
         self, tmp_path: Path, free_port: Callable[[], int]
     ) -> None:
         (tmp_path / "server.conf").write_text(f"replicaof 127.0.0.1 {free_port()}\n")

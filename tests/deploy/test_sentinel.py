@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from redis import Redis
+from redis import Redis, ResponseError
 from redis.exceptions import ConnectionError as NotThere
 
 from node.config import table as directives
@@ -50,7 +50,7 @@ class Containers:
         self.services, self.root, self.directory, self.ports = services, root, directory, ports
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
 
-    def start(self, name: str, delay_s: int = 0, stderr: int | None = None) -> None:
+    def start(self, name: str) -> None:
         service, home = self.services[name], self.directory / name
         home.mkdir(exist_ok=True)
         words = [self.ports.get(word, word) for word in service["command"]]
@@ -58,17 +58,22 @@ class Containers:
         self.processes[name] = subprocess.Popen(
             [*service["entrypoint"], *words],
             cwd=home,
-            env={**os.environ, **service["environment"], "PATH": path, "SHOAL_RESTART_DELAY": str(delay_s)},
+            env={**os.environ, **service["environment"], "PATH": path, "SHOAL_RESTART_DELAY": "0"},
             stdout=subprocess.DEVNULL,
-            stderr=stderr,
         )
+
+    def stop(self, name: str) -> None:
+        self.processes[name].terminate()
+        self.processes[name].wait()
+
+    def client(self, name: str) -> Redis:
+        service = self.services[name]
+        port = int(self.ports[service["command"][1]])
+        return Redis(port=port, password=service["environment"]["SHOAL_PASSWORD"], retry=None)
 
     def role(self, name: str) -> str | None:
         """`master` or `slave` and its link; None when it does not answer."""
-        port = int(self.ports[self.services[name]["command"][1]])
-        with Redis(
-            port=port, password=self.services[name]["environment"]["SHOAL_PASSWORD"], retry=None
-        ) as server:
+        with self.client(name) as server:
             try:
                 reported = server.info("replication")
             except NotThere:
@@ -127,19 +132,57 @@ def test_a_primary_that_was_replaced_comes_back_as_a_replica(containers: Contain
 
 
 @pytest.mark.extended
-def test_a_restarted_replica_cannot_be_promoted_while_its_primary_is_delayed(containers: Containers) -> None:
-    """It would lack the writes between its own stop and that of the primary."""
-    containers.start("server-2")
-    containers.wait({"server-2": "slave down"})
-    containers.processes["server-2"].terminate()
-    containers.processes["server-2"].wait()
-    log = containers.directory / "log"
-    with log.open("w") as file:
-        containers.start("server-2", delay_s=100, stderr=file.fileno())
-    wait_until(lambda: "waits" in log.read_text() or containers.role("server-2"), "it has started")
-    assert containers.role("server-2") is None
-    containers.start("server-1")
+def test_a_replica_that_restarts_before_its_primary_is_not_promoted(containers: Containers) -> None:
+    """It lacks the writes between its own stop and that of the primary, as after a reboot of all machines."""
+    for name in ("server-1", "server-2"):
+        containers.start(name)
     containers.wait({"server-2": "slave up"})
+    containers.start("sentinel-1")
+    with containers.client("sentinel-1") as sentinel, containers.client("server-1") as primary:
+        wait_until(lambda: sentinel.sentinel_slaves("mymaster"), "it knows the replica", not_yet=NotThere)
+        containers.stop("server-2")
+        primary.set("key", "value")
+        containers.stop("server-1")
+        containers.start("server-2")
+        containers.wait({"server-2": "slave down"})
+        with containers.client("server-2") as replica, sentinel.pubsub() as events:
+            wait_until(lambda: _sees_replica(containers, sentinel), "the sentinel has seen the restart")
+            events.subscribe("+selected-slave", "-failover-abort-no-good-slave")
+            assert events.get_message(timeout=DEADLINE_S)
+            sentinel.sentinel_set("mymaster", "quorum", 1)
+            wait_until(lambda: events.get_message(ignore_subscribe_messages=True), "the sentinel has decided")
+            containers.start("server-1")
+            wait_until(lambda: replica.get("key"), "the write is replicated", not_yet=NotThere)
+
+
+@pytest.mark.extended
+def test_a_planned_failover_does_not_promote_a_replica_without_a_link(containers: Containers) -> None:
+    """As when servers are restarted in turn, and the replica is not in sync yet."""
+    for name in ("server-1", "server-2"):
+        containers.start(name)
+    containers.wait({"server-2": "slave up"})
+    containers.start("sentinel-1")
+    with containers.client("sentinel-1") as sentinel, sentinel.pubsub() as events:
+        wait_until(lambda: sentinel.sentinel_slaves("mymaster"), "it knows the replica", not_yet=NotThere)
+        sentinel.sentinel_set("mymaster", "down-after-milliseconds", 600_000)
+        sentinel.sentinel_set("mymaster", "quorum", 1)
+        containers.stop("server-2")
+        with (containers.directory / "server-2/server.conf").open("a") as file:
+            file.write("masterauth wrong\n")
+        containers.start("server-2")
+        containers.wait({"server-2": "slave down"})
+        wait_until(lambda: _sees_replica(containers, sentinel), "the sentinel has seen the restart")
+        events.psubscribe("+promoted-slave", "-failover-abort-*")
+        assert events.get_message(timeout=DEADLINE_S)
+        wait_until(lambda: sentinel.sentinel_failover("mymaster"), "it begins", not_yet=ResponseError)
+        wait_until(lambda: events.get_message(ignore_subscribe_messages=True), "the failover has ended")
+    assert containers.role("server-2") == "slave down"
+
+
+def _sees_replica(containers: Containers, sentinel: Redis) -> bool:
+    [seen] = sentinel.sentinel_slaves("mymaster")
+    with containers.client("server-2") as replica:
+        return (seen["runid"], seen["flags"]) == (replica.info("server")["run_id"], "slave")
 
 
 def _is_whole(sentinel: Redis) -> bool:

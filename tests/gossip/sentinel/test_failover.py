@@ -65,6 +65,7 @@ class TestChoice:
             ({}, {"offset": 50, "priority": 10}, THIRD),
             ({"priority": 0}, {"offset": 1}, THIRD),
             ({"link_down_ms": 60_000}, {"offset": 1}, THIRD),
+            ({"link_up": False, "link_down_ms": -1000}, {"offset": 1}, SECOND),  # after REPLICAOF
             ({"priority": 0}, {"priority": 0}, None),
         ],
     )
@@ -79,6 +80,20 @@ class TestChoice:
         promoted = [host for host, address in orders(watch) if address is None]
         assert promoted == ([chosen.ip] if chosen else [])
         assert ("-failover-abort-no-good-slave" in watch.events()) == (chosen is None)
+
+    @pytest.mark.parametrize("role", [Role.REPLICA, Role.MASTER])
+    def test_only_an_operator_promotes_one_that_has_not_synced_since_its_start(self, watch, role):
+        restarted = {"run_id": "c" * 40, "role": role, "link_up": False, "link_down_ms": -1000}
+        watch.reports[SECOND] = replace(watch.reports[SECOND], **restarted)
+        watch.agree()
+        watch.kill(THIRD)
+        watch.kill(PRIMARY)
+        watch.advance(20_000)
+        assert watch.master.address == PRIMARY
+        watch.core.failover("main", watch.now_ms)
+        watch.carry_out()
+        watch.advance(3_000)
+        assert watch.master.address == SECOND
 
     def test_one_that_does_not_answer_is_passed_over(self, watch):
         watch.agree()
