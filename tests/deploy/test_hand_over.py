@@ -65,6 +65,20 @@ def test_a_node_that_is_out_of_connections_for_a_moment_still_hands_over() -> No
             assert client.role()[0] == b"slave"
 
 
+def test_a_primary_that_cannot_save_still_hands_over() -> None:
+    """As on a full volume, where it refuses PING, and would not exit either."""
+    config = {"save": "3600 1", "replica-ignore-disk-write-errors": "yes"}
+    with Cluster(shards=1, replicas=2, voters=True, config=config) as cluster:
+        primary = cluster.primary_of("key")
+        (primary.directory / "dump.rdb").unlink(missing_ok=True)
+        (primary.directory / "dump.rdb").mkdir()
+        primary.call("BGSAVE")
+        wait_until(lambda: b"rdb_last_bgsave_status:err" in primary.call("INFO"), "the save has failed")
+        with stopping(primary) as hook:
+            assert hook.wait(TIMEOUT_S) == 0
+        assert primary.call("ROLE")[0] == b"slave"
+
+
 def test_a_busy_script_does_not_end_the_wait() -> None:
     with Cluster(shards=1, replicas=2, voters=True, config={"busy-reply-threshold": 1}) as cluster:
         primary, [lost, _] = cluster.primary_of("key"), cluster.replicas_of("key")
