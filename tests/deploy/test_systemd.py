@@ -41,9 +41,12 @@ def started(root: Path, kind: str, text: str, home: Path) -> tuple[str, Config]:
 
 
 @pytest.mark.parametrize("kind", ["node", "server", "sentinel"])
-def test_the_manuals_tls_settings_leave_no_plain_port(root: Path, tmp_path: Path, kind: str) -> None:
+@pytest.mark.parametrize("line", ["port 0", "port 0  # only TLS", 'port "0"'])
+def test_the_manuals_tls_settings_leave_no_plain_port(
+    root: Path, tmp_path: Path, kind: str, line: str
+) -> None:
     [text] = re.findall(r"^port 0\n[^`]*", (root / "docs/operations.md").read_text(), re.MULTILINE)
-    _, config = started(root, kind, text, tmp_path)
+    _, config = started(root, kind, text.replace("port 0", line), tmp_path)
     assert (config[directives.PORT], config[directives.TLS_PORT]) == (0, 6379)
 
 
