@@ -9,6 +9,8 @@ conditions must hold:
     remote       ctl did not start the nodes, so they may run in containers or under systemd
     a directive  its value on some node is not empty, 0 or no
     minor        never: the entry concerns neither the upgrade nor running applications
+
+A paragraph of whole sentences is an entry too if it has such a comment.
 """
 
 from __future__ import annotations
@@ -44,6 +46,9 @@ def parse(changelog: str) -> Iterator[Entry]:
             text = _LINK.sub(r"\1", _CONDITIONS.sub("", line))
             if text.startswith("- "):
                 yield Entry(version, introduction + text[2:], conditions or shared)
+            elif conditions and text.endswith("."):
+                yield Entry(version, text, conditions)
+                introduction, shared = "", frozenset()
             else:
                 is_subject = text.endswith((":", "**")) and text != "Other changes:"
                 introduction, shared = f"{text.strip('*:')}: " if is_subject else "", conditions

@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import pytest
@@ -61,7 +62,7 @@ def test_the_changelog_is_well_formed():
     text = (Path(__file__).parents[3] / "CHANGELOG.md").read_text()
     entries = list(parse(text))
     assert text.split("\n## ")[1].startswith(f"{SHOAL_VERSION}\n")
-    assert len(entries) == text.count("\n- ")
+    assert len(entries) == len(re.findall(r"\n- |\n\S.*\. <!-- if: ", text))
     for entry in entries:
         assert entry.is_in(f"shoal {SHOAL_VERSION}")
         assert "<!--" not in entry.text
@@ -69,7 +70,8 @@ def test_the_changelog_is_well_formed():
 
 
 @pytest.mark.parametrize(
-    ("condition", "word"), [(REMOTE, "Kubernetes"), ("cluster-archived-until", "archiver")]
+    ("condition", "word"),
+    [(REMOTE, "Kubernetes"), (REMOTE, "SHOAL_ADDR"), ("cluster-archived-until", "archiver")],
 )
 def test_an_upgrade_from_0_10_warns_only_those_concerned(condition, word):
     text = (Path(__file__).parents[3] / "CHANGELOG.md").read_text()
