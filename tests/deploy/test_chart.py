@@ -68,6 +68,13 @@ def test_all_sizes_follow_the_memory(megabytes: int, maxmemory: str, buffer: str
     assert directives(manifests)["client-output-buffer-limit"] == f"replica {buffer} 60"
 
 
+@pytest.mark.parametrize(("value", "factor"), [("yes", 4), ("true", 4), ("no", 1)])
+def test_volumes_hold_compressed_strings_at_their_full_size(value: str, factor: int) -> None:
+    manifests = rendered(f"config.string-compression={value},backups.mode=scheduled")
+    assert volume_bytes(manifests["StatefulSet"]) == factor * 8 << 30
+    assert volume_bytes(manifests["PersistentVolumeClaim"]) == factor * 60 << 30
+
+
 def test_the_durable_mode_is_that_of_ctl_and_directives_can_be_added() -> None:
     found = directives(rendered("durable=true,replicas=3,config.activedefrag=false,config.hz=20"))
     assert found.items() >= {**durable_directives(3), "activedefrag": "no", "hz": "20"}.items()

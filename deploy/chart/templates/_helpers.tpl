@@ -7,8 +7,14 @@
 {{ mul .Values.shards (add1 .Values.replicas) }}
 {{- end }}
 
+{{/* The memory in Mi that volumes are sized for. Files hold compressed strings at up to their full size. */}}
+{{- define "shoal.uncompressedMi" -}}
+{{- $compresses := has (get (.Values.config | default dict) "string-compression" | toString | lower) (list "yes" "true") -}}
+{{ mul (ternary 4 1 $compresses) (include "shoal.mi" .Values.memory) }}
+{{- end }}
+
 {{- define "shoal.storage" -}}
-{{ .Values.storage | default (printf "%dGi" (div (add 1023 (mul 8 (include "shoal.mi" .Values.memory))) 1024)) }}
+{{ .Values.storage | default (printf "%dGi" (div (add 1023 (mul 8 (include "shoal.uncompressedMi" .))) 1024)) }}
 {{- end }}
 
 {{- define "shoal.pod" -}}

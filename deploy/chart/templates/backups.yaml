@@ -36,7 +36,7 @@ volumes:
 
 {{- if ne .Values.backups.mode "none" }}
 {{- $name := .Release.Name }}
-{{- $mi := mul 20 .Values.shards (include "shoal.mi" .Values.memory) }}
+{{- $mi := mul 20 .Values.shards (include "shoal.uncompressedMi" .) }}
 {{- with lookup "v1" "PersistentVolumeClaim" .Release.Namespace (print $name "-backups") }}
   {{- /* A claim cannot shrink. */}}
   {{- $mi = max $mi (include "shoal.mi" .spec.resources.requests.storage) }}
