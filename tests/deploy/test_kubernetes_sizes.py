@@ -106,8 +106,9 @@ def test_the_backup_job_has_the_memory_to_test_a_full_node(
 
 
 @pytest.mark.extended
-def test_temporary_nodes_compress_strings_if_the_cluster_does(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("setting", ["yes", "no"])
+def test_temporary_nodes_compress_strings_if_the_cluster_has(
+    setting: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Their memory is predicted from the cluster's."""
     compressing: list[bool] = []
@@ -128,6 +129,9 @@ def test_temporary_nodes_compress_strings_if_the_cluster_does(
         monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
         client.config_set("string-compression", "yes")
         client.set("page", bytes(range(256)))
+        client.mset({f"{{page}}{number}": bytes(range(256)) * 8 for number in range(500)})
+        wait_until(lambda: client.info("memory")["compressed_strings"], "strings are compressed")
+        client.config_set("string-compression", setting)
         where = [str(tmp_path / "backup"), "--addr", f"127.0.0.1:{cluster.nodes[0].port}"]
         for verb in (["backup", "--test-restore"], ["verify"]):
             result = CliRunner().invoke(cli, ["cluster", *verb, *where])

@@ -40,6 +40,7 @@ from ctl.backup.plan.archive.records import Checkpoint, Chunk, ShardState
 from ctl.backup.plan.archive.times import TimeRange, restorable_range
 from ctl.backup.plan.backup import (
     ARCHIVED_UNTIL,
+    COMPRESSION,
     REPLAY_SETTINGS,
     UNSHARDED,
     BackupError,
@@ -195,7 +196,7 @@ async def _replay(node: ReplayNode, file: ChangeFile, manifest: Manifest) -> Pat
 def _limitations(paths: Sequence[ReplayPath]) -> list[str]:
     """What the replay cannot know about the archived nodes."""
     bases = [path.base for path in paths]
-    if any(each.settings.keys() <= {UNSHARDED} for each in bases):
+    if any(each.settings.keys() <= {UNSHARDED, COMPRESSION} for each in bases):
         return [
             "The archiver could not read the nodes' settings, so defaults such as bf-error-rate are assumed."
         ]

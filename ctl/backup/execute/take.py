@@ -27,6 +27,7 @@ from ctl.backup.execute.fence import LEASE_MS, fenced
 from ctl.backup.execute.files import ChecksummedFile, new_directory
 from ctl.backup.plan.archive.following import data_primaries, is_shoal
 from ctl.backup.plan.backup import (
+    COMPRESSION,
     KEPT_SETTINGS,
     UNSHARDED,
     Manifest,
@@ -369,6 +370,9 @@ class ShardWriter:
         info = giver.view.info if giver.view else {}
         server = info.get("server_name", "redis")
         version = info.get(f"{server}_version") or info.get("redis_version", "")
+        kept = settings.get(giver.node_id, {})
+        if int(info.get("compressed_strings", 0)):  # they stay so after the directive is turned off
+            kept = kept | {COMPRESSION: "yes"}
         return ShardFile(
             file=self._file,
             primary=self.source.primary.node_id,
@@ -388,7 +392,7 @@ class ShardWriter:
             databases=tally.databases,
             functions=tally.functions,
             took_ms=round((trio.current_time() - self.cut_at) * 1000),
-            settings=settings.get(giver.node_id, {}) | ({UNSHARDED: "yes"} if self._has_unsharded else {}),
+            settings=kept | ({UNSHARDED: "yes"} if self._has_unsharded else {}),
         )
 
 
