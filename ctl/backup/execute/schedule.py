@@ -133,12 +133,16 @@ class Schedule:
 def due_in_s(folder: Path, every_s: float) -> float:
     """Seconds until the next backup: at most `every_s`, even if the clock is wrong. They count from the
     folder's latest backup, so a restart neither adds nor skips one.
+
+    An inexact or damaged backup is retried sooner. Each attempt takes room, so the delay doubles.
     """
-    if not folder.is_dir():
-        return 0.0
-    last = max(read_all(folder)[0], key=lambda each: each.manifest.number, default=None)
+    backups = read_all(folder)[0] if folder.is_dir() else []
+    last = max(backups, key=lambda each: each.manifest.number, default=None)
     if last is None or not last.manifest.number:
         return 0.0
+    good = (each.manifest.number for each in backups if not (each.manifest.is_inexact or each.record.failure))
+    if failures := last.manifest.number - max(good, default=0):
+        every_s = min(every_s, int(RETRY_S) << (failures - 1))
     return min(every_s, max(0.0, last.manifest.started_ms / 1000 + every_s - time.time()))
 
 

@@ -13,6 +13,7 @@ import pytest
 
 from archiving import Archiver, now_ms
 from ctl.backup.commands import check
+from ctl.backup.commands.series import BackupLoop
 from ctl.backup.execute import series, take
 from ctl.backup.execute.fence import Fence
 from ctl.backup.execute.restore import run
@@ -252,7 +253,11 @@ def test_a_backup_that_may_split_a_transaction_fails_and_replaces_no_exact_one(
     monkeypatch.setattr(take, "CUT_ATTEMPTS", 1)
     exact = back_up(ctl, other, folder, keep=1)
     fence.failure = "a node was slow"
-    for _ in range(2):
+    waits: list[float] = []
+    monkeypatch.setattr(BackupLoop, "_wait", lambda _, seconds: waits.append(seconds))
+    for retry_s in (600, 1200):
         assert {exact, back_up(ctl, other, folder, keep=1, status=1)} == names(folder)
+        ctl("backup", str(folder), "--addr", other.address, "--every", "1d")
+        assert retry_s / 2 < waits.pop() <= retry_s
     ctl("backup", str(single := folder.with_name("single")), "--addr", other.address, status=1)
     assert "in part" in restore(ctl, other, single)
