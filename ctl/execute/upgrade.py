@@ -42,6 +42,7 @@ from ctl.execute.settings import current_settings
 from ctl.execute.users import give_users, save, users_of
 from ctl.plan.bus_contact import STEADY_S, BusContact
 from ctl.plan.change import Change, Restart
+from ctl.plan.findings.stopped import NOT_RUNNING
 from ctl.plan.rolling import PERSISTENCE, outage, require_persistence, without_replica
 from ctl.plan.steps import PlanError
 from ctl.plan.users import Users, is_changed
@@ -105,7 +106,7 @@ class _NodeUpgrade:
         self._count = len(context.roster.seats)
 
     async def take(self) -> None:
-        snapshot = await self._context.look()
+        snapshot = await self._until_answering_or_stopped()
         member = snapshot.member(self._step.node)
         if member is None:
             raise CtlError(f"{self._name} is no longer a member", "Make the plan again.")
@@ -366,6 +367,29 @@ class _NodeUpgrade:
                     f"{listed(down, 'is')} not running", "Start it with `ctl cluster start` first."
                 )
         return unwell(snapshot, self._count)
+
+    async def _until_answering_or_stopped(self) -> ClusterSnapshot:
+        """A node that is busy or loading must not be restarted without its failover and its checks.
+
+        One that stays silent may be, if others serve all slots. Raises CtlError otherwise.
+        """
+
+        def silent(snapshot: ClusterSnapshot) -> str:
+            own = snapshot.member(self._step.node)
+            if own is None or own.reachable or own.reason == NOT_RUNNING:
+                return ""
+            return f"{self._name} does not answer: {own.reason}"
+
+        try:
+            return await self._until(silent, 0)
+        except CtlError as error:
+            snapshot = await self._context.look()
+            if silent(snapshot) and any(each.line.slots and not each.reachable for each in snapshot.members):
+                raise CtlError(
+                    error.text,
+                    "It may have writes that no other node has. Wait for it, or restart it yourself.",
+                ) from error
+            return snapshot
 
     async def _until_believed(self, hearing: BusContact) -> ClusterSnapshot:
         def missing(snapshot: ClusterSnapshot) -> str | None:

@@ -21,6 +21,7 @@ from redis.cluster import RedisCluster
 from redis.exceptions import RedisClusterException, RedisError
 
 from ctl.execute.local import versions
+from ctl.execute.lock import KEY
 from programs import program
 from waiting import PACE_S, wait_until
 
@@ -329,6 +330,26 @@ def test_a_command_that_does_not_restart_the_node_stops_the_upgrade(
     assert ("no new process answers" if command == "true" else "failed with status 3") in said
     assert "0 of 3 nodes are upgraded" in said
     assert f"`ctl cluster rollback --addr 127.0.0.1:{port}`" in said
+
+
+def test_a_primary_that_does_not_answer_ctl_is_not_taken_for_stopped(
+    ctl: Any, free_run: Callable[[int], int], tmp_path: Path
+) -> None:
+    """Its restart would skip the failover, or the save of a shard's only node."""
+    port, ran = free_run(2), tmp_path / "ran"
+    ctl("create", "--nodes", "2", "--replicas", "0", "--base-port", str(port))
+    with RedisCluster(host="127.0.0.1", port=port) as cluster:
+        [busy] = {port, port + 1} - {cluster.get_node_from_key(KEY).port}
+    ctl(
+        "upgrade", str(busy), "--restart-command", f"touch {ran}; exit 3", "--allow-outage", "--yes", status=1
+    )
+    ran.unlink()
+    with Redis(port=busy, single_connection_client=True) as client:
+        client.config_set("maxclients", 1)
+        said = ctl("resume", "--timeout", "1", "--yes", status=1)
+        client.config_set("maxclients", 100)
+    assert not ran.exists()
+    assert f"127.0.0.1:{busy} does not answer" in said
 
 
 def test_timeout_extends_the_time_of_a_restart_command(
