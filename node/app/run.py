@@ -189,7 +189,10 @@ class NodeRunner:
             raise self._failed
 
     async def _start(self, nursery: trio.Nursery, bus_listeners: list[socket.socket]) -> None:
-        """Loads the data, then starts the remaining services."""
+        """Loads the data, then starts the remaining services.
+
+        Neither clients nor the cron touch the data before the node has its role and its shard's record.
+        """
         services = self._services
         try:
             await load_data(services)
@@ -198,19 +201,20 @@ class NodeRunner:
             nursery.cancel_scope.cancel()
             return
         if (primary := services.config[directives.REPLICAOF]) is not None:
-            services.replication.follow(*primary)  # before the first client is served
-        services.replication.primary.update_state()  # and before any write that needs replicas
-        services.loading.ready()
-        nursery.start_soon(services.cron.run)
+            services.replication.follow(*primary)
         nursery.start_soon(services.moving.run)
         nursery.start_soon(services.loads.run)
         nursery.start_soon(services.searches.run)
         nursery.start_soon(services.fanout.run)
         nursery.start_soon(services.scripting.debugger.run)
-        if services.cluster is not None:
-            nursery.start_soon(services.cluster.run, bus_listeners)
         if services.migrations is not None:
             nursery.start_soon(services.migrations.run)
+        if services.cluster is not None:
+            nursery.start_soon(services.cluster.run, bus_listeners)
+            await services.cluster.started.wait()
+        services.replication.primary.update_state()
+        services.loading.ready()
+        nursery.start_soon(services.cron.run)
         if services.proxy is not None:
             nursery.start_soon(services.proxy.run, services.server.accept_on_proxy_ports)
         nursery.start_soon(services.replication.run)

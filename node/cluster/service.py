@@ -120,6 +120,7 @@ class Cluster:
         self._bus_due_ms = 0  # when the bus must be served without input; 0: never
         self._busy = False
         self._running = False
+        self.started = trio.Event()  # set once nodes.conf has taken effect
         self._put_off: list[Effect] = []
         self._in_round = False
         self._save: Persist | None = None  # this and the next three are effects that wait for `_finish`
@@ -193,6 +194,7 @@ class Cluster:
     def _started(self) -> None:
         self._running, self._loop.bus_handler = True, self
         self.carry_out()
+        self.started.set()
 
     def now_ms(self) -> int:
         """The core's time, which is steady time."""
