@@ -455,6 +455,8 @@ class Cluster:
 
     def _follow_core(self) -> list[Effect]:
         """Applies the shard's record, and so CommitRuleChanged; returns the effects that this has caused."""
+        if self._state.me.is_replica and self._replication.is_primary and not self._put_off:
+            self._do(_FOLLOW_NOBODY)
         self._durability.follow()
         return self.core.drain()
 
@@ -636,6 +638,7 @@ class Cluster:
         return view
 
 
+_FOLLOW_NOBODY = FollowPrimary("", "", 0, None)  # until the core knows our primary's address
 _UNSETTLING = (FollowPrimary, BecomePrimary, StartHistory, SlotsLost, FlushAll)
 _OF_FILES = (directives.APPENDONLY, directives.APPENDFSYNC, directives.NO_APPENDFSYNC_ON_REWRITE)
 

@@ -70,6 +70,7 @@ from node.tls.contexts import Tls
 
 CONNECT_TIMEOUT_S = 5.0
 HELD_S = 1.0  # a link that lasted this long counts as stable
+_UNKNOWN_ADDRESS = ("", 0)
 
 _Identity = bytes | tuple[str, int] | None  # of a primary: its node ID, or outside a cluster its address
 
@@ -287,7 +288,7 @@ class Follower:
         while True:
             self._ordered = trio.Event()
             primary = self.primary
-            if primary is None:
+            if primary is None or primary == _UNKNOWN_ADDRESS:
                 await self._ordered.wait()
                 continue
             with trio.CancelScope() as self._scope:
