@@ -204,6 +204,9 @@ class Services:
     def _has_primary(self) -> bool:
         return not self.replication.is_primary
 
+    def _is_data_dropped(self) -> bool:
+        return self.replication.follower.gave_up_data
+
     def _snapshot_position(self) -> StreamPosition | None:
         if self.cluster is not None:
             self.cluster.sync_slots()
@@ -323,7 +326,7 @@ class Services:
             snapshots=self.snapshots,
             writer=writer,
             is_importing=self.is_importing,
-            is_data_dropped=lambda: self.replication.follower.gave_up_data,
+            is_data_dropped=self._is_data_dropped,
         )
         self.cron.every_round.append(self.aof.tick)
         self.cron.due_in_s.append(writer.due_in_s)
@@ -333,6 +336,7 @@ class Services:
             position=self._snapshot_position,
             lineage=self.aof.snapshot_lineage,
             is_replica=self._has_primary,
+            is_data_dropped=self._is_data_dropped,
             die=log.die,
         )
         self.loads = RestoreJobs(self.context)

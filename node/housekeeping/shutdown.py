@@ -132,8 +132,8 @@ class ShutdownManager:
 
         Raises ShutdownError.
         """
-        if self._loading.active or self._as_sentinel:
-            return  # while loading, the file has more data than memory; a sentinel has no file
+        if self._loading.active or self._saving.is_data_dropped() or self._as_sentinel:
+            return  # the files have more data than memory; a sentinel has none
         if self._aof.is_starting:
             raise ShutdownError("Writing initial AOF, can't exit.")
         try:

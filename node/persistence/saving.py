@@ -71,6 +71,9 @@ class SnapshotSaver:
 
     `position` returns the position of the replication stream, or None if there is no history. `lineage` says
     how a snapshot relates to the AOF, given whether it is the last. `die` exits the process immediately.
+
+    `is_data_dropped` returns whether a replica has dropped its data for a full sync that is not complete. The
+    file may then have its only copy, so no save starts.
     """
 
     def __init__(
@@ -81,6 +84,7 @@ class SnapshotSaver:
         position: Callable[[], StreamPosition | None],
         lineage: Callable[[bool], bytes],
         is_replica: Callable[[], bool],
+        is_data_dropped: Callable[[], bool],
         die: Callable[[str], None],
     ) -> None:
         self._config = context.config
@@ -100,6 +104,7 @@ class SnapshotSaver:
         self._last_peak_bytes = 0
         self.position = position
         self.is_replica = is_replica
+        self.is_data_dropped = is_data_dropped
         self.die = die
         self.last_save_s, self._saved_s = int(time.time()), time.monotonic()
         self.last_ok = True
@@ -158,7 +163,12 @@ class SnapshotSaver:
         """SAVE: blocks the server. Raises SaveError, with the old file unchanged."""
         if self.is_writing_file:
             raise SaveError("Background save already in progress")
+        self._check_has_data()
         self._save(self.position())
+
+    def _check_has_data(self) -> None:
+        if self.is_data_dropped():
+            raise SaveError("The data was dropped for a full sync, so the last snapshot may be its only copy")
 
     def _save(self, position: StreamPosition | None, *, is_final: bool = False) -> None:
         path = self.path
@@ -225,6 +235,7 @@ class SnapshotSaver:
     def save_in_background(self) -> None:
         """Starts a save; no other snapshot may be running. Logs and raises SaveError."""
         assert self._nursery is not None, "the node runs"
+        self._check_has_data()
         self.scheduled = False
         self._tried_s = time.monotonic()
         self.saves += 1
@@ -294,7 +305,7 @@ class SnapshotSaver:
         if self._snapshots.is_busy or StateFlag.LOADING in self._server_state or self._nursery is None:
             return
         since_try_s = time.monotonic() - self._tried_s
-        if not self.last_ok and since_try_s < RETRY_DELAY_S:
+        if self.is_data_dropped() or (not self.last_ok and since_try_s < RETRY_DELAY_S):
             return
         if self._is_due() or self.scheduled:
             with suppress(SaveError):
@@ -302,7 +313,7 @@ class SnapshotSaver:
 
     def due_in_s(self) -> float:
         """Seconds until the next save point is reached, if nothing more changes."""
-        changes = self.changes_since
+        changes = 0 if self.is_data_dropped() else self.changes_since
         points = [point.seconds for point in self._config[directives.SAVE] if changes >= point.changes]
         return self._saved_s + min(points) - time.monotonic() if changes and points else math.inf
 
