@@ -191,6 +191,9 @@ class Services:
     def _is_moving_slot(self) -> bool:
         return self.migrations is not None and self.migrations.is_holding
 
+    def _hides_keys(self) -> bool:
+        return self.migrations is not None and self.migrations.hides_keys
+
     def _is_exporting(self, slot: int) -> bool:
         return self.migrations is not None and self.migrations.source.moves(slot)
 
@@ -210,7 +213,7 @@ class Services:
     def _snapshot_position(self) -> StreamPosition | None:
         if self.cluster is not None:
             self.cluster.sync_slots()
-        return self.replication.position_for_file(is_importing=self.is_importing())
+        return self.replication.position_for_file(hides_keys=self._hides_keys())
 
     def _role_letter(self) -> str:
         if self.as_sentinel:
@@ -356,7 +359,7 @@ class Services:
             stream=stream,
             new_client=self.new_client,
             dispatcher=lambda: self.dispatcher,
-            is_importing=self.is_importing,
+            hides_keys=self._hides_keys,
             used_bytes=self.memory.used_bytes,
             hold_writes=partial(self.snapshot_waits.hold_writes, "full sync"),
         )

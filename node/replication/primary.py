@@ -44,7 +44,7 @@ class Primary(Sender):
     `makes_stream` returns whether the stream is produced here (a primary) or relayed (a replica).
 
     `expected` returns how many replicas this node should have, or None if unknown (outside a cluster).
-    `is_importing` returns whether a snapshot taken now would lack a slot import's keys. `selected_db`
+    `hides_keys` returns whether a snapshot taken now would lack keys of moving slots. `selected_db`
     returns the database of a relayed stream. `on_backlog` is called when the backlog is created or freed.
     `used_bytes` returns the memory in use. `hold_writes` makes writes wait, or resumes them.
     """
@@ -58,7 +58,7 @@ class Primary(Sender):
         spawn: Spawn,
         makes_stream: Callable[[], bool],
         expected: Callable[[], int | None],
-        is_importing: Callable[[], bool],
+        hides_keys: Callable[[], bool],
         selected_db: Callable[[], int],
         on_backlog: Callable[[], None],
         used_bytes: Callable[[], int],
@@ -95,7 +95,7 @@ class Primary(Sender):
         self.shard_position: Callable[[], bytes] = bytes  # for snapshots
         self._selected_db = selected_db
         self._on_backlog = on_backlog
-        self._is_importing = is_importing
+        self._hides_keys = hides_keys
         self.on_urgent_sync: list[Callable[[], None]] = []  # an import holds up a sync that writes need
         self.on_online: list[Callable[[], None]] = []  # a replica has resumed, or has been sent its snapshot
         state_inputs = (
@@ -205,7 +205,7 @@ class Primary(Sender):
     def start_waiting(self) -> None:
         """Serves the replicas that wait for a snapshot, if it is time."""
         waiting = self.replicas.waiting()
-        if self._is_importing():
+        if self._hides_keys():
             if any(replica in waiting for replica in self.needed_for_writes()):
                 for callback in self.on_urgent_sync:
                     callback()
@@ -227,8 +227,8 @@ class Primary(Sender):
         ]
 
     def next_to_sync(self) -> list[Replica]:
-        """The waiting replicas that read the same format as the first one; none during a slot import."""
-        waiting = [] if self._is_importing() else self.replicas.waiting()
+        """The waiting replicas that read the same format as the first one; none while keys are hidden."""
+        waiting = [] if self._hides_keys() else self.replicas.waiting()
         return [replica for replica in waiting if replica.dialect is waiting[0].dialect]
 
     def is_diskless(self, replicas: list[Replica]) -> bool:

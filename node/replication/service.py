@@ -50,8 +50,8 @@ Task = Callable[[], Awaitable[None]]
 class Replication:
     """Manages the node's role, its primary and its replicas.
 
-    `sinks` is the list from `node.dispatch.propagation`. `is_importing` returns whether a slot import has
-    staged keys. `dispatcher` returns the dispatcher, which is created later.
+    `sinks` is the list from `node.dispatch.propagation`. `hides_keys` returns whether a snapshot would lack
+    keys of the stream. `dispatcher` returns the dispatcher, which is created later.
 
     Services register callbacks in `on_role_change`, `on_link_client` (a new client represents the primary)
     and `on_data_replaced` (the data set was replaced, so every key may have changed).
@@ -75,7 +75,7 @@ class Replication:
         stream: Stream,
         new_client: Callable[[int], Client],
         dispatcher: Callable[[], Dispatcher],
-        is_importing: Callable[[], bool],
+        hides_keys: Callable[[], bool],
         used_bytes: Callable[[], int],
         hold_writes: Callable[[bool], None],
     ) -> None:
@@ -105,7 +105,7 @@ class Replication:
             spawn=self._spawn,
             makes_stream=lambda: self.is_primary,
             expected=lambda: self.expected_replicas(),
-            is_importing=is_importing,
+            hides_keys=hides_keys,
             selected_db=lambda: 0 if self.is_primary else self.follower.selected_db,
             on_backlog=self._choose_sink,
             used_bytes=used_bytes,
@@ -192,9 +192,9 @@ class Replication:
         db = stream.selected_db if self.is_primary else self.follower.selected_db
         return StreamPosition(db, stream.replid, stream.offset, self.primary.shard_position())
 
-    def position_for_file(self, *, is_importing: bool) -> StreamPosition | None:
+    def position_for_file(self, *, hides_keys: bool) -> StreamPosition | None:
         """Like `position`. An election compares a durable shard's files, even those that allow no resync."""
-        if not is_importing and (position := self.position()):
+        if not hides_keys and (position := self.position()):
             return position
         stream, in_shard = self.stream, self.primary.shard_position()
         if not in_shard or stream.is_torn or self.follower.gave_up_data:

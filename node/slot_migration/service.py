@@ -191,6 +191,7 @@ class Migrations:
                 while self._slot_cleanup.work(SLICE_S):
                     await trio.sleep(0)
                 self.exported_slots.announce()
+                self._replication.primary.start_waiting()
 
     def start(self, task: Callable[[], Awaitable[None]]) -> None:
         """Starts a task for one migration in this service's nursery."""
@@ -203,6 +204,14 @@ class Migrations:
         and no AOF may start from a snapshot taken now.
         """
         return self.target.is_staging or self.tracking.is_staging
+
+    @property
+    def hides_keys(self) -> bool:
+        """Whether replicas have keys that a snapshot would lack: staged ones, or those still to be deleted.
+
+        A node that continued the stream from such a snapshot would never delete them.
+        """
+        return self.is_staging or bool(self._slot_cleanup.count)
 
     @property
     def is_holding(self) -> bool:
