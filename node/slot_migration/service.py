@@ -279,6 +279,8 @@ class Migrations:
             raise CommandError(
                 b"TRYAGAIN Old keys of slot %d are still being compared with those of its owner" % slot
             )
+        if self._replication.is_primary and (self.tracking.stages(slot) or self.target.deletes(slot)):
+            raise CommandError(b"TRYAGAIN An interrupted import of slot %d is still being resolved" % slot)
 
     def info(self) -> Sources:
         """The fields of INFO stats."""

@@ -90,7 +90,7 @@ class MigrationTarget:
         self._imports: dict[bytes, Import] = {}  # by name, until clients are served
         self._postponed: set[Import] = set()  # pulls that wait for admission, unknown to our replicas
         self.longest_changes_bytes = 0  # peak size of the changes buffered during a snapshot
-        self._deleting = 0  # imports that failed and whose keys are still being deleted
+        self._deleting: list[Staging] = []  # of imports that have failed
         self._flushes = FlushWatch(watchers, self._flushed)
         self.peers = peers
         self.stats = context.stats
@@ -140,6 +140,9 @@ class MigrationTarget:
 
     def moves(self, slot: int) -> bool:
         return any(slot in each.job.slots for each in self._imports.values() if not each.job.ended)
+
+    def deletes(self, slot: int) -> bool:
+        return any(slot in each for each in self._deleting)
 
     def cleans_up(self, slots: SlotSet) -> bool:
         jobs = [each.job for each in self._imports.values()]
@@ -237,7 +240,7 @@ class MigrationTarget:
 
     def delete(self, job: MigrationJob, staging: Staging) -> None:
         """Starts deleting the staged keys, on our replicas too; afterwards the job is marked as failed."""
-        self._deleting += 1
+        self._deleting.append(staging)
         self._start_task(lambda: self._delete(job, staging))
 
     async def _delete(self, job: MigrationJob, staging: Staging) -> None:
@@ -248,7 +251,7 @@ class MigrationTarget:
                 await trio.sleep(0)
         if self._replication.is_primary:
             self._propagate(0, protocol.finish_args(job, success=False))
-        self._deleting -= 1
+        self._deleting.remove(staging)
         self._end_failed(job)
 
     def _end_failed(self, job: MigrationJob) -> None:

@@ -68,6 +68,9 @@ class ImportTracker:
     def is_staging(self) -> bool:
         return bool(self._open_ones())
 
+    def stages(self, slot: int) -> bool:
+        return any(slot in each.job.slots for each in self._open_ones())
+
     def _open_ones(self) -> list[TrackedImport]:
         return [each for each in self._tracked.values() if each.staging is not None]
 
