@@ -12,7 +12,6 @@ from node.client.blocks import POSTPONED, Block
 from node.client.client import Client
 from node.cluster.service import Cluster
 from node.context import NodeContext
-from node.dispatch.watches import Watches
 from node.resp.encode import error
 from node.slot_migration.slot_pause import SlotPause
 
@@ -29,14 +28,12 @@ class RecordedMoves:
         context: NodeContext,
         cluster: Cluster,
         slot_pause: SlotPause,
-        watches: Watches,
         start: Callable[[Callable[[], Awaitable[None]]], None],
     ) -> None:
         self._clients = context.clients
         self._loop = context.loop
         self._cluster = cluster
         self._slot_pause = slot_pause
-        self._watches = watches
         self._start_task = start
         self._closed = SlotSet()
         self._changed = trio.Event()
@@ -52,14 +49,8 @@ class RecordedMoves:
         if before != self._closed:
             self._slot_pause.close(self._closed - before, reads=True, holder=_HOLDER)
             self._slot_pause.open(before - self._closed, _HOLDER)
-            self.end_watches(self._closed - before)
         self._changed.set()
         self._changed = trio.Event()
-
-    def end_watches(self, slots: SlotSet) -> None:
-        """Call before the keys of these slots can change on another shard, where no WATCH sees it."""
-        if self._cluster.core.record is not None:
-            self._watches.touch_slots(slots)
 
     async def until(self, condition: Callable[[], bool]) -> None:
         """Waits for a condition on the record or the routes."""

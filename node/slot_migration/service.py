@@ -96,8 +96,10 @@ class Migrations:
         self._replication = replication
         self._cluster = cluster
         self._nursery: trio.Nursery | None = None
+        self._shard_slots = SlotSet()
         propagate = propagation.propagate
         slot_pause = self._slot_pause = SlotPause(context.server_state, context.clients.end_block)
+        slot_pause.on_reads_held.append(self.end_watches)
         cleanup = self._slot_cleanup = SlotCleanup(context.databases, propagate)
         jobs = self.jobs = MigrationJobs(context.config, context.log, context.clock.update)
         feed = ChangeFeed(propagation.sinks, table, context.databases)
@@ -115,7 +117,7 @@ class Migrations:
             peers=peers,
             start=self.start,
         )
-        self.recorded = RecordedMoves(context, cluster, slot_pause, watches, self.start)
+        self.recorded = RecordedMoves(context, cluster, slot_pause, self.start)
         self.source = MigrationSource(
             context,
             cluster=cluster,
@@ -296,12 +298,20 @@ class Migrations:
 
         Runs as one of the core's effects, so it must not call `order`.
         """
+        primary = self._cluster.core.state.my_primary
+        before, self._shard_slots = self._shard_slots, SlotSet() if primary is None else primary.slots
+        self.end_watches(before - self._shard_slots)
         self.recorded.routes_changed()
         self.key_moves.routes_changed()
         self.source.routes_changed()
         self.target.routes_changed()
         if self._slot_cleanup.count:
             self._slot_cleanup.finish(self._cluster.core.state.me.slots)
+
+    def end_watches(self, slots: SlotSet) -> None:
+        """Call as soon as the keys of these slots can change on another shard, where no WATCH sees it."""
+        if slots:
+            self._watches.touch_slots(slots)
 
     def slots_lost(self, slots: SlotSet) -> None:
         if dropped := self._slot_cleanup.take(slots):

@@ -25,9 +25,13 @@ _EXPORT = b""  # a slot has one export at a time
 
 
 class SlotPause:
-    """The slots that are held; `end_block` comes from node.client.registry."""
+    """The slots that are held; `end_block` comes from node.client.registry.
+
+    `on_reads_held` gets the slots whose keys may change on another shard from now on.
+    """
 
     def __init__(self, server_state: ServerState, end_block: Callable[[Client], None]) -> None:
+        self.on_reads_held: list[Callable[[SlotSet], None]] = []
         self._server_state = server_state
         self._end_block = end_block
         self._held: dict[int, dict[bytes, bool]] = {}  # slot → holder → whether reads wait too
@@ -47,6 +51,8 @@ class SlotPause:
             if slot not in self._held:
                 self._server_state.hold_slot(slot)
             self._held.setdefault(slot, {})[holder] = reads
+        for hear in self.on_reads_held if reads else ():
+            hear(slots)
 
     def open(self, slots: SlotSet, holder: bytes = _EXPORT) -> None:
         """Releases these slots, and lets all waiting clients retry."""
