@@ -53,13 +53,14 @@ def wire_serving(services: Services) -> None:
 
 
 def _connect_scripts(services: Services) -> None:
-    lifecycle, cluster = services.lifecycle, services.cluster
+    lifecycle, cluster, migrations = services.lifecycle, services.cluster, services.migrations
     deps = ScriptDeps(
         table=services.table,
         hear_peers=cluster.hear if cluster is not None else None,
         is_ending=lambda: lifecycle.is_ending,
         is_signalled=lambda: lifecycle.is_signalled,
         forbidden=services.acl.refusal_of_script,
+        lists_undecided=migrations.recorded.lists_undecided if migrations else lambda *_: False,
     )
     services.scripting.runs.connect(services.dispatcher, deps)
 

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from node.base.integers import parse_integer
 from node.registry.command import Command
 from node.registry.keyspec import KeyFlag
+from node.registry.spec import Route
 
 if TYPE_CHECKING:
     from node.client.client import Client
@@ -25,6 +26,7 @@ class CombinedCommand(Command):
         self.flags = flags
         self.positions: list[tuple[int, KeyFlag]] = []
         self.databases: list[Database] = []
+        self.listed: list[Database] = []  # by KEYS and the like
         self.spans = self.has_patterns = self.has_links = self.has_keyless_script = False
 
     def keys_of(self, argv: list[bytes]) -> list[tuple[int, KeyFlag]]:  # noqa: ARG002  those of as_one
@@ -50,11 +52,20 @@ def as_one(client: Client, execute: Command, flags: int) -> tuple[Command, list[
                 combined.positions.append((len(argv), key_flags))
                 combined.databases.append(database)
                 argv.append(request[position])
+        combined.listed += listed_databases(command, database)
         combined.spans |= spans_databases(command, request)
         combined.has_patterns |= reads_by_pattern(command, request)
         combined.has_links |= follows_links(command)
     combined.has_keys = bool(combined.positions)
     return combined, argv
+
+
+def listed_databases(command: Command, selected: Database) -> list[Database]:
+    """The databases of which a request reads this node's keys, whatever their slots."""
+    if isinstance(command, CombinedCommand):
+        return command.listed
+    lists = command.uses_database and command.route == Route.SESSION and not command.is_write
+    return [selected] if lists else []
 
 
 def spans_databases(command: Command, argv: list[bytes]) -> bool:

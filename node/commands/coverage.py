@@ -8,7 +8,6 @@ from gossip.slots import SLOT_COUNT, SlotSet
 from node.base.errors import CommandError
 from node.client.client import Client
 from node.commands.cluster_access import ClusterAccess
-from node.dataset.database import count_in_slots
 from node.registry import args
 from node.registry.spec import NO_AUTH, NOSCRIPT, SKIP_MONITOR, SKIP_SLOWLOG, STALE, Route, Trait, command
 from node.resp.encode import array, bulk, bulks, integer
@@ -32,9 +31,8 @@ def coverage(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes:
     given = [args.integer(arg) for arg in argv[2:]]
     if (len(argv) > 1 and argv[1].upper() != b"DIGESTS") or not all(0 <= slot < SLOT_COUNT for slot in given):
         raise args.syntax_error()
-    core, db = access.cluster.core, client.db
-    state, record = core.state, core.record
-    is_undecided = core.closed_slots or (record and count_in_slots([db], record.moving - state.me.slots))
+    state, db = access.cluster.core.state, client.db
+    is_undecided = access.migrations.recorded.is_undecided(db)
     migrating = {slot: target for slot, target in state.migrating.items() if slot in state.me.slots}
     importing = [slot for slot in state.importing if slot not in state.me.slots]
     digested = (given or list(migrating)) if len(argv) > 1 else []

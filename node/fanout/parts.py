@@ -170,11 +170,11 @@ class LocalShard(NamedTuple):
         state = self.core.state
         migrating = {slot: target.node_id for slot, target in state.migrating.items() if slot in owned}
         slots = owned
-        if self.core.closed_slots and not query.allows_partial:  # another shard may serve them by now
-            slots -= self.core.closed_slots
         if wanted.imported is not None:
             slots = wanted.imported & ((owned | SlotSet(state.importing)) - SlotSet(migrating))
             migrating = {}
+        if self.core.closed_slots:  # another shard may serve them by now
+            slots -= self.core.closed_slots
         scope = KeyScope(_marks(slots.bitmap(), tuple(migrating)), wanted.excluded, [], wanted.argument)
         content = (yield from query.part(client, scope)) if slots else None
         return ShardResult(slots, migrating, scope.reported, content)

@@ -225,6 +225,11 @@ cdef class ScriptCalls(Commands):
                 return 0
             if run.is_full and flags & DENYOOM:
                 return call.reply_error(b"OOM command not allowed when used memory > 'maxmemory'.")
+        if self._state.holds != NULL and call.command.uses_database:
+            ensure_node_lock()
+            with gil:
+                if self.deps.lists_undecided(run.client, call.command):
+                    return call.fail(_in_script(b"TRYAGAIN", call.command))
         if is_parallel:
             self._acquire_locks(run, call)
         return self._route(run, call) if self._dispatcher.checks.is_clustered and call.command.has_keys and not call.error.size else 0

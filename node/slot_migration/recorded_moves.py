@@ -10,8 +10,13 @@ from gossip.slots import SlotSet
 from node.base.errors import CommandError
 from node.client.blocks import POSTPONED, Block
 from node.client.client import Client
+from node.client.transaction import listed_databases
 from node.cluster.service import Cluster
+from node.config.table import MIN_REPLICAS_ACKNOWLEDGE_TIMEOUT
 from node.context import NodeContext
+from node.dataset.database import Database, count_in_slots
+from node.registry.command import Command
+from node.replication.confirmation import UNCERTAIN_READ
 from node.resp.encode import error
 from node.slot_migration.slot_pause import SlotPause
 
@@ -31,11 +36,14 @@ class RecordedMoves:
         start: Callable[[Callable[[], Awaitable[None]]], None],
     ) -> None:
         self._clients = context.clients
+        self._config = context.config
+        self._server_state = context.server_state
         self._loop = context.loop
         self._cluster = cluster
         self._slot_pause = slot_pause
         self._start_task = start
         self._closed = SlotSet()
+        self._foreign = SlotSet()  # moving slots that are not ours, although their keys may be here
         self._changed = trio.Event()
 
     @property
@@ -49,8 +57,31 @@ class RecordedMoves:
         if before != self._closed:
             self._slot_pause.close(self._closed - before, reads=True, holder=_HOLDER)
             self._slot_pause.open(before - self._closed, _HOLDER)
+        before, self._foreign = self._foreign, self.moving - self._cluster.core.state.me.slots
+        for slot in self._foreign - before:  # so that the dispatcher asks `hold_listing`
+            self._server_state.hold_slot(slot)
+        for slot in before - self._foreign:
+            self._server_state.release_slot(slot)
         self._changed.set()
         self._changed = trio.Event()
+
+    def is_undecided(self, db: Database) -> bool:
+        """Whether the keys of `db` here may include a slot that another shard serves."""
+        is_closed = db.only_slot in self._closed if db.is_unsharded else self._closed
+        return bool(is_closed or count_in_slots([db], self._foreign))
+
+    def lists_undecided(self, client: Client, command: Command) -> bool:
+        return any(map(self.is_undecided, listed_databases(command, client.db)))
+
+    def hold_listing(self, client: Client, command: Command) -> Block | None:
+        """A Block if KEYS or the like must wait for a handover. A proxy waits by itself: see _COVERAGE."""
+        is_queued = client.in_transaction and command.is_queued
+        if client.origin_id or is_queued or not self.lists_undecided(client, command):
+            return None
+        timeout_s = self._config[MIN_REPLICAS_ACKNOWLEDGE_TIMEOUT] / 1000
+        return self._retry_when(
+            client, lambda: not self.lists_undecided(client, command), timeout_s, UNCERTAIN_READ
+        )
 
     async def until(self, condition: Callable[[], bool]) -> None:
         """Waits for a condition on the record or the routes."""
@@ -73,17 +104,25 @@ class RecordedMoves:
             raise CommandError(refusal)
         if client.in_unit or self.are_settled(slots):
             return None
+        return self._retry_when(client, lambda: self.are_settled(slots), SETTLE_S, error(refusal))
+
+    def _retry_when(
+        self, client: Client, is_ready: Callable[[], bool], timeout_s: float, refusal: bytes
+    ) -> Block:
         block = Block(POSTPONED, None, lambda: b"", lambda: None, retry=True, may_time_out=False)
 
         async def resume() -> None:
-            is_settled = await self.settle(slots)
+            with trio.move_on_after(timeout_s):
+                await self.until(is_ready)
             if client.blocked is not block or client.closing:
                 return
-            if is_settled:
+            if is_ready():
                 self._clients.end_block(client)
                 client.resume()
             else:
-                self._clients.unblock(client, error(refusal))
+                if client.in_transaction:
+                    client.discard_transaction()
+                self._clients.unblock(client, refusal)
             self._loop.end_turn()
 
         self._start_task(resume)
