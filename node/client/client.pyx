@@ -279,6 +279,11 @@ cdef class Client:
         else:
             self.write(PyBytes_AS_STRING(data), PyBytes_GET_SIZE(data))
 
+    def send_when_confirmed(self, bytes reply not None):
+        """Queues the reply to a write that was made outside a request, in the durable mode."""
+        self.hold_write(0, len(reply), False)
+        self.write(reply, len(reply))
+
     def send_with_next(self, bytes data not None):
         """Sends at once, but lets the kernel hold the data until the next send or for 0.2 s.
 

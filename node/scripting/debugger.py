@@ -5,7 +5,8 @@ the script ends, and the child ends when the connection closes.
 
 With YES, the script's changes are discarded with the child. With SYNC, other clients' writes are held from
 the fork on. At the end the node runs, as one unit, the commands that the child would have propagated. Redis
-stops completely for SYNC, which makes a cluster primary lose its slots.
+stops completely for SYNC, which makes a cluster primary lose its slots. Here a failover or a migration
+may still change the data, and then nothing is kept.
 
 The child sends arrays of strings: `stop` and a reply; `change`, a database and a command; `end`, the last
 lines and the script's reply.
@@ -27,6 +28,7 @@ import trio
 
 from node.base.errors import CommandError
 from node.base.integers import INT64_MAX
+from node.base.state import StateFlag
 from node.client.client import Client
 from node.context import NodeContext
 from node.dispatch.propagation import PropagationLog
@@ -46,15 +48,23 @@ _WAITING_MAX = 64  # requests that a client may pipeline
 _READ_BYTES = 64 * 1024
 _ENDED = b"*1\r\n+<endsession>\r\n"
 _NOT_KEPT = b"ERR The script's changes were not kept, because this node is not accepting writes now"
+_OUTDATED = b"ERR The script's changes were not kept, because the data has changed since it began"
 
 Change = tuple[int, list[bytes]]
 NewInterpreter = Callable[[DebugSession], Interpreter]
 
 
 class _Debugged:
-    """A script being debugged. `keeps`: whether its changes are to be kept."""
+    """A script being debugged. `keeps`: whether its changes are to be kept.
 
-    def __init__(self, run: Run, key_count: int, keeps: bool) -> None:
+    `data_version` and `was_durable` describe the node at the fork.
+    """
+
+    def __init__(
+        self, run: Run, key_count: int, *, keeps: bool, data_version: int, was_durable: bool
+    ) -> None:
+        self.data_version = data_version
+        self.was_durable = was_durable
         self.run = run
         self.key_count = key_count
         self.keeps = keeps
@@ -92,6 +102,9 @@ class Debugger:
         self._clock = context.clock
         self._errors = context.errors
         self._clients = context.clients
+        self._changes = context.changes
+        self._server_state = context.server_state
+        self._replacements = 0
         self._propagation = propagation
         self._forks = forks
         self._new_interpreter = new_interpreter
@@ -101,6 +114,15 @@ class Debugger:
         self._nursery: trio.Nursery | None = None
         self.wanted: set[int] = set()
         context.clients.on_removed.append(self.forget)
+        for database in context.databases:
+            database.on_slots_replaced.append(self._count_replacement)
+
+    def _count_replacement(self, _slots: list[int] | None) -> None:
+        self._replacements += 1
+
+    @property
+    def _data_version(self) -> int:
+        return self._changes.total + self._replacements
 
     async def run(self) -> None:
         """The task; runs until cancelled."""
@@ -128,7 +150,13 @@ class Debugger:
             raise CommandError(b"ERR Too many scripts are being debugged")
         run = Run(client, argv, sha1hex(argv[1]), shebang(argv[1])[0], False)
         self._runs.check(run, read_only)
-        debugged = _Debugged(run, key_count, keeps=client.id in self._keeping and not run.read_only)
+        debugged = _Debugged(
+            run,
+            key_count,
+            keeps=client.id in self._keeping and not run.read_only,
+            data_version=self._data_version,
+            was_durable=StateFlag.DURABLE in self._server_state,
+        )
         ours, theirs = socket.socketpair()
         with theirs:
             try:
@@ -153,7 +181,7 @@ class Debugger:
         try:
             with debugged.scope:
                 async with trio.SocketStream(trio.socket.from_stdlib_socket(link)) as stream:
-                    client.send(await self._relay(debugged, stream))
+                    await self._relay(debugged, stream)
         except Exception as failed:  # noqa: BLE001  a bug costs only this client
             self._errors.report(failed, client)
         finally:
@@ -165,9 +193,9 @@ class Debugger:
             with trio.CancelScope(shield=True):
                 await trio.to_thread.run_sync(os.waitpid, pid, 0)
 
-    async def _relay(self, debugged: _Debugged, stream: trio.SocketStream) -> bytes:
-        """Relays until the script has ended; returns the last output for its client."""
-        parser = RequestParser()
+    async def _relay(self, debugged: _Debugged, stream: trio.SocketStream) -> None:
+        """Relays until the script has ended."""
+        client, parser = debugged.run.client, RequestParser()
         changes: list[Change] = []
         with suppress(trio.BrokenResourceError):
             async for data in stream:
@@ -175,18 +203,30 @@ class Debugger:
                     if message[0] == b"change":
                         changes.append((int(message[1]), message[2:]))
                     elif message[0] == b"stop":
-                        debugged.run.client.send(message[1])
+                        client.send(message[1])
                         await stream.send_all(command(await debugged.requests.receive()))
                     else:
-                        return b"".join([message[1], self._keep(debugged, changes) or message[2]])
-        return _ENDED + error(b"ERR The process that ran the script has ended")
+                        client.send(message[1])
+                        self._conclude(debugged, changes, message[2])
+                        return
+        client.send(_ENDED + error(b"ERR The process that ran the script has ended"))
+
+    def _conclude(self, debugged: _Debugged, changes: list[Change], reply: bytes) -> None:
+        """Keeps the changes and replies. In the durable mode, a script without any counts as a write too."""
+        client = debugged.run.client
+        is_durable = debugged.keeps and (debugged.was_durable or StateFlag.DURABLE in self._server_state)
+        if (changes or is_durable) and debugged.data_version != self._data_version:
+            client.send(error(_OUTDATED))
+        elif changes and (set(self._clients.pauses()) != {_PAUSE} or self._is_moving_slot()):
+            client.send(error(_NOT_KEPT))
+        else:
+            send = client.send_when_confirmed if is_durable else client.send
+            send(self._keep(debugged, changes) or reply)
 
     def _keep(self, debugged: _Debugged, changes: list[Change]) -> bytes | None:
         """Applies the child's changes to this node; returns the error if one is refused."""
         if not changes:
             return None
-        if set(self._clients.pauses()) != {_PAUSE} or self._is_moving_slot():
-            return error(_NOT_KEPT)
         runs, debugged_run = self._runs, debugged.run
         client = debugged_run.client
         client.now_ms = self._clock.update()
