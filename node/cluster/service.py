@@ -54,6 +54,7 @@ from gossip.state import Backup, ClusterState
 from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.base.faults import Faults
+from node.base.integers import INT64_MAX
 from node.cluster.bus import Bus
 from node.cluster.durability import Durability
 from node.cluster.host import DataHost, count_keys, history_of, linked_keys
@@ -497,10 +498,13 @@ class Cluster:
             effects, self._put_off = self._put_off, []
             for effect in effects:
                 self._do(effect)
+            self._clients.unpause(_PROMOTION)
 
     def _do(self, effect: Effect) -> None:
         if isinstance(effect, _UNSETTLING) and self._runs.running is not None:
             self._put_off.append(effect)
+            if isinstance(effect, BecomePrimary):  # the routes lead here already, but no reply is guarded yet
+                self._clients.pause(_PROMOTION, INT64_MAX, all_commands=False, reads=True)
             return
         match effect:
             case DeliverNote(sender=sender, payload=payload, topic=topic):
@@ -639,6 +643,7 @@ class Cluster:
 
 
 _FOLLOW_NOBODY = FollowPrimary("", "", 0, None)  # until the core knows our primary's address
+_PROMOTION = "promotion"  # the reason of a pause
 _UNSETTLING = (FollowPrimary, BecomePrimary, StartHistory, SlotsLost, FlushAll)
 _OF_FILES = (directives.APPENDONLY, directives.APPENDFSYNC, directives.NO_APPENDFSYNC_ON_REWRITE)
 

@@ -10,6 +10,7 @@ _REASONS = {
     "client": "client_pause",
     "shutdown": "shutdown_in_progress",
     "failover": "failover_in_progress",
+    "promotion": "failover_in_progress",
     "failover command": "failover_in_progress",
 }
 
