@@ -60,7 +60,8 @@ class Tracking:
         self._keys = self.invalidation.keys
         self._to_check: list[bytes] = []  # keys whose slots still need checking
         self._is_ours: Callable[[int], bool] = lambda _slot: True
-        self._is_shrinking = False
+        self._replaced: set[int] = set()  # slots, until their keys have been checked
+        self._is_check_due = self._is_shrinking = False
         clients.on_removed.append(self.disable)
         config.on_change(directives.TRACKING_TABLE_MAX_KEYS, self._follow_limit)
         self.invalidation.keys_max = config[directives.TRACKING_TABLE_MAX_KEYS]
@@ -135,8 +136,20 @@ class Tracking:
         self._is_ours = is_ours
         was_idle = not self._to_check
         self._to_check = self._keys.names()
-        if was_idle and self._to_check:
+        if was_idle:
             self._check_slots()
+
+    def slots_replaced(self, slots: list[int] | None) -> None:
+        """Invalidates keys in slots that have come or gone at once. Whole databases are signalled apart."""
+        if slots and self.has_keys:
+            self._replaced.update(slots)
+            if not self._is_check_due:
+                self._is_check_due = True
+                self._later(self._check_replaced)
+
+    def _check_replaced(self) -> None:
+        self._is_check_due = False
+        self.leave_slots(self._is_ours)
 
     def _check_slots(self) -> None:
         end_s = time.monotonic() + _SLICE_S
@@ -144,10 +157,12 @@ class Tracking:
         while keys and time.monotonic() < end_s:
             for _ in range(min(_FORGET_KEYS, len(keys))):
                 key = keys.pop()
-                if not is_ours(key_slot(key)):
+                if (slot := key_slot(key)) in self._replaced or not is_ours(slot):
                     self.invalidation.forget(key)
         if keys:
             self._later(self._check_slots)
+        elif not self._is_check_due:
+            self._replaced.clear()
 
     # INFO
 
