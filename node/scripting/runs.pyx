@@ -246,15 +246,15 @@ cdef class ScriptCalls(Commands):
         cdef bint is_served = bytearray_data(run.client.served)[call.slot] == SERVED
         # With a record, a key that the script has not declared may be in flight, or on the other side of an open slot.
         cdef bint is_unchecked = not is_served and self._dispatcher.effects.guard.is_on and not _declares_keys(run, call)
+        if not is_served and self._dispatcher.checks.route(call, call.slot, call.slot == run.slot and not is_unchecked):
+            with gil:
+                return call.fail(_in_script(call.error.start[:call.error.size], call.command))
         if self._state.holds != NULL and self._state.holds[call.slot] and (is_unchecked or run.slot not in (NO_SLOT, call.slot)):
             if call.command.flags & WRITE:  # the script could not wait for what it did not name
                 with gil:
                     return call.fail(_in_script(b"TRYAGAIN", call.command))
         if self._state.is_reserved(call.slot, call.command.flags & WRITE):
             return call.reply_error(b"ERR Script attempted to access an undeclared key that a transaction across shards has reserved")
-        if not is_served and self._dispatcher.checks.route(call, call.slot, call.slot == run.slot and not is_unchecked):
-            with gil:
-                return call.fail(_in_script(call.error.start[:call.error.size], call.command))
         if run.flags != UNDECLARED and not run.flags & ALLOW_CROSS_SLOT_KEYS:
             if run.slot != NO_SLOT and run.slot != call.slot:
                 return call.reply_error(b"ERR Script attempted to access keys that do not hash to the same slot")
