@@ -84,3 +84,16 @@ def test_a_durable_shard_serves_again_after_its_primary_and_one_of_two_replicas_
         voter.restart()
         cluster.settle()
         assert cluster.primary_of("key").call("GET", "key") == b"1"
+
+
+def test_it_expires_no_key_while_it_starts(new_cluster: Callable[..., Cluster]) -> None:
+    """Its primary may have extended the key's life, and a partial resync would not bring it back."""
+    primary, replica = new_cluster(1, replicas=1).nodes
+    primary.call("DEBUG", "SET-ACTIVE-EXPIRE", 0)
+    primary.call("SET", "k", "v", "PX", 1)
+    wait_until(lambda: replica.call("DBSIZE"))
+    replica.call("SAVE")
+    replica.kill()
+    replica.restart()
+    wait_until(lambda: replica.call("ROLE")[3:] == [b"connected", primary.call("ROLE")[1]])
+    assert replica.call("DBSIZE") == 1

@@ -178,3 +178,36 @@ def test_a_key_may_expire_while_the_target_records_the_move(handover: Handover) 
     target.call("DEBUG", "FAULT", "HEAL")
     assert not any(b"failed" in job for job in target.call("CLUSTER", "GETSLOTMIGRATIONS"))
     assert eventually(lambda: target.call("MGET", "b", "{b}brief")) == [b"1", None]
+
+
+def test_no_node_lists_its_keys_while_both_shards_have_a_slot(handover: Handover) -> None:
+    source, target = handover.source, handover.target
+    source.call("SET", "b", 1)
+    handover.give()
+    for node, key in ((source, "c"), (target, "a")):
+        node.call("CONFIG", "SET", "min-replicas-acknowledge-timeout", 10)
+        with connect(node.port) as client:
+            replies = client.exchange(("KEYS", "*"), ("SCAN", 0), ("DBSIZE",), ("RANDOMKEY",))
+            replies += client.exchange(("MULTI",), ("GET", key), ("DBSIZE",), ("EXEC",))[3:]
+            node.call("CONFIG", "SET", "min-replicas-acknowledge-timeout", 60_000)
+            assert {reply.split()[0] for reply in replies} == {b"-TRYAGAIN"}
+            assert client.call("PING") == b"PONG"
+        with pytest.raises(Error, match="undeclared keys"):
+            node.call("EVAL_RO", "return redis.call('KEYS', '*')", 1, key)
+    with connect(source.port) as client:
+        client.send(("KEYS", "*"))
+        wait_until(lambda: b"blocked_clients:1" in source.call("INFO", "clients"))
+        handover.finish()
+        assert client.replies() == [b"*0\r\n"]
+    assert target.call("KEYS", "*") == [b"b"]
+
+
+def test_a_partial_result_leaves_out_a_slot_that_was_given(handover: Handover) -> None:
+    source = handover.source
+    source.call("FT.CREATE", "i", "SCHEMA", "f", "TAG")
+    for key in "bc":
+        source.call("HSET", key, "f", "v")
+    search = partial(handover.replicas[1].call, "FT.SEARCH", "i", "@f:{v}", "NOCONTENT", "SOMESHARDS")
+    eventually(lambda: search()[0] == 2)
+    handover.give()
+    assert wait_until(lambda: search()[1:]) == [b"c"]

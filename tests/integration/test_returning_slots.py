@@ -1,0 +1,106 @@
+"""What a slot leaves behind on a node must not count when it returns."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+import pytest
+
+from gossip.slots import key_slot
+from shoal.testing import Cluster, Error, Server
+from waiting import TIMEOUT_S, wait_until
+from whole_cluster.connection import Connection
+
+pytestmark = pytest.mark.extended
+
+SLOT = key_slot(b"b")
+NewCluster = Callable[..., Cluster]
+eventually = partial(wait_until, not_yet=Error)
+
+
+def connect(node: Server) -> Connection:
+    return Connection(node.port, None, {}, TIMEOUT_S)
+
+
+def begin_move(source: Server, target: Server) -> None:
+    source.call("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", target.node_id)
+
+
+def await_move(source: Server, target: Server) -> None:
+    eventually(lambda: target.call("TYPE", "b"))
+    with connect(source) as client:
+        wait_until(lambda: client.exchange(("TYPE", "b"))[0].startswith(b"-MOVED"))
+
+
+@pytest.mark.parametrize("way", ["atomic", "by keys", "claimed"])
+def test_a_watch_ends_when_its_slot_leaves(new_cluster: NewCluster, way: str) -> None:
+    source, target = new_cluster(2).nodes
+    with connect(source) as watcher, connect(source) as bystander, connect(target) as writer:
+        watcher.call("WATCH", "b")
+        bystander.call("WATCH", "c")
+        if way == "atomic":
+            begin_move(source, target)
+        else:
+            target.call("CLUSTER", "SETSLOT", SLOT, "IMPORTING", source.node_id)
+            node, action = (source, "MIGRATING") if way == "by keys" else (target, "NODE")
+            node.call("CLUSTER", "SETSLOT", SLOT, action, target.node_id)
+        if way != "by keys":
+            await_move(source, target)
+        writer.ask([("ASKING",), ("SET", "b", 1)])
+        if way != "by keys":
+            begin_move(target, source)
+            await_move(target, source)
+        transaction = [("MULTI",), ("GET", "c"), ("EXEC",)]
+        assert [each.ask(transaction)[2] for each in (watcher, bystander)] == [None, [None]]
+
+
+def test_a_source_restarts_before_its_replica_has_all_deletions(new_cluster: NewCluster) -> None:
+    cluster = new_cluster(2, {"cluster-replica-no-failover": "yes"})
+    source, target = cluster.nodes
+    source.call("SET", "c", 1)
+    source.call("DEBUG", "POPULATE", 50_000, "{b}")
+    source.call("DEBUG", "POPULATE", 1000, "{c}")
+    replica = cluster.join(cluster.start_node(), replica_of=source)
+    wait_until(lambda: source.call("WAIT", 1, 0))
+    with connect(source) as client:
+        client.send(("BLPOP", "b", 0), ("SHUTDOWN", "SAVE", "NOW"))
+        wait_until(lambda: b"blocked_clients:1" in source.call("INFO", "clients"))
+        begin_move(source, target)
+        wait_until(lambda: "bye bye" in source.log)
+        source.kill()
+    source.restart()
+    eventually(lambda: source.call("DEL", "c") >= 0)
+    eventually(lambda: not replica.call("KEYS", "c"))
+    assert replica.call("DBSIZE") == 1000
+
+
+def test_keys_of_an_interrupted_import_replace_no_later_ones(new_cluster: NewCluster) -> None:
+    """The restarted target keeps them until every primary has answered."""
+    source, target, third = new_cluster(3, {"appendonly": "yes", "cluster-node-timeout": 60_000}).nodes
+    source.call("SET", "b", "old")
+    source.call("DEBUG", "SLOTMIGRATION", "PREVENT-PAUSE", 1)
+    begin_move(source, target)
+    wait_until(lambda: any(b"old" in each.read_bytes() for each in target.directory.glob("*/*.incr.aof")))
+    third.pause()
+    target.kill()
+    target.restart()
+    open_slot = partial(target.call, "CLUSTER", "SETSLOT", SLOT, "IMPORTING", source.node_id)
+    with pytest.raises(Error, match="TRYAGAIN"):
+        open_slot()
+    third.resume()
+    eventually(open_slot)
+
+
+def test_a_cached_key_is_invalidated_when_its_slot_arrives(new_cluster: NewCluster) -> None:
+    cluster = new_cluster(2)
+    source, target = cluster.nodes
+    replica = cluster.join(cluster.start_node(), replica_of=target)
+    source.call("SET", "b", 1)
+    replica.call("DEBUG", "FAULT", "CUT-OFF", 600_000, target.address)
+    begin_move(source, target)
+    with connect(replica) as client:
+        client.ask([("HELLO", 3), ("READONLY",), ("CLIENT", "TRACKING", "ON")])
+        wait_until(lambda: client.exchange(("GET", "b")) == [b"_\r\n"])
+        replica.call("DEBUG", "FAULT", "HEAL")
+        assert client.next_message()[0] == b"invalidate"
