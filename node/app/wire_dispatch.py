@@ -60,7 +60,7 @@ def _connect_scripts(services: Services) -> None:
         is_ending=lambda: lifecycle.is_ending,
         is_signalled=lambda: lifecycle.is_signalled,
         forbidden=services.acl.refusal_of_script,
-        lists_undecided=migrations.recorded.lists_undecided if migrations else lambda *_: False,
+        sweeps_undecided=migrations.recorded.sweeps_undecided if migrations else lambda *_: False,
     )
     services.scripting.runs.connect(services.dispatcher, deps)
 

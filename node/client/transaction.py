@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from node.base.integers import parse_integer
 from node.registry.command import Command
 from node.registry.keyspec import KeyFlag
-from node.registry.spec import Route
+from node.registry.spec import Route, Trait
 
 if TYPE_CHECKING:
     from node.client.client import Client
@@ -26,7 +26,7 @@ class CombinedCommand(Command):
         self.flags = flags
         self.positions: list[tuple[int, KeyFlag]] = []
         self.databases: list[Database] = []
-        self.listed: list[Database] = []  # by KEYS and the like
+        self.swept: list[Database] = []  # by KEYS, FLUSHALL and the like
         self.spans = self.has_patterns = self.has_links = self.has_keyless_script = False
 
     def keys_of(self, argv: list[bytes]) -> list[tuple[int, KeyFlag]]:  # noqa: ARG002  those of as_one
@@ -52,7 +52,7 @@ def as_one(client: Client, execute: Command, flags: int) -> tuple[Command, list[
                 combined.positions.append((len(argv), key_flags))
                 combined.databases.append(database)
                 argv.append(request[position])
-        combined.listed += listed_databases(command, database)
+        combined.swept += swept_databases(client, command, database)
         combined.spans |= spans_databases(command, request)
         combined.has_patterns |= reads_by_pattern(command, request)
         combined.has_links |= follows_links(command)
@@ -60,12 +60,13 @@ def as_one(client: Client, execute: Command, flags: int) -> tuple[Command, list[
     return combined, argv
 
 
-def listed_databases(command: Command, selected: Database) -> list[Database]:
-    """The databases of which a request reads this node's keys, whatever their slots."""
+def swept_databases(client: Client, command: Command, selected: Database) -> list[Database]:
+    """The databases of which a request lists or drops this node's keys, whatever their slots."""
     if isinstance(command, CombinedCommand):
-        return command.listed
-    lists = command.uses_database and command.route == Route.SESSION and not command.is_write
-    return [selected] if lists else []
+        return command.swept
+    if command.is_write and command.spec.traits & Trait.ALL_DATABASES:
+        return client.databases
+    return [selected] if command.uses_database and command.route == Route.SESSION else []
 
 
 def spans_databases(command: Command, argv: list[bytes]) -> bool:

@@ -225,10 +225,10 @@ cdef class ScriptCalls(Commands):
                 return 0
             if run.is_full and flags & DENYOOM:
                 return call.reply_error(b"OOM command not allowed when used memory > 'maxmemory'.")
-        if self._state.holds != NULL and call.command.uses_database:
+        if self._state.holds != NULL and not call.command.has_keys:
             ensure_node_lock()
             with gil:
-                if self.deps.lists_undecided(run.client, call.command):
+                if self.deps.sweeps_undecided(run.client, call.command):
                     return call.fail(_in_script(b"TRYAGAIN", call.command))
         if is_parallel:
             self._acquire_locks(run, call)

@@ -50,7 +50,7 @@ class ScriptDeps:
     is_ending: Callable[[], bool]  # whether a client has requested an immediate shutdown
     is_signalled: Callable[[], bool]  # whether a signal has requested an orderly shutdown
     forbidden: Callable[[Client, Command, list[bytes]], bytes | None]  # the ACL error, which is logged
-    lists_undecided: Callable[[Client, Command], bool]  # whether it would show keys that are changing hands
+    sweeps_undecided: Callable[[Client, Command], bool]  # whether it would reach keys that change hands
 
 
 class ScriptSupervisor(ScriptCalls):

@@ -10,7 +10,7 @@ from gossip.slots import SlotSet
 from node.base.errors import CommandError
 from node.client.blocks import POSTPONED, Block
 from node.client.client import Client
-from node.client.transaction import listed_databases
+from node.client.transaction import swept_databases
 from node.cluster.service import Cluster
 from node.config.table import MIN_REPLICAS_ACKNOWLEDGE_TIMEOUT
 from node.context import NodeContext
@@ -58,7 +58,7 @@ class RecordedMoves:
             self._slot_pause.close(self._closed - before, reads=True, holder=_HOLDER)
             self._slot_pause.open(before - self._closed, _HOLDER)
         before, self._foreign = self._foreign, self.moving - self._cluster.core.state.me.slots
-        for slot in self._foreign - before:  # so that the dispatcher asks `hold_listing`
+        for slot in self._foreign - before:  # so that the dispatcher asks `hold_sweep`
             self._server_state.hold_slot(slot)
         for slot in before - self._foreign:
             self._server_state.release_slot(slot)
@@ -70,17 +70,17 @@ class RecordedMoves:
         is_closed = db.only_slot in self._closed if db.is_unsharded else self._closed
         return bool(is_closed or count_in_slots([db], self._foreign))
 
-    def lists_undecided(self, client: Client, command: Command) -> bool:
-        return any(map(self.is_undecided, listed_databases(command, client.db)))
+    def sweeps_undecided(self, client: Client, command: Command) -> bool:
+        return any(map(self.is_undecided, swept_databases(client, command, client.db)))
 
-    def hold_listing(self, client: Client, command: Command) -> Block | None:
-        """A Block if KEYS or the like must wait for a handover. A proxy waits by itself: see _COVERAGE."""
+    def hold_sweep(self, client: Client, command: Command) -> Block | None:
+        """A Block if KEYS, a flush or the like must wait. A proxy waits by itself: see _COVERAGE."""
         is_queued = client.in_transaction and command.is_queued
-        if client.origin_id or is_queued or not self.lists_undecided(client, command):
+        if client.origin_id or is_queued or not self.sweeps_undecided(client, command):
             return None
         timeout_s = self._config[MIN_REPLICAS_ACKNOWLEDGE_TIMEOUT] / 1000
         return self._retry_when(
-            client, lambda: not self.lists_undecided(client, command), timeout_s, UNCERTAIN_READ
+            client, lambda: not self.sweeps_undecided(client, command), timeout_s, UNCERTAIN_READ
         )
 
     async def until(self, condition: Callable[[], bool]) -> None:

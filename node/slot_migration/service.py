@@ -227,7 +227,7 @@ class Migrations:
         if isinstance(command, CombinedCommand) and command.has_keyless_script:
             slots = [*slots, -1]  # the script may write to any slot
         block = next(filter(None, (self._slot_pause.check(client, command, slot) for slot in slots)), None)
-        return block or self.recorded.hold_listing(client, command)
+        return block or self.recorded.hold_sweep(client, command)
 
     def establish(self, client: Client, args: list[bytes]) -> bytes | Block:
         """ESTABLISH, from a source or from our primary. Raises CommandError."""

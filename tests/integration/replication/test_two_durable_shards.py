@@ -211,3 +211,19 @@ def test_a_partial_result_leaves_out_a_slot_that_was_given(handover: Handover) -
     eventually(lambda: search()[0] == 2)
     handover.give()
     assert wait_until(lambda: search()[1:]) == [b"c"]
+
+
+def test_a_targets_successor_does_not_take_the_keys_for_leftovers(handover: Handover) -> None:
+    source, (other, successor) = handover.source, handover.replicas
+    source.call("SET", "b", 1)
+    handover.give()
+    successor.call("DEBUG", "FAULT", "CUT-OFF", 600_000, source.node_id, other.node_id)
+    successor.call("CLUSTER", "FAILOVER", "FORCE")
+    eventually(lambda: successor.call("SET", "a", 1))
+    successor.call("CONFIG", "SET", "min-replicas-acknowledge-timeout", 10)
+    with pytest.raises(Error, match="TRYAGAIN"):
+        successor.call("TRIMSLOTS", "RANGES", 1, SLOT, SLOT)
+    successor.call("CONFIG", "SET", "min-replicas-acknowledge-timeout", 60_000)
+    for node in (successor, handover.target):
+        node.call("DEBUG", "FAULT", "HEAL")
+    assert eventually(lambda: successor.call("MGET", "b")) == [b"1"]
