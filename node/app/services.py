@@ -191,6 +191,9 @@ class Services:
     def _is_moving_slot(self) -> bool:
         return self.migrations is not None and self.migrations.is_holding
 
+    def _hides_keys(self) -> bool:
+        return self.migrations is not None and self.migrations.hides_keys
+
     def _is_exporting(self, slot: int) -> bool:
         return self.migrations is not None and self.migrations.source.moves(slot)
 
@@ -204,10 +207,13 @@ class Services:
     def _has_primary(self) -> bool:
         return not self.replication.is_primary
 
+    def _is_data_dropped(self) -> bool:
+        return self.replication.follower.gave_up_data
+
     def _snapshot_position(self) -> StreamPosition | None:
         if self.cluster is not None:
             self.cluster.sync_slots()
-        return self.replication.position_for_file(is_importing=self.is_importing())
+        return self.replication.position_for_file(hides_keys=self._hides_keys())
 
     def _role_letter(self) -> str:
         if self.as_sentinel:
@@ -325,7 +331,7 @@ class Services:
             snapshots=self.snapshots,
             writer=writer,
             is_importing=self.is_importing,
-            is_data_dropped=lambda: self.replication.follower.gave_up_data,
+            is_data_dropped=self._is_data_dropped,
         )
         self.cron.every_round.append(self.aof.tick)
         self.cron.due_in_s.append(writer.due_in_s)
@@ -335,6 +341,7 @@ class Services:
             position=self._snapshot_position,
             lineage=self.aof.snapshot_lineage,
             is_replica=self._has_primary,
+            is_data_dropped=self._is_data_dropped,
             die=log.die,
         )
         self.loads = RestoreJobs(self.context)
@@ -354,7 +361,7 @@ class Services:
             stream=stream,
             new_client=self.new_client,
             dispatcher=lambda: self.dispatcher,
-            is_importing=self.is_importing,
+            hides_keys=self._hides_keys,
             used_bytes=self.memory.used_bytes,
             hold_writes=partial(self.snapshot_waits.hold_writes, "full sync"),
         )

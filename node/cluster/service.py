@@ -54,6 +54,7 @@ from gossip.state import Backup, ClusterState
 from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.base.faults import Faults
+from node.base.integers import INT64_MAX
 from node.cluster.bus import Bus
 from node.cluster.durability import Durability
 from node.cluster.host import DataHost, count_keys, history_of, linked_keys
@@ -120,6 +121,7 @@ class Cluster:
         self._bus_due_ms = 0  # when the bus must be served without input; 0: never
         self._busy = False
         self._running = False
+        self.started = trio.Event()  # set once nodes.conf has taken effect
         self._put_off: list[Effect] = []
         self._in_round = False
         self._save: Persist | None = None  # this and the next three are effects that wait for `_finish`
@@ -193,6 +195,7 @@ class Cluster:
     def _started(self) -> None:
         self._running, self._loop.bus_handler = True, self
         self.carry_out()
+        self.started.set()
 
     def now_ms(self) -> int:
         """The core's time, which is steady time."""
@@ -453,6 +456,8 @@ class Cluster:
 
     def _follow_core(self) -> list[Effect]:
         """Applies the shard's record, and so CommitRuleChanged; returns the effects that this has caused."""
+        if self._state.me.is_replica and self._replication.is_primary and not self._put_off:
+            self._do(_FOLLOW_NOBODY)
         self._durability.follow()
         return self.core.drain()
 
@@ -493,10 +498,13 @@ class Cluster:
             effects, self._put_off = self._put_off, []
             for effect in effects:
                 self._do(effect)
+            self._clients.unpause(_PROMOTION)
 
     def _do(self, effect: Effect) -> None:
         if isinstance(effect, _UNSETTLING) and self._runs.running is not None:
             self._put_off.append(effect)
+            if isinstance(effect, BecomePrimary):  # the routes lead here already, but no reply is guarded yet
+                self._clients.pause(_PROMOTION, INT64_MAX, all_commands=False, reads=True)
             return
         match effect:
             case DeliverNote(sender=sender, payload=payload, topic=topic):
@@ -634,6 +642,8 @@ class Cluster:
         return view
 
 
+_FOLLOW_NOBODY = FollowPrimary("", "", 0, None)  # until the core knows our primary's address
+_PROMOTION = "promotion"  # the reason of a pause
 _UNSETTLING = (FollowPrimary, BecomePrimary, StartHistory, SlotsLost, FlushAll)
 _OF_FILES = (directives.APPENDONLY, directives.APPENDFSYNC, directives.NO_APPENDFSYNC_ON_REWRITE)
 

@@ -225,6 +225,11 @@ cdef class ScriptCalls(Commands):
                 return 0
             if run.is_full and flags & DENYOOM:
                 return call.reply_error(b"OOM command not allowed when used memory > 'maxmemory'.")
+        if self._state.holds != NULL and not call.command.has_keys:
+            ensure_node_lock()
+            with gil:
+                if self.deps.sweeps_undecided(run.client, call.command):
+                    return call.fail(_in_script(b"TRYAGAIN", call.command))
         if is_parallel:
             self._acquire_locks(run, call)
         return self._route(run, call) if self._dispatcher.checks.is_clustered and call.command.has_keys and not call.error.size else 0
@@ -241,15 +246,15 @@ cdef class ScriptCalls(Commands):
         cdef bint is_served = bytearray_data(run.client.served)[call.slot] == SERVED
         # With a record, a key that the script has not declared may be in flight, or on the other side of an open slot.
         cdef bint is_unchecked = not is_served and self._dispatcher.effects.guard.is_on and not _declares_keys(run, call)
+        if not is_served and self._dispatcher.checks.route(call, call.slot, call.slot == run.slot and not is_unchecked):
+            with gil:
+                return call.fail(_in_script(call.error.start[:call.error.size], call.command))
         if self._state.holds != NULL and self._state.holds[call.slot] and (is_unchecked or run.slot not in (NO_SLOT, call.slot)):
             if call.command.flags & WRITE:  # the script could not wait for what it did not name
                 with gil:
                     return call.fail(_in_script(b"TRYAGAIN", call.command))
         if self._state.is_reserved(call.slot, call.command.flags & WRITE):
             return call.reply_error(b"ERR Script attempted to access an undeclared key that a transaction across shards has reserved")
-        if not is_served and self._dispatcher.checks.route(call, call.slot, call.slot == run.slot and not is_unchecked):
-            with gil:
-                return call.fail(_in_script(call.error.start[:call.error.size], call.command))
         if run.flags != UNDECLARED and not run.flags & ALLOW_CROSS_SLOT_KEYS:
             if run.slot != NO_SLOT and run.slot != call.slot:
                 return call.reply_error(b"ERR Script attempted to access keys that do not hash to the same slot")

@@ -96,8 +96,10 @@ class Migrations:
         self._replication = replication
         self._cluster = cluster
         self._nursery: trio.Nursery | None = None
+        self._shard_slots = SlotSet()
         propagate = propagation.propagate
         slot_pause = self._slot_pause = SlotPause(context.server_state, context.clients.end_block)
+        slot_pause.on_reads_held.append(self.end_watches)
         cleanup = self._slot_cleanup = SlotCleanup(context.databases, propagate)
         jobs = self.jobs = MigrationJobs(context.config, context.log, context.clock.update)
         feed = ChangeFeed(propagation.sinks, table, context.databases)
@@ -115,7 +117,7 @@ class Migrations:
             peers=peers,
             start=self.start,
         )
-        self.recorded = RecordedMoves(context, cluster, slot_pause, watches, self.start)
+        self.recorded = RecordedMoves(context, cluster, slot_pause, self.start)
         self.source = MigrationSource(
             context,
             cluster=cluster,
@@ -191,6 +193,7 @@ class Migrations:
                 while self._slot_cleanup.work(SLICE_S):
                     await trio.sleep(0)
                 self.exported_slots.announce()
+                self._replication.primary.start_waiting()
 
     def start(self, task: Callable[[], Awaitable[None]]) -> None:
         """Starts a task for one migration in this service's nursery."""
@@ -205,6 +208,14 @@ class Migrations:
         return self.target.is_staging or self.tracking.is_staging
 
     @property
+    def hides_keys(self) -> bool:
+        """Whether replicas have keys that a snapshot would lack: staged ones, or those still to be deleted.
+
+        A node that continued the stream from such a snapshot would never delete them.
+        """
+        return self.is_staging or bool(self._slot_cleanup.count)
+
+    @property
     def is_holding(self) -> bool:
         """Whether a slot is changing hands right now, so that its keys must not change."""
         return self._slot_pause.is_on
@@ -215,7 +226,8 @@ class Migrations:
         """Blocks requests for slots whose owner is about to change."""
         if isinstance(command, CombinedCommand) and command.has_keyless_script:
             slots = [*slots, -1]  # the script may write to any slot
-        return next(filter(None, (self._slot_pause.check(client, command, slot) for slot in slots)), None)
+        block = next(filter(None, (self._slot_pause.check(client, command, slot) for slot in slots)), None)
+        return block or self.recorded.hold_sweep(client, command)
 
     def establish(self, client: Client, args: list[bytes]) -> bytes | Block:
         """ESTABLISH, from a source or from our primary. Raises CommandError."""
@@ -270,6 +282,8 @@ class Migrations:
             raise CommandError(
                 b"TRYAGAIN Old keys of slot %d are still being compared with those of its owner" % slot
             )
+        if self._replication.is_primary and (self.tracking.stages(slot) or self.target.deletes(slot)):
+            raise CommandError(b"TRYAGAIN An interrupted import of slot %d is still being resolved" % slot)
 
     def info(self) -> Sources:
         """The fields of INFO stats."""
@@ -285,12 +299,20 @@ class Migrations:
 
         Runs as one of the core's effects, so it must not call `order`.
         """
+        primary = self._cluster.core.state.my_primary
+        before, self._shard_slots = self._shard_slots, SlotSet() if primary is None else primary.slots
+        self.end_watches(before - self._shard_slots)
         self.recorded.routes_changed()
         self.key_moves.routes_changed()
         self.source.routes_changed()
         self.target.routes_changed()
         if self._slot_cleanup.count:
             self._slot_cleanup.finish(self._cluster.core.state.me.slots)
+
+    def end_watches(self, slots: SlotSet) -> None:
+        """Call as soon as the keys of these slots can change on another shard, where no WATCH sees it."""
+        if slots:
+            self._watches.touch_slots(slots)
 
     def slots_lost(self, slots: SlotSet) -> None:
         if dropped := self._slot_cleanup.take(slots):
