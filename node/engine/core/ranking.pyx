@@ -23,7 +23,6 @@ from node.engine.core.table cimport put_back, record_at
 cdef enum:
     CHUNK_ENTRIES = 512
     HALF_ENTRIES = 256
-    FILLED_ENTRIES = 384  # per chunk, in a bulk load
     JOIN_BELOW = 128
     CLOSED_CHUNKS = 256  # freed per step
     SPARE_ENTRIES = 8  # a chunk grows by a quarter plus this many
@@ -50,7 +49,7 @@ cdef void add_entry(Ranking* ranking, char* record, double score) noexcept nogil
     _seek(ranking, score, key_of(record), key_bytes(record), &position)
     if ranking.chunks[position.chunk].count == CHUNK_ENTRIES:
         if position.at == CHUNK_ENTRIES:  # after all others
-            _new_chunk(ranking, position.chunk + 1, HALF_ENTRIES)
+            _new_chunk(ranking, position.chunk + 1, _capacity_for(min(ranking.count >> 5, HALF_ENTRIES)))
             position.chunk, position.at = position.chunk + 1, 0
         else:
             _split(ranking, position.chunk)
@@ -147,12 +146,12 @@ cdef void locate(const Ranking* ranking, Py_ssize_t rank, Position* position) no
 
 
 cdef void fill(Ranking* ranking, const Entry* entries, Py_ssize_t count) noexcept nogil:
-    """Loads sorted entries into an empty ranking. It gets no spare capacity, which its original may not have had."""
+    """Loads sorted entries into an empty ranking. It gets the chunks that adding them in order would give it."""
     cdef Py_ssize_t done = 0, size
     cdef Chunk* chunk
     while done < count:
-        size = min(count - done, FILLED_ENTRIES)
-        _new_chunk(ranking, ranking.size, size)
+        size = min(count - done, CHUNK_ENTRIES)
+        _new_chunk(ranking, ranking.size, _capacity_for(size))
         chunk = &ranking.chunks[ranking.size - 1]
         memcpy(chunk.memory, entries + done, size * sizeof(Entry))
         chunk.count = <uint16_t> size
@@ -221,6 +220,14 @@ cdef void defragment_ranked(Ranking* ranking, uint64_t* entry, double score) noe
 # Chunks
 
 
+cdef size_t _capacity_for(size_t count) noexcept nogil:
+    """The smallest of a fixed series, so that a chunk's size does not depend on how it was filled."""
+    cdef size_t capacity = SPARE_ENTRIES
+    while capacity < count:
+        capacity += (capacity >> 2) + SPARE_ENTRIES
+    return min(capacity, <size_t> CHUNK_ENTRIES)
+
+
 cdef void _seek(const Ranking* ranking, double score, const char* member, size_t size, Position* position) noexcept nogil:
     """Finds an entry's position, or where it would be inserted. There must be at least one chunk."""
     cdef Py_ssize_t low = 0, high = ranking.size - 1, middle
@@ -254,7 +261,7 @@ cdef void _open(Chunk* chunk, Py_ssize_t position) noexcept nogil:
         memmove(entries_of(chunk), entries_of(chunk) + 1, position * sizeof(Entry))
     else:
         if chunk.count == chunk.capacity:
-            capacity = min(chunk.capacity + (chunk.capacity >> 2) + SPARE_ENTRIES, CHUNK_ENTRIES)
+            capacity = _capacity_for(chunk.count + 1)
             chunk.memory = <Entry*> resized(chunk.memory, capacity * sizeof(Entry))
             chunk.capacity = <uint16_t> capacity
         memmove(entries_of(chunk) + position + 1, entries_of(chunk) + position, (chunk.count - position) * sizeof(Entry))
@@ -276,7 +283,7 @@ cdef void _new_chunk(Ranking* ranking, Py_ssize_t at, size_t capacity) noexcept 
 
 cdef void _split(Ranking* ranking, Py_ssize_t at) noexcept nogil:
     """Moves the upper half of a full chunk to a new one."""
-    cdef size_t capacity = HALF_ENTRIES + HALF_ENTRIES // 4
+    cdef size_t capacity = _capacity_for(HALF_ENTRIES + SPARE_ENTRIES)
     cdef Chunk* chunk
     _new_chunk(ranking, at + 1, capacity)
     chunk = &ranking.chunks[at]

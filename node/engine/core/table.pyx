@@ -7,6 +7,9 @@ keys, and SCAN can walk over hashes.
 
 Within a bucket an entry is at the index that the 16 highest bits of the hash give it, or behind. These bits are kept in the
 entry above the record's address, so a record is seldom looked at in vain, and growing or removing looks at none.
+
+Capacities come from a fixed series. A bucket that is loaded, grown or split gets the smallest that holds its keys. So a
+copy of a table is no larger than its original, however each was built, unless its keys fall into buckets differently.
 """
 
 from libc.stdint cimport uint32_t, uint64_t
@@ -24,13 +27,10 @@ from node.engine.core.records cimport (
 cdef enum:
     SPLIT_KEYS = 1024  # a bucket with more is split
     JOIN_KEYS = 512  # two that have no more together are joined
-    EXPECTED_KEYS = 900  # of buckets that get so many on average next to none is split
     FIRST_POSITIONS = 5  # with the headers, exactly 64 bytes
     HEAD_BYTES = 16  # of a bucket
     DEPTH_MAX = 24  # keys whose hashes share more bits than this are left together
     AHEAD = 8  # cells whose records a walk fetches from memory before it comes to them
-
-BUCKET_KEYS = SPLIT_KEYS
 
 
 cdef void* _allocate(Table* table, size_t size) noexcept nogil:
@@ -97,8 +97,22 @@ cdef void _remove(Bucket* bucket, size_t gap) noexcept nogil:
     bucket.count -= 1
 
 
-cdef inline uint32_t _capacity_for(uint32_t count) noexcept nogil:
-    return count + (count >> 1) + 2
+cdef inline uint32_t _cells_for(uint32_t count, uint32_t depth) noexcept nogil:
+    """A bucket with so many keys takes another only if it has more cells than this. Large tables keep more of them empty."""
+    return count + (count >> (2 if depth else 3)) + 1
+
+
+cdef inline bint _is_full(const Bucket* bucket) noexcept nogil:
+    return _cells_for(bucket.count, bucket.depth) >= bucket.capacity
+
+
+cdef uint32_t _capacity_for(uint32_t count, uint32_t depth) noexcept nogil:
+    """Each capacity of the series is about a third above the last."""
+    cdef uint32_t capacity = FIRST_POSITIONS, overflowing
+    while count and _cells_for(count - 1, depth) >= capacity:
+        overflowing = capacity - (capacity - 1) // 9
+        capacity = overflowing + (overflowing >> 1) + 2
+    return capacity
 
 
 cdef void open_table(Table* table) noexcept nogil:
@@ -112,15 +126,16 @@ cdef void open_table(Table* table) noexcept nogil:
 
 
 cdef void expect_keys(Table* table, size_t count) noexcept nogil:
-    """Gives a new table capacity for so many keys, so that it need not grow while they come, and little more."""
+    """Gives a new table the capacity that so many keys will need at least, so that it seldom grows while they come."""
     cdef size_t index
-    while count >> table.depth > EXPECTED_KEYS and table.depth < DEPTH_MAX:
+    if count > SPLIT_KEYS:
+        count -= count >> 4  # some buckets get fewer than their share
+    while count >> table.depth > SPLIT_KEYS and table.depth < DEPTH_MAX:
         table.depth += 1
     _free(table, table.only)
     if table.depth:
         table.directory = <Bucket**> _allocate(table, sizeof(Bucket*) << table.depth)
-    count >>= table.depth
-    table.positions_max = max(<uint32_t> (count + (count >> 2) + 2), <uint32_t> FIRST_POSITIONS)
+    table.positions_max = _capacity_for(<uint32_t> (count >> table.depth), table.depth)
     for index in range(<size_t> 1 << table.depth):
         table.directory[index] = _new_bucket(table, table.positions_max, table.depth)
 
@@ -199,8 +214,8 @@ cdef uint64_t* insert(Table* table, char* record, uint64_t hashed) noexcept nogi
             _split(table, index)
             index = hashed & ((<uint64_t> 1 << table.depth) - 1)
             bucket = table.directory[index]
-    if bucket.count + (bucket.count >> 3) + 1 >= bucket.capacity:
-        _resize(table, index, _capacity_for(bucket.count + 1))
+    if _is_full(bucket):
+        _resize(table, index, _capacity_for(bucket.count + 1, bucket.depth))
         bucket = table.directory[index]
     table.count += 1
     return _put(bucket, <uint64_t> record | (hashed >> TAG_SHIFT << TAG_SHIFT) | table.mark)
@@ -252,7 +267,7 @@ cdef char* take(Table* table, const char* key, size_t size, uint64_t hashed) noe
     _remove(bucket, entry - bucket.entries)
     table.count -= 1
     if bucket.count * 4 < bucket.capacity and bucket.capacity > FIRST_POSITIONS:
-        _resize(table, index, _capacity_for(bucket.count))
+        _resize(table, index, _capacity_for(bucket.count + (bucket.count >> 2), bucket.depth))
         _join(table, index)
     return record
 
@@ -415,8 +430,8 @@ cdef void _split(Table* table, size_t index) noexcept nogil:
     cdef uint32_t depth = bucket.depth
     cdef size_t size, at
     cdef Bucket** directory
-    cdef Bucket* low
-    cdef Bucket* high
+    cdef (Bucket*)[2] halves
+    cdef Bucket** half
     cdef char* record
     if depth == <uint32_t> table.depth:
         size = <size_t> 1 << table.depth
@@ -427,19 +442,21 @@ cdef void _split(Table* table, size_t index) noexcept nogil:
             _free(table, table.directory)
         table.directory = directory
         table.depth += 1
-    low = _new_bucket(table, _capacity_for(bucket.count), depth + 1)
-    high = _new_bucket(table, _capacity_for(bucket.count), depth + 1)
+    for at in range(2):
+        halves[at] = _new_bucket(table, _capacity_for(bucket.count // 2, depth + 1), depth + 1)
     for at in range(bucket.capacity):
+        if at + AHEAD < bucket.capacity:
+            prefetch(record_at(&bucket.entries[at + AHEAD]))
         if bucket.entries[at]:
             record = record_at(&bucket.entries[at])
-            if hash_of(key_of(record), key_bytes(record)) >> depth & 1:
-                _put(high, bucket.entries[at])
-            else:
-                _put(low, bucket.entries[at])
+            half = &halves[hash_of(key_of(record), key_bytes(record)) >> depth & 1]
+            if _is_full(half[0]):
+                half[0] = _resized(table, half[0], _capacity_for(half[0].count + 1, depth + 1))
+            _put(half[0], bucket.entries[at])
     _free(table, bucket)
     index &= (<size_t> 1 << depth) - 1
-    _point(table, index, depth + 1, low)
-    _point(table, index | <size_t> 1 << depth, depth + 1, high)
+    _point(table, index, depth + 1, halves[0])
+    _point(table, index | <size_t> 1 << depth, depth + 1, halves[1])
 
 
 cdef void _join(Table* table, size_t index) noexcept nogil:
@@ -453,7 +470,7 @@ cdef void _join(Table* table, size_t index) noexcept nogil:
         other = table.directory[index ^ (<size_t> 1 << (mine.depth - 1))]
         if other.depth != mine.depth or mine.count + other.count > JOIN_KEYS:
             return
-        joined = _new_bucket(table, _capacity_for(mine.count + other.count), mine.depth - 1)
+        joined = _new_bucket(table, _capacity_for(mine.count + other.count, mine.depth - 1), mine.depth - 1)
         for at in range(mine.capacity):
             if mine.entries[at]:
                 _put(joined, mine.entries[at])
