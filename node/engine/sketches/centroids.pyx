@@ -2,8 +2,9 @@
 """The t-digest: a distribution as centroids, each a mean with a weight. They are small at both ends.
 
 An observation is appended as a centroid of weight 1. When the array is full it is sorted, and neighbours are merged.
-Nothing else merges them, so the data depends only on the writes. A read uses a *summary*: a merged copy that is kept
-until the next write. Merging twice changes nothing, so a digest that Redis saved, which is merged, gives its answers.
+Nothing else merges them, so the data depends only on the writes. A read uses a *summary*: a merged copy. It is kept until the
+next write if it fits into the unused end of the array, and else only for one command, so reading takes no memory.
+Merging twice changes nothing, so a digest that Redis saved, which is merged, gives its answers.
 
 Source: Dunning and Ertl, "Computing Extremely Accurate Quantiles Using t-Digests" (2019).
 """
@@ -38,7 +39,6 @@ cdef void empty_digest(Digest* digest) noexcept nogil:
     digest.least, digest.greatest, digest.weight = DBL_MAX, -DBL_MAX, 0
     digest.compressions = digest.count = digest.sorted = digest.summarised = 0
     resize_part(&digest.base, CENTROIDS, 0)
-    resize_part(&digest.base, SUMMARY, 0)
 
 
 # Sorting and merging
@@ -137,15 +137,30 @@ cdef void add_centroid(Digest* digest, double mean, double weight) noexcept nogi
     digest.least, digest.greatest, digest.summarised = min(digest.least, mean), max(digest.greatest, mean), 0
 
 
+cdef inline Point* _points(Digest* digest) noexcept nogil:
+    if digest.base.parts[SUMMARY].size:
+        return <Point*> digest.base.parts[SUMMARY].data
+    return <Point*> (centroids_of(digest) + digest.count)
+
+
+cdef void end_reading(Digest* digest) noexcept nogil:
+    """Drops a summary that has memory of its own."""
+    if digest.base.parts[SUMMARY].size:
+        resize_part(&digest.base, SUMMARY, 0)
+        digest.summarised = 0
+
+
 cdef const Point* _summary(Digest* digest) noexcept nogil:
     cdef double before = 0
     cdef size_t at
     if digest.summarised:
-        return <Point*> digest.base.parts[SUMMARY].data
+        return _points(digest)
     sort_centroids(digest)
     cdef Centroid* merged = <Centroid*> allocate(digest.count * sizeof(Centroid))
     digest.summarised = _merge(digest, merged)
-    cdef Point* points = <Point*> resize_part(&digest.base, SUMMARY, digest.summarised * sizeof(Point))
+    if digest.count * sizeof(Centroid) + digest.summarised * sizeof(Point) > digest.base.parts[CENTROIDS].size:
+        resize_part(&digest.base, SUMMARY, digest.summarised * sizeof(Point))
+    cdef Point* points = _points(digest)
     for at in range(digest.summarised):
         points[at] = Point(merged[at].mean, merged[at].weight, before)
         before += merged[at].weight
@@ -161,6 +176,7 @@ cdef void add_digest(Digest* digest, Digest* other) noexcept nogil:
     cdef const Point* points = _summary(other)
     for at in range(other.summarised):
         add_centroid(digest, points[at].mean, points[at].weight)
+    end_reading(other)
     digest.least, digest.greatest = min(digest.least, other.least), max(digest.greatest, other.greatest)
 
 

@@ -8,7 +8,9 @@ from node.engine.core.doubles cimport parse_double
 from node.engine.core.values cimport release
 from node.engine.replies cimport reply_map
 from node.engine.request cimport Key, Request
-from node.engine.sketches.centroids cimport add_centroid, add_digest, empty_digest, mean_between, new_digest, rank_of, value_at
+from node.engine.sketches.centroids cimport (
+    add_centroid, add_digest, empty_digest, end_reading, mean_between, new_digest, rank_of, value_at,
+)
 from node.engine.sketches.common cimport (
     DELETES, INSERTS, MERGES, READS, SLOW, create, declare, demand, integer_in, is_free, is_quick, reject_arity, reply_changed,
     reply_field, sketch_at,
@@ -160,11 +162,13 @@ cdef int tdigest_merge(Request request) noexcept nogil:
 cdef int _reply_estimates(Request request, Estimate estimate) noexcept nogil:
     cdef Digest* digest = _read(request)
     cdef int arg = 2
-    if digest != NULL:
-        request.reply_length(c"*", request.argc - 2)
+    if digest == NULL:
+        return 0
+    request.reply_length(c"*", request.argc - 2)
     while arg < request.argc and not request.error.size:
         estimate(request, digest, arg)
         arg += 1
+    end_reading(digest)
     return 0
 
 
@@ -272,7 +276,9 @@ cdef int tdigest_trimmed_mean(Request request) noexcept nogil:
     if low >= high:
         return request.reply_error(b"ERR T-Digest: low_cut_percentile should be lower than high_cut_percentile")
     low, high = floor(low * digest.weight), ceil(high * digest.weight)
-    return request.reply_double(mean_between(digest, low, high) if low < high else NAN)
+    request.reply_double(mean_between(digest, low, high) if low < high else NAN)
+    end_reading(digest)
+    return 0
 
 
 cdef int tdigest_info(Request request) noexcept nogil:
@@ -297,7 +303,7 @@ cdef int tdigest_info(Request request) noexcept nogil:
     return 0
 
 
-cdef const char* EACH = b"O(N*log(C)), N: arguments, C: compression; O(C) more after a write"
+cdef const char* EACH = b"O(C+N*log(C)), N: arguments, C: compression"
 cdef const char* ALL = b"O(C), C: compression"
 declare(tdigest_create, b"TDIGEST.CREATE", -2, INSERTS, b"O(1)", b"Creates an empty t-digest.")
 declare(tdigest_reset, b"TDIGEST.RESET", 2, DELETES, b"O(1)", b"Removes all observations from a t-digest.")
