@@ -263,8 +263,14 @@ cdef bint put_sample(Series* series, Sample sample, int policy) noexcept nogil:
     return True
 
 
+cdef Chunk* _fitted(Chunk* chunk) noexcept nogil:
+    """Releases the spare capacity of a chunk."""
+    chunk.capacity = (chunk.bits + 7) // 8
+    return <Chunk*> resized(chunk, chunk_memory(chunk))
+
+
 cdef void _remove_within(Series* series, size_t index, int64_t low, int64_t high) noexcept nogil:
-    cdef size_t count = series.chunks[index].count
+    cdef size_t at, count = series.chunks[index].count, later_chunks = series.chunk_count - index - 1
     cdef Sample* samples = _decoded(series.chunks[index], 0)
     cdef size_t first = _sample_from(samples, count, low), end = first
     while end < count and samples[end].time <= high:
@@ -272,6 +278,8 @@ cdef void _remove_within(Series* series, size_t index, int64_t low, int64_t high
     if first < end:
         memmove(samples + first, samples + end, (count - end) * sizeof(Sample))
         _replace_chunk(series, index, samples, count - (end - first))
+        for at in range(index, series.chunk_count - later_chunks):
+            series.chunks[at] = _fitted(series.chunks[at])
     free(samples)
 
 

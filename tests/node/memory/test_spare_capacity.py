@@ -1,0 +1,47 @@
+"""A value's size does not depend on how it was built, and reading it adds nothing."""
+
+from __future__ import annotations
+
+import pytest
+
+
+def size(client, key: str) -> int:
+    return client.call("MEMORY", "USAGE", key, "SAMPLES", 0)
+
+
+def copy(client) -> None:
+    client.call("RESTORE", "b", 0, client.call("DUMP", "a"))
+
+
+@pytest.mark.parametrize("count", [520, 600, 1030, 2100])
+@pytest.mark.parametrize(("command", "repeats"), [("SADD", 1), ("HSET", 2), ("ZADD", 2)])
+def test_a_collection_is_as_large_from_commands_as_from_a_payload(client, command, repeats, count):
+    client.call(command, "a", *(f"{number}.5" for number in range(count) for _ in range(repeats)))
+    copy(client)
+    assert size(client, "a") == pytest.approx(size(client, "b"), rel=0.02)
+
+
+@pytest.mark.parametrize("count", [1, 8, 300, 609, 700])
+def test_reading_a_digest_takes_no_memory(client, count):
+    client.call("TDIGEST.CREATE", "a")
+    client.call("TDIGEST.ADD", "a", *range(count))
+    copy(client)
+    before = [size(client, key) for key in "ab"]
+    for name, *args in [("QUANTILE", 0.5, 0.9), ("TRIMMED_MEAN", 0.1, 0.8), ("RANK", 5), ("CDF", 1)]:
+        first, second = (client.call(f"TDIGEST.{name}", key, *args) for key in "ab")
+        assert first == second
+        assert [size(client, key) for key in "ab"] == before
+    client.call("TDIGEST.MERGE", "c", 2, "a", "b")
+    assert [size(client, key) for key in "ab"] == before
+
+
+@pytest.mark.parametrize("encoding", ["COMPRESSED", "UNCOMPRESSED"])
+def test_deleting_a_sample_adds_only_its_gap(client, encoding):
+    client.call("TS.CREATE", "a", "ENCODING", encoding)
+    client.call("TS.MADD", *(each for number in range(150) for each in ("a", number * 1000, number / 7)))
+    copy(client)
+    before = size(client, "b")
+    assert client.call("TS.DEL", "b", 5000, 5000) == 1
+    assert size(client, "b") <= before + 4
+    client.call("TS.ADD", "b", 150_000, 1)
+    assert client.call("TS.RANGE", "b", 6000, "+")[:-1] == client.call("TS.RANGE", "a", 6000, "+")
