@@ -8,6 +8,7 @@ declares such a command (node.registry.spec). Python code can call it like a han
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
 
+from node.engine.core.records cimport HAS_LRU
 from node.engine.keyspace.database cimport Keyspace
 from node.engine.permissions cimport PermissionCache
 from node.engine.request cimport NOT_REWRITTEN, borrow_db, borrow_permissions
@@ -60,6 +61,7 @@ cdef Request run_args(EngineHandler command, client, list argv):
     borrow_permissions(request, permissions)
     request.now_ms, request.version = client.now_ms, client.reply.version
     request.out_bytes, request.in_unit, request.from_primary = 0, client.in_unit, client.from_primary
+    request.lru_flag = HAS_LRU if db.uses.observed else 0
     request.follow(client.changes)
     request.run(command.run)
     request.drop_lists()

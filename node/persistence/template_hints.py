@@ -1,11 +1,14 @@
 """Lists the templates of hashes in snapshots, so that loaded hashes share their names as the originals did.
 
-Each is an aux field, which other servers ignore. The hashes themselves are complete without them.
+Each is an aux field, or annotations in an AOF of commands. Other servers ignore both, and the hashes
+themselves are complete without them.
 """
 
 from __future__ import annotations
 
+from binascii import hexlify, unhexlify
 from collections.abc import Iterator
+from contextlib import suppress
 
 from node.base.state import ServerState, StateFlag
 from node.engine.core import templates
@@ -14,6 +17,8 @@ from node.formats.rdb.foreign import BEFORE_KEYS
 from node.formats.rdb.primitives import RdbDialect
 
 TEMPLATE_FIELD = b"shoal-template"
+_TAG = b"TEMPLATE:"  # then a piece of its names in hexadecimal; an empty piece ends them
+_PIECE_BYTES = 480  # Redis reads annotations of up to 1 KB
 
 
 class TemplateHints:
@@ -34,4 +39,24 @@ class TemplateHints:
         return (writer.aux(TEMPLATE_FIELD, names) for names in in_use)
 
     def saved_commands(self) -> Iterator[bytes]:
-        return iter(())
+        return map(_annotations, templates.in_use())
+
+
+def _annotations(names: bytes) -> bytes:
+    pieces = [names[at : at + _PIECE_BYTES] for at in range(0, len(names), _PIECE_BYTES)]
+    return b"".join(b"#%b%b\r\n" % (_TAG, hexlify(piece)) for piece in [*pieces, b""])
+
+
+class TemplateAnnotations:
+    """Creates the templates that an AOF lists. A damaged one is ignored."""
+
+    def __init__(self) -> None:
+        self._digits = bytearray()
+
+    def note(self, annotation: bytes) -> None:
+        if annotation == _TAG:
+            with suppress(ValueError):
+                templates.adopt(unhexlify(self._digits))
+            self._digits.clear()
+        elif annotation.startswith(_TAG):
+            self._digits += annotation.removeprefix(_TAG)

@@ -122,6 +122,8 @@ class Import:
             arg = argv[2].upper()
             if arg == b"SNAPSHOT-EOF" and self.staging.count and self._node.out_of_memory():
                 self.fail(OUT_OF_MEMORY)
+            elif protocol.is_template_hint(argv) and self._takes_data:
+                self.staging.adopt_template(argv)
             else:
                 self._heard(arg, argv[3:])
         elif not (self.job.ended or self.is_published) and self.job.state is not MigrationState.CLEANING_UP:

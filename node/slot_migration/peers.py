@@ -32,6 +32,11 @@ class Peers:
     def member(self, node_id: str) -> Member | None:
         return self._cluster.core.state.members.get(node_id)
 
+    def is_redis(self, node_id: str) -> bool:
+        """Whether a node runs Redis 8, which alone has a secret."""
+        member = self.member(node_id)
+        return member is not None and bool(member.secret)
+
     def credentials(self) -> list[bytes]:
         """The AUTH command; empty without a password."""
         user, password = self._config[directives.MASTERUSER], self._config[directives.MASTERAUTH]
@@ -90,8 +95,7 @@ class Peers:
 
     async def _ask_redis(self, node_id: str, *args: bytes) -> Reply | None:
         """Like `_ask_target`, but None for Shoal and Valkey, which fail an import that they cannot apply."""
-        member = self.member(node_id)
-        return await self._ask_target(node_id, *args) if member is not None and member.secret else None
+        return await self._ask_target(node_id, *args) if self.is_redis(node_id) else None
 
     async def reader(self, node_id: str) -> RdbDialect:
         """The format that a node reads. A node that does not say is sent everything, and may refuse it."""
@@ -132,8 +136,7 @@ class Peers:
         """Whether a source has granted this migration's slots and still holds back requests for them; None
         if it does not answer.
         """
-        member = self.member(node_id)
-        if member is not None and member.secret:
+        if self.is_redis(node_id):
             jobs = await self.ask(node_id, b"CLUSTER", b"MIGRATION", b"STATUS", b"ID", name)
             granted = b"stream-eof"
         else:

@@ -24,6 +24,10 @@ some subcommands. An end that has received `shoal-1` from the other may use
     … DECLINED <round>              it has not taken over, and will not on this grant
     … RESUMED <round>               the source has abandoned the pause; another will follow
 
+In the snapshot for a Shoal target, which passes it on to its replicas:
+
+    … CAPA shoal-template <names>   the field names that later hashes share (`node.engine.core.templates`)
+
 Between shards with records (`gossip.durable.moves`), in Redis's protocol too:
 
     … CAPA shoal-record             from the target, before it asks for the slots
@@ -47,11 +51,12 @@ from gossip.slots import SLOT_COUNT, SlotSet
 from node.base.errors import CommandError
 from node.base.integers import parse_integer
 from node.registry.args import SYNTAX
-from node.resp.encode import command
+from node.resp.encode import bulk, command
 from node.slot_migration.job import MigrationJob
 
 CAPABILITY = b"shoal-1"
 HAS_RECORD = b"shoal-record"
+TEMPLATE = b"shoal-template"
 NAME_BYTES = 40
 _PREFIX = [b"CLUSTER", b"SYNCSLOTS"]
 
@@ -59,6 +64,15 @@ _PREFIX = [b"CLUSTER", b"SYNCSLOTS"]
 def message(*args: bytes) -> bytes:
     """A SYNCSLOTS message, encoded."""
     return command([*_PREFIX, *args])
+
+
+def template_hint() -> bytes:
+    """The encoded message that announces a template, without its names."""
+    return message(b"CAPA", TEMPLATE, b"").removesuffix(bulk(b""))
+
+
+def is_template_hint(args: list[bytes]) -> bool:
+    return args[2:-1] == [b"CAPA", TEMPLATE]
 
 
 def establish_args(job: MigrationJob) -> list[bytes]:

@@ -14,13 +14,14 @@ from node.persistence.snapshot import Snapshots
 from node.slot_migration.export import Export, MigrationFailed
 from node.slot_migration.feed import ChangeFeed, SupportedCommands, select
 from node.slot_migration.peers import Peers
+from node.slot_migration.protocol import template_hint
 
 SNAPSHOT_KIND = "migration"
 
 
-def slots_content(slots: SlotSet, dialect: RdbDialect) -> Content:
+def slots_content(slots: SlotSet, dialect: RdbDialect, hint: bytes = b"") -> Content:
     """The commands that recreate the keys of these slots. They end in database 0, where the changes begin."""
-    return Content(head=iter(()), encoder=CommandEncoder(dialect), tail=iter([select(0)]), slots=slots)
+    return Content(head=iter(()), encoder=CommandEncoder(dialect, hint), tail=iter([select(0)]), slots=slots)
 
 
 class Snapshotter:
@@ -49,12 +50,14 @@ class Snapshotter:
             )
         dialect = await self._peers.reader(job.target)
         names = await self._peers.known_commands(job.target)
+        is_shoal = dialect is RdbDialect.REDIS and not self._peers.is_redis(job.target)
+        hint = template_hint() if is_shoal else b""
         if self._snapshots.kind:
             self._log.notice(f"Slot migration {job.label} is waiting for another snapshot to end.")
         await self._snapshots.idle()
         if job.ended:  # after this task was woken, and before it ran
             raise MigrationFailed(job.message)
-        snapshot = self._snapshots.start(SNAPSHOT_KIND, slots_content(slots, dialect), is_retried=False)
+        snapshot = self._snapshots.start(SNAPSHOT_KIND, slots_content(slots, dialect, hint), is_retried=False)
         try:
             supported = SupportedCommands(names, export.lacks) if names else None
             self._feed.begin(slots, export.feed, dialect, supported)

@@ -19,6 +19,7 @@ from node.base.integers import parse_integer
 from node.client.client import Client
 from node.dataset.changes import Changes
 from node.dataset.database import Database, Policy
+from node.engine.core import templates
 from node.registry.command import Command
 from node.registry.registry import CommandTable
 from node.slot_migration.feed import slots_of
@@ -52,7 +53,7 @@ class Staging:
         self.slots = slots
         self.databases = [each.empty_copy(changes, policy) for each in live]
         for database in self.databases:
-            database.databases = self.databases
+            database.databases, database.uses = self.databases, live[0].uses
         self._live = live
         self._changes = changes
         self._table = table
@@ -97,6 +98,11 @@ class Staging:
         """Runs the leading `requests` that do not need the full `apply`; returns how many."""
         source = self._source_like(client, client.db)
         return run_ordinary(requests, self._fast, self._served, source, self._propagate)
+
+    def adopt_template(self, hint: list[bytes]) -> None:
+        """Creates the template that the source announces, and passes the message on."""
+        templates.adopt(hint[-1])
+        self._propagate(0, hint)
 
     def _source_like(self, client: Client, db: Database) -> Client:
         source, index = self._source, db.index

@@ -126,3 +126,14 @@ def test_a_large_request_that_was_served_is_not_counted_beside_its_value(ready_n
         hiredis.pack_command(("SET", "k", b"x" * 4 * MB)) + hiredis.pack_command(("SET", "small", "v"))
     )
     assert [client.reply(), client.reply()] == [b"OK", b"OK"]
+
+
+@pytest.mark.extended
+def test_reading_an_imported_key_takes_no_memory(new_cluster):
+    cluster = new_cluster(2, {"maxmemory-policy": "allkeys-lru"})
+    source, target = cluster.primaries
+    source.call("SET", "b", "a short value")
+    cluster.reshard([source.call("CLUSTER", "KEYSLOT", "b")], to=target)
+    size = target.call("MEMORY", "USAGE", "b")
+    target.call("GET", "b")
+    assert target.call("MEMORY", "USAGE", "b") == size

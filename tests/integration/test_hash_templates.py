@@ -8,9 +8,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import hiredis
 import pytest
-import redis
 
 from gossip.slots import key_slot
+from shoal.testing import Cluster, Node
 from waiting import wait_until
 
 FIELDS = {b"name": b"Ada", b"visits": b"7", b"token": b"t" * 100}
@@ -42,14 +42,23 @@ def test_after_a_full_sync_and_a_reload(ready_node):
 
 
 @pytest.mark.extended
-def test_after_a_slot_migration(new_cluster):
-    one, other = new_cluster(2).primaries
-    with redis.Redis(one.host, one.port) as source, redis.Redis(other.host, other.port) as target:
-        fill(source.execute_command)
-        slot, target_id = key_slot(b"b"), target.execute_command("CLUSTER", "MYID")
-        source.execute_command("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", slot, slot, "NODE", target_id)
-        wait_until(lambda: usage(source.execute_command)[1] == 0)
-        assert usage(target.execute_command)[1] > 80
+def test_after_a_slot_migration():
+    with Cluster(shards=2, replicas=1) as cluster:
+        source, target = cluster.primaries
+        fill(source.call)
+        cluster.reshard([key_slot(b"b")], to=target)
+        wait_until(lambda: sorted(usage(node.call)[1] for node in cluster.nodes) == [0, 0, 100, 100])
+
+
+@pytest.mark.extended
+def test_after_a_restart_from_an_aof_of_commands():
+    with Node(config={"appendonly": "yes", "aof-use-rdb-preamble": "no"}) as node:
+        for key in range(10):
+            node.call("HSET", key, *(f"{number:060}" for number in range(100)))
+        node.call("BGREWRITEAOF")
+        wait_until(lambda: b"aof_rewrite_in_progress:0" in node.call("INFO", "persistence"))
+        node.restart()
+        assert usage(node.call) == (1, 10)
 
 
 @pytest.mark.parametrize(

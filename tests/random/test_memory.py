@@ -12,7 +12,6 @@ from collections.abc import Callable, Iterator
 from itertools import islice
 
 import pytest
-from node.engine.core.table import BUCKET_KEYS
 
 from random_commands.copies import is_synced, wait_for_snapshots
 from random_commands.generator import Generator, Request
@@ -27,10 +26,8 @@ pytestmark = pytest.mark.extended
 KINDS = kinds(random.Random())
 STEPS_PER_SEED = 400
 GROWTH_MAX = 1.05
-REGROWN_SHARE = 0.4  # more spare capacity, in a big collection that commands have built in another order
 ROUNDING_BYTES = 512
-LEARNING_BYTES = 100_000  # the first hashes that arrive without a snapshot keep their names
-SPLIT_BYTES = 15  # for each element of a table that has just split its buckets
+LEARNING_BYTES = 100_000  # the first hashes that arrive by RESTORE keep their names
 MEASURE = [
     b"EVAL_RO",
     b"""local total = 0
@@ -51,7 +48,6 @@ class Pair:
         config = {"aof-use-rdb-preamble": "no", "repl-diskless-sync-delay": 0}
         self.source, self.target = (servers.node(name, config) for name in ("source", "target"))
         self.reads = {each[0].upper() for each in self.source.call("COMMAND") if b"readonly" in each[2]}
-        self.reads -= {name for name in self.reads if name.startswith(b"TDIGEST.")}  # they cache a summary
 
     def reset(self, seed: int | None) -> None:
         for node in (self.source, self.target):
@@ -64,17 +60,22 @@ class Pair:
             self.source.ask(requests[start : start + 1000])
         return self.source.call(*MEASURE)
 
+    def sync(self) -> None:
+        empty(self.target)
+        self.target.call("REPLICAOF", *self.source.address)
+        self.target.wait_until(lambda: is_synced(self.target), "it has synced")
+        self.target.call("REPLICAOF", "NO", "ONE")
+
     def copies(self) -> Iterator[tuple[str, int]]:
         """The size of each kind of copy. Restarts load what a sync sends, and slots move as commands."""
         source, target = self.source, self.target
-        target.call("REPLICAOF", *source.address)
-        target.wait_until(lambda: is_synced(target), "it has synced")
-        target.call("REPLICAOF", "NO", "ONE")
+        self.sync()
         yield "a snapshot", target.call(*MEASURE)
         empty(target)
         if keys := source.call("KEYS", "*"):
             source.call("MIGRATE", *target.address, "", 0, 600_000, "COPY", "KEYS", *sorted(keys))
         yield "RESTORE", target.call(*MEASURE)
+        self.sync()  # so that the AOF lists the source's templates
         target.call("CONFIG", "SET", "appendonly", "yes")
         wait_for_snapshots(target)
         empty(target)
@@ -112,8 +113,7 @@ def test_the_rules_hold_for_random_commands(pair: Pair, report_count: Callable[[
             if request[0].upper() in pair.reads or DELETES.search(request[0].upper()):
                 assert fits(size, before), f"seed {seed}: {request!r:.300}"
         for name, copied in pair.copies():
-            excess = int(REGROWN_SHARE * size) if name == "commands" else 0
-            assert fits(copied - excess, size), f"seed {seed}: {name}"
+            assert fits(copied, size), f"seed {seed}: {name}"
         report_count(len(requests))
 
 
@@ -124,7 +124,5 @@ def test_the_rules_hold_for_many_similar_keys(pair: Pair, kind: str) -> None:
         full, thinned = map(pair.send, population(seed, kind))
         assert fits(thinned - KINDS[kind].gap_bytes * ELEMENTS, full), f"seed {seed}: deleting"
         excess = LEARNING_BYTES if kind.startswith("hashes") else 0
-        if pair.source.call("DBSIZE") * BUCKET_KEYS < ELEMENTS:
-            excess = SPLIT_BYTES * ELEMENTS
         for name, copied in pair.copies():
-            assert fits(copied - (0 if name == "a snapshot" else excess), thinned), f"seed {seed}: {name}"
+            assert fits(copied - (excess if name == "RESTORE" else 0), thinned), f"seed {seed}: {name}"

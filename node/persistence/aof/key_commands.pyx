@@ -9,6 +9,7 @@ A step may end anywhere in a command.
 cimport cython
 from libc.stdint cimport int64_t, uint64_t
 
+from node.base.borrowed cimport bytes_data, bytes_len
 from node.engine.arrays cimport value as arrays
 from node.engine.arrays.cells cimport DIGITS_MAX as CELL_DIGITS_MAX, read_cell
 from node.engine.core.buffer cimport Buffer, append, reserve
@@ -16,7 +17,8 @@ from node.engine.core.doubles cimport DOUBLE_BYTES_MAX, write_double
 from node.engine.core.memory cimport allocate
 from node.engine.core.name_lists cimport NAMES_MAX
 from node.engine.core.numbers cimport write_integer
-from node.engine.core.records cimport TIMED, expiry_of
+from node.engine.core.records cimport KIND, TIMED, TYPE, expiry_of, value_of
+from node.engine.core.templates cimport HAS_TEMPLATE, SMALL_HASH, TEMPLATES_MAX, Template, head_of, names_of, template_of
 from node.engine.core.values cimport Saving
 from node.engine.files.crc64 cimport sum_of
 from node.engine.files.listpacks cimport put_bytes
@@ -68,10 +70,17 @@ cdef struct ValueWalk:  # the progress of one value
 
 @cython.final
 cdef class CommandEncoder(Encoder):
-    """`dialect` is the kind of server that will run the commands."""
+    """`dialect` is the kind of server that will run the commands.
 
-    def __init__(self, dialect):
-        self.compresses = True
+    `hint` is an encoded command that lacks its last argument. If given, it is written with the names of each template,
+    before the first hash that uses it.
+    """
+
+    cdef bytes _hint
+    cdef char[TEMPLATES_MAX] _is_hinted
+
+    def __init__(self, dialect, bytes hint not None=b""):
+        self.compresses, self._hint = True, hint
         self.reader = (dialect if dialect is RdbDialect.REDIS else RdbDialect.REDIS_7).reader
 
     cdef void select(self, Buffer* out, int db, size_t key_count, size_t expire_count) noexcept nogil:
@@ -87,6 +96,8 @@ cdef class CommandEncoder(Encoder):
         cdef bint continues = to.goes_on
         to.work = 0
         if not continues:
+            if record[0] & (KIND | TYPE) == SMALL_HASH and head_of(value_of(record)) & HAS_TEMPLATE:
+                self._put_hint(template_of(value_of(record)), &to.out)
             _open(walk, record, to)
         if walk.phase == MEASURING:
             _measure_payload(walk, record, to)
@@ -99,6 +110,12 @@ cdef class CommandEncoder(Encoder):
         if not to.goes_on and record[0] & TIMED:
             begin_command(to, b"PEXPIREAT", record, 1)
             put_number(to, expiry_of(record))
+
+    cdef void _put_hint(self, const Template* shared, Buffer* out) noexcept nogil:
+        if bytes_len(self._hint) and not self._is_hinted[shared.number]:
+            self._is_hinted[shared.number] = True
+            append(out, bytes_data(self._hint), bytes_len(self._hint))
+            put_whole(out, names_of(shared), shared.size)
 
 
 cdef void _open(ValueWalk* walk, const char* record, Saving* to) noexcept nogil:

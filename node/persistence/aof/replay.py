@@ -45,6 +45,7 @@ from node.persistence.aof.salvage import commands_behind, copy_tail, tail_name
 from node.persistence.files import keep_aside
 from node.persistence.loading import LoadDelay, LoadProgress
 from node.persistence.rdb_loader import LoadError, Losses, RdbLoader, log_left_out
+from node.persistence.template_hints import TemplateAnnotations
 from node.registry.foreign import is_foreign
 
 BLOCK_BYTES = 64 * 1024
@@ -99,6 +100,7 @@ class Replay:
         self._slice_end_s = math.inf if at_once else 0.0
         self._delay = None if at_once else LoadDelay(context.config)
         self._read_bytes = 0
+        self._templates = TemplateAnnotations()
         self._previous = b""  # the annotation that describes the last file loaded, if that was an increment
         self.last_position = b""  # an annotation: see positions.py
         self.has_gap = False
@@ -192,7 +194,8 @@ class Replay:
                 self._refused(path, batch.offset + start, name, text)
 
     def note(self, path: str, annotation: bytes) -> None:
-        """Takes in the annotations of positions.py."""
+        """Takes in the annotations of positions.py, and those that list templates."""
+        self._templates.note(annotation)
         if annotation.startswith(TAG) and not self.has_gap:
             self.last_position = annotation
         elif annotation.startswith(PREVIOUS_TAG) and self._previous not in (b"", annotation):
