@@ -12,6 +12,8 @@ from node.dispatch.prefixes import Tree
 from node.dispatch.propagation import PropagationLog
 from node.dispatch.watches import Watches
 
+def first_use_bytes() -> int: ...
+
 class Effects:
     watchers: list[Watcher]
     slot_watchers: list[Watcher]

@@ -14,10 +14,10 @@ caches, as a keyspace notification, to search indexes, and to any `watchers`.
 cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 from cpython.object cimport PyObject
-from libc.stdint cimport uint32_t, uint64_t
+from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport strcmp
 
-from node.base.atomics cimport add_int, poke_int64
+from node.base.atomics cimport add_int, add_int64, peek_int64, poke_int64
 from node.base.borrowed cimport bytes_data, bytes_len, list_item, list_len, set_len
 from node.base.parallel cimport add_count, ensure_node_lock
 from node.client.guard cimport ALL_SLOTS, LATEST
@@ -26,13 +26,13 @@ from node.dispatch.call cimport append_bulk, append_length
 from node.dispatch.propagation cimport TO_ALL
 from node.engine.core.buffer cimport append, clear, close
 from node.engine.core.lazyfree cimport EVICTED, EXPIRED, may_wait
-from node.engine.core.records cimport lru_of
+from node.engine.core.records cimport HAS_LRU, lru_of, record_bytes, write_lru
 from node.engine.core.spliced cimport append_spliced, clear_spliced, lend_if_long
 from node.engine.core.table cimport hash_of, record_at, set_lru_at
 from node.engine.keyspace.changes cimport EMPTIED, FIELD, FIELDS_EXPIRED, MISSED, Removal, is_removal, name_of, next_removal
 from node.engine.keyspace.database cimport Keyspace
 from node.engine.request cimport NOT_REWRITTEN, Located
-from node.registry.command cimport MAY_REPLICATE, WRITE
+from node.registry.command cimport DENYOOM, MAY_REPLICATE, WRITE
 
 from node.engine.events import EventClass
 
@@ -43,6 +43,12 @@ cdef enum:  # the items of a node of `indexers`
     PREFIX, FUNCTIONS, NEXT_BYTES, FIRST_CHILD
 
 cdef dict _CLASSES = {kind.value: kind for kind in EventClass}
+cdef int64_t _first_use_bytes = 0
+
+
+def first_use_bytes():
+    """The memory that reads and deletions have so far added to keys which had no LRU/LFU data."""
+    return peek_int64(&_first_use_bytes)
 
 
 @cython.final
@@ -375,8 +381,19 @@ cdef inline void _touch(Call call, uint64_t* entry) noexcept nogil:
     if entry != NULL:
         before = lru_of(record_at(entry))
         after = call.db.uses.used(before, call.now_ms, call.command.flags & WRITE, touches)
-        if after != before:
-            set_lru_at(entry, after)
+        if after == before:
+            return
+        if record_at(entry)[0] & HAS_LRU:
+            write_lru(record_at(entry), after)
+        else:
+            _record_first_use(call, entry, after)
+
+
+cdef void _record_first_use(Call call, uint64_t* entry, uint32_t lru) noexcept nogil:
+    cdef size_t size = record_bytes(record_at(entry))
+    set_lru_at(entry, lru)
+    if not call.command.flags & DENYOOM:
+        add_int64(&_first_use_bytes, record_bytes(record_at(entry)) - size)
 
 
 cdef inline int _slot_of(list databases, const Change* change) noexcept nogil:

@@ -33,6 +33,9 @@ and snapshot buffers are not counted: a burst of evictions fills them, which wou
 Nor is the memory of search queries, which has a limit of its own (`node.search.budget`), or of long
 replies from other nodes (`node.proxy.forwarding.link`).
 
+A key from before an LRU or LFU policy grows when its first use is recorded. What reads add in this way is
+*deferred*: each later change makes one key's share of it count, so only writes evict for it.
+
 Source: https://redis.io/docs/reference/eviction/
 """
 
@@ -46,7 +49,9 @@ from typing import TYPE_CHECKING, Protocol
 from node.base.state import StateFlag
 from node.config import table as directives
 from node.context import NodeContext
+from node.dataset.changes import Changes
 from node.dataset.lazyfree import LazyFree
+from node.dispatch.effects import first_use_bytes
 from node.dispatch.propagation import PropagationLog
 from node.dispatch.snapshot_waits import SnapshotWaits
 from node.engine.core.blob import held_bytes, relayed_bytes
@@ -72,6 +77,7 @@ SNAPSHOT_EXCESS = 0.01  # of the limit
 _SLICE_S = 0.0005
 _AFTER_IMPORT_S = 1.0  # nothing is evicted for so long: a failed import frees its buffers after its keys
 _BATCH_KEYS = 128
+_USE_BYTES = 4  # of a key's LRU/LFU data
 _LIMIT_BYTES_MAX = 1 << 62  # maxmemory has 64 bits, but the alarm is a signed C integer
 _MARGIN_BYTES_MAX = 256 << 10
 _WAIT_BYTES = 64 << 10  # of growth, before a node that may not evict asks again
@@ -86,6 +92,27 @@ class QueryMemoryUsage(Protocol):
     released_bytes: int
 
     def held_bytes(self) -> int: ...
+
+
+class DeferredUses:
+    """The memory that reads have added to keys, and that does not count yet."""
+
+    def __init__(self, changes: Changes) -> None:
+        self._changes = changes
+        self.count_all()
+
+    def count_all(self) -> None:
+        self._counted_bytes = self._seen_bytes = first_use_bytes()
+        self._change_count = self._changes.total
+
+    def count_some(self) -> None:
+        """Counts a share for each change since the last call, out of what had been added by then."""
+        share_bytes = _USE_BYTES * max(self._changes.total - self._change_count, 0)
+        self._counted_bytes = min(self._counted_bytes + share_bytes, self._seen_bytes)
+        self._seen_bytes, self._change_count = first_use_bytes(), self._changes.total
+
+    def size_bytes(self) -> int:
+        return first_use_bytes() - self._counted_bytes
 
 
 class Eviction:
@@ -111,6 +138,7 @@ class Eviction:
         self._config = context.config
         self._log = context.log
         self._stats = context.stats
+        self._deferred = DeferredUses(context.changes)
         self._server_state = context.server_state
         self._lazyfree = lazyfree
         self._watch = watch
@@ -150,6 +178,7 @@ class Eviction:
     # Settings
 
     def _set_limit(self, limit_bytes: int) -> None:
+        self._deferred.count_all()
         self._limit_bytes = min(limit_bytes, _LIMIT_BYTES_MAX)
         self._margin_bytes = min(limit_bytes >> 8, _MARGIN_BYTES_MAX)
         self._server_state.set(StateFlag.MAXMEMORY, limit_bytes > 0)
@@ -206,7 +235,7 @@ class Eviction:
 
     def _lasting_bytes(self) -> int:
         """The part of `not_counted_bytes` that is not about to be sent. A read may last for minutes."""
-        return self._queries.held_bytes() + relayed_bytes() + overhead_bytes()
+        return self._queries.held_bytes() + relayed_bytes() + overhead_bytes() + self._deferred.size_bytes()
 
     def _over_bytes(self, not_counted_bytes: int) -> int:
         return self._watch.used_bytes() - not_counted_bytes - self._limit_bytes
@@ -253,6 +282,7 @@ class Eviction:
         """
         if not self._limit_bytes:
             return
+        self._deferred.count_some()
         not_counted_bytes = self.not_counted_bytes() + input_bytes
         over_bytes, is_full = self._over_bytes(not_counted_bytes), False
         self._compression.follow_memory(over_bytes, may_evict=self._is_own_data())

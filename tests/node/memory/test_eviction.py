@@ -331,3 +331,21 @@ def test_garbage_of_scripts_evicts_nothing(client, monkeypatch):
             assert client.call("SET", "other", "v") == b"OK"
     assert client.call("DBSIZE") == 2
     assert client.node.scripting.memory_bytes() > 0
+
+
+@pytest.mark.parametrize("policy", ["allkeys-lru", "allkeys-lfu", "allkeys-random"])
+def test_only_writes_evict_for_the_first_use_of_old_keys(client, limit, used, policy):
+    keys = [f"old:{number:04}" for number in range(100)]
+    client.call("MSET", *(each for key in keys for each in (key, "value")))
+    limit_bytes = used() + 100
+    limit(limit_bytes, policy)
+    if policy == "allkeys-random":
+        client.call("OBJECT", "IDLETIME", keys[0])  # starts the recording
+    client.call("MGET", *keys)
+    client.call("DEL", keys[0])
+    client.node.eviction.relieve()
+    assert client.call("DBSIZE") == 99
+    for _ in keys:
+        client.call("SET", "new", "value")
+    client.node.eviction.relieve()
+    assert used() <= limit_bytes
