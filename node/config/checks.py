@@ -90,6 +90,11 @@ def _parses(parse: Callable[[str], object], value: str) -> bool:
     return True
 
 
+def existing_databases(numbers: frozenset[int], count: int) -> None:
+    if numbers and max(numbers) >= count:
+        raise ConfigError(f"there is no database {max(numbers)}: the highest is {count - 1}")
+
+
 def probability(value: float) -> None:
     if not 0 < value < 1:
         raise ConfigError("argument must be greater than 0 and less than 1")

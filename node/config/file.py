@@ -18,6 +18,7 @@ from node.base.quoting import quote
 from node.base.text_files import TextError, decoded
 from node.base.tokens import split_args
 from node.config import redis_modules
+from node.config.checks import existing_databases
 from node.config.config import Config
 from node.config.directive import ConfigError, Directive
 from node.config.lines import FILE_ONLY, split_line
@@ -33,6 +34,7 @@ from node.config.table import (
     CLUSTER_UNSHARDED_DATABASES,
     DATABASES,
     LOGFILE,
+    MAXMEMORY_PROTECTED_DATABASES,
     PORT,
     PROTECTED_MODE,
     REPLICAOF,
@@ -276,6 +278,10 @@ class _Reader:
                 "cluster-unsharded-databases needs cluster-enabled yes, and cluster-databases above 1",
                 self.at.get(CLUSTER_UNSHARDED_DATABASES),
             )
+        try:
+            existing_databases(config[MAXMEMORY_PROTECTED_DATABASES], config[DATABASES])
+        except ConfigError as error:
+            raise ConfigFileError(error.reason, self.at.get(MAXMEMORY_PROTECTED_DATABASES)) from None
         for port in (CLUSTER_PROXY_PORT, CLUSTER_PROXY_TLS_PORT):
             if config[port] and not config[CLUSTER_ENABLED]:
                 raise ConfigFileError(f"{port.name} needs cluster-enabled yes", self.at.get(port))

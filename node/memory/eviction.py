@@ -48,6 +48,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from node.base.state import StateFlag
 from node.config import table as directives
+from node.config.checks import existing_databases
 from node.context import NodeContext
 from node.dataset.changes import Changes
 from node.dataset.lazyfree import LazyFree
@@ -206,9 +207,11 @@ class Eviction:
 
     def _follow_policy(self) -> None:
         policy = self._config[directives.MAXMEMORY_POLICY]
+        protected = self._config[directives.MAXMEMORY_PROTECTED_DATABASES]
+        existing_databases(protected, self._config[directives.DATABASES])
         self._evicts = policy != "noeviction" and not self._config[directives.IMPORT_MODE]
         if self._evicts:
-            self.evictor.choose(policy, self._config[directives.MAXMEMORY_PROTECTED_DATABASES])
+            self.evictor.choose(policy, protected)
         self.start_afresh()
 
     def _follow_tenacity(self, tenacity: int) -> None:

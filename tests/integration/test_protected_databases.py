@@ -7,6 +7,7 @@ import redis
 
 from ctl.execute.lock import KEY
 from gossip.slots import database_slot
+from node.config.file import CommandLine, ConfigFileError, load
 from shoal.testing import Cluster, Error, Node
 from waiting import wait_until
 
@@ -45,7 +46,14 @@ def test_the_directive_takes_database_numbers() -> None:
         for wrong in ("1,2", "-1", "queues"):
             with pytest.raises(Error, match="database numbers"):
                 node.call("CONFIG", "SET", "maxmemory-protected-databases", wrong)
+        with pytest.raises(Error, match="no database 16"):
+            node.call("CONFIG", "SET", "maxmemory-protected-databases", "1 16")
         assert node.call("CONFIG", "GET", "maxmemory-protected-databases")[1] == b"1 3"
+
+
+def test_a_node_does_not_start_with_a_protected_database_that_it_lacks() -> None:
+    with pytest.raises(ConfigFileError, match="no database 1"):
+        load(CommandLine(options=b"maxmemory-protected-databases 1\ncluster-enabled yes\n"))
 
 
 @pytest.mark.extended
