@@ -65,6 +65,12 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} uses more than 90 % of maxmemory", runbook: "docs/runbook.md#shoalmemorynearlyfull"}
+      - alert: ShoalCachePushedOut
+        # A queue may be a single key, so its growth shows only in what is left of the cache.
+        expr: redis_unprotected_keys < max_over_time(redis_unprotected_keys[1d]) / 2 and redis_protected_keys > 0 and redis_memory_used_bytes > 0.9 * (redis_memory_max_bytes > 0)
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "protected databases are pushing the cache out of {{ $labels.instance }}", runbook: "docs/runbook.md#shoalcachepushedout"}
       - alert: ShoalBackupTooOld
         expr: time() - max(redis_last_backup_timestamp_seconds) > (max(redis_last_backup_max_age_seconds) > 0)
         for: 5m

@@ -38,6 +38,7 @@ def wire_observers(services: Services) -> Callable[[], Iterator[str]]:
         services.command_log,
         services.latency,
         lambda: _cluster_metrics(services),
+        lambda: services.config[directives.MAXMEMORY_PROTECTED_DATABASES],
     ).pieces
 
 

@@ -119,7 +119,9 @@ class NodeMetrics:
         logs: CommandLog,
         latency: LatencyMonitor,
         cluster: Callable[[], Mapping[str, str]],
+        protected_databases: Callable[[], frozenset[int]],
     ) -> None:
+        self._protected_databases = protected_databases
         self._info = info
         self._cluster = cluster
         self._table = table
@@ -168,8 +170,12 @@ class NodeMetrics:
         yield counters(PREFIX + "errors", "INFO errorstats.", errors)
 
     def _databases(self) -> Iterator[str]:
-        rows = [(labels(db=db), fields) for db, fields in self._info.fields("keyspace")]
-        yield ""
+        keyspace = dict(self._info.fields("keyspace"))
+        rows = [(labels(db=db), fields) for db, fields in keyspace.items()]
+        keys = {db: int(_part(fields, "keys")) for db, fields in keyspace.items()}
+        protected = sum(keys.get(f"db{number}", 0) for number in self._protected_databases())
+        yield gauge(PREFIX + "protected_keys", "Keys in maxmemory-protected-databases.", protected)
+        yield gauge(PREFIX + "unprotected_keys", "Keys in other databases.", sum(keys.values()) - protected)
         for metric, part, scale in (
             ("db_keys", "keys", 1),
             ("db_keys_expiring", "expires", 1),

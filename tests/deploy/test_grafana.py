@@ -144,6 +144,31 @@ tests:
               summary: "a refuses commands: the cluster is down"
               runbook: docs/runbook.md#shoalclusterdown
 """
+A_GROWING_QUEUE = """
+rule_files: [{rules}]
+evaluation_interval: 1m
+tests:
+  - interval: 1m
+    input_series:
+      - {{series: 'redis_protected_keys{{instance="a"}}', values: 1x30}}
+      - {{series: 'redis_unprotected_keys{{instance="a"}}', values: 1000-100x10 0x20}}
+      - {{series: 'redis_memory_used_bytes{{instance="a"}}', values: 99x20 10x10}}
+      - {{series: 'redis_memory_max_bytes{{instance="a"}}', values: 100x30}}
+      - {{series: 'redis_protected_keys{{instance="cache"}}', values: 0x30}}
+      - {{series: 'redis_unprotected_keys{{instance="cache"}}', values: 1000 100x30}}
+      - {{series: 'redis_memory_used_bytes{{instance="cache"}}', values: 99x30}}
+      - {{series: 'redis_memory_max_bytes{{instance="cache"}}', values: 100x30}}
+    alert_rule_test:
+      - {{eval_time: 9m, alertname: ShoalCachePushedOut}}
+      - eval_time: 19m
+        alertname: ShoalCachePushedOut
+        exp_alerts:
+          - exp_labels: {{severity: warning, instance: a}}
+            exp_annotations:
+              summary: protected databases are pushing the cache out of a
+              runbook: docs/runbook.md#shoalcachepushedout
+      - {{eval_time: 22m, alertname: ShoalCachePushedOut}}
+"""
 
 
 def run_rule_tests(tests: str, root: Path, tmp_path: Path) -> None:
@@ -162,6 +187,10 @@ def test_an_old_backup_and_a_lagging_archive_are_reported(root: Path, tmp_path: 
 
 def test_an_archiver_does_not_count_as_a_replica(root: Path, tmp_path: Path) -> None:
     run_rule_tests(ONLY_AN_ARCHIVER, root, tmp_path)
+
+
+def test_a_queue_that_pushes_the_cache_out_is_reported(root: Path, tmp_path: Path) -> None:
+    run_rule_tests(A_GROWING_QUEUE, root, tmp_path)
 
 
 def test_spares_and_witnesses_fire_no_alert_but_a_member_does(root: Path, tmp_path: Path) -> None:

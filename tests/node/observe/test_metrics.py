@@ -54,6 +54,14 @@ def test_values_are_those_of_info(client, node):
     assert 'role="master"' in "".join(node.metrics())
 
 
+def test_protected_keys_are_counted_apart(client, node):
+    client.call("CONFIG", "SET", "maxmemory-protected-databases", "1 2")
+    client.call("MSET", "a", 1, "b", 2, "job", 3)
+    client.call("MOVE", "job", 1)
+    found = samples(node)
+    assert (found["redis_protected_keys", ""], found["redis_unprotected_keys", ""]) == (1, 2)
+
+
 def test_slow_calls_and_spikes(client, node):
     client.call("CONFIG", "SET", "slowlog-log-slower-than", 0, "latency-monitor-threshold", 1)
     client.call("GET", "a")
