@@ -18,6 +18,10 @@ cdef enum:
     TEMPLATES_MAX = 1 << (16 - FLAG_BITS)
     CHAIN_BITS = 12
 
+    # In place of a key's hash. Each counts as another key every time.
+    OTHER_KEY = 0
+    LOADED_KEY = 1  # from a file or RESTORE
+
 
 cdef struct Fingerprint:  # of a list of names; zeros for the empty list
     uint64_t sum  # of `pair_hash` over all neighbours, so adding a name takes constant time

@@ -5,7 +5,7 @@ A list gets a template only after it has been seen in several keys, so unique na
 required rises as the registry fills. So rare lists cannot use up the numbers, and a common one still gets in.
 
 A template *covers* a hash if it has all the hash's names in their order, and perhaps others. A hash keeps its template
-when it loses fields, so the same hash must find one when it is loaded. A snapshot therefore lists the templates in use.
+when it loses fields, so the same hash must find one when it is loaded. Snapshots and slot moves therefore list the templates.
 For hashes that arrive one by one, name_lists.pyx infers them.
 
 Each record that refers to a template is a user; records.pyx counts them. Workers keep their own changes to the counts
@@ -33,6 +33,7 @@ cdef enum:
     CANDIDATE_BITS = 12
     KEYS_MIN = 4  # with the same names, while the registry is empty
     KEYS_AT_HALF = 512  # so many more when it is half full
+    LOADED_NAMES_BYTES = 16  # toward those, a loaded hash counts once for so many bytes of names
     WEIGHT = 4  # what a key adds to its candidate's score; a key with other names subtracts 1
     UNION_WEIGHT = 8  # a union serves many lists, so the keys that it needs rise this many times more slowly
 
@@ -90,7 +91,8 @@ cdef const Template* template_for(
     cdef bint learns = fruitless[0] < FRUITLESS_MAX or fruitless[0] % SAMPLE_ONE_IN == 0
     cdef size_t keys_min = KEYS_MIN + _crowding(), count_max
     is_unseen[0] = candidate == NULL
-    if not (learns or _is_known(fingerprint.last) or (candidate != NULL and candidate.score >= WEIGHT * keys_min)):
+    cdef bint may_be_common = candidate != NULL and (key_hash == LOADED_KEY or candidate.score >= WEIGHT * keys_min)
+    if not (learns or may_be_common or _is_known(fingerprint.last)):
         fruitless[0] += 1
         return NULL
     count_max = 2 * _list_fields(&listed, pairs, count)  # each name of a template costs the hash half a byte
@@ -98,6 +100,8 @@ cdef const Template* template_for(
         return NULL
     if (cover := _find_cover(&listed, count_max)) != NULL:  # a template without gaps must pay for itself
         keys_min += 2 * listed.size // max(cover.count - count, <size_t> 1)
+    elif key_hash == LOADED_KEY:  # its original probably shares its names, so each copy that waits takes extra memory
+        keys_min = KEYS_MIN + _crowding() // (listed.size // LOADED_NAMES_BYTES + 1)
     if candidate != NULL and candidate.score >= WEIGHT * keys_min:
         candidate.score = 0
         lock(&_mutex)
@@ -116,7 +120,7 @@ cdef inline size_t _crowding() noexcept nogil:
 
 
 cdef Candidate* _count_miss(uint64_t sum, uint64_t key_hash) noexcept nogil:
-    """Counts a list of names; NULL if it is new. The same key twice in a row counts once, unless `key_hash` is 0."""
+    """Counts a list of names; NULL if it is new. The same key twice in a row counts once, except for OTHER_KEY and LOADED_KEY."""
     cdef Candidate* candidate = &_candidates[thread_number()].by_fingerprint[sum >> (64 - CANDIDATE_BITS)]
     cdef uint16_t tag = <uint16_t> (sum >> 32), key_tag = <uint16_t> key_hash
     if candidate.tag != tag or not candidate.score:
@@ -125,7 +129,7 @@ cdef Candidate* _count_miss(uint64_t sum, uint64_t key_hash) noexcept nogil:
         else:
             candidate[0] = Candidate(WEIGHT, tag, key_tag)
         return NULL
-    if key_hash and candidate.key_tag == key_tag:
+    if key_hash > LOADED_KEY and candidate.key_tag == key_tag:
         return NULL
     candidate.score += WEIGHT
     candidate.key_tag = key_tag

@@ -34,7 +34,7 @@ from node.engine.hashes.packed cimport (
 from node.engine.hashes.value cimport (
     BigHash, Cursor, Field, hash_length, hash_type, is_listpack, new_hash, next_expiry, next_field, open_cursor, order_expiries,
 )
-from node.engine.core.templates cimport SMALL_HASH, Template, add_name
+from node.engine.core.templates cimport LOADED_KEY, SMALL_HASH, Template, add_name
 from node.engine.core.items cimport item_bytes
 from node.engine.hashes.short_strings cimport put_item
 from node.engine.core.limits cimport Limits
@@ -247,7 +247,7 @@ cdef bint _read_small(Elements* fields, Input* data, int code, const Limits* lim
 
 cdef void _share_names(Loaded* value, const Draft* draft) noexcept nogil:
     """Gives a plain hash a template, if its names are common."""
-    cdef const Template* shared = choose_template(value.bytes.start, draft.fingerprint, 0)
+    cdef const Template* shared = choose_template(value.bytes.start, draft.fingerprint, LOADED_KEY)
     if shared == NULL:
         return
     value.seen.size = 0

@@ -29,7 +29,9 @@ from node.engine.core.memory cimport give_block, take_block
 from node.engine.core.records cimport changed_record, stretched_record
 from node.engine.core.table cimport put_back, replace
 from node.engine.core.name_lists cimport NAMES_MAX
-from node.engine.core.templates cimport SHORT_VALUE_BYTES, SMALL_HASH, count_user, find_template, name_hash, pair_hash, template_for
+from node.engine.core.templates cimport (
+    OTHER_KEY, SHORT_VALUE_BYTES, SMALL_HASH, count_user, find_template, name_hash, pair_hash, template_for,
+)
 
 cdef enum:
     SPARSE = 8  # with so many positions for each field, a hash may be shorter without its template
@@ -64,7 +66,7 @@ cdef inline char* _write_coded(char* value, size_t position, char* to, const cha
 
 
 cdef const Template* choose_template(char* value, Fingerprint fingerprint, uint64_t key_hash) noexcept nogil:
-    """Finds or creates the template for a plain hash that has not given up; NULL if there is none. `key_hash` may be 0."""
+    """Finds or creates the template for a plain hash that has not given up; NULL if there is none."""
     cdef size_t count = packed_count(value)
     cdef const Template* found
     cdef bint is_unseen
@@ -155,7 +157,7 @@ cdef void _share(Key* key, bint had_template) noexcept nogil:
     for _ in range(packed_count(value)):
         item = skip_item(read_item(item, &name, &size))
         add_name(&fingerprint, name, size)
-    cdef const Template* shared = choose_template(value, fingerprint, 0 if had_template else key.hashed)
+    cdef const Template* shared = choose_template(value, fingerprint, <uint64_t> OTHER_KEY if had_template else key.hashed)
     if shared == NULL:
         return
     cdef char* scratch = take_block(capacity)

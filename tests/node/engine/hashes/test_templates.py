@@ -96,6 +96,16 @@ def test_restored_hashes_share_names(client, usage, count):
     assert client.call("HGETALL", 29) == pairs
 
 
+def test_restored_hashes_soon_share_long_names_in_a_crowded_registry(client, usage):
+    for number in range(1000):
+        templates.adopt(b"\x04%04d" % number)
+    client.call("HSET", "source", *(f"{number:060}" for number in range(40)))
+    payload = client.call("DUMP", "source")
+    for number in range(10):
+        client.call("RESTORE", number, 0, payload)
+    assert usage.users >= 5
+
+
 def test_removing_fields_never_makes_a_hash_longer(client, usage):
     names = [b"%d" % number for number in range(101)]
     key = share(client, usage, names)
