@@ -26,6 +26,7 @@ SLICE_S = 0.001
 PAUSE_S = 0.002  # at most, between two slices
 PAUSE_FACTOR = 8  # a round trip takes up to so many times the server's work
 SLOW_TURNS_S = 0.008  # of CPU time between two slices; ordinary requests take less, however many
+SLOW_REQUEST_S = 0.0002  # on average, in turns that take longer than PAUSE_S
 CATCH_UP_S_MAX = 0.25
 POLL_S = 0.005  # for keys that writes have forced out, while the walk stands still
 READ_AHEAD_BYTES = 1 << 20
@@ -67,6 +68,16 @@ class Content(NamedTuple):
     tail: Iterator[bytes]
     slots: Iterable[int] | None = None
     trailer: Trailer | None = None
+
+
+def _owed_s(requests: int, away_s: float, cpu_s: float, turns_s: float) -> float:
+    """How long a snapshot may catch up after a pause of `away_s`, in which clients were served."""
+    if requests <= 0:
+        return 0
+    if cpu_s > SLOW_TURNS_S:
+        return away_s / 2
+    busy_s = min(cpu_s, turns_s)  # without the thread that writes the file
+    return busy_s / 2 - SLICE_S if busy_s > max(PAUSE_S, requests * SLOW_REQUEST_S) else 0
 
 
 class Snapshot:
@@ -197,11 +208,11 @@ class Snapshot:
             if has_worked and owed_s:
                 await self._catch_up(min(owed_s, CATCH_UP_S_MAX))
             memory_bytes, requests = self._spool.memory_bytes, self._stats.commands_processed
-            since_s, since_cpu_s = trio.current_time(), time.process_time()
+            since_s, since_cpu_s, turns_ns = trio.current_time(), time.process_time(), self._stats.turns_ns
             await (self._serve_clients() if has_worked else self._wait_for_reader(POLL_S))
             away_s = trio.current_time() - since_s
-            was_slow = min(away_s, time.process_time() - since_cpu_s) > SLOW_TURNS_S
-            owed_s = away_s / 2 if was_slow and self._stats.commands_processed > requests else 0
+            cpu_s, turns_s = time.process_time() - since_cpu_s, (self._stats.turns_ns - turns_ns) / 1e9
+            owed_s = _owed_s(self._stats.commands_processed - requests, away_s, min(away_s, cpu_s), turns_s)
             if self._has_room() or self._spool.memory_bytes < memory_bytes:
                 stalled_s = awaited_s = 0.0
                 continue
