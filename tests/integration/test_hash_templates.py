@@ -46,6 +46,8 @@ def test_after_a_slot_migration():
     with Cluster(shards=2, replicas=1) as cluster:
         source, target = cluster.primaries
         fill(source.call)
+        source.call("FLUSHALL")  # the first hashes came before their template
+        fill(source.call)
         cluster.reshard([key_slot(b"b")], to=target)
         wait_until(lambda: sorted(usage(node.call)[1] for node in cluster.nodes) == [0, 0, 100, 100])
 
