@@ -49,7 +49,9 @@ from ctl.sources.execute.hints import at_source
 from ctl.sources.plan.origin import DataSource
 
 SECONDS = click.FloatRange(0.1)
-COPYING = ("live", "cutover", "scan", "db", "match", "exclude", "users", "replace", "skip_existing")
+COPYING = (
+    "live", "cutover", "scan", "db", "match", "exclude", "users", "replace", "skip_existing", "leftovers",
+)  # fmt: skip
 
 
 @click.command("import", cls=Verb, example="ctl cluster import 10.0.0.9:6379 --cutover")
@@ -57,6 +59,11 @@ COPYING = ("live", "cutover", "scan", "db", "match", "exclude", "users", "replac
 @source_options
 @click.option("--users", is_flag=True, help="Copy the ACL users too, except the default user.")
 @click.option("--replace", is_flag=True, help="Replace existing keys; resume a live import.")
+@click.option(
+    "--leftovers",
+    type=click.Choice(["keep", "remove"]),
+    help="When resuming: what to do with imported keys that the source no longer has.",
+)
 @click.option("--skip-existing", is_flag=True, help="Keep existing keys.")
 @click.option("--live", is_flag=True, help="Keep following the source's writes until Ctrl-C.")
 @click.option(
@@ -154,6 +161,10 @@ def _order(options: dict[str, Any]) -> ImportOptions:
             "--skip-existing cannot follow writes: they would change the keys that were skipped",
             "Give --replace instead, or leave the option out.",
         )
+    if options["leftovers"] and not (live and existing == "replace"):
+        raise UsageError(
+            "--leftovers is for resuming a live import", "Add --replace, and --live or --cutover."
+        )
     mode: Mode = "cutover" if options["cutover"] else "live" if live else "copy"
     if options["scan"]:
         mode = "scan cutover" if options["cutover"] else "scan live" if live else "scan"
@@ -166,6 +177,7 @@ def _order(options: dict[str, Any]) -> ImportOptions:
         options["timeout"],
         options["pause"],
         options["users"],
+        options["leftovers"],
     )
 
 

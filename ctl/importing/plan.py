@@ -13,8 +13,13 @@ from ctl.snapshot import ClusterSnapshot
 from ctl.sources.plan.origin import STALE, DataSource
 
 Mode = Literal["copy", "scan", "live", "cutover", "scan live", "scan cutover"]
+Leftovers = Literal["keep", "remove"]
 FLUSHES = frozenset({"flushall", "flushdb", "sflush", "cluster|flushslot"})
 RESUME = "To resume, run the import again with --replace."
+DECIDE = (
+    "The imported keys stay. --replace overwrites those that the source has. For the others, add "
+    "--leftovers keep if the source has lost them, or --leftovers remove if they were deleted on purpose."
+)
 # MULTI and EXEC are ignored: a transaction's commands run one by one, since their keys may be on any node.
 
 
@@ -22,8 +27,8 @@ class History(NamedTuple):
     """Where a source's primary stands, from its INFO: enough to tell later whether it has lost its data.
 
     Up to `former_offset` its stream had `former_id`. `flushes` counts the calls of FLUSHALL and the like, and
-    `keys` those in the selected databases. `replicas` are the nodes that may take over. `reset` changes
-    with CONFIG RESETSTAT.
+    `keys` those in the selected databases. `reset` changes with CONFIG RESETSTAT and REPLICAOF, and `calls`
+    counts all commands.
     """
 
     node: str
@@ -35,15 +40,15 @@ class History(NamedTuple):
     flushes: int = 0
     keys: int = 0
     is_replica: bool = False
-    replicas: Sequence[str] = ()
     reset: str = ""
+    calls: int = 0
 
     def continues(self, old: History) -> bool:
-        """A replica that has taken over does, even if it lacks the last writes. A restart must lack none."""
+        """Whether its stream has all writes that `old` had."""
         if self.replication_id == old.replication_id:
             return self.offset >= old.offset or self.run_id == old.run_id
         if self.former_id == old.replication_id:
-            return self.former_offset > old.offset or self.node in old.replicas
+            return self.former_offset > old.offset
         # A primary changes its replication ID when it creates or frees its backlog.
         return self.run_id == old.run_id and not (self.is_replica or old.is_replica)
 
@@ -53,30 +58,41 @@ class History(NamedTuple):
         return was_replica or (self.run_id, self.reset) != (old.run_id, old.reset)
 
 
-def flushes_in(info: Mapping[str, str], commands: Iterable[str] = FLUSHES) -> int:
+def calls_in(info: Mapping[str, str], commands: Iterable[str]) -> int:
     """Counts the calls of `commands` in INFO commandstats."""
     lines = (info.get(f"cmdstat_{name}", "calls=0") for name in commands)
     return sum(int(line.partition(",")[0].removeprefix("calls=")) for line in lines)
 
 
 def lost_data(before: Sequence[History], now: Sequence[History], running: Collection[str] = ()) -> str | None:
-    """Why the source may lack keys that no client has deleted one by one; None if it cannot.
+    """How the source has evidently lost data; None if nothing shows that.
 
-    Only then may the import remove the keys that a new copy lacks. `running` has the run IDs of all nodes of
-    a source cluster, in which a primary may have handed its slots to the others.
+    `running` has the run IDs of all nodes of a source cluster, in which a primary may have handed its slots
+    to the others.
     """
-    if not before:
-        return "the source's earlier state is unknown"
     has_stranger = not all(any(map(new.continues, before)) for new in now)
     for old in before:
         new = next((each for each in now if each.continues(old)), None)
         if new is None and (has_stranger or old.run_id not in running):
-            return f"{old.node} has restarted or been replaced"
+            return f"{old.node} has restarted or been replaced, without all its writes"
         if new is not None and new.flushes > old.flushes:
             return f"{new.node} has been flushed"
-        if new is not None and new.may_hide_flush(old) and 2 * new.keys < old.keys:
-            return f"{new.node} lacks most of its shard's keys, and may have been flushed"
     return None
+
+
+def possible_loss(before: Sequence[History], now: Sequence[History]) -> str | None:
+    """Why a loss might not show; None if the same processes have counted every flush since `before`."""
+    if not before:
+        return "the source's earlier state is unknown"
+    earlier = {old.run_id: old for old in before}
+    for new in now:
+        if (old := earlier.pop(new.run_id, None)) is None:
+            return f"{new.node} has restarted or become a primary"
+        if new.is_replica:
+            return f"{new.node} is a replica, whose full sync can hide a flush"
+        if new.may_hide_flush(old) or new.calls < old.calls:
+            return f"{new.node} has been a replica or reset its statistics, which can hide a flush"
+    return next((f"{old.node} no longer has slots" for old in earlier.values()), None)
 
 
 def plan_import(
@@ -88,12 +104,11 @@ def plan_import(
     table: Collection[bytes],
     *,
     resumes: bool = False,
-    loss: str | None = None,
+    leftovers: Leftovers | None = None,
     keeps_expired: bool = True,
 ) -> RestorePlan:
     """The plan of an import. `table` has the commands that the cluster knows, if they are needed. It
-    `resumes` if an earlier live import has left a journal, and `loss` is what `lost_data` says since then.
-    Raises PlanError if it is not possible.
+    `resumes` if an earlier live import has left a journal. Raises PlanError if it is not possible.
     """
     databases.check()
     others = sorted(db for db in origin.databases if databases.goal(db) is None)
@@ -107,7 +122,7 @@ def plan_import(
         )
     there = check_target(snapshot, "skip", 0)
     if resumes and there and existing != "replace":
-        raise PlanError(f"an earlier import from {origin.title} has ended without a cut-over", RESUME)
+        raise PlanError(f"the cluster has keys of an earlier import from {origin.title}", RESUME)
     targets = [member.name for member in snapshot.primaries if member.line.slots]
     lines = [_what(origin, mode), f"into {count(len(targets), 'primary')}: {', '.join(targets)}"]
     if selected := str(databases.selection):
@@ -117,7 +132,7 @@ def plan_import(
         risks.append(
             "This resumes an earlier import. Its keys are overwritten, even if clients of the cluster have "
             "changed them since. Those that the source no longer has are "
-            + (f"kept, because {loss}." if loss else "then removed.")
+            + ("kept." if leftovers == "keep" else "then removed.")
         )
     if mode.startswith("scan "):
         risks += [

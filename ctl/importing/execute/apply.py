@@ -27,6 +27,7 @@ from ctl.execute.lock import KEY
 from ctl.importing.execute.journal import ImportJournal
 from ctl.importing.execute.target import LiveTarget, ResyncError, SourceLostDataError
 from ctl.sources.execute.clocks import shifted_time
+from node.formats.stream_marks import FLUSHED_SLOT
 from node.resp.client import Reply, ReplyError
 
 _FATAL_ERRORS = ("OOM", "NOPERM", "NOREPLICAS", "MISCONF")
@@ -142,6 +143,9 @@ class StreamApplier:
                 self._into.outcome.commands += self._add(self._database, argv)
             elif name not in rules.IGNORED:
                 await self._take(name, argv, keys.get(at))
+            elif name == b"ping" and argv[-1].startswith(FLUSHED_SLOT):
+                await self._flush_all()
+                raise SourceLostDataError("the source received CLUSTER FLUSHSLOT")
         await self._flush_all()
 
     def _parse(self, data: bytes) -> list[Argv]:

@@ -8,7 +8,7 @@ from functools import partial
 import trio
 
 from ctl.backup.execute.restore.load import FunctionLoader, KeyLoader, RdbFeeder
-from ctl.backup.execute.restore.run import databases_of, pieces_of, stoppable, target_of
+from ctl.backup.execute.restore.run import databases_of, pieces_of, require_writes_kept, stoppable, target_of
 from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.backup import TransferProgress
 from ctl.backup.plan.restore import RestoreResult
@@ -36,6 +36,7 @@ async def import_files(
         async def work() -> None:
             if contents.snapshot:
                 await loader.run(partial(reading.feed, pieces_of(contents.snapshot, meter)))
+            await require_writes_kept(routes, target, outcome)
 
         await stoppable(work, outcome, GO_ON)
         outcome.commands, outcome.torn = contents.commands, contents.torn

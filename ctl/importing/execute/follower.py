@@ -218,6 +218,7 @@ class SourceFollower(Follower):
             self.push_async_callback(link.aclose)
             self._replication_id = link.position.replication_id
             self._received = self._settled = self._applied = link.position.offset
+            self._pass_observations()
             await link.begin()
             async for piece in link.snapshot():
                 await trio.to_thread.run_sync(self._spool.write, piece)
@@ -305,6 +306,7 @@ class SourceFollower(Follower):
     def _pass_observations(self) -> None:
         while self._observed and self._observed[0][0].offset <= self._applied:
             self.history, self._unapplied_since = self._observed.popleft()
+        self.history = self.history._replace(replication_id=self._replication_id, offset=self._applied)
 
     async def _find_keys(self, commands: Sequence[Argv]) -> list[KeyFinder]:
         target = self._into.target
@@ -326,6 +328,7 @@ class SourceFollower(Follower):
             self._pass_observations()
             await self._applier.feed(data, is_late=trio.current_time() - self._unapplied_since > LATE_S)
             self._applied += len(data)
+            self._pass_observations()
 
     # Stale keys
 

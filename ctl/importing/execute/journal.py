@@ -7,7 +7,8 @@ The file is a sequence of MessagePack records, in ctl's state directory:
     [None, command]                                           removes a library or a search definition
 
 A record that a kill has truncated is ignored, since its keys were not sent. A second file beside it
-has the latest `History` of each source that the cluster has reached. A cut-over removes both.
+has the latest `History` of each source that the cluster has reached. A third has the ACL users that the
+import has created. A cut-over renames the journal, since the source may be reopened and imported again.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ from ctl.snapshot import ClusterSnapshot
 from ctl.sources.plan.origin import DataSource
 
 FORMAT = 1
-SUFFIX = ".import"
+SUFFIX, FINISHED_SUFFIX = ".import", ".imported"
 REMEMBERED_KEYS = 250_000
 """Of each database, so that a key that changes often is recorded seldom."""
 
@@ -45,9 +46,12 @@ class ImportJournal:
         self._selection = str(selection)
         self._recorded: dict[int, set[bytes]] = defaultdict(set)
         self._directory = state_directory()
-        earlier = next(filter(self._is_ours, sorted(self._directory.glob(f"*{SUFFIX}"))), None)
+        paths = (sorted(self._directory.glob(f"*{suffix}")) for suffix in (SUFFIX, FINISHED_SUFFIX))
+        self._earlier = earlier = next(filter(self._is_ours, chain(*paths)), None)
         self.exists = earlier is not None
-        self.path = earlier or self._directory / f"{secrets.token_hex(8)}{SUFFIX}"
+        self.is_finished = earlier is not None and earlier.suffix == FINISHED_SUFFIX
+        self.path = (earlier or self._directory / secrets.token_hex(8)).with_suffix(SUFFIX)
+        self._users_path = self.path.with_suffix(".users")
         self._histories_path = self.path.with_suffix(".sources")
 
     def _is_ours(self, path: Path) -> bool:
@@ -58,8 +62,25 @@ class ImportJournal:
         return False
 
     def records(self) -> Iterator[tuple[int | None, list[bytes]]]:
-        if self.exists:
-            yield from (record for record in self._read(self.path) if len(record) == 2)
+        if self._earlier is not None:
+            yield from (record for record in self._read(self._earlier) if len(record) == 2)
+
+    def key_batches(self) -> Iterator[tuple[int, set[bytes]]]:
+        """The keys with their databases. It joins records, most of which have few."""
+        batches: dict[int, set[bytes]] = defaultdict(set)
+        for db, keys in self.records():
+            if db is not None:
+                batches[db].update(keys)
+                if len(batches[db]) >= REMEMBERED_KEYS:
+                    yield db, batches.pop(db)
+        yield from batches.items()
+
+    def users(self) -> dict[str, list[str]]:
+        """For each, the run IDs of the source's primaries when it was copied."""
+        return dict(self._read(self._users_path)) if self._users_path.exists() else {}
+
+    def record_users(self, users: Mapping[str, list[str]]) -> None:
+        self._replace(self._users_path, users.items())
 
     def histories(self) -> list[History]:
         """Empty for the journal of an earlier version."""
@@ -81,6 +102,8 @@ class ImportJournal:
         """Starts the journal anew, with only the keys that the cluster still has from an earlier copy."""
         header = (FORMAT, sorted(self._sources), sorted(self._targets), self._selection)
         self._replace(self.path, chain([header], _in_records(imported)))
+        with self._accessing():
+            self.path.with_suffix(FINISHED_SUFFIX).unlink(missing_ok=True)
 
     def record_keys(self, db: int, keys: Iterable[bytes]) -> None:
         recorded = self._recorded[db]
@@ -93,9 +116,9 @@ class ImportJournal:
     def record_removal(self, command: Sequence[bytes]) -> None:
         self._append(None, command)
 
-    def remove(self) -> None:
+    def finish(self) -> None:
         with self._accessing():
-            self.path.unlink(missing_ok=True)
+            self.path.replace(self.path.with_suffix(FINISHED_SUFFIX))
             self._histories_path.unlink(missing_ok=True)
 
     def _replace(self, path: Path, records: Iterable[object]) -> None:

@@ -5,9 +5,8 @@ replica, it outlasts a broken link, a stall and a failover of the source, as lon
 suffices. Otherwise a new sync starts: after slots have moved, after the cluster has failed over, or after ctl
 was killed. It relies on nothing that an earlier one wrote, so no command counts twice.
 
-The new copy overwrites the old one. Keys that it lacks are removed last, and only if the source has not lost
-its data meanwhile (`ctl.importing.plan.lost_data`). If it has, a running import stops, and a resumed one
-keeps those keys as the cluster's own.
+The new copy overwrites the old one. Keys that it lacks are removed last: see
+`ctl.importing.execute.leftovers`. A running import stops if the source has evidently lost data.
 
 A cut-over verifies the cluster while the sources still serve. Then it pauses their writes, applies the last
 ones and makes the sources refuse writes: see `ctl.importing.execute.cutover`.
@@ -36,12 +35,14 @@ from ctl.execute.context import primary_addresses
 from ctl.execute.fleet import Fleet, as_ctl_errors, concurrently
 from ctl.execute.gather import gather
 from ctl.execute.lock import Lock, LockLostError, locked
+from ctl.execute.routes import SlotRouter
 from ctl.execute.users import users_of
 from ctl.importing.execute.apply import ApplyContext
 from ctl.importing.execute.cutover import SourceWrites
 from ctl.importing.execute.follower import POLL_S, FollowedShard, Follower, SourceFollower
 from ctl.importing.execute.import_mode import guarding
 from ctl.importing.execute.journal import ImportJournal
+from ctl.importing.execute.leftovers import check_leftovers
 from ctl.importing.execute.notifications import NotifiedFollower
 from ctl.importing.execute.run import ImportOptions
 from ctl.importing.execute.source import LiveSource, find_source
@@ -86,7 +87,8 @@ class LiveImport:
     uninterruptible: trio.CancelScope = field(default_factory=trio.CancelScope)
     writes: SourceWrites | None = None
     first_histories: list[History] = field(default_factory=list)
-    own_users: set[str] = field(default_factory=set)
+    journal: ImportJournal | None = None
+    created_users: dict[str, list[str]] = field(default_factory=dict)  # as in the journal
     has_copied: bool = False
     is_stopped: bool = False
     resynced_for: set[Difference] = field(default_factory=set)
@@ -108,14 +110,36 @@ class LiveImport:
         outcome.notes[:0] = self._last_notes()
         return outcome
 
+    async def copy_users(self, source: LiveSource, routes: SlotRouter) -> None:
+        """Remembers those that are new to the cluster. Raises CtlError, LinkError, ReplyError."""
+        order, outcome = self.order, self.outcome
+        run_ids = await source.run_ids() if order.users else []
+        there = await users_of(routes.fleet, routes.owner(0)) if order.users else None
+        await copy_users(order.users, source.fleet, source.origin, routes, order.into.existing, outcome)
+        if there is not None:
+            self.created_users |= dict.fromkeys(outcome.users.difference(there), run_ids)
+
+    def record_users(self) -> None:
+        if self.journal is not None and self.created_users:
+            self.journal.record_users(self.created_users)
+
     async def _update_users(self) -> None:
         """Changes of users are not replicated, so they are copied again at the end."""
         order, outcome = self.order, self.outcome
         try:
             with as_ctl_errors():
-                async with target_of(order.into, "import") as (routes, _), Fleet(order.credentials) as source:
-                    await remove_deleted_users(source, self.origin, routes, self.own_users, outcome)
-                    await copy_users(order.users, source, self.origin, routes, order.into.existing, outcome)
+                async with target_of(order.into, "import") as (routes, _), Fleet(order.credentials) as fleet:
+                    source = LiveSource(fleet, order, self.origin, self.on_notice)
+                    source.is_patient = False
+                    run_ids = await source.run_ids()
+                    created = {
+                        name: copied_from == run_ids or order.leftovers == "remove"
+                        for name, copied_from in self.created_users.items()
+                        if copied_from == run_ids or order.leftovers != "keep"
+                    }
+                    await remove_deleted_users(fleet, self.origin, routes, created, outcome)
+                    await self.copy_users(source, routes)
+            self.record_users()
         except CtlError as error:
             outcome.skipped["changes of ACL users during the import"] = error.text
         outcome.notes = list(dict.fromkeys(outcome.notes))
@@ -224,7 +248,11 @@ class SyncSession:
                 await stack.enter_async_context(self._source.fleet)
                 await self._open_target(stack)
                 await self._open_source(stack)
-                await self._replicate()
+                try:
+                    await self._replicate()
+                finally:
+                    if self._recorded and not self._outcome.closed:
+                        self._record_histories()
 
     async def _open_target(self, stack: AsyncExitStack) -> None:
         order, into = self._order, self._order.into
@@ -237,7 +265,7 @@ class SyncSession:
             locked(into.credentials, primaries, "import", node_count=len(seeds))
         )
         self._snapshot = await gather(fleet, seeds)
-        self._journal = ImportJournal(self.origin, self._snapshot, order.selection)
+        self._job.journal = self._journal = ImportJournal(self.origin, self._snapshot, order.selection)
         self._require_journal()
         hold = partial(self._hold, lock)
         self._target = target = LiveTarget(
@@ -248,10 +276,9 @@ class SyncSession:
             stack.enter_context(guarding(into.credentials, target.primaries))
         stack.push_async_callback(self._close_target)
         await target.open()
-        if order.users:
-            self._job.own_users |= {*(await users_of(fleet, target.owner(0)) or ())} - self._outcome.users
+        self._job.created_users = self._journal.users() | self._job.created_users
         # This saves the nodes' settings, and Shoal before 0.11 would save import-mode with them.
-        await copy_users(order.users, self._source.fleet, self.origin, target, into.existing, self._outcome)
+        await self._job.copy_users(self._source, target)
         if order.stops_expiry:
             await target.stop_expiry(announcer)
 
@@ -342,6 +369,7 @@ class SyncSession:
         old = await self._old_copy()
         self._journal.begin(old)
         self._record_histories()
+        self._job.record_users()
         self._job.has_copied = True
         existing, meter = self._order.into.existing, self._meter
         loader = LiveLoader(
@@ -368,15 +396,16 @@ class SyncSession:
                 removals.append(arguments)
             else:
                 old[db] |= target.own_keys[db].intersection(arguments)
-        has_old = removals or any(old.values())
-        if has_old and (loss := await self._source.loss_since(self._journal.histories())):
-            if self._job.has_copied:
-                raise SourceLostDataError(loss)
-            self._outcome.notes.append(f"No key of the earlier import was removed, because {loss}.")
+        job = self._job
+        choice = None if job.has_copied else job.order.leftovers  # it was made for what had happened by then
+        if choice == "keep" or not (removals or any(old.values())):
             return {}
+        if job.has_copied and (loss := await self._source.loss_since(self._journal.histories())):
+            raise SourceLostDataError(loss)
+        is_certain = choice == "remove" or await check_leftovers(job.order, self._source, self._journal)
         for db, keys in old.items():
             target.own_keys[db] -= keys
-        for command in removals:
+        for command in removals if is_certain or job.has_copied else ():
             if command[0] == b"FUNCTION" or not self._order.scans:  # a scan brings no search definitions
                 await target.remove_definition(command)
         return old
@@ -462,7 +491,6 @@ class SyncSession:
                         await self._verify_at_rest()
                     await self._require_unchanged()
                     await concurrently(follower.finish for follower in self._followers)
-                    self._record_histories()
                     self._job.origin, self._job.is_stopped = self.origin, True
             raise
 
@@ -599,7 +627,7 @@ class SyncSession:
         with trio.CancelScope(shield=True):
             await writes.unpause()
         self._outcome.paused_ms = round((trio.current_time() - started) * 1000)
-        self._journal.remove()
+        self._journal.finish()
         return []
 
     def _set_ending(self, is_ending: bool) -> None:

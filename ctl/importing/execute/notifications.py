@@ -90,6 +90,8 @@ class NotifiedFollower(Follower):
             raise ResyncError(f"{self._subscribed_at} has restarted or failed over")
         if loss := lost_data([self.history], [history]):
             raise SourceLostDataError(loss)
+        if history.may_hide_flush(self.history):
+            raise ResyncError(f"{self.node} has been a replica or reset its statistics")
         self.history = history
         return True
 

@@ -20,6 +20,7 @@ from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather, hint_for
 from ctl.importing.execute.cutover import SourceWrites
 from ctl.importing.execute.journal import ImportJournal
+from ctl.importing.execute.leftovers import check_leftovers, imported_keys
 from ctl.importing.execute.notifications import check_notifications
 from ctl.importing.execute.optional_types import count_rare
 from ctl.importing.execute.run import ImportOptions
@@ -79,26 +80,32 @@ async def inspect_target(order: ImportOptions, origin: DataSource) -> RestorePla
             origin = await _counted(source, order, origin, table)
         databases = await databases_of(fleet, snapshot, order.selection)
         primaries = primary_addresses(snapshot)
-        resumes, loss, keeps_expired = False, None, True
+        resumes, keeps_expired = False, True
         if order.follows:
             if (moving := opened(snapshot)) is not None:
                 raise PlanError(moving, "Wait for the move to end, or finish it with `ctl cluster fix`.")
             journal = ImportJournal(origin, snapshot, order.selection)
             journal.require_writable()
-            if resumes := journal.exists:
-                loss = await LiveSource(source, order, origin, lambda _: None).loss_since(journal.histories())
+            if order.leftovers == "remove" and not journal.exists:
+                raise PlanError(
+                    "no journal of an earlier live import says which keys are leftovers",
+                    "Resume on the same machine, with the same address and filters. Or empty the cluster.",
+                )
+            resumes = bool(await imported_keys(order, journal)) if journal.is_finished else journal.exists
         if order.follows and not order.scans:
             await check_defaults(order.credentials, origin.nodes, fleet, primaries)
             modes = await call_each(fleet, primaries, ("CONFIG", "GET", "import-mode"))
             keeps_expired = order.stops_expiry and all(m.reply and not m.failed for m in modes)
         plan = plan_import(
             snapshot, origin, order.into.existing, databases, order.mode, table,
-            resumes=resumes, loss=loss, keeps_expired=keeps_expired,
+            resumes=resumes, leftovers=order.leftovers, keeps_expired=keeps_expired,
         )  # fmt: skip
         for node in primaries:
             await require_commands(fleet, node, _NEEDED_AT_TARGET[order.mode], "import", _HINTS)
         await require_writes(fleet, snapshot)
         risks = await _check_source(source, order, origin)
+        if resumes and order.leftovers is None:
+            await check_leftovers(order, LiveSource(source, order, origin, lambda _: None), journal)
         risks += (await read_clocks(source, origin.nodes, fleet, primaries)).notes(origin.nodes)
     return replace(plan, risks=(*plan.risks, *risks))
 

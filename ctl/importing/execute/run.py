@@ -18,7 +18,13 @@ from functools import partial
 import trio
 
 from ctl.backup.execute.restore.load import FunctionLoader, KeyLoader, RdbFeeder, libraries_in
-from ctl.backup.execute.restore.run import RestoreTarget, databases_of, stoppable, target_of
+from ctl.backup.execute.restore.run import (
+    RestoreTarget,
+    databases_of,
+    require_writes_kept,
+    stoppable,
+    target_of,
+)
 from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.backup import TransferProgress, changed, choose_sources
 from ctl.backup.plan.restore import DatabaseMap, RestoreResult
@@ -34,7 +40,7 @@ from ctl.execute.slots.slot_move import Command
 from ctl.importing.execute.cutover import refusing, replicas_of
 from ctl.importing.execute.optional_types import rare_at
 from ctl.importing.execute.users import copy_users
-from ctl.importing.plan import Mode
+from ctl.importing.plan import Leftovers, Mode
 from ctl.plan.engines import SHOAL_AS_REPLICA
 from ctl.plan.steps import PlanError
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info
@@ -60,6 +66,7 @@ class ImportOptions:
     timeout_s: float
     pause_s: float = 30.0
     users: bool = False
+    leftovers: Leftovers | None = None
 
     @property
     def follows(self) -> bool:
@@ -170,6 +177,7 @@ async def run_import(
             await read_servers(fleet, order, origin, loader, functions, databases, meter)
             await unmoved(fleet, origin)
             await copy_users(order.users, fleet, origin, routes, order.into.existing, outcome)
+            await require_writes_kept(routes, target, outcome)
 
         await stoppable(work, outcome, GO_ON)
         outcome.took_ms = round((trio.current_time() - meter.started) * 1000)

@@ -20,13 +20,14 @@ from ctl.execute.gather import gather
 from ctl.importing.execute.cutover import replicas_of
 from ctl.importing.execute.run import ImportOptions, inspect_server
 from ctl.importing.execute.target import ResyncError
-from ctl.importing.plan import History, flushes_in, lost_data
+from ctl.importing.plan import FLUSHES, History, calls_in, lost_data, possible_loss
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info
 from ctl.sources.plan.origin import DataSource, is_stale
 from ctl.text import count
 from node.resp.client import LinkError, ReplyError
 
 RETRY_S = 0.1
+_HIDING = ("config|resetstat", "replicaof", "slaveof")
 _SECTIONS = ("commandstats", "server", "replication", "keyspace")  # a counted flush is before the offset
 
 
@@ -66,19 +67,30 @@ class LiveSource:
                     self._adopt(found)
 
     async def loss_since(self, before: Sequence[History]) -> str | None:
-        """Why a new copy may lack keys that the source has lost since `before`. Raises UnreachableError."""
+        """How the source has evidently lost data since `before`. Raises UnreachableError."""
         now = await self.look()
         if not any(history.keys for history in now):
             return f"{self.origin.title} is empty now"
         return lost_data(before, now, self._running)
 
+    async def doubt_since(self, before: Sequence[History]) -> str | None:
+        """Why it may have lost data; None if it cannot have. Raises UnreachableError."""
+        return await self.loss_since(before) or possible_loss(before, await self.look())
+
+    async def run_ids(self) -> list[str]:
+        """Those of the primaries' processes. Raises UnreachableError."""
+        return sorted(history.run_id for history in await self.look())
+
     async def require_keys_of(self, before: Sequence[History]) -> None:
         """Raises CtlError if the source has lost keys that it had `before`."""
         now = await self.look()
         had, has = (sum(history.keys for history in each) for each in (before, now))
-        if has < had and (loss := lost_data(before, now, self._running)):
+        loss = lost_data(before, now, self._running)
+        if 2 * has < had:  # nothing is at risk yet, so a few deletions after a failover are no reason to stop
+            loss = loss or possible_loss(before, now)
+        if has < had and loss:
             raise CtlError(
-                f"{loss} since the import began, and the source has {has:,} of {count(had, 'key')} left",
+                f"since the import began, {loss}, and the source has {has:,} of {count(had, 'key')} left",
                 "No key was copied. Check the source before you import again.",
             )
 
@@ -123,11 +135,11 @@ class LiveSource:
             int(info.get("master_repl_offset", 0)),
             former_id=info.get("master_replid2", ""),
             former_offset=int(info.get("second_repl_offset", -1)),
-            flushes=flushes_in(info),
+            flushes=calls_in(info, FLUSHES),
             keys=sum(keys for db, keys in counts if self._order.selection.target_db(db) is not None),
             is_replica=is_replica,
-            replicas=[*map(str, self.origin.replicas)],
-            reset=info.get("cmdstat_config|resetstat", ""),
+            reset="".join(info.get(f"cmdstat_{name}", "") for name in _HIDING),
+            calls=calls_in(info, (name.removeprefix("cmdstat_") for name in info if "cmdstat_" in name)),
         )
 
     def _add_replicas(self, nodes: Sequence[Address]) -> None:

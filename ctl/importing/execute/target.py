@@ -34,7 +34,7 @@ from ctl.execute.scan import Scan
 from ctl.execute.slots.slot_move import Command
 from ctl.importing.execute.import_mode import end_import_mode
 from ctl.importing.execute.journal import ImportJournal
-from ctl.importing.plan import FLUSHES, flushes_in
+from ctl.importing.plan import DECIDE, FLUSHES, calls_in
 from ctl.plan.optional_types import EXPIRING_FIELDS
 from ctl.snapshot import Address, ClusterSnapshot, parse_info
 from node.resp.client import Client, LinkError, Reply, ReplyError
@@ -55,10 +55,7 @@ class SourceLostDataError(CtlError):
     """The import stops, because following the source could destroy the only copy."""
 
     def __init__(self, why: str) -> None:
-        super().__init__(
-            f"{why}, so the cluster may have the only copy of its data",
-            "The imported keys stay. Resuming overwrites those that the source has, and keeps the rest.",
-        )
+        super().__init__(f"{why}, so the cluster may have the only copy of its data", DECIDE)
 
 
 class LiveTarget(SlotRouter):
@@ -132,7 +129,7 @@ class LiveTarget(SlotRouter):
         commands = FLUSHES - {"flushdb"} if self._selection.databases else FLUSHES
         for answer in await call_each(self.fleet, self.primaries, ("INFO", "commandstats")):
             if isinstance(answer.reply, bytes):
-                flushes = flushes_in(parse_info(answer.reply.decode(errors="replace")), commands)
+                flushes = calls_in(parse_info(answer.reply.decode(errors="replace")), commands)
                 if flushes > self._flushes.get(answer.node, flushes):
                     raise ResyncError(f"the cluster was flushed on {answer.node}")
                 self._flushes[answer.node] = flushes

@@ -5,7 +5,7 @@ The default user and ctl's own are never changed, because ctl and the cluster's 
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 
 from ctl.backup.plan.restore import Existing, RestoreResult
 from ctl.errors import CtlError, UnreachableError
@@ -85,14 +85,19 @@ async def copy_users(
 
 
 async def remove_deleted_users(
-    source: Fleet, origin: DataSource, routes: SlotRouter, own: Collection[str], outcome: RestoreResult
+    source: Fleet, origin: DataSource, routes: SlotRouter, created: Mapping[str, bool], outcome: RestoreResult
 ) -> None:
-    """Deletes the copied users that the source no longer has, except the cluster's `own`.
-
-    Raises CtlError, LinkError, ReplyError.
+    """Deletes the `created` users that the source no longer has. Those marked False are only reported, since
+    it may have lost them. Raises CtlError, LinkError, ReplyError.
     """
     users, differing = await source_users(source, origin, are_wanted=True)
-    deleted = sorted(outcome.users.difference(users, differing, own))
+    extra = {*(await users_of(routes.fleet, routes.owner(0)) or ())} - {*users, *differing, "default"}
+    leftovers = extra.intersection(created) - {routes.fleet.credentials.user}
+    deleted = sorted(name for name in leftovers if created[name])
+    for name in sorted(leftovers.difference(deleted)):
+        outcome.skipped[f"the removal of ACL user {name}"] = (
+            "the source may have lost it in a restart or a failover; otherwise delete it with ACL DELUSER"
+        )
     snapshot = await gather(routes.fleet, routes.primaries)
     if deleted and snapshot.unreachable:
         raise some_are_silent(snapshot.unreachable)
@@ -100,7 +105,7 @@ async def remove_deleted_users(
         await routes.fleet.call(view.address, "ACL", "DELUSER", *deleted)
         await _save(routes.fleet, view.address, outcome)
     outcome.users.difference_update(deleted)
-    if kept := sorted({*own} - {*users, *differing, "default"}):
+    if kept := sorted(extra - leftovers):
         outcome.notes.append(f"The cluster keeps ACL users that the source does not have: {listed(kept)}.")
 
 

@@ -281,20 +281,3 @@ def test_an_import_outlasts_failovers_and_slot_moves_on_both_sides() -> None:
         running.catch_up(source)
         running.stop()
         compare_sides(source, target)
-
-
-@pytest.mark.slow
-def test_an_import_follows_a_promoted_replica(target: Side) -> None:
-    with started(testing.Node(config=SYNC_AT_ONCE)) as old, started(testing.Node(config=SYNC_AT_ONCE)) as new:
-        new.nodes[0].call("REPLICAOF", *old.nodes[0].address)
-        old.call("INCR", "count")
-        wait_until(lambda: new.nodes[0].info("replication")["master_link_status"] == "up")
-        with Import(old.address, target, "--live") as running:
-            running.catch_up(old)
-            run(new, "REPLICAOF NO ONE", "INCRBY mark 10")
-            run(old, "INCR count", "SET lost 1")
-            running.catch_up(old)
-            old.setup.kill()
-            running.catch_up(new)
-            running.stop()
-        compare_sides(new, target)

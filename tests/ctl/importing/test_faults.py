@@ -28,6 +28,7 @@ from wire import packed
 pytestmark = pytest.mark.extended
 
 HOUR_MS = 3_600_000
+KEEPING = ("--replace", "--leftovers", "keep")
 HOSTED = ("--scan", "--source-user", "hosted", "--source-password", "secret")
 """As on ElastiCache, this user has no replication, CONFIG or DEBUG."""
 
@@ -92,8 +93,10 @@ def test_a_flush_deletes_nothing(flush: str, way: tuple[str], source: Side, targ
         run(source, flush, "INCR count")
         assert "only copy" in running.result(1)["error"]
     assert (keys_of(target), target.call("GET", "count")) == ({b"a", b"count"}, b"1000")
-    assert "kept, because" in str(imported(source, target, "--live", "--replace", "--dry-run", *way))
-    assert "No key of the earlier import" in str(imported(source, target, "--cutover", "--replace")["notes"])
+    assert (
+        "only copy" in imported(source, target, "--live", "--replace", "--dry-run", *way, status=1)["error"]
+    )
+    assert "keeps 2 keys" in str(imported(source, target, "--cutover", *KEEPING)["notes"])
     assert keys_of(target) == {b"a", b"count"}
 
 
@@ -115,7 +118,7 @@ def test_a_restart_without_data_deletes_nothing(shards: int, target: Side) -> No
             setup.settle()
             server.call("SET", "{a}new", 1)
         assert "only copy" in running.result(1)["error"]
-        assert imported(source, target, "--cutover", "--replace")["verified"]
+        assert imported(source, target, "--cutover", *KEEPING)["verified"]
     assert keys_of(target) >= {b"a", b"b", b"{a}new"}
 
 
@@ -521,26 +524,6 @@ def after(monkeypatch: pytest.MonkeyPatch, step: str, event: Callable[[], object
         return result
 
     monkeypatch.setattr(SyncSession, step, followed)
-
-
-@pytest.mark.parametrize("hidden_by", ["restart", "resetstat", "empty primary"])
-def test_a_loss_that_no_counter_shows_deletes_nothing(hidden_by: str, source: Side, target: Side) -> None:
-    setup = testing.Node(config={**SYNC_AT_ONCE, "save": "3600 1"})
-    with started(setup) as emptied:
-        run(emptied, "MSET a 1 b 1 c 1")
-        with Import(emptied.address, target, "--live") as running:
-            running.catch_up(emptied)
-            running.stop()
-        if hidden_by == "empty primary":
-            setup.call("REPLICAOF", *source.nodes[0].address)
-            wait_until(lambda: emptied.nodes[0].info("replication")["master_link_status"] == "up")
-            run(emptied, "REPLICAOF NO ONE")
-        else:
-            run(emptied, "FLUSHALL", "SET new 1")
-            setup.restart() if hidden_by == "restart" else run(emptied, "CONFIG RESETSTAT")
-        setup.call("SET", "new", 1)
-        assert "No key of the earlier" in str(imported(emptied, target, "--cutover", "--replace")["notes"])
-    assert keys_of(target) == {b"a", b"b", b"c", b"new"}
 
 
 def test_a_source_that_is_emptied_before_the_first_key_is_not_cut_over(

@@ -9,7 +9,7 @@ import pytest
 from ctl.backup.plan.restore import DatabaseMap
 from ctl.backup.plan.selection import EVERYTHING, KeySelection
 from ctl.backup.plan.stream import CommandInfo, check_commands, command_table, databases, pop_and_push, split
-from ctl.importing.plan import History, lost_data, plan_import
+from ctl.importing.plan import History, lost_data, plan_import, possible_loss
 from ctl.plan.steps import PlanError
 from ctl.sources.plan.origin import DataSource, is_keydb
 
@@ -95,7 +95,7 @@ def test_a_pause_long_enough_for_a_sentinel_failover_gives_a_warning(clusters: A
     assert "down-after" not in risks("copy", watched=True) + risks("cutover", watched=False)
 
 
-OLD = History("a", "run", "id", 100, flushes=1, replicas=["b"])
+OLD = History("a", "run", "id", 100, flushes=1)
 OTHER = History("c", "other run", "other id", 5)
 
 
@@ -105,7 +105,7 @@ OTHER = History("c", "other run", "other id", 5)
         pytest.param(OLD._replace(offset=200), None, id="later"),
         pytest.param(OLD._replace(replication_id="new"), None, id="backlog-freed"),
         pytest.param(History("a", "new", "new", 100, "id", 101), None, id="clean-restart"),
-        pytest.param(History("b", "new", "new", 90, "id", 91), None, id="lagging-replica-promoted"),
+        pytest.param(History("b", "new", "new", 90, "id", 91), "replaced", id="lagging-replica-promoted"),
         pytest.param(History("a", "new", "new", 90, "id", 91), "restarted", id="old-snapshot"),
         pytest.param(History("z", "new", "new", 90, "id", 91), "restarted", id="old-snapshot-elsewhere"),
         pytest.param(History("a", "new", "new", 500), "restarted", id="empty-restart"),
@@ -124,7 +124,15 @@ def test_shards_may_come_and_go_but_not_vanish() -> None:
     assert lost_data([OLD], [OLD, OTHER]) is None
     assert lost_data([OLD, OTHER], [OLD], {"run", "other run"}) is None
     assert lost_data([OLD, OTHER], [OLD], {"run"})
-    assert lost_data([], [OLD])
+
+
+def test_only_the_same_counters_rule_out_a_loss() -> None:
+    assert possible_loss([OLD, OTHER], [OTHER, OLD._replace(offset=200, calls=9)]) is None
+    assert possible_loss([], [OLD])
+    assert possible_loss([OLD], [OLD, OTHER])
+    assert possible_loss([OLD, OTHER], [OLD])
+    assert possible_loss([OLD._replace(calls=9)], [OLD])
+    assert possible_loss([replica := OLD._replace(is_replica=True)], [replica])
 
 
 def test_a_scan_of_keydb_warns_of_its_ttls_of_members(clusters: Any) -> None:

@@ -93,7 +93,8 @@ class Import(FollowingJob):
         )
         self.world.clear_target()
         shutil.rmtree(self.machine.disk / "shoal", ignore_errors=True)  # the journals of earlier steps
-        if self.step.follows or "--cutover" in self.step.verb:
+        self._is_resumed = self.step.follows or "--cutover" in self.step.verb
+        if self._is_resumed:
             self._rehearse()
 
     def _rehearse(self) -> None:
@@ -123,9 +124,11 @@ class Import(FollowingJob):
             assert not wrong, f"exit status 0, but {wrong}"
             if "--cutover" in self.step.verb:
                 self.world.succeed("import", self.source_address, "--reopen")
+        if self._is_resumed and self.step.faults.keys() & {"flush", "empty restart"}:
+            self.arguments += ("--leftovers", "keep" if copy.keys() & self.source.lost.keys() else "remove")
 
     def _differences(self, copy: Data, states: list[Data]) -> list[str]:
-        """Once the source has lost keys, a resumed import removes none, not even those deleted before."""
+        """Once the source has lost keys, the operator keeps all leftovers, even those deleted before."""
         has_only_copy = bool(self._arrived.keys() & self.source.lost.keys())
         kept = self._arrived.keys() | self.source.lost.keys() if has_only_copy else self.source.lost.keys()
         surplus = kept - states[-1].keys()

@@ -9,7 +9,7 @@ has two queued. So a file is read at the pace of the slowest node that it has ke
 An existing key does not stop the load: it is counted as a conflict or as skipped, as requested. Nor does a
 value that the cluster accepts in no format (`ctl.backup.execute.restore.reencode`): its key is left out and
 reported with the reason. If a batch is sent again after a lost link, keys that already exist are taken to be
-our own.
+our own only if the cluster `was_empty`.
 """
 
 from __future__ import annotations
@@ -77,7 +77,7 @@ class KeyLoader:
         self.routes = routes
         self.outcome = outcome
         self.expiring = Counter[int]()  # written keys, by the step of time in which they may expire
-        self.keeps_expired = False
+        self.keeps_expired = self.was_empty = False
         self.clock_offset_ms = 0  # how far the cluster's clock is ahead of ours
         self.series = RuleTracker()
         self._existing = existing
@@ -222,7 +222,7 @@ class KeyLoader:
                 entry.db, entry.key, why if entry.kind in why else f"{why} ({entry.kind})"
             )
             return False
-        if again:
+        if again and self.was_empty:
             return True
         if self._existing == "skip":
             self.outcome.existing += 1

@@ -130,6 +130,7 @@ async def restore(
         plan_restore(source, snapshot, into.existing, LOCK_KEYS, databases)
         meter = TransferMeter(on_progress, count(len(source.files), "shard"), source.size_bytes)
         loader = KeyLoader(routes, into.existing, outcome, lambda _, keys: meter.add(0, keys))
+        loader.was_empty = into.existing == "refuse"
         functions = FunctionLoader(routes, existing_definitions(into, selection), outcome)
 
         async def work() -> None:
@@ -242,8 +243,7 @@ async def verify_counts(
     outcome.keys_in_cluster = sum(counts) - (0 if has_lock == 0 else LOCK_KEYS)
     meter.keys = outcome.restored
     if into.existing != "refuse" or outcome.conflict_count:
-        if outcome.restored and (replaced := replaced_primaries(before, snapshot)):
-            raise CtlError(f"{replaced[0]} restarted or failed over, and may have lost restored keys")
+        _require_same_primaries(before, snapshot, outcome)
         return
     times_us = (view.info.get("server_time_usec") or steady_us() for view in snapshot.views)
     expired = loader.possibly_expired(max(map(int, times_us)) // 1000)
@@ -254,4 +254,17 @@ async def verify_counts(
             "A client may be writing or deleting, or a node evicting keys. `ctl cluster check` shows the "
             "nodes' state.",
         )
+    if outcome.keys_in_cluster < outcome.restored:  # expiry may explain that, and so may a loss
+        _require_same_primaries(before, snapshot, outcome)
     outcome.verified = True
+
+
+async def require_writes_kept(routes: SlotRouter, before: ClusterSnapshot, outcome: RestoreResult) -> None:
+    """Raises CtlError if a primary of `before` may have lost keys that it has acknowledged."""
+    after = await gather(routes.fleet, [view.address for view in before.views])
+    _require_same_primaries(before, after, outcome)
+
+
+def _require_same_primaries(before: ClusterSnapshot, after: ClusterSnapshot, outcome: RestoreResult) -> None:
+    if outcome.restored and (replaced := replaced_primaries(before, after)):
+        raise CtlError(f"{replaced[0]} restarted or failed over, and may have lost keys that were written")

@@ -1,0 +1,163 @@
+"""What the source no longer has was deleted or lost. Unless ctl knows which, the operator decides."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from ctl.importing.execute.live import SyncSession
+from gossip.slots import key_slot
+from live_imports import SYNC_AT_ONCE, Import, Side, compare_sides, started
+from shoal import testing
+from waiting import wait_until
+
+pytestmark = pytest.mark.extended
+
+CUTOVER = ("--cutover", "--replace")
+
+
+@pytest.fixture(scope="module")
+def shared() -> Iterator[Side]:
+    with started(testing.Cluster(shards=1, replicas=0)) as side:
+        yield side
+
+
+@pytest.fixture
+def target(shared: Side, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Side:
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    shared.clear()
+    shared.nodes[0].call("ACL", "DELUSER", "app")
+    return shared
+
+
+@pytest.fixture
+def source() -> Iterator[Side]:
+    with started(testing.Node(config={**SYNC_AT_ONCE, "save": "3600 1"})) as side:
+        run(side, "MSET a 1 count 1000")
+        yield side
+
+
+def run(side: Side, *lines: str) -> None:
+    for line in lines:
+        side.nodes[0].server.call(*line.split())
+
+
+def imported(source: Side, target: Side, *options: str, status: int = 0) -> Any:
+    with Import(source.address, target, *options) as running:
+        return running.result(status)
+
+
+def rehearse(source: Side, target: Side, *options: str) -> None:
+    with Import(source.address, target, "--live", *options) as running:
+        running.catch_up(source)
+        running.stop()
+
+
+def values(target: Side) -> list[bytes | None]:
+    return [target.call("GET", key) for key in ("a", "count")]
+
+
+@pytest.mark.parametrize("hidden_by", ["restart", "resetstat", "empty primary"])
+def test_a_loss_that_no_counter_shows_changes_nothing(hidden_by: str, source: Side, target: Side) -> None:
+    rehearse(source, target)
+    if hidden_by == "empty primary":
+        with testing.Node(config=SYNC_AT_ONCE) as empty:
+            run(source, f"REPLICAOF 127.0.0.1 {empty.port}")
+            wait_until(lambda: source.nodes[0].info("replication")["master_link_status"] == "up")
+            run(source, "REPLICAOF NO ONE")
+    else:
+        run(source, "FLUSHALL", "SET x 1")
+        source.setup.restart() if hidden_by == "restart" else run(source, "CONFIG RESETSTAT")
+    run(source, "MSET count 1 x 1 y 1 z 1")
+    for options in ((), ("--dry-run",)):
+        assert "--leftovers" in imported(source, target, *CUTOVER, *options, status=1)["hint"]
+    assert values(target) == [b"1", b"1000"]
+    imported(source, target, *CUTOVER, "--leftovers", "keep")
+    assert values(target) == [b"1", b"1"]
+
+
+def test_a_scan_notices_a_hidden_flush(source: Side, target: Side) -> None:
+    run(source, "CONFIG SET notify-keyspace-events EA")
+    with Import(source.address, target, "--live", "--scan") as running:
+        running.catch_up(source)
+        lines = ("MULTI", "FLUSHALL", "CONFIG RESETSTAT", "MSET count 1 x 1 y 1", "EXEC")
+        source.nodes[0].ask([line.split() for line in lines])
+        wait_until(lambda: not running.is_running or values(target) != [b"1", b"1000"])
+        assert values(target) == [b"1", b"1000"]
+        running.result(1)
+
+
+def test_a_restart_that_leaves_nothing_over_needs_no_decision(source: Side, target: Side) -> None:
+    rehearse(source, target)
+    source.setup.restart()
+    assert imported(source, target, *CUTOVER)["verified"]
+
+
+def test_a_promoted_replica_that_lagged_is_not_followed(source: Side, target: Side) -> None:
+    with started(testing.Node(config=SYNC_AT_ONCE)) as replica:
+        replica.nodes[0].call("REPLICAOF", *source.nodes[0].address)
+        wait_until(lambda: replica.nodes[0].info("replication")["master_link_status"] == "up")
+        with Import(source.address, target, "--live") as running:
+            running.catch_up(source)
+            run(replica, "REPLICAOF NO ONE")
+            run(source, "INCR count")
+            running.catch_up(source)
+            source.setup.kill()
+            wait_until(lambda: not running.is_running or target.call("GET", "count") != b"1001")
+            assert target.call("GET", "count") == b"1001"
+            assert "only copy" in running.result(1)["error"]
+        imported(replica, target, *CUTOVER, "--leftovers", "remove")
+        compare_sides(replica, target)
+
+
+def test_a_flushed_slot_is_not_followed(target: Side) -> None:
+    with started(testing.Cluster(shards=1, replicas=0)) as source:
+        run(source, "SET a 1")
+        with Import(source.address, target, "--live") as running:
+            running.catch_up(source)
+            run(source, f"CLUSTER FLUSHSLOT {key_slot(b'a')}")
+            wait_until(lambda: not running.is_running or not target.call("EXISTS", "a"))
+        assert target.call("EXISTS", "a")
+        assert "--leftovers" in imported(source, target, *CUTOVER, status=1)["hint"]
+
+
+def test_a_second_cutover_revives_no_key(source: Side, target: Side) -> None:
+    assert "no journal" in imported(source, target, *CUTOVER, "--leftovers", "remove", status=1)["error"]
+    imported(source, target, "--cutover")
+    target.call("SET", "own", 1)
+    imported(source, target, "--reopen")
+    run(source, "DEL a")
+    assert "--replace" in imported(source, target, "--cutover", status=1)["hint"]
+    assert "'a'" in imported(source, target, *CUTOVER, status=1)["error"]
+    imported(source, target, *CUTOVER, "--leftovers", "remove")
+    assert {key for _, key in target.data()} == {b"count", b"own"}
+    imported(source, target, "--reopen")
+    target.call("DEL", "count")
+    assert imported(source, target, "--cutover")["verified"]
+
+
+def test_a_user_that_was_deleted_since_a_rehearsal_is_deleted(source: Side, target: Side) -> None:
+    run(source, "ACL SETUSER app on nopass")
+    rehearse(source, target, "--users")
+    run(source, "ACL DELUSER app")
+    imported(source, target, *CUTOVER, "--users")
+    assert not target.nodes[0].call("ACL", "GETUSER", "app")
+
+
+def test_a_user_that_a_restart_has_lost_stays(
+    source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def restarted(*arguments: Any) -> None:
+        monkeypatch.setattr(SyncSession, "_open_source", open_source)
+        source.setup.restart()
+        await open_source(*arguments)
+
+    open_source = SyncSession._open_source
+    monkeypatch.setattr(SyncSession, "_open_source", restarted)
+    run(source, "ACL SETUSER app on nopass")
+    said = ctl("import", source.address, "--addr", target.address, "--cutover", "--users", "--yes", status=1)
+    assert "ACL user app" in said
+    assert target.nodes[0].call("ACL", "GETUSER", "app")
