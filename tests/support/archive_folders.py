@@ -29,7 +29,8 @@ NO_STORE = ObjectStore()
 class DirectoryStore(ObjectStore):
     """A store that needs no shell. `before` is called with the verb of each operation.
 
-    `on_existing` is what an upload does to a name that the store has: "replace", "skip" or "refuse".
+    `on_existing` is what an upload does to a name that the store has: "replace", "skip", "refuse", or
+    "skip same size", as rclone does with WebDAV.
     """
 
     store: str = "store"
@@ -50,7 +51,11 @@ class DirectoryStore(ObjectStore):
                 shutil.copyfile(stored, path)
             elif stored.exists() and self.on_existing == "refuse":
                 raise CtlError(f"{name}/{file} exists")
-            elif not stored.exists() or self.on_existing == "replace":
+            elif (
+                not stored.exists()
+                or self.on_existing == "replace"
+                or (self.on_existing == "skip same size" and stored.stat().st_size != path.stat().st_size)
+            ):
                 stored.parent.mkdir(parents=True, exist_ok=True)
                 shutil.copyfile(path, stored)
         except FileNotFoundError:

@@ -13,20 +13,26 @@ import click
 
 from ctl.backup.commands.options import Decorated, original_names_of, rename_option, store_of
 from ctl.backup.execute.archive.history import find_flush
-from ctl.backup.execute.archive.reader import open_archive
+from ctl.backup.execute.archive.reader import Archive, open_archive
 from ctl.backup.execute.rebuild import Rebuilder, ReplayOptions
 from ctl.backup.execute.restore.run import RestoreTarget, check_cluster
 from ctl.backup.execute.restore.trial import temporary_folder
 from ctl.backup.execute.series import read_all
 from ctl.backup.plan.archive.moment import blind_spots
-from ctl.backup.plan.archive.times import TIME_FORMS, parse_time, starting_point_for
+from ctl.backup.plan.archive.times import (
+    TIME_FORMS,
+    format_time,
+    parse_time,
+    restorable_range,
+    starting_point_for,
+)
 from ctl.backup.plan.restore import RestoreSource
 from ctl.backup.plan.selection import KeySelection
 from ctl.backup.plan.series import passed_over
 from ctl.backup.render import report as show
 from ctl.backup.render.archive import print_store_only
 from ctl.commands.common import ENDS, run
-from ctl.errors import UsageError
+from ctl.errors import CtlError, UsageError
 from ctl.execute.local.node_conf import quoted
 
 _OPTIONS = (
@@ -75,10 +81,12 @@ def rebuilt(
     async def rebuild() -> RestoreSource:
         is_recent = options["before_flush"] or options["at"] in ("latest", "now")
         async with open_archive(folder, store_of(options), now_ms if is_recent else 0) as archive:
+            wants_end = options["at"] in (None, "latest")
+            has_more = (wants_end or archive.is_store_only) and await archive.has_unindexed_changes()
             if archive.is_store_only:
-                print_store_only(
-                    folder, archive.catalog, has_unindexed_changes=await archive.has_unindexed_changes()
-                )
+                print_store_only(folder, archive.catalog, has_unindexed_changes=has_more)
+            if has_more and wants_end:
+                raise _not_latest(archive)
             at_ms = None if options["at"] is None else parse_time(options["at"], now_ms, archive.index)
             flush = (
                 await find_flush(archive, at_ms, replay.original_names) if options["before_flush"] else None
@@ -99,6 +107,15 @@ def rebuilt(
 
     with show.transfer_progress(quiet=options["as_json"]) as on_progress:
         return run(rebuild, ends=ENDS)
+
+
+def _not_latest(archive: Archive) -> CtlError:
+    end = format_time(restorable_range(archive.index)[1])
+    remedy = "Try again" if archive.is_store_only else "Give an empty folder to read the store alone"
+    return CtlError(
+        f"the index ends at {end}, which is not the latest: the store has later changes",
+        f"{remedy}, or name a time up to then with --at.",
+    )
 
 
 def _module_directive(text: str) -> str:

@@ -27,7 +27,7 @@ from ctl.backup.execute.segments.folder import (
     usable_points,
     writing,
 )
-from ctl.backup.execute.segments.stored_index import latest_catalog
+from ctl.backup.execute.segments.stored_index import latest_catalog, require_latest
 from ctl.backup.execute.series import read_record
 from ctl.backup.execute.store import HINTS, ObjectStore
 from ctl.backup.plan.archive.catalog import ArchiveCatalog, is_archive_name, is_file_name
@@ -73,6 +73,8 @@ async def open_archive(
             raise
         except CtlError as error:
             raise CtlError(f"{folder} has no archive of changes, and {error.text}") from error
+        if not is_archive_name(folder.name):
+            await require_latest(copies.fetch_again, catalog)
         yield Archive(folder, copies, catalog, catalog.index, None)
 
 
@@ -240,13 +242,16 @@ class Archive:
 
     async def has_unindexed_changes(self) -> bool:
         """Whether the store has a segment beyond the index that was found. A failed fetch may have hidden a
-        later index.
+        later index, or the folder may be an old copy.
         """
+        number = self.catalog.open_segment
+        codec = SegmentCodec(self.catalog.name, number)
         try:
-            await self._copies.fetch(self.catalog.name, segment_name(self.catalog.open_segment))
+            data = read_file(await self._copies.fetch(self.catalog.name, codec.name)) or b""
         except CtlError:
             return False
-        return True
+        was_sealed_since = (read_catalog(self._folder) or self.catalog).open_segment > number
+        return data.startswith(codec.header()) and not was_sealed_since
 
     def has_expired(self, segment: int) -> bool:
         """Whether retention has overtaken this reader."""

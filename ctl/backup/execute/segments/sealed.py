@@ -40,6 +40,8 @@ from ctl.errors import CtlError
 from ctl.text import count
 
 Report = Callable[[str], None]
+PADDING_BYTES = 251
+"""Varies the size of indexes, since some commands replace a shortcut only by one of another size."""
 
 
 class SealedSegments:
@@ -52,7 +54,7 @@ class SealedSegments:
         self._store = store
         self._report = report
         self._stored_index: ArchiveIndex | None = None
-        self._is_old_copy = self._keeps_shortcuts = self._is_store_checked = False
+        self._is_old_copy = self._keeps_shortcuts = self._is_store_checked = self._is_linked = False
         self._committing, self._uploading, self._pruning = trio.Lock(), trio.Lock(), trio.Lock()
 
     async def commit(self, change: Callable[[ArchiveCatalog], ArchiveCatalog]) -> None:
@@ -128,8 +130,9 @@ class SealedSegments:
             first_local=catalog.open_segment,
             index_number=self.catalog.index_number + 1,
         )
+        data = encode_catalog(stored) + b" " * (index.periods[-1].last_ms % PADDING_BYTES)
         with writing(self._directory):
-            await trio.to_thread.run_sync(write_atomically, self._next_index_path(), encode_catalog(stored))
+            await trio.to_thread.run_sync(write_atomically, self._next_index_path(), data)
         await self._put_next_index()
 
     def _next_index_path(self) -> Path:
@@ -141,10 +144,11 @@ class SealedSegments:
         await self._store.put_file(stored.name, path.name, path)
         if stored.previous and not stored.stored_backup:
             await self._store.put_file(stored.previous, NEXT_INDEX, path)
-        if stored.index_number == 1 and not await self._has_first_index():
+        if stored.index_number == 1 and not await self._has_index(CHANGES, FIRST_INDEX):
             await self._put_shortcut(CHANGES, FIRST_INDEX, path)
         for name in (stored.name, CHANGES):
             await self._put_shortcut(name, INDEX, path)
+        await self._link(path)
         await self.commit(
             lambda latest: replace(
                 latest,
@@ -157,10 +161,21 @@ class SealedSegments:
         for each in self._directory.glob(numbered_index(0).replace("0", "[0-9]")):
             each.unlink()
 
-    async def _has_first_index(self) -> bool:
+    async def _link(self, index: Path) -> None:
+        """Checks that readers find this archive. Its start may have lacked a working command to fetch."""
+        if self._is_linked or (last := await self._fetch_catalog(CHANGES)) is None:
+            return
+        self._is_linked = last.name == self.catalog.name or await self._has_index(
+            self.catalog.name, NEXT_INDEX
+        )
+        if not self._is_linked and last.name != self.catalog.previous:
+            await self._store.put_file(last.name, NEXT_INDEX, index)
+            await self._set_previous(last.name)
+
+    async def _has_index(self, name: str, file: str) -> bool:
         """False without a command to fetch it, since this archive is then not linked to an earlier one."""
         with suppress(CtlError):
-            return bool(self._store.fetch and decode_catalog(await self._store.read(CHANGES, FIRST_INDEX)))
+            return bool(self._store.fetch and decode_catalog(await self._store.read(name, file)))
         return False
 
     async def _put_shortcut(self, name: str, file: str, path: Path) -> None:
@@ -195,8 +210,11 @@ class SealedSegments:
     async def _note_previous(self) -> None:
         stored = await self._fetch_catalog(CHANGES)
         if stored is not None and stored.name not in (self.catalog.name, self.catalog.previous):
-            await self.commit(lambda latest: replace(latest, previous=stored.name))
-            self._report(previous_archive_note(stored.name))
+            await self._set_previous(stored.name)
+
+    async def _set_previous(self, name: str) -> None:
+        await self.commit(lambda latest: replace(latest, previous=name))
+        self._report(previous_archive_note(name))
 
     async def _refuse_old_copy(self) -> None:
         """A folder that was restored from a disk snapshot would overwrite the later segments in the store."""

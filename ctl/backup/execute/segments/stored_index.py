@@ -48,6 +48,25 @@ async def latest_catalog(fetch: Fetch, name: str) -> ArchiveCatalog:
     return await search.continue_from(catalog)
 
 
+async def require_latest(fetch: Fetch, last: ArchiveCatalog) -> None:
+    """Raises BackupError if an archive that began before `last` ends after it.
+
+    Its archiver has then returned, or had a wrong clock, and only the operator knows which.
+    """
+    catalog, seen = last, {"", last.name}
+    while catalog.previous not in seen:
+        seen.add(catalog.previous)
+        try:
+            catalog = await latest_catalog(fetch, catalog.previous)
+        except CtlError:  # it has expired
+            return
+        if catalog.index.periods[-1].last_ms > last.index.periods[-1].last_ms:
+            raise BackupError(
+                f"the store has two recent archives: {last.name} began later, but {catalog.name} ends later",
+                "Give one of these names as the folder.",
+            )
+
+
 class _Search:
     def __init__(self, fetch: Fetch, name: str) -> None:
         self._fetch, self._name = fetch, name

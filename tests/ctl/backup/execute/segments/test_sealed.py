@@ -244,3 +244,35 @@ async def test_a_segment_is_found_though_a_full_disk_kept_its_upload_out_of_the_
         index = (folder / "changes/index.json").read_bytes()
     (folder / "changes/index.json").write_bytes(index)
     assert await restorable(folder, store) == [1, 2]
+
+
+async def test_a_new_archive_is_linked_once_the_store_can_be_read(tmp_path: Path) -> None:
+    store = DirectoryStore(root=tmp_path / "store", on_existing="skip")
+    await fill(tmp_path / "old", store, 1, 2)
+    await fill(tmp_path / "new", replace(store, fetch=""), 5, 6)
+    async with open_writer(tmp_path / "new", store, print) as writer:
+        await advance(writer)
+    assert await restorable(tmp_path / "lost", store) == [5, 6, 7]
+
+
+async def test_a_store_that_compares_sizes_gets_the_shortcut_to_a_new_archive(tmp_path: Path) -> None:
+    store = DirectoryStore(root=tmp_path / "store", on_existing="skip same size", fetch="")
+    await fill(tmp_path / "old", store, 1, 1)
+    await fill(tmp_path / "new", store, 5, 5)
+    assert await restorable(tmp_path / "lost", replace(store, fetch="fetch")) == [5]
+
+
+@pytest.mark.parametrize("on_existing", ["replace", "skip"])
+async def test_an_archive_that_went_on_is_not_hidden_by_its_successor(
+    tmp_path: Path, on_existing: str
+) -> None:
+    """As when the archiver has once started without its volume."""
+    store = DirectoryStore(root=tmp_path / "store", on_existing=on_existing)
+    await fill(tmp_path / "folder", store, 1, 2)
+    (first,) = store.root.glob("changes-*")
+    await fill(tmp_path / "stray", store, 3, 4)
+    async with open_writer(tmp_path / "folder", store, print) as writer:
+        await advance(writer, 5)
+    with pytest.raises(CtlError, match=first.name):
+        await restorable(tmp_path / "lost", store)
+    assert (await restorable(tmp_path / first.name, store))[-1] == 7
