@@ -22,6 +22,7 @@ from shoal.testing import Error, Server
 from waiting import wait_until
 from whole_cluster.deployment import directives_for, ports
 from whole_cluster.effects import Effects
+from whole_cluster.load import LoadMeter
 from whole_cluster.operator import CtlFailedError, Operator
 from whole_cluster.outages import Cause, Outage
 from whole_cluster.scenario import Event, Setup
@@ -214,9 +215,10 @@ class Action:
         options = self._rng.choice(((), ("--from-replicas",))) if self._deployment.setup.replicas else ()
         directory = self._operator.directory / f"backup-{time.monotonic_ns()}"
         try:
-            self._operator.change("backup", directory, *options)
+            with LoadMeter(self._operator.directory) as load:
+                self._operator.change("backup", directory, *options)
         except CtlFailedError as error:
-            if "may hold part of a transaction" not in str(error):  # starved nodes outlast every fence
+            if "may hold part of a transaction" not in str(error) or not load.may_outlast_fences:
                 raise
 
     def save(self) -> None:

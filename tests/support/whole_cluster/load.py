@@ -10,6 +10,9 @@ from pathlib import Path
 from statistics import mean
 from typing import Self
 
+from ctl.backup.execute.fence import LEASE_MS
+from ctl.backup.execute.take import CUT_ATTEMPTS
+
 STEPS = 20
 """A failover is a chain of about so many messages and syncs, from the first suspicion to a client's reply."""
 WORK_S = 0.25
@@ -44,6 +47,11 @@ class LoadMeter:
     def allowance_s(self) -> float:
         """As if each step had the meter's longest delay, and the work only a fair share of a core."""
         return STEPS * self._longest_delay_s + WORK_S * mean(self._runnable) / len(os.sched_getaffinity(0))
+
+    @property
+    def may_outlast_fences(self) -> bool:
+        """Whether the load explains an inexact backup. Its last attempt gives replicas half of the lease."""
+        return self.allowance_s > CUT_ATTEMPTS * LEASE_MS / 2000
 
     def _measure(self) -> None:
         with tempfile.TemporaryFile(dir=self._directory) as file:

@@ -31,6 +31,7 @@ from ctl.snapshot import Address
 from programs import server_program
 from shoal.testing import Cluster, Server
 from waiting import TIMEOUT_S, wait_until, wait_until_async
+from whole_cluster.load import LoadMeter
 
 pytestmark = pytest.mark.extended
 
@@ -401,14 +402,10 @@ def test_no_cut_goes_through_a_transaction_across_shards(
         try:
             wait_until(lambda: cluster.primary_of("a").call("GET", "a"))
             for number in range(6):
-                taken = ctl.json(
-                    "backup",
-                    str(tmp_path / str(number)),
-                    *seed,
-                    *["--from-replicas"] * (number % 2),
-                    status=None,
-                )
-                assert len(restored(tmp_path / str(number))) == 1 or "in part" in taken["notes"][0]
+                backup, options = tmp_path / str(number), ["--from-replicas"] * (number % 2)
+                with LoadMeter(tmp_path) as load:
+                    taken = ctl.json("backup", str(backup), *seed, *options, status=None)
+                assert load.may_outlast_fences if taken["is_inexact"] else len(restored(backup)) == 1, taken
             with Archiver(tmp_path / "backups", *seed) as running:
                 moments = [running.moment() for _ in range(4)]
         finally:
