@@ -69,8 +69,12 @@ def _is_elsewhere(folder: Path, taken: SavedBackup) -> bool:
 def check_one(where: Path, store: ObjectStore, test: RestoreTest | None, *, as_json: bool) -> Manifest:
     """Verifies one backup. Raises CtlError."""
     manifest, compared = read_manifest(where), None
-    with files_of(where, store) as directory:
-        check(directory, as_json=as_json)
+    record = _record_of(where)
+    error = _check_files(where, store, as_json=as_json)
+    if manifest.number and record and record == _record_of(where) and not isinstance(error, FetchError):
+        _record_files(where, record, error)
+    if error:
+        raise error
     if test is not None:
         compared = _test(where, test, as_json=as_json)
     show_one(manifest, where, {"verified": True}, compared, as_json=as_json)
@@ -126,7 +130,7 @@ def _show_folder(folder: Path, archive: ArchiveSummary | None, limits: AgeLimits
     lagging = limits.max_lag_s is not None and (lag_s is None or lag_s > limits.max_lag_s)
     (backups, wrong), now_s = read_all(folder), time.time()
     backups.sort(key=lambda each: (each.manifest.number, each.manifest.started_ms))
-    last = latest_good(backups)
+    last = latest_good(each for each in backups if not each.manifest.is_inexact)
     too_old = max_age_s is not None and (
         last is None or abs(now_s - last.manifest.started_ms / 1000) > max_age_s
     )
@@ -158,16 +162,17 @@ def check_folder(
 ) -> None:
     """Checks each backup in the folder and records any damage, so that `restore` and --keep-… skip it.
 
-    Backups in a store are checked only if there is a command to fetch them. One that cannot be fetched counts
+    Without a command to fetch them, files in a store fail the run. A backup that cannot be fetched counts
     as damaged if the store still returns another, or an outage would block restores.
     """
-    backups = read_all(folder)[0]
+    backups, is_complete = read_all(folder)[0], True
     stored = [each.name for each in reversed(backups) if each.record.stored]
     for where in (folder / each.name for each in backups):
         if (record := _record_of(where)) is None:
             continue
         if not store.fetch and _is_elsewhere(folder, _saved(where)):
             say(f"ctl: {where.name} is in the store and was not checked: --fetch-with gets it", err=True)
+            is_complete = False
             continue
         error = _check_files(where, store, as_json=as_json)
         if error and _record_of(where) != record:
@@ -175,14 +180,20 @@ def check_folder(
             continue
         if isinstance(error, FetchError) and not _can_fetch(where, store, stored):
             raise error
-        failure = error.text if error else ""
-        if failure != record.failure and not record.failed_test:  # only a test can clear that
-            record_check(where, failure)
-        if test is not None and not failure:
+        _record_files(where, record, error)
+        if test is not None and not error:
             with suppress(BackupError):  # the backup's record reports the failure
                 _test(where, test, as_json=as_json)
     archive = _check_archive(folder, store, as_json=as_json) if has_archive(folder) else None
     _show_folder(folder, archive, limits, as_json=as_json)
+    if not is_complete or (archive and not archive.verified):
+        click.get_current_context().exit(EXIT_FAILED)
+
+
+def _record_files(where: Path, record: BackupStatus, error: BackupError | FetchError | None) -> None:
+    failure = error.text if error else ""
+    if failure != record.failure and not record.failed_test:  # only a test can clear that
+        record_check(where, failure)
 
 
 def _can_fetch(where: Path, store: ObjectStore, stored: list[str]) -> bool:

@@ -89,6 +89,8 @@ def read_all(folder: Path) -> tuple[list[SavedBackup], list[str]]:
         raise CtlError(f"cannot read {folder}: {(error.strerror or str(error)).lower()}") from error
     for name in names:
         if not (folder / name / MANIFEST).exists():
+            if (folder / name / RECORD).exists() or (folder / name / "shard-00.rdb").exists():
+                wrong.append(f"{name}: {MANIFEST} is missing")
             continue
         try:
             found.append(SavedBackup(name, read_manifest(folder / name), read_record(folder / name)))

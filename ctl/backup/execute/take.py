@@ -117,6 +117,7 @@ async def plan_backup(ask: BackupRequest) -> tuple[ShardSource, ...]:
     async with Fleet(ask.credentials) as fleet:
         sources = choose_sources(await gather(fleet, ask.seeds), replicas=ask.from_replicas)
         await concurrently(partial(_require_permissions, fleet, each.address) for each in sources)
+        await _require_current(fleet, sources, ask.timeout_s)
         return sources
 
 
@@ -147,6 +148,7 @@ async def _take(
     async with Fleet(ask.credentials) as fleet:
         before = await gather(fleet, ask.seeds)
         sources = choose_sources(before, replicas=ask.from_replicas)
+        await _require_current(fleet, sources, ask.timeout_s)
         settings, unreported = await _settings(fleet, before)
         users = await shared_users(fleet, [view.address for view in before.views])
         meter = TransferMeter(on_progress, "waiting for snapshots")
@@ -259,21 +261,32 @@ async def _has_transactions(fleet: Fleet, snapshot: ClusterSnapshot) -> bool:
     return any(each.get(TRANSACTIONS) == "yes" for each in found.values())
 
 
+async def _require_current(fleet: Fleet, sources: tuple[ShardSource, ...], timeout_s: float) -> None:
+    """A backup has all writes before its start, and a replica's link is up however far it lags."""
+    for replica, goal in (await _wait_for_replicas(fleet, sources, timeout_s)).items():
+        if await _offset_of(fleet, replica) < goal:
+            raise CtlError(
+                f"{replica} is over {timeout_s:g} s behind its primary",
+                "Give a longer --timeout, or leave --from-replicas out.",
+            )
+
+
+async def _offset_of(fleet: Fleet, node: Address) -> int:
+    with link_errors(node, NOTHING_KEPT):
+        info = parse_info(reply_text(await fleet.call(node, "INFO", "replication")))
+    return int(info["master_repl_offset"])
+
+
 async def _wait_for_replicas(
     fleet: Fleet, sources: tuple[ShardSource, ...], patience_s: float
 ) -> dict[Address, int]:
     """Gives the sources that are replicas a moment to reach their primaries' offsets, and returns those."""
     goals: dict[Address, int] = {}
 
-    async def offset_of(node: Address) -> int:
-        with link_errors(node, NOTHING_KEPT):
-            info = parse_info(reply_text(await fleet.call(node, "INFO", "replication")))
-        return int(info["master_repl_offset"])
-
     async def wait(replica: Address, primary: Address) -> None:
-        goals[replica] = await offset_of(primary)
+        goals[replica] = await _offset_of(fleet, primary)
         with trio.move_on_after(patience_s):
-            while await offset_of(replica) < goals[replica]:
+            while await _offset_of(fleet, replica) < goals[replica]:
                 await trio.sleep(0.002)
 
     await concurrently(

@@ -16,7 +16,7 @@ A backup of a cluster that has lost its data succeeds too. So retention and rest
 before they prefer a later backup.
 
 A failed check may be the checker's fault, and a damaged backup still has its other shards. So a failure never
-shortens a backup's life: the rules apply to all backups, and again to the good ones alone.
+shortens a backup's life: the rules apply to all backups, and again to the good and the exact ones alone.
 """
 
 from __future__ import annotations
@@ -179,8 +179,8 @@ def outdated(series: Sequence[SavedBackup], keep: Retention) -> list[SavedBackup
     good = [each for each in series if not each.record.failure]
     tested = [each for each in good if each.record.passed]
     exact = [each for each in good if not each.manifest.is_inexact]
-    kept = {each.name for each in [*series[:1], *tested[:1], *exact[:1]]}
-    for counted in (good, [each for each in series if each.record.failure != PARTLY_REMOVED]):
+    kept = {each.name for each in [*series[:1], *tested[:1]]}
+    for counted in (exact, good, [each for each in series if each.record.failure != PARTLY_REMOVED]):
         kept.update(each.name for each in counted[: keep.last])
         for number, period_of in ((keep.daily, _day), (keep.weekly, _week), (keep.monthly, _month)):
             kept |= _latest_of_each(counted, number, period_of)

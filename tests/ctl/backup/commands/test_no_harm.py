@@ -10,14 +10,21 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import trio
 
+import archive_folders
 from archiving import Archiver, now_ms
 from ctl.backup.commands import check
 from ctl.backup.execute import series, take
+from ctl.backup.execute.archive.writer import open_writer
 from ctl.backup.execute.fence import Fence
 from ctl.backup.execute.restore import run
+from ctl.backup.execute.restore.load import KeyLoader
 from ctl.backup.plan.series import BackupStatus
+from ctl.execute import routes
 from ctl.execute.lock import KEY
+from node.resp.client import ConnectionLost
+from programs import program
 from shoal.testing import Cluster, Server
 from waiting import wait_until
 
@@ -256,3 +263,92 @@ def test_a_backup_that_may_split_a_transaction_fails_and_replaces_no_exact_one(
         assert {exact, back_up(ctl, other, folder, keep=1, status=1)} == names(folder)
     ctl("backup", str(single := folder.with_name("single")), "--addr", other.address, status=1)
     assert "in part" in restore(ctl, other, single)
+    shutil.rmtree(folder / exact)
+    ctl("backup", "--list", str(folder), "--max-age", "1d", status=1)
+
+
+@pytest.mark.parametrize("is_file", [False, True])
+def test_an_import_fails_if_a_primary_loses_its_keys_meanwhile(
+    ctl: Any, source: Server, monkeypatch: pytest.MonkeyPatch, is_file: bool
+) -> None:
+    async def load_and_crash(*arguments: Any) -> None:
+        await load(*arguments)
+        victim.kill()
+        victim.restart()
+
+    with Cluster(shards=2, replicas=0, config={"appendonly": "no"}) as cluster:
+        key = next(each for each in "ab" if cluster.primary_of(each) != cluster.primary_of(KEY))
+        victim, load = cluster.primary_of(key), KeyLoader.run
+        source.call("SET", key, "value")
+        source.call("SAVE")
+        monkeypatch.setattr(KeyLoader, "run", load_and_crash)
+        origin = str(source.directory / "dump.rdb") if is_file else source.address
+        assert "restarted" in ctl("import", origin, "--addr", victim.address, "--yes", status=1)
+
+
+def test_a_lost_link_hides_no_conflict(
+    ctl: Any, source: Server, other: Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def lost(*_: Any, **__: Any) -> None:
+        monkeypatch.setattr(routes, "send", send)
+        raise ConnectionLost(other.address, "connection reset")
+
+    send = routes.send
+    monkeypatch.setattr(routes, "send", lost)
+    other.call("SET", "key", "own")
+    assert "already there" in ctl("import", source.address, "--addr", other.address, "--yes", status=1)
+
+
+def test_a_backup_without_its_manifest_is_damaged(ctl: Any, source: Server, folder: Path) -> None:
+    _, latest = (back_up(ctl, source, folder) for _ in range(2))
+    (folder / latest / "manifest.json").unlink()
+    ctl("backup", "--verify", str(folder), status=1)
+    assert f"passed over: {latest}" in restore(ctl, source, folder, "--replace")
+
+
+def test_a_check_of_one_backup_is_recorded(ctl: Any, source: Server, folder: Path) -> None:
+    good, damaged = (back_up(ctl, source, folder) for _ in range(2))
+    content = (file := folder / damaged / "shard-00.rdb").read_bytes()
+    file.write_bytes(b"")
+    ctl("backup", "--verify", str(folder / damaged), status=1)
+    back_up(ctl, source, folder, keep=2)
+    assert good in names(folder)
+    file.write_bytes(content)
+    ctl("backup", "--verify", str(folder / damaged))
+    ctl("backup", "--list", str(folder))
+
+
+@pytest.mark.usefixtures("store")
+def test_a_check_that_reads_nothing_does_not_pass(ctl: Any, source: Server, folder: Path) -> None:
+    back_up(ctl, source, folder)
+    assert "not checked" in ctl("backup", "--verify", str(folder), status=1, SHOAL_FETCH_WITH="")
+
+
+def test_a_replica_that_lags_gives_no_backup(ctl: Any, folder: Path) -> None:
+    """A paused replica of Redis keeps its link, and applies nothing."""
+    config = {"cluster-node-timeout": 15_000, "repl-diskless-sync-delay": 0}
+    with Cluster(shards=1, replicas=1, config=config, server=program("redis-server")) as cluster:
+        primary, [replica] = cluster.primary_of("key"), cluster.replicas_of("key")
+        replica.call("CLIENT", "PAUSE", 600_000, "WRITE")
+        primary.call("SET", "key", "value")
+        assert "behind" in back_up(ctl, primary, folder, "--from-replicas", "--timeout", "1", status=1)
+        replica.call("CLIENT", "UNPAUSE")
+
+
+@pytest.mark.parametrize("fault", ["old folder", "torn index"])
+def test_latest_is_refused_if_the_store_has_later_changes(
+    ctl: Any, source: Server, folder: Path, store: Path, fault: str
+) -> None:
+    async def fill() -> None:
+        async with open_writer(folder, objects, pytest.fail) as writer:
+            await archive_folders.back_up(writer, folder, objects)
+            await writer.upload()
+            shutil.copytree(folder, copy)
+            await archive_folders.advance(writer)
+
+    copy, objects = folder.with_name("copy"), archive_folders.DirectoryStore(root=store, on_existing="skip")
+    trio.run(fill)
+    if fault == "torn index":
+        shutil.rmtree(copy)
+        max(store.glob("*/index-*")).write_bytes(b"{")
+    assert "is not the latest" in restore(ctl, source, copy, "--at", "latest", "--replace", status=1)

@@ -116,7 +116,7 @@ def test_stored_segments_are_verified_if_they_can_be_fetched(ctl: Any, tmp_path:
     trio.run(fill, tmp_path / "folder", store)
     verify = ("backup", "--verify", str(tmp_path / "folder"))
     fetch = ("--fetch-with", f'cp "{store.root}/$BACKUP_NAME" "$BACKUP_FILE"')
-    assert "4 segments in the store not checked" in ctl(*verify)
+    assert "4 segments in the store not checked" in ctl(*verify, status=1)
     assert ctl.json(*verify, *fetch)["changes"]["verified"]
     next(store.root.glob("*/*4.log")).unlink()
     assert "4.log failed" in ctl.json(*verify, *fetch, status=1)["changes"]["damaged"][0]
