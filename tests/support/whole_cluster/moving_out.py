@@ -30,9 +30,7 @@ class MovingOut:
     def end(self) -> None:
         """An import may give up, as after five syncs in a row. Resuming it must then succeed."""
         if not self._stop():
-            if self._source.effects.is_fault or "flush" in self._said.lower():  # it would keep the lost keys
-                self._side.clear()
-            self._start()
+            self._start("--leftovers", "remove")
             assert self._stop(), "the resumed import has failed; run.log has its output"
         compare_refilled(self._target, read_cluster(self._source))
 
@@ -42,8 +40,8 @@ class MovingOut:
                 self._running, self._said = None, running.output
                 self._source.note(f"the live import says:\n{self._said:.3000}")
 
-    def _start(self) -> None:
-        options = ["--live", "--replace", *["--scan"] * self._scans]
+    def _start(self, *more: str) -> None:
+        options = ["--live", "--replace", *["--scan"] * self._scans, *more]
         self._running = Import(self._source.shard(0).primary.address, self._side, *options)
         assert self._catch_up(self._running), self._running.output
 
