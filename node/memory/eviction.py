@@ -227,7 +227,7 @@ class Eviction:
     # Measuring
 
     def not_counted_bytes(self) -> int:
-        """The memory of reads, and the replica, AOF, export and snapshot buffers, which evicting would grow."""
+        """The memory of reads, and the outgoing buffers, which evicting would grow."""
         queued, shared = self._replication.stream.unsent_bytes()
         queued += self._aof_writer.buffer_bytes + self._replication.primary.sync_bytes()
         shared += self._aof_writer.shared_bytes
