@@ -13,6 +13,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from contextlib import nullcontext
 from difflib import get_close_matches
 from importlib import import_module
+from itertools import pairwise, takewhile
 from typing import Any, NoReturn
 
 import click
@@ -295,6 +296,7 @@ class RootGroup(click.Group):
     def main(self, args: Sequence[str] | None = None, *others: Any, **more: Any) -> NoReturn:
         argv = sys.argv[1:] if args is None else list(args)
         try:
+            self._reject_host_option(argv)
             status = super().main(argv, *others, **{**more, "standalone_mode": False})
         except click.exceptions.NoArgsIsHelpError as error:
             error.show()
@@ -303,6 +305,16 @@ class RootGroup(click.Group):
             _print_usage_error(error, as_json="--json" in argv)
             sys.exit(error.exit_code)
         sys.exit(status)
+
+    def _reject_host_option(self, argv: Sequence[str]) -> None:
+        """redis-cli's `-h HOST` would print the help and exit with 0, as if the command had run."""
+        verbs = {*self.commands, *CLUSTER_VERBS, *SENTINEL_VERBS, *DRILL_VERBS}
+        for at, (option, value) in enumerate(pairwise(takewhile("--".__ne__, argv))):
+            asks_about_verb = value in verbs and at + 2 == len(argv)
+            if option == "-h" and not (value.startswith("-") or asks_about_verb):
+                raise click.UsageError(
+                    "-h takes no host: write --addr HOST:PORT, or put -- before it to pass it on"
+                )
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]

@@ -48,6 +48,8 @@ def address(text: str | Address) -> Address:
 
 def addresses(text: str | Addresses) -> Addresses:
     """Comma-separated addresses that select a cluster."""
+    if isinstance(text, str) and not _split(text):  # an unset variable must not select the local cluster
+        raise click.BadParameter("no address is given")
     return tuple(_parse(each, SEED_URLS) for each in _split(text)) if isinstance(text, str) else text
 
 

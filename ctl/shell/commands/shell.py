@@ -7,6 +7,7 @@ import re
 import sys
 from collections.abc import Callable
 from contextlib import aclosing
+from itertools import takewhile
 from typing import Any
 
 import click
@@ -37,6 +38,8 @@ _ADDRESS = re.compile(r"(\S+:)?\d+|\w+://.*").fullmatch
 class ShellVerb(PassthroughVerb):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         ctx.meta[URLS_SELECT_DATABASE] = True
+        if "--scan" in takewhile("--".__ne__, args) and not ctx.resilient_parsing:
+            raise click.UsageError("there is no --scan: run SCAN 0 MATCH PATTERN, or KEYS PATTERN", ctx)
         return super().parse_args(ctx, args)
 
 

@@ -15,6 +15,7 @@ import trio
 
 from ctl.execute.fleet import DEFAULT_TIMEOUT_S, Credentials, Fleet
 from ctl.execute.identity import Arguments, IdentityCheck, IdentityError
+from ctl.shell.plan.attributes import AttributeFilter
 from ctl.shell.plan.table import Argv
 from ctl.snapshot import Address
 from node.resp.client import BufferedStream, ConnectionLost, ReplyError, TimedOut, encode_command
@@ -59,6 +60,7 @@ class Connection:
         self._stream = stream
         self._pushes = pushes
         self._reader = hiredis.Reader(replyError=ReplyError, notEnoughData=_INCOMPLETE)
+        self._attributes = AttributeFilter()
         self._unanswered = 0
         self.is_closed = False
         transport, _ = stream.detach()
@@ -77,7 +79,7 @@ class Connection:
         try:
             with trio.move_on_after(_DRAIN_S):  # a TLS record may carry no data
                 while self.is_idle and self._readable.poll(0):
-                    self._reader.feed(await self._stream.read_some())
+                    await self._read()
         except ConnectionLost:
             await self.aclose()
         return self.is_idle
@@ -103,10 +105,13 @@ class Connection:
         """The next reply or push message."""
         while (value := self._parse()) is _INCOMPLETE:
             with trio.move_on_after(DEFAULT_TIMEOUT_S) as silence:
-                self._reader.feed(await self._stream.read_some())
+                await self._read()
             if silence.cancelled_caught:
                 await self.on_silence(self.node)
         return value
+
+    async def _read(self) -> None:
+        self._reader.feed(self._attributes.filter(await self._stream.read_some()))
 
     def _parse(self) -> Value:
         try:

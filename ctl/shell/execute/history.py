@@ -20,10 +20,9 @@ LINE_BYTES_MAX = 16 * 1024
 def history_path() -> Path | None:
     """None if the user wants no file."""
     chosen = os.environ.get(VARIABLE)
-    if chosen is None:
-        return state_directory() / "shell-history"
-    path = Path(chosen)
-    return path if chosen and not path.is_char_device() else None
+    path = state_directory() / "shell-history" if chosen is None else Path(chosen)
+    is_special = os.path.exists(path) and not (path.is_file() or path.is_dir())
+    return None if chosen == "" or is_special else path
 
 
 def load(path: Path) -> list[bytes]:

@@ -8,6 +8,7 @@ from ctl.shell.plan.table import Argv
 from node.base.tokens import split_args
 
 _NEEDS_PARSING = re.compile(rb"[\"'\0\v\f]").search
+_QUOTED = re.compile(rb"""  "(?:\\.|[^"\\])*+"  |  '(?:\\'|[^'])*+'  """, re.VERBOSE)
 _SECRET = re.compile(
     rb"""^(command\ getkeys\w*\ | acl\ dryrun\ \S+\ )?
          ( auth | hello\ \S*[^\d] | acl\ setuser | sentinel\ (set|config\ set) | module\ load
@@ -20,7 +21,10 @@ _SECRET = re.compile(
 
 def parse_line(line: bytes) -> Argv:
     """Splits a line as redis-cli does. A comment has no arguments. Raises ValueError."""
-    if line.lstrip().startswith(b"#"):
+    is_comment = line.lstrip().startswith(b"#")
+    if b"\r" in (text := line.strip()) and (is_comment or b"\r" in _QUOTED.sub(b"", text)):
+        raise ValueError("a carriage return does not end a line; convert the input: tr '\\r' '\\n'")
+    if is_comment:
         return []
     if not _NEEDS_PARSING(line):
         return line.split()

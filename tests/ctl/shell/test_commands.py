@@ -138,3 +138,25 @@ def test_a_closed_pipe_and_ctrl_c_end_it_quietly(piped, shoal_node):
 def test_call_points_to_the_shell(shoal_cluster):
     result = CliRunner().invoke(cli, ["cluster", "call", "--addr", shoal_cluster.url, "GET", "k"])
     assert "`ctl shell`" in result.stderr
+
+
+@pytest.mark.parametrize(
+    ("option", "ours"),
+    [("-h", "--addr"), ("-p", "--addr"), ("-u", "--addr"), ("-a", "--password"), ("--scan", "SCAN 0")],
+)
+def test_options_of_redis_cli_fail_with_our_spelling(shell, shoal_node, option, ours):
+    assert ours in shell(shoal_node.url, option, "x", "DEL", "k", status=2).output
+    assert "Usage:" in shell(shoal_node.url, "-h").output
+
+
+@pytest.mark.parametrize("script", [b"# note\rDEL k\r", b"DEL other\rGET k\r", b'DEL "other"\rGET "k"'])
+def test_lines_that_end_in_a_carriage_return_are_refused(shell, shoal_node, script):
+    shell(shoal_node.url, typed=b'SET k "a\rb"\r\n')
+    assert "carriage return" in shell(shoal_node.url, typed=script, status=1).output
+    assert shell(shoal_node.url, "GET", "k").stdout_bytes == b"a\rb\n"
+
+
+def test_an_attribute_is_not_taken_for_a_reply(shell):
+    with Node(config={"enable-debug-command": "yes"}) as node:
+        replies = shell.replies(node.url, "DEBUG PROTOCOL attrib;ECHO |1", "--resp3")
+    assert replies == ["Some real reply following the attribute", "|1"]

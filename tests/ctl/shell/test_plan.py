@@ -2,6 +2,7 @@
 
 import pytest
 
+from ctl.shell.plan.attributes import AttributeFilter
 from ctl.shell.plan.lines import may_hold_secret, parse_line
 from ctl.shell.plan.policies import needs_node, policy_of
 from ctl.shell.plan.syntax import Manual
@@ -76,3 +77,12 @@ def test_hints_and_completions(shoal_node):
     assert "REWRITE" in manual.completions(["config"])
     assert {"GET", "@hash"} <= manual.completions(["help"]).keys()
     assert all(doc.summary for doc in manual.docs.values())
+
+
+def test_attributes_are_removed_wherever_the_stream_is_cut():
+    attribute = b"|1\r\n$2\r\n\r\n\r\n*2\r\n|1\r\n+a\r\n_\r\n:1\r\n%1\r\n+k\r\n$0\r\n\r\n"
+    values = [b"", b"*2\r\n$4\r\n|1\r\n\r\n", b"$-1\r\n", b"+OK\r\n"]
+    stream = attribute.join(values)
+    for size in range(1, len(stream)):
+        pieces = (stream[at : at + size] for at in range(0, len(stream), size))
+        assert b"".join(map(AttributeFilter().filter, pieces)) == b"".join(values)

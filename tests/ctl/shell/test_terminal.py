@@ -1,5 +1,7 @@
 """The prompt, on a pseudo-terminal."""
 
+import os
+
 import pytest
 
 from waiting import wait_until
@@ -89,3 +91,12 @@ def test_an_unusable_history_is_only_a_warning(terminal, shoal_node, tmp_path):
     shell = terminal(shoal_node.url, SHOAL_HISTORY=str(tmp_path))
     shell.expect("cannot keep the history")
     assert "PONG" in shell.enter("PING")
+
+
+def test_a_history_that_links_to_a_special_file_is_not_opened(terminal, shoal_node, tmp_path):
+    os.mkfifo(fifo := tmp_path / "fifo")
+    fifo.chmod(0o666)
+    (tmp_path / "shoal").mkdir()
+    (tmp_path / "shoal" / "shell-history").symlink_to(fifo)
+    assert "cannot keep the history" not in terminal(shoal_node.url).ready()
+    assert fifo.stat().st_mode & 0o777 == 0o666
