@@ -30,7 +30,7 @@ from ctl.execute.fix import apply_repairs
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather, require_own_addresses
 from ctl.execute.journal import at_work, unfinished
-from ctl.execute.only_copy import require_other_copies
+from ctl.execute.only_copy import require_clear_targets, require_other_copies
 from ctl.execute.slots.capacity import find_shortages
 from ctl.execute.slots.estimate import costs_of
 from ctl.plan.capacity import may_evict, require_no_shortages
@@ -213,6 +213,8 @@ async def build(
         by_key = False
         require_no_shortages(shortages)
     atomic = costs.atomic and not by_key and not options.get("no_atomic")
+    if atomic:
+        await require_clear_targets(fleet, snapshot, moves)
     risks = (*risks_of(snapshot, moves, atomic=atomic), *(f"{text}." for text in shortages), *risks)
     return Change(verb, title, Roster.of(snapshot), steps, risks)
 

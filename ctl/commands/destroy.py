@@ -54,6 +54,7 @@ def destroy(cluster: LocalCluster, timeout: float, *, yes: bool, as_json: bool) 
     cluster = local.mark_stopped(cluster)
     if left := run(lambda: local.stop(cluster.nodes, timeout_s=timeout, kill=True)):
         raise CtlError(f"cannot stop process {', '.join(map(str, left))}", "Nothing was removed.")
+    run(lambda: local.require_ended(cluster, cluster.nodes))
     run(lambda: local.sweep(cluster))
     local.remove(cluster)
     if as_json:

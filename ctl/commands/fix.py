@@ -22,7 +22,7 @@ from ctl.commands.common import (
 )
 from ctl.errors import EXIT_FAILED
 from ctl.execute.change import ChangeTarget, require_lockable
-from ctl.execute.fix import can_lock, carry_out, collisions_of, stable_inspection
+from ctl.execute.fix import AFTERWARDS_S, can_lock, carry_out, collisions_of, stable_inspection
 from ctl.execute.gather import require_own_addresses
 from ctl.inspection import Inspection
 from ctl.plan.check import check
@@ -37,16 +37,13 @@ from ctl.render.fix import document, print_diagnosis, print_left
 from ctl.render.formatting import plural
 from ctl.render.progress import progress
 
-# After a repair, the change needs a moment to reach all nodes, and the cluster to accept commands again.
-AFTERWARDS_S = 5.0
-
 
 @click.command("fix", cls=Verb, example="ctl cluster fix --dry-run")
 @click.option("--cover-uncovered", is_flag=True, help="Assign slots that have no owner.")
 @click.option(
     "--keep",
     type=click.Choice(["source", "target", "newer"]),
-    help="Which value of a duplicated key to keep: the source's, the owner's, or the one used last.",
+    help="Which value of a duplicated key to keep: the source's or the owner's. newer keeps both.",
 )
 @click.option(
     "--forget",

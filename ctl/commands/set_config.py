@@ -9,8 +9,9 @@ import click
 
 from ctl.commands.change import ChangeOptions, build, change_options, make_change
 from ctl.commands.passthrough import PassthroughVerb
+from ctl.errors import UsageError
 from ctl.execute.fleet import Fleet
-from ctl.execute.settings import current_settings
+from ctl.execute.settings import current_settings, require_accepted
 from ctl.plan.change import Change, Step
 from ctl.plan.durable import CONFIRMED, POLICY, setting_risks
 from ctl.plan.records import after_setting
@@ -42,6 +43,8 @@ def command(args: tuple[str, ...], reads: bool, no_rewrite: bool, **options: Any
         values = with_masterauth(given, users)
         current = await current_settings(fleet, snapshot, list(values))
         steps: tuple[Step, ...] = plan_set_config(snapshot, values, current, rewrite=not no_rewrite)
+        if steps:
+            await require_accepted(fleet, snapshot, values)
         risks = risks_of(current, values)
         if values.keys() & {CONFIRMED, POLICY}:
             before, *_ = (await current_settings(fleet, snapshot, [CONFIRMED, POLICY])).values()
@@ -66,4 +69,6 @@ def _typed(name: str) -> str:
     """Reads the directive's value from standard input, with a prompt on a terminal."""
     if sys.stdin.isatty():
         return str(click.prompt(f"Value of {name}", hide_input=True, err=True))
-    return sys.stdin.readline().rstrip("\r\n")
+    if not (line := sys.stdin.readline()):
+        raise UsageError(f"standard input is empty, so {name} has no value", "Give '' for an empty value.")
+    return line.rstrip("\r\n")

@@ -51,6 +51,7 @@ def stop_nodes(cluster: LocalCluster, names: tuple[str, ...], timeout: float, *,
             f"still running after {timeout:g} s: process {pids}",
             f"They may be saving; see `{cluster.program} logs`.",
         )
+    run(lambda: local.require_ended(cluster, [n for n in cluster.select(names) if n not in running]))
     if as_json:
         say(json_output.text({"stopped": [str(cluster.address(node)) for node in running], "notes": notes}))
     else:

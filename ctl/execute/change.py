@@ -29,6 +29,7 @@ from ctl.execute.journal import AUTOPILOT, Journal, UnfinishedChange, journals_o
 from ctl.execute.local.cluster import LocalCluster
 from ctl.execute.lock import locked, require_unlocked
 from ctl.execute.only_copy import require_other_copies
+from ctl.execute.settings import current_settings
 from ctl.execute.slots.capacity import find_shortages
 from ctl.execute.slots.move_step import MoveMeter, MoverSelector, NumberedMove
 from ctl.execute.slots.slot_move import agreed
@@ -37,6 +38,7 @@ from ctl.plan.capacity import require_no_shortages
 from ctl.plan.change import (
     Attach,
     Change,
+    Configure,
     CopyUsers,
     Join,
     Leave,
@@ -54,7 +56,7 @@ from ctl.plan.findings.finding import a_change
 from ctl.plan.open_moves import plan_leftover
 from ctl.plan.progress import OnChangeEvent
 from ctl.plan.step_titles import step_title
-from ctl.plan.steps import Note, StageDone, StageStarted, Waiting
+from ctl.plan.steps import Note, PlanError, StageDone, StageStarted, Waiting
 from ctl.snapshot import Address, ClusterSnapshot
 from ctl.text import count
 
@@ -156,9 +158,22 @@ async def run_change(where: ChangeTarget, change: Change, on_event: OnChangeEven
     async with locked_context(where, change, on_event) as context:
         snapshot = await context.look()
         check_may_begin(change, snapshot, unfinished(where.journals, snapshot))
+        await _require_planned_settings(context.fleet, snapshot, change)
         journal = Journal.create(where.journals[0], change)
         run = ChangeRunner(context, journal, change, on_event)
         return await run.execute(run.forward)
+
+
+async def _require_planned_settings(fleet: Fleet, snapshot: ClusterSnapshot, change: Change) -> None:
+    """A refusal or a rollback restores the values in the plan, so they must still be the nodes'."""
+    for step in change.steps if change.verb == "set-config" else ():
+        if isinstance(step, Configure):
+            for node, now in (await current_settings(fleet, snapshot, list(step.values))).items():
+                if now != step.before[node]:
+                    raise PlanError(
+                        f"a setting of {change.roster.name(node)} has changed since the plan was made",
+                        "Nothing was done. Make a new plan.",
+                    )
 
 
 async def resume(where: ChangeTarget, found: UnfinishedChange, on_event: OnChangeEvent) -> ChangeResult:
@@ -264,6 +279,7 @@ class ChangeRunner:
         self._on_event = on_event
         self._done = set(found.done) if found else set()
         self._begun = set(found.begun) if found else set()
+        self._begun_earlier = frozenset(self._begun)
         self._undone: set[int] = set()
         self._last = -1
         self._resumed = found is not None
@@ -313,8 +329,8 @@ class ChangeRunner:
         return ""
 
     def _has_effects(self, *, reverted: bool) -> bool:
-        """Whether there is anything to resume or undo. With `reverted`, the last step started is left out."""
-        begun = self._begun - ({self._last} if reverted else set())
+        """Whether there is anything to resume or undo. `reverted`: this run's last step left nothing."""
+        begun = self._begun_earlier | (self._begun - ({self._last} if reverted else set()))
         return any(is_lasting(self._change.steps[number]) for number in begun)
 
     async def forward(self) -> None:

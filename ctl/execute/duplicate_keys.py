@@ -71,9 +71,7 @@ async def asking(
 
 async def read_copy(fleet: Fleet, address: Address, node_id: str, key: bytes, *, db: int) -> KeyVersion:
     """Describes the node's copy of `key`. Raises LinkError."""
-    # OBJECT comes first, since reading a key resets its idle time.
-    questions = [("OBJECT", "IDLETIME", key), ("TYPE", key), ("DUMP", key), ("PTTL", key)]
-    idle, kind, dump, ttl = await asking(fleet, address, questions, db=db)
+    kind, dump, ttl = await asking(fleet, address, [("TYPE", key), ("DUMP", key), ("PTTL", key)], db=db)
     if not isinstance(dump, bytes):
         return KeyVersion(node_id)
     # TYPE answers with a simple string, which arrives as bytes like any other.
@@ -84,7 +82,6 @@ async def read_copy(fleet: Fleet, address: Address, node_id: str, key: bytes, *,
         digest=await _digest(fleet, address, key, name, dump, db),
         size_bytes=len(dump) - DUMP_TRAILER_BYTES,
         ttl_ms=ttl if isinstance(ttl, int) and ttl >= 0 else None,
-        idle_s=idle if isinstance(idle, int) else None,
     )
 
 

@@ -24,6 +24,7 @@ from ctl.plan.failover import (
     Failover,
     lacks_replicas,
     probe_key,
+    require_other_shards,
     undone,
     uninformed,
     unlinked,
@@ -38,6 +39,8 @@ PROBE_EVERY_S = 0.002
 PROBE_TTL_S = 60
 PROBE_START_S = 1.0
 INTRODUCE_S = 3.0
+OTHER_SHARDS_S = 8.0
+"""After a forced failover, how long other shards that are down get to elect a primary."""
 # A node replies OK to CLUSTER FAILOVER, and silently gives up after five seconds.
 ASK_AGAIN_S = 6.0
 LOOK_EVERY_S = 0.02
@@ -233,7 +236,11 @@ async def _promote(
         ):
             raise CtlError(f"{replica} is a primary now, but refuses writes", MORE_REPLICAS)
         progress("no write has gone through yet")
-        await probe.wrote_since(promoted)
+        while True:
+            with trio.move_on_after(math.inf if failover.mode == "graceful" else OTHER_SHARDS_S):
+                await probe.wrote_since(promoted)
+                break
+            require_other_shards(failover, await gather_only(fleet, observers, "replication"))
     return FailoverReport(
         promoted_ms=round((promoted - started) * 1000),
         settled_ms=round((converged_at - started) * 1000),

@@ -27,7 +27,7 @@ from ctl.inspection import Inspection
 from ctl.plan.change import Change, Leave, SetVoters, Step, check_current
 from ctl.plan.check import check
 from ctl.plan.findings.slots import open_anywhere, strays
-from ctl.plan.fix import DuplicateKey, dead_member
+from ctl.plan.fix import DuplicateKey, FixOptions, dead_member, plan_fix
 from ctl.plan.membership import plan_leave
 from ctl.plan.repairs import AssignSlots, BumpEpoch, Meet
 from ctl.plan.step_titles import step_title
@@ -38,6 +38,8 @@ from node.resp.client import LinkError, ReplyError
 
 PASSING = ("map-disagreement", "epoch-collision", "stranger", "disputed-slots", "bus-link", "state-fail")
 LOOK_EVERY_S = 0.2
+# After a repair, the change needs a moment to reach all nodes, and the cluster to accept commands again.
+AFTERWARDS_S = 5.0
 
 
 async def stable_inspection(fleet: Fleet, seeds: tuple[Address, ...], *, patience_s: float) -> Inspection:
@@ -99,6 +101,11 @@ async def apply_repairs(where: ChangeTarget, change: Change, on_event: OnEvent) 
     check_current(change, await where.look())
     async with Fleet(where.credentials) as fleet:
         await carry_out(change, fleet, where.credentials, where.seeds, on_event, timeout_s=where.timeout_s)
+        looked = await stable_inspection(fleet, where.seeds, patience_s=AFTERWARDS_S)
+        after = plan_fix(looked, await collisions_of(fleet, looked), FixOptions())
+    if after.left or after.change.steps:
+        left = after.left[0].text if after.left else "more repairs are needed"
+        raise CtlError(f"the plan has run, but {left}", "Run `ctl cluster fix`.")
     return ChangeResult(
         change=change,
         direction="done",
@@ -108,7 +115,7 @@ async def apply_repairs(where: ChangeTarget, change: Change, on_event: OnEvent) 
         atomic_slots=0,
         longest_pause_ms=None,
         took_ms=round((trio.current_time() - started) * 1000),
-        snapshot=await where.look(),
+        snapshot=looked.snapshot,
     )
 
 

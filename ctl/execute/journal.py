@@ -255,7 +255,7 @@ def read(path: Path) -> UnfinishedChange | None:
         if head["format"] != FORMAT:
             raise CtlError(f"{path} has format {head['format']}, but this ctl reads format {FORMAT}")
         change = change_of(head["plan"])
-        begun, done = _numbers(rest, "begin"), _numbers(rest, "done")
+        begun, done = _numbers(rest, "begin"), _still_done(rest)
         directions = [r["word"] for r in rest if r["kind"] == "direction"]
         return UnfinishedChange(path, change, begun, done, bool(directions) and directions[-1] == "rollback")
     except FileNotFoundError:
@@ -267,6 +267,19 @@ def read(path: Path) -> UnfinishedChange | None:
             f"the journal {path} is damaged ({error})",
             "Move it away. `ctl cluster resume` can finish open slots without it.",
         ) from error
+
+
+def _still_done(records: Iterable[Mapping[str, Json]]) -> frozenset[int]:
+    """The finished steps, except those that a rollback has reached."""
+    done, is_undoing = frozenset[int](), False
+    for record in records:
+        if record["kind"] == "direction":
+            is_undoing = record["word"] == "rollback"
+        elif not is_undoing:
+            done |= _numbers([record], "done")
+        elif reached := _numbers([record], "begin"):
+            done &= frozenset(range(min(reached)))
+    return done
 
 
 def _numbers(records: Iterable[Mapping[str, Json]], kind: str) -> frozenset[int]:

@@ -245,13 +245,7 @@ class Repairer:
     async def _survivor(self, route: MoveRoute, db: int, key: bytes, keep: Keep, served: Keep) -> Keep:
         here = await read_copy(self._fleet, route.source, route.source_id, key, db=db)
         there = await read_copy(self._fleet, route.target, route.target_id, key, db=db)
-        if same(here, there):
-            return served
-        if keep != "newer":
-            return keep
-        if here.idle_s is None or there.idle_s is None or here.idle_s == there.idle_s:
-            return ""
-        return "source" if here.idle_s < there.idle_s else "target"
+        return served if same(here, there) else keep
 
     async def _keys(self, address: Address, slot: int) -> set[DbKey]:
         found: set[DbKey] = set()

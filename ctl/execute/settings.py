@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import chain
 
+from ctl.errors import CtlError
 from ctl.execute.call import call_each
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import refused
@@ -12,6 +15,7 @@ from node.resp.client import LinkError, ReplyError
 
 NODE_TIMEOUT_DEFAULT_MS = 15_000
 CONFIG = ("CONFIG",)
+_NUMERIC = ("acllog-max-len", "lfu-decay-time", "tcp-keepalive")
 
 
 async def current_settings(
@@ -37,6 +41,21 @@ async def settings_of(
             if name in found:
                 current[ids[answer.node]][name] = found[name]
     return current
+
+
+async def require_accepted(fleet: Fleet, snapshot: ClusterSnapshot, values: Mapping[str, str]) -> None:
+    """Raises CtlError if a node would refuse one of `values`. Nothing is changed.
+
+    CONFIG SET checks its pairs in order before it applies any, and names the first bad one. So a bad pair at
+    the end makes it a mere check. Servers before Redis 7 take only one pair, and stay unchecked.
+    """
+    for last in [name for name in _NUMERIC if name not in values][:1]:
+        command = ["CONFIG", "SET", *chain.from_iterable(values.items()), last, "dry-run"]
+        for answer in await call_each(fleet, [view.address for view in snapshot.views], command):
+            error = answer.reply
+            if isinstance(error, ReplyError) and not re.search(f"'{last}'|(?i:wrong number)", error.text):
+                refusal = refused(answer.node, " ".join(["CONFIG SET", *values]), error)
+                raise CtlError(refusal.text, "Nothing was changed.", status=refusal.status)
 
 
 async def node_timeout(fleet: Fleet, nodes: Sequence[Address]) -> int:

@@ -45,7 +45,7 @@ from ctl.plan.create import require_empty
 from ctl.plan.durable import CONFIRMED, POLICY
 from ctl.plan.failover import find_one
 from ctl.plan.membership import plan_attach, plan_join, plan_leave
-from ctl.plan.only_copy import require_other_copy
+from ctl.plan.only_copy import require_other_copy, require_outsider
 from ctl.plan.passwords import AddPassword, AwaitLogins, DropPasswords
 from ctl.plan.records import lacking_records
 from ctl.plan.repairs import AssignSlots, BumpEpoch, Meet
@@ -66,8 +66,8 @@ async def do(context: ChangeContext, step: Step) -> None:
             await _start(context, step)
         case CopyUsers():
             await _copy_users(context, step)
-        case Stop(address, remove):
-            context.local = await local_growth.end_node(_local(context), address.port, remove=remove)
+        case Stop():
+            await _stop(context, step)
         case Join():
             await _join(context, step)
         case Leave():
@@ -115,6 +115,8 @@ async def undo(context: ChangeContext, step: Step, undone: Step) -> None:
         if found is not None:
             await _leave(context, Leave(found.node_id, undone.address))
     else:
+        if isinstance(undone, Attach):
+            await restore_roles(context, [undone.primary])
         await do(context, undone)
 
 
@@ -133,6 +135,12 @@ async def _start(context: ChangeContext, step: Start) -> None:
         context.local = local_growth.start_node(cluster, step.address.port, step.without, step.zone)
         node = next(node for node in context.local.nodes if node.port == step.address.port)
         await wait_ready(context.local, [node], context.fleet, timeout_s=context.timeout_s)
+
+
+async def _stop(context: ChangeContext, step: Stop) -> None:
+    if step.remove:
+        require_outsider(await context.look(), step.address)
+    context.local = await local_growth.end_node(_local(context), step.address.port, remove=step.remove)
 
 
 async def _copy_users(context: ChangeContext, step: CopyUsers) -> None:
@@ -204,6 +212,10 @@ async def restore_roles(context: ChangeContext, nodes: Collection[str]) -> None:
         seat, member = context.roster.seat(node), snapshot.member(node)
         if seat is None or seat.primary is not None or member is None or member.is_primary:
             continue
+        if member.line.primary_id in context.roster.shard_of(
+            node
+        ):  # a failover: its successor takes the slots
+            continue
         if member.view is None:
             raise UnreachableError(f"{member.name} does not answer: {member.reason}")
         require_other_copy(snapshot, member)
@@ -213,9 +225,9 @@ async def restore_roles(context: ChangeContext, nodes: Collection[str]) -> None:
         await _call(context, member, "CLUSTER RESET", "CLUSTER", "RESET", "SOFT")
         await write_alone(context.fleet, member.view.address, "FLUSHALL", "FLUSHALL")
         await _join(context, Join(node, member.view.address))
-        for follower in context.roster.seats:
-            if follower.primary == node:
-                await _attach(context, Attach(follower.node, None, node, None))
+        for follower in snapshot.replicas:
+            if follower.node_id != node and context.roster.primary_of(follower.node_id) == node:
+                await _attach(context, Attach(follower.node_id, None, node, None))
     if not set(context.roster.voters).isdisjoint(nodes):
         snapshot = await context.look()
         if snapshot.identities.issuperset(context.roster.voters):

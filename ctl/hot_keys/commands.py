@@ -16,7 +16,7 @@ from ctl.commands.common import (
     target,
     target_options,
 )
-from ctl.errors import CtlError
+from ctl.errors import EXIT_FAILED, EXIT_UNREACHABLE, CtlError
 from ctl.execute.gather import gather, require_own_addresses
 from ctl.hot_keys.execute import track
 from ctl.hot_keys.plan import CostlyKey, costliest
@@ -24,6 +24,7 @@ from ctl.hot_keys.render import key_document, print_costly_keys
 from ctl.render import json_output
 from ctl.render.console import say, stdout
 from ctl.snapshot import ClusterSnapshot
+from ctl.text import listed
 
 KEYS_MAX = 64  # the most keys that a node reports
 
@@ -69,16 +70,22 @@ def command(
     Shoal and Redis since 8.6 can do that; they serve a little slower meanwhile.
     """
     where = target(addr, directory, user, password)
-    snapshot, found = run(lambda: _track(where, seconds, count, sample, by_traffic=by == "traffic"))
+    snapshot, tracked = run(lambda: _track(where, seconds, count, sample))
+    found = costliest(tracked, count, by_traffic=by == "traffic")
     if as_json:
         say(json_output.text([key_document(snapshot, key) for key in found]))
-        return
-    print_costly_keys(stdout(), snapshot, found)
+    else:
+        print_costly_keys(stdout(), snapshot, found)
+    if missing := [member for member in snapshot.slot_owners if member.node_id not in tracked]:
+        say(f"ctl: incomplete: the keys of {listed(m.name for m in missing)} could not be tracked", err=True)
+        click.get_current_context().exit(
+            EXIT_FAILED if all(m.reachable for m in missing) else EXIT_UNREACHABLE
+        )
 
 
 async def _track(
-    where: ClusterTarget, seconds: int, count: int, sample: int, *, by_traffic: bool
-) -> tuple[ClusterSnapshot, tuple[CostlyKey, ...]]:
+    where: ClusterTarget, seconds: int, count: int, sample: int
+) -> tuple[ClusterSnapshot, dict[str, tuple[CostlyKey, ...]]]:
     async with where.fleet() as fleet:
         snapshot = await gather(fleet, where.seeds)
         require_own_addresses(snapshot.primaries)
@@ -89,4 +96,4 @@ async def _track(
             "no primary can track keys",
             "HOTKEYS needs Shoal or Redis 8.6. Under an LFU policy `ctl cluster doctor` finds hot keys.",
         )
-    return snapshot, costliest(tracked, count, by_traffic=by_traffic)
+    return snapshot, tracked

@@ -51,7 +51,9 @@ async def track(
                 if isinstance(refused, ReplyError):
                     return
                 before = await _wait_and_end(fleet, address, duration_s)
-            keys = _costs(member.node_id, before or {})
+            if not before:  # the node has restarted, or another client has reset the session
+                return
+            keys = _costs(member.node_id, before)
             if member.view is not None and member.view.unsharded:
                 keys = await _with_databases(fleet, member.view, keys)
             found[member.node_id] = keys

@@ -63,6 +63,7 @@ CHECKS: tuple[Check, ...] = (
     replication.unresolved_elections,
     replication.unconfirmed_writes,
     replication.replica_count,
+    replication.barred_failovers,
     placement.shared_hosts,
     placement.shared_zones,
     voters.few_primaries,

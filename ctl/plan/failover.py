@@ -13,9 +13,10 @@ from dataclasses import dataclass
 from typing import Literal
 
 from ctl.plan.durable import confirmation
+from ctl.plan.only_copy import require_filled
 from ctl.plan.steps import ArgumentError, NoAnswerError, PlanError
 from ctl.plan.voters import FORCE, is_gone, lost_majority, surviving_voters
-from ctl.snapshot import Address, ClusterSnapshot, Member, majority_of
+from ctl.snapshot import Address, ClusterSnapshot, Member, majority_of, owners
 from ctl.text import listed
 from gossip.slots import SlotSet, key_slot
 
@@ -78,6 +79,8 @@ def plan_failover(snapshot: ClusterSnapshot, name: str, mode: Mode) -> Failover:
         raise NoAnswerError(f"{replica.name} does not answer: {replica.reason}", "Name another replica.")
     if primary is None:
         raise PlanError(f"{replica.name} is a replica of an unknown node")
+    if mode != "graceful":
+        require_filled(snapshot, replica, primary)
     if mode != "takeover":
         require_majority(snapshot)
     elif lost_majority(snapshot):
@@ -226,6 +229,19 @@ def lacks_replicas(failover: Failover, snapshot: ClusterSnapshot) -> bool:
     shard = {failover.primary.node_id, promoted.node_id}
     alive = sum(each.reachable for each in snapshot.members if shard & {each.node_id, each.line.primary_id})
     return alive < (promoted.view.minimum_copies or 1 + (confirmation(promoted) == "refusing"))
+
+
+def require_other_shards(failover: Failover, snapshot: ClusterSnapshot) -> None:
+    """Raises PlanError if the promoted replica refuses commands while another shard has no primary."""
+    promoted = snapshot.member(failover.replica.node_id)
+    down = [m for m in snapshot.slot_owners if is_gone(snapshot, m) and m.node_id in owners(snapshot)]
+    if down and promoted and promoted.view and not promoted.view.state_ok:
+        commands = _takeovers(snapshot)
+        raise PlanError(
+            f"{promoted.name} is a primary now, but the cluster is still down: "
+            f"{listed((member.name for member in down), 'has')} no successor yet",
+            f"Next: {commands[0]}." if commands else "`ctl cluster check` has the remedy.",
+        )
 
 
 def uninformed(failover: Failover, snapshot: ClusterSnapshot) -> list[Address]:

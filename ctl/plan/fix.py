@@ -23,7 +23,7 @@ Everything else that `check` finds (drift, lag, placement) has no single right a
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from ctl.inspection import Inspection
 from ctl.plan.change import Change, Leave, Roster, Step
@@ -35,8 +35,8 @@ from ctl.plan.findings.slots import colliding, differing, open_anywhere, strays
 from ctl.plan.records import promotion_advice, stranded_replica
 from ctl.plan.repairs import AssignSlots, BumpEpoch, Keep, Meet
 from ctl.plan.steps import PlanError
-from ctl.plan.voters import before_leaving, voter_risks
-from ctl.snapshot import ClusterSnapshot, Member
+from ctl.plan.voters import before_leaving, is_gone, voter_risks
+from ctl.snapshot import ClusterSnapshot, Member, owners
 from ctl.text import slots_named
 from gossip.slots import SlotSet
 
@@ -62,7 +62,6 @@ class KeyVersion:
     digest: str | None = None
     size_bytes: int | None = None
     ttl_ms: int | None = None
-    idle_s: int | None = None
 
 
 def same(one: KeyVersion, other: KeyVersion) -> bool:
@@ -133,6 +132,11 @@ def dead_member(snapshot: ClusterSnapshot, name: str) -> Member:
             f"{member.name} has a replica with its data, {best.name}",
             f"First: ctl cluster failover {best.name} --force",
         )
+    if not is_gone(snapshot, member):
+        raise PlanError(
+            f"other nodes still reach {member.name}, and a live node cannot be forgotten",
+            f"Stop it, or wait until they have lost it. For ctl: {member.reason}.",
+        )
     return member
 
 
@@ -144,6 +148,10 @@ class _Planner:
         self._snapshot = inspection.snapshot
         self._collisions = collisions
         self._wishes = wishes
+        self._choice = "--keep source | target"
+        if wishes.keep == "newer":  # a read, a restart and ctl's own comparison all reset OBJECT IDLETIME
+            self._wishes = replace(wishes, keep="")
+            self._choice = f"No server records which value is newer: {self._choice}"
         self._left: list[UnfixedProblem] = []
         self._forgotten = [dead_member(self._snapshot, name) for name in wishes.forget]
 
@@ -153,6 +161,12 @@ class _Planner:
         steps += self._introductions()
         steps += self._bumps()
         settles = [*self._open(), *self._uncovered(), *self._foreign()]
+        for member in self._snapshot.slot_owners:
+            if not (member.reachable or member in self._forgotten) and member.node_id in owners(
+                self._snapshot
+            ):
+                text = f"the primary {member.name} does not answer"
+                self._leave("unreachable", text, "`ctl cluster check` has the remedy.", member.line.slots)
         for finding in import_mode(self._inspection):
             self._leave(finding.code, finding.text, finding.action)
         change = Change(
@@ -372,7 +386,7 @@ class _Planner:
                     "foreign-keys",
                     f"key {collision.key!r} of slot {collision.slot} is on {self._holders(collision)}; both"
                     " copies stay unless they are identical",
-                    "--keep source | target | newer",
+                    self._choice,
                     SlotSet([collision.slot]),
                 )
         return [self._settle(owner, sorted(slots), _FOREIGN_KEYS) for owner, slots in groups.items()]
@@ -389,7 +403,7 @@ class _Planner:
                 code,
                 f"{count(len(found), 'key')} of slot {slot} {'is' if len(found) == 1 else 'are'} on"
                 f" {self._holders(found[0])} with different values",
-                f"--keep source | target | newer, where target is {owner.name}",
+                f"{self._choice}, where target is {owner.name}",
                 SlotSet([slot]),
             )
         return bool(found)
@@ -438,11 +452,7 @@ class _Planner:
 
 
 def _kept(keep: Keep) -> str:
-    return {
-        "source": "copy on the source node",
-        "target": "copy on the owner",
-        "newer": "copy used last",
-    }.get(keep, "")
+    return "copy on the source node" if keep == "source" else "copy on the owner"
 
 
 def _title(steps: Sequence[Step]) -> str:

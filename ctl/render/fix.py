@@ -56,8 +56,6 @@ def _copy(copy: KeyVersion) -> str:
     parts = [f"{copy.kind} of {memory(copy.size_bytes)}", f"digest {copy.digest}"]
     if copy.ttl_ms is not None:
         parts.append(f"expires in {copy.ttl_ms / 1000:.0f} s")
-    if copy.idle_s is not None:
-        parts.append(f"last used {copy.idle_s} s ago")
     return ", ".join(parts)
 
 
@@ -96,7 +94,7 @@ def _collision(collision: DuplicateKey) -> dict[str, Json]:
                 "digest": copy.digest,
                 "bytes": copy.size_bytes,
                 "ttl_ms": copy.ttl_ms,
-                "idle_s": copy.idle_s,
+                "idle_s": None,  # earlier releases have this field
             }
             for copy in collision.copies
         ],

@@ -24,6 +24,7 @@ from waiting import TIMEOUT_S
 VARIABLES = {
     "cluster": "SHOAL_DIR",
     "drill": "SHOAL_DIR",
+    "node": "SHOAL_DIR",
     "simulate": "SHOAL_DIR",
     "sentinel": "SHOAL_SENTINEL_DIR",
 }
@@ -198,6 +199,20 @@ def ctl(tmp_path: Path) -> Iterator[Ctl]:
         yield ctl
 
 
+@pytest.fixture
+def create(ctl: Any, free_run: Callable[[int], int]) -> Callable[..., int]:
+    """Returns the first port of a new cluster that suspects no node, and has the key `a`."""
+
+    def make(nodes: int, replicas: int, *options: str) -> int:
+        port = free_run(nodes + 2)
+        shape = f"--nodes {nodes} --replicas {replicas} --base-port {port}".split()
+        ctl("create", *shape, "--node-option=cluster-node-timeout=120000", *options)
+        assert "OK" in ctl("call", "--node", "primaries", "SET", "a", "kept", status=None)
+        return port
+
+    return make
+
+
 @pytest.fixture(scope="module")
 def shared_ctl(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ctl]:
     """The same for all tests of a module."""
@@ -221,13 +236,5 @@ def made(
     """
     server = ["--server", request.getfixturevalue("redis_server_path")] if request.param == "redis" else []
     with cleaned(Ctl(tmp_path_factory.mktemp("made") / "shoal")) as ctl:
-        # Replicas are promoted by the tests alone: a node that fails is not to be replaced before they look.
-        ctl(
-            "create",
-            *server,
-            "--base-port",
-            str(free_run(6)),
-            "--node-option",
-            "cluster-replica-no-failover=yes",
-        )
+        ctl("create", *server, "--base-port", str(free_run(6)))
         yield ctl

@@ -17,7 +17,7 @@ from ctl.autopilot.plan.discovery import choose_cluster, is_half_formed, ordered
 from ctl.autopilot.plan.spec import Spec
 from ctl.errors import UnreachableError
 from ctl.execute.fleet import Fleet, concurrently
-from ctl.execute.gather import survey
+from ctl.execute.gather import some_are_silent, survey
 from ctl.execute.inspection import inspection_of
 from ctl.execute.local.cluster import LocalCluster
 from ctl.execute.local.membership import free_ports
@@ -25,7 +25,7 @@ from ctl.execute.local.retired import retired_ports
 from ctl.execute.slots.move_step import open_slots
 from ctl.inspection import Inspection
 from ctl.plan.clusters import clusters_in
-from ctl.snapshot import Address, ClusterSnapshot
+from ctl.snapshot import Address, ClusterSnapshot, other_node
 
 DNS_WITHIN_S = 2.0
 FREE_PORTS = 2
@@ -76,6 +76,8 @@ class Observer:
             if local is None or any(not node.is_stopped for node in local.running):
                 raise
             found = ClusterSnapshot((), dict.fromkeys(asked, "it is not running"))
+        if local is not None:
+            found = _without_strangers(found, local)
         is_forming = not self._known and spec.shards is not None and is_half_formed(found)
         cluster = None if is_forming else choose_cluster(clusters_in(found), self._known, declared)
         if cluster is not None:
@@ -157,6 +159,20 @@ class Observer:
                 self._resolved[name] = {Address(str(entry[4][0]), name.port) for entry in ipv4 or found}
 
         await concurrently(partial(look_up, name) for name in names)
+
+
+def _without_strangers(found: ClusterSnapshot, local: LocalCluster) -> ClusterSnapshot:
+    """Leaves out another cluster on the ports of stopped nodes. Raises UnreachableError."""
+    stopped = {seed: seed.expected.id for seed in local.seeds(local.nodes) if seed.expected}
+    if not (in_place := [view for view in found.views if view.address in stopped]):
+        return found
+    own = set(map(local.node_id, local.nodes))
+    strangers = [view for view in in_place if own.isdisjoint(view.by_id)]
+    reasons = {view.address: other_node(view.myself.node_id, stopped[view.address]) for view in strangers}
+    views = tuple(v for v in found.views if not any(v.myself.node_id in each.by_id for each in strangers))
+    if not views:
+        raise some_are_silent(reasons)
+    return ClusterSnapshot(views, {**found.unreachable, **reasons})
 
 
 def snapshot_of(observation: Observation) -> ClusterSnapshot:

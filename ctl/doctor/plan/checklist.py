@@ -338,6 +338,7 @@ CHECKS: tuple[Check, ...] = (
     replication.replica_lag,
     replication.unconfirmed_writes,
     replication.replica_count,
+    replication.barred_failovers,
     backups.old_backup,
     backups.archive_behind,
     backups.no_backup,

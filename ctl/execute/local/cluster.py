@@ -612,6 +612,24 @@ async def stop(
     return [process.pid for process in left]
 
 
+async def require_ended(cluster: LocalCluster, nodes: Sequence[LocalNode]) -> None:
+    """Raises CtlError if one of these stopped nodes answers: it runs in a process that is not recorded."""
+
+    async def ask(address: Address, credentials: Credentials) -> None:
+        try:
+            async with Fleet(credentials) as fleet:
+                await fleet.client(address)
+        except (LinkError, ReplyError, UsageError):  # the last: its certificates are gone
+            return
+        raise CtlError(f"{address} is still running, and ctl did not start it", "Stop it yourself first.")
+
+    await concurrently(
+        partial(ask, address, cluster.sentinel_credentials if node.is_sentinel else cluster.credentials)
+        for node, address in zip(nodes, cluster.seeds(nodes), strict=True)
+        if address.expected and not cluster.copied_from
+    )
+
+
 async def sweep(cluster: LocalCluster) -> None:
     """Kills and removes any leftovers of a trial."""
     directory = cluster.directory / TRIAL

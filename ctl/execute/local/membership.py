@@ -117,6 +117,7 @@ async def end_node(cluster: LocalCluster, port: int, *, remove: bool) -> LocalCl
         return cluster
     if left := await local.stop([node], kill=True):
         raise CtlError(f"cannot stop process {left[0]}")
+    await local.require_ended(recorded, [node])
     if not remove:
         return cluster
     try:

@@ -22,6 +22,7 @@ from ctl.errors import CtlError, UnreachableError
 from ctl.execute.context import ChangeContext, addresses, primary_addresses
 from ctl.execute.fleet import concurrently
 from ctl.execute.gather import gather_only
+from ctl.execute.only_copy import require_clear_targets
 from ctl.execute.slots.atomic_import import IMPORT, ImportMover, mover_class
 from ctl.execute.slots.atomic_move import AtomicMover, knows_atomic
 from ctl.execute.slots.estimate import count_keys
@@ -39,7 +40,7 @@ from ctl.plan.capacity import may_evict
 from ctl.plan.change import Move
 from ctl.plan.progress import MoveProgress
 from ctl.plan.unsharded import databases_in
-from ctl.snapshot import ClusterSnapshot
+from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import count
 from gossip.slots import SlotSet, database_slot
 
@@ -189,6 +190,7 @@ class MoverSelector:
                 await mover_class(self._context.fleet, ends) if self._context.atomic and not evicts else None
             )
             if atomic is not None:
+                await require_clear_targets(self._context.fleet, snapshot, [Move(giver, owner, left)])
                 await self._atomically(atomic, route, left, on_group, move.key_bytes)
             else:
                 whole = SlotSet(map(database_slot, databases_in(snapshot, left)))
@@ -234,26 +236,41 @@ class MoverSelector:
         """Finishes the running jobs and open slots that a stopped ctl left. Returns the slots that `mover`
         has moved.
         """
-        source, target = snapshot.member(move.source), snapshot.member(move.target)
-        if target is not None and target.view is not None:
-            imports = ImportMover(self._context.fleet, check_lock=self._context.check_lock)
-            if await knows_atomic(self._context.fleet, (target.view.address,), IMPORT):
-                await imports.finish(target.view.address, move.slots, cancel=self._backward)
-        if source is not None and source.view is not None:
-            atomic = AtomicMover(self._context.fleet, check_lock=self._context.check_lock)
-            if await knows_atomic(self._context.fleet, (source.view.address,)):
-                await atomic.finish(source.view.address, move.slots, cancel=self._backward)
+        await self._finish_jobs(snapshot, move.source, move.target, move.slots, cancel=self._backward)
+        await self._finish_jobs(snapshot, move.target, move.source, move.slots, cancel=False)  # a rollback's
         opened = move.slots & open_slots(snapshot)
         if not opened:
             return opened
-        ends = [self._context.primary(snapshot, node).node_id for node in (move.source, move.target)]
-        route = route_between(snapshot, ends[0], ends[1])
-        for group in groups(opened):
-            await trio.lowlevel.checkpoint()
-            with trio.CancelScope(shield=True):
-                on_group(group)
-                await mover.move(route, group, resumed=True)
-        return opened
+        source, target = (self._context.primary(snapshot, node) for node in (move.source, move.target))
+        returning = opened & await self._returning(source, target)
+        for giver, taker, slots in ((target, source, returning), (source, target, opened - returning)):
+            for group in groups(slots):
+                await trio.lowlevel.checkpoint()
+                with trio.CancelScope(shield=True):
+                    on_group(group)
+                    await mover.move(
+                        route_between(snapshot, giver.node_id, taker.node_id), group, resumed=True
+                    )
+        return opened - returning
+
+    async def _returning(self, source: Member, target: Member) -> SlotSet:
+        """The slots that a rollback has opened. A source that restarts with stale keys imports theirs too."""
+        assert source.view is not None, "it is healthy"
+        returning = SlotSet(target.line.migrating)
+        if unsent := SlotSet(source.line.importing) - returning:
+            counts = await count_keys(self._context.fleet, source.view.address, unsent)
+            returning |= SlotSet(slot for slot in unsent if not counts[slot])
+        return returning
+
+    async def _finish_jobs(
+        self, snapshot: ClusterSnapshot, giver: str, taker: str, slots: SlotSet, *, cancel: bool
+    ) -> None:
+        fleet, check_lock = self._context.fleet, self._context.check_lock
+        source, target = snapshot.member(giver), snapshot.member(taker)
+        if target and target.view and await knows_atomic(fleet, (target.view.address,), IMPORT):
+            await ImportMover(fleet, check_lock=check_lock).finish(target.view.address, slots, cancel=cancel)
+        if source and source.view and await knows_atomic(fleet, (source.view.address,)):
+            await AtomicMover(fleet, check_lock=check_lock).finish(source.view.address, slots, cancel=cancel)
 
     async def _move_databases(
         self, route: MoveRoute, slots: SlotSet, on_group: OnGroup, key_bytes: float

@@ -193,3 +193,19 @@ def replica_count(inspection: Inspection) -> Iterator[Finding]:
                 (primary.node_id,),
                 f"ctl cluster add-node HOST:PORT --replica-of {primary.name}",
             )
+
+
+def barred_failovers(inspection: Inspection) -> Iterator[Finding]:
+    def is_barred(primary: Member) -> bool:
+        live = [replica for replica in inspection.snapshot.replicas_of(primary.node_id) if replica.healthy]
+        return bool(live) and all("nofailover" in replica.line.flags for replica in live)
+
+    if barred := list(filter(is_barred, inspection.snapshot.slot_owners)):
+        yield Finding(
+            "warning",
+            "no-failover",
+            f"no replica may take over from {names(barred)}",
+            "With cluster-replica-no-failover, a failed primary's slots are unavailable until you act.",
+            tuple(primary.node_id for primary in barred),
+            "ctl cluster set-config cluster-replica-no-failover no",
+        )

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from ctl.node_names import Identity, matching
+from ctl.plan.only_copy import require_not_ahead
 from ctl.plan.steps import ArgumentError, NoAnswerError, PlanError
 from ctl.sentinel.snapshot import SentinelSnapshot
 from ctl.snapshot import Address, parse_info
@@ -40,6 +41,9 @@ def plan_removal(snapshot: SentinelSnapshot, name: str) -> Removal:
             "The sentinels would forget them all. Bring it back, or run `ctl sentinel failover` first.",
         )
     if not leaver.is_sentinel:
+        for replica in snapshot.replicas:
+            if replica.address == leaver.address:
+                require_not_ahead(replica, snapshot.primary)
         return leaver
     left = len(snapshot.sentinels) - leaver.answers
     if left < snapshot.quorum:

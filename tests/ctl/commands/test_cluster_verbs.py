@@ -119,6 +119,8 @@ def test_a_primary_that_died_is_found_replaced_and_brought_back(made: Any) -> No
     """The tour of a failure: check, the refusal of a graceful failover, --force, start, check."""
     _, second, _, _, its_replica, _ = ports(made)
     [process] = [node.process for node in made.cluster.nodes if node.port == second]
+    barring = ("call", "--node", str(its_replica), "CONFIG", "SET", "cluster-replica-no-failover")
+    made(*barring, "yes")
     os.kill(process.pid, signal.SIGKILL)
     wait_until(lambda: not made.cluster.nodes[1].running)
     found = made.json("check", status=1)
@@ -128,6 +130,7 @@ def test_a_primary_that_died_is_found_replaced_and_brought_back(made: Any) -> No
     assert "Add --yes" in made("failover", str(its_replica), "--force", status=2)
     report = made.json("failover", str(second), "--force", "--yes")
     assert report["promoted"] == f"127.0.0.1:{its_replica}"
+    made(*barring, "no")
     assert ": connection refused" in made("status")
     assert made.json("start", str(second))["started"] == [f"127.0.0.1:{second}"]
     demoted = (f"127.0.0.1:{second}", "replica")

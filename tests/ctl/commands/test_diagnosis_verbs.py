@@ -213,6 +213,7 @@ def test_a_dying_primary_is_watched_explained_and_at_last_forgotten(
     made: Any, nodes: list[Redis], watching: Watching
 ) -> None:
     """No replica may be elected in this cluster, which is what explain is to find out."""
+    made("call", "CONFIG", "SET", "cluster-replica-no-failover", "yes")
     for node in nodes:
         node.config_set("cluster-node-timeout", "1000")
     dead, successor = (f"127.0.0.1:{ports(made)[index]}" for index in (1, 4))
@@ -229,12 +230,12 @@ def test_a_dying_primary_is_watched_explained_and_at_last_forgotten(
     assert "has a replica with its data" in made("fix", "--forget", dead, status=1)
     kill(made, 4)
     wait_until(lambda: made.json("explain", "--node", successor)["failed_by"] == 4)
-    left = made.json("fix", "--yes", "--patience", "0", status=0)
+    left = made.json("fix", "--yes", "--patience", "0", status=1)
     assert (left["done"], left["steps"]) == (False, [])
     done = made.json(
         "fix", "--yes", "--forget", dead, "--forget", successor, "--cover-uncovered", "--patience", "1"
     )
     assert [step["kind"] for step in done["steps"]][:2] == ["leave", "leave"]
-    wait_until(lambda: codes_now(made) <= {"one-host", "few-primaries", "not-a-member"})
+    wait_until(lambda: codes_now(made) <= {"one-host", "few-primaries", "not-a-member", "no-failover"})
     assert len(made.json("status")["nodes"]) == 4
     assert made.json("status")["slots_covered"] == 16384

@@ -13,32 +13,12 @@ from redis import Redis
 from ctl.execute.local import cluster as local
 from gossip.slots import key_slot
 from programs import program
+from small_clusters import SETSLOT, Create, half_move, send
 from waiting import wait_until
 
 pytestmark = pytest.mark.extended
 
 BRIEFLY = ("--warm-up", "0", "--keys", "1", "--client-timeout-ms", "30000", "--yes")
-Create = Callable[..., int]
-
-
-@pytest.fixture
-def create(ctl: Any, free_run: Callable[[int], int]) -> Create:
-    """Returns the first port of a new cluster that suspects no node, and has the key `a`."""
-
-    def make(nodes: int, replicas: int, *options: str) -> int:
-        port = free_run(nodes + 1)
-        shape = f"--nodes {nodes} --replicas {replicas} --base-port {port}".split()
-        ctl("create", *shape, "--node-option=cluster-node-timeout=120000", *options)
-        assert "OK" in ctl("call", "--node", "primaries", "SET", "a", "kept", status=None)
-        return port
-
-    return make
-
-
-def send(port: int, *lines: str) -> Any:
-    """The reply to the last line."""
-    with Redis(port=port, decode_responses=True) as client:
-        return [client.execute_command(*line.split()) for line in lines][-1]
 
 
 def test_the_replica_of_a_dead_primary_is_not_removed(ctl: Any, create: Create, tmp_path: Path) -> None:
@@ -59,13 +39,11 @@ def test_the_replica_of_a_dead_primary_is_not_removed(ctl: Any, create: Create, 
 
 @pytest.mark.parametrize("slot_is", ["open", "closed"])
 def test_the_target_of_an_abandoned_move_is_not_removed(ctl: Any, create: Create, slot_is: str) -> None:
-    source, setslot = create(1, 0), f"CLUSTER SETSLOT {key_slot(b'a')}"
+    source = create(1, 0)
     ctl("add-node", "--yes")
-    send(target := source + 1, f"{setslot} IMPORTING {send(source, 'CLUSTER MYID')}")
-    send(source, f"{setslot} MIGRATING {send(target, 'CLUSTER MYID')}")
-    send(source, f"MIGRATE 127.0.0.1 {target} a 0 60000")
+    half_move(source, target := source + 1)
     if slot_is == "closed":
-        ctl("call", *setslot.split(), "STABLE")
+        ctl("call", *SETSLOT.split(), "STABLE")
     assert "fix`" in ctl("remove-node", str(target), "--yes", status=1)
     if slot_is == "closed":
         ctl("reshard", "--from", str(source), "--to", str(target), "--slot", "0", "--yes")
@@ -151,3 +129,68 @@ def test_sentinels_remove_nothing_while_the_primary_is_dead(
         said = watched("remove", str(node), "--timeout=5", status=None)
         assert send(port + 1, "GET a") == "kept"
         assert f"the primary 127.0.0.1:{port} does not answer" in said
+
+
+@pytest.mark.parametrize("server", ["redis-8/redis-server", "valkey-9/valkey-server"])
+def test_a_move_deletes_no_keys_that_were_left_on_its_target(
+    ctl: Any, create: Create, server: str, tmp_path: Path
+) -> None:
+    port, plan = create(2, 0, "--server", program(server)), str(tmp_path / "plan")
+    reshard = f"reshard --from {port + 1} --to {port} --slot {key_slot(b'a')}"
+    ctl(*reshard.split(), "--out", plan)
+    half_move(port + 1, port)
+    ctl("call", *SETSLOT.split(), "STABLE")
+    for line in (f"{reshard} --dry-run", f"apply {plan}"):
+        assert "may have the only copy" in ctl(*line.split(), "--yes", status=1)
+    ctl("resume", "--no-atomic")
+    assert send(port, "GET a") == "kept"
+
+
+def test_idle_times_do_not_decide_between_two_values(
+    ctl: Any, create: Create, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    port = create(2, 0)
+    half_move(port + 1, port, "COPY")
+    ctl("call", *SETSLOT.split(), "STABLE")
+    send(port + 1, "SET a newer")
+
+    def hesitate(*_: object, **__: object) -> None:
+        with Redis(port=port + 1) as owner:
+            owner.object("IDLETIME", "a")
+            owner.restore("a", 0, owner.dump("a"), replace=True, idletime=1000)
+
+    monkeypatch.setattr("ctl.commands.fix.confirm", hesitate)
+    said = ctl("fix", "--keep=newer", "--patience=0", status=None)
+    assert (send(port + 1, "GET a"), send(port, f"CLUSTER COUNTKEYSINSLOT {key_slot(b'a')}")) == ("newer", 1)
+    assert "which value is newer" in said
+
+
+def test_fix_forgets_no_node_that_only_ctl_cannot_reach(ctl: Any, create: Create) -> None:
+    port = create(2, 0)
+    send(port + 1, "CONFIG SET requirepass other")
+    said = ctl(*f"fix --forget {port + 1} --cover-uncovered --patience=0 --yes".split(), status=1)
+    assert "a live node cannot be forgotten" in said
+
+
+@pytest.mark.parametrize("option", ["--force", "--takeover"])
+def test_an_empty_replica_does_not_replace_a_node_with_data(ctl: Any, create: Create, option: str) -> None:
+    port = create(1, 0)
+    ctl("add-node", "--yes")
+    send(
+        port + 1,
+        "CONFIG SET masteruser nobody masterauth x",
+        f"CLUSTER REPLICATE {send(port, 'CLUSTER MYID')}",
+    )
+    assert "may have the only copy" in ctl("failover", str(port + 1), option, "--yes", status=1)
+    assert send(port, "GET a") == "kept"
+
+
+def test_the_replica_of_an_emptied_primary_is_not_removed(ctl: Any, create: Create) -> None:
+    port = create(2, 1, "--node-option=save=")
+    send(port, "SET a kept", "WAIT 1 0")
+    send(port + 1, "CONFIG SET masteruser nobody masterauth x cluster-replica-no-failover yes")
+    ctl("stop", str(port))
+    (ctl.directory / str(port) / "dump.rdb").unlink(missing_ok=True)
+    local.launch(ctl.cluster, ctl.cluster.nodes[:1])
+    wait_until(lambda: "PONG" in ctl("call", "--node", str(port), "PING", status=None), "it has started")
+    assert "may have the only copy" in ctl("remove-node", str(port + 1), "--yes", status=1)

@@ -97,7 +97,8 @@ def test_an_open_slot_whose_other_end_is_silent_is_left(clusters: Any) -> None:
     edit = {("a", "a"): {"migrating": {7: clusters.node_id("b")}}}
     diagnosis = diagnose(clusters, clusters.build(*specs, edit=edit))
     assert settled(diagnosis) == []
-    [left] = diagnosis.left
+    left, silent = diagnosis.left
+    assert silent.code == "unreachable"
     assert left.text == "slot 7 stays open: 10.0.0.2:7001 is involved and does not answer"
 
 
@@ -120,7 +121,7 @@ def test_a_key_with_two_values_keeps_its_slot_open_until_one_is_chosen(clusters:
     assert settled(diagnosis) == []
     [left] = diagnosis.left
     assert left.text == ("1 key of slot 7 is on 10.0.0.1:7000 and on 10.0.0.2:7001 with different values")
-    assert left.action == "--keep source | target | newer, where target is 10.0.0.2:7001"
+    assert left.action == "--keep source | target, where target is 10.0.0.2:7001"
     decided = diagnose(clusters, snapshot, two, wishes=FixOptions(keep="target"), a={7: 1}, b={7: 1})
     assert settled(decided) == [("b", "7", 1)]
     assert decided.change.risks == (

@@ -1,0 +1,130 @@
+"""`resume`, `rollback` and `apply` on a cluster that has changed since the plan was made."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from ctl.commands.apply import read_plan
+from ctl.execute.journal import Journal, journals_of
+from gossip.slots import key_slot
+from small_clusters import Create, half_move, send
+from waiting import wait_until
+
+pytestmark = pytest.mark.extended
+
+SLOT = key_slot(b"a")
+STAYS_UP = ("--", "--cluster-require-full-coverage", "no", "--cluster-replica-no-failover", "yes")
+
+
+def killed(ctl: Any, line: str, *records: str, after: str = "") -> None:
+    """Plans `line`, runs `after`, and leaves the journal of a ctl that has written these records."""
+    plan = ctl.directory.parent / "plan"
+    ctl(*line.split(), "--out", str(plan))
+    if after:
+        ctl(*after.split(), "--yes")
+    journal = Journal.create(journals_of(ctl.cluster)[0], read_plan(plan))
+    for kind, value in map(str.split, records):
+        getattr(journal, kind)(int(value) if value.isdecimal() else value)
+    journal.close()
+
+
+def follows(replica: int, primary: int) -> bool:
+    info = send(replica, "INFO")
+    return (info.get("master_port"), info.get("master_link_status")) == (primary, "up")
+
+
+def test_a_rollback_resets_no_source_that_has_failed_over(ctl: Any, create: Create) -> None:
+    port = create(2, 1)
+    ctl("add-node", "--yes")
+    line = f"reshard --from {port} --to {port + 2} --slot {SLOT}"
+    killed(ctl, line, "begin 0", after=line)
+    ctl("failover", str(port + 1))
+    ctl("rollback", "--yes")
+    assert send(port + 1, "GET a") == "kept"
+    wait_until(lambda: follows(port, port + 1), "it is still a replica")
+
+
+@pytest.mark.parametrize("verb", ["resume", "rollback"])
+def test_a_slot_that_is_half_moved_back_keeps_its_keys(ctl: Any, create: Create, verb: str) -> None:
+    port = create(2, 0)
+    line = f"reshard --from {port + 1} --to {port} --slot {SLOT}"
+    killed(ctl, line, "begin 0", "direction rollback", "begin 0", after=line)
+    half_move(port, port + 1)
+    ctl(verb, "--yes")
+    assert send(port + (verb == "rollback"), "GET a") == "kept"
+
+
+def test_resume_repeats_what_a_rollback_has_undone(ctl: Any, create: Create) -> None:
+    port = create(1, 0)
+    killed(ctl, "set-config timeout 500", "begin 0", "direction rollback", "begin 0", "done 0")
+    ctl("resume")
+    assert send(port, "CONFIG GET timeout") == ["timeout", "500"]
+
+
+def test_a_refused_rollback_stays_unfinished(ctl: Any, create: Create) -> None:
+    port = create(1, 0)
+    killed(ctl, "set-config timeout 500", "begin 0", after="set-config timeout 500")
+    send(port, "ACL SETUSER default -config|set")
+    ctl("rollback", "--yes", status=1)
+    send(port, "ACL SETUSER default +@all")
+    ctl("rollback", "--yes")
+    assert send(port, "CONFIG GET timeout") == ["timeout", "0"]
+
+
+def test_a_plan_with_outdated_settings_is_refused(ctl: Any, create: Create, tmp_path: Path) -> None:
+    """A refusal or a rollback would bring those back."""
+    port, plan = create(1, 0), str(tmp_path / "plan")
+    ctl("set-config", "timeout", "500", "--out", plan)
+    send(port, "CONFIG SET timeout 600")
+    assert "has changed since the plan was made" in ctl("apply", plan, "--yes", status=1)
+
+
+def test_a_rollback_deletes_no_new_node_that_serves_by_now(ctl: Any, create: Create) -> None:
+    """With --addr, ctl does not see the journals of a local cluster."""
+    port = create(1, 0)
+    killed(ctl, "add-node", "begin 0", after="add-node")
+    ctl(*f"reshard --addr {port} --from {port} --to {port + 1} --slot {SLOT} --yes".split())
+    assert "is a member" in ctl("rollback", "--yes", status=1)
+    assert send(port + 1, "GET a") == "kept"
+
+
+def test_a_rollback_returns_the_replica_of_a_drained_primary(ctl: Any, create: Create) -> None:
+    port = create(1, 0)
+    ctl("add-node", "--yes")
+    ctl(*f"reshard --from {port} --to {port + 1} --slot {SLOT} --yes".split())
+    ctl("add-node", "--replica-of", str(port + 1), "--yes")
+    ctl("voters", "--primaries", "--yes")
+    drain = f"reshard --from {port + 1} --to {port} --slot {SLOT}"
+    killed(ctl, f"remove-node {port + 1}", "begin 0", "done 0", "begin 1", after=drain)
+    wait_until(lambda: follows(port + 1, port) and follows(port + 2, port), "both follow the target")
+    ctl("rollback", "--yes")
+    assert send(port + 1, "GET a") == "kept"
+    assert follows(port + 2, port + 1)
+
+
+def test_a_rollback_resets_no_replica_of_a_dead_target(ctl: Any, create: Create) -> None:
+    port = create(2, 0, *STAYS_UP)
+    source, target = port + 2, port + 3
+    for _ in range(2):
+        ctl("add-node", "--yes")
+    ctl(*f"reshard --from {port + 1} --to {source} --slot {SLOT} --yes".split())
+    line = f"reshard --from {source} --to {target} --slot {SLOT}"
+    killed(ctl, line, "begin 0", after=line)
+    wait_until(lambda: follows(source, target), "the source follows the target")
+    ctl("stop", str(target))
+    assert "may have the only copy" in ctl("rollback", "--yes", status=1)
+    assert send(source, "DBSIZE") == 1
+
+
+def test_resume_takes_no_replica_from_a_dead_primary(ctl: Any, create: Create) -> None:
+    port = create(2, 0, *STAYS_UP)
+    ctl("add-node", "--yes")
+    ctl(*f"reshard --from {port + 1} --to {port + 2} --slot {SLOT} --yes".split())
+    joined = ("begin 0", "done 0", "begin 1", "done 1")
+    killed(ctl, f"add-node --replica-of {port}", *joined, after=f"add-node --replica-of {port + 2}")
+    ctl("stop", str(port + 2))
+    assert "may have the only copy" in ctl("resume", status=1)
+    assert send(port + 3, "DBSIZE") == 1

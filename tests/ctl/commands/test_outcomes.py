@@ -1,0 +1,102 @@
+"""A verb exits with 0 only if it has done all that it was asked to, on the cluster that was meant."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from ctl.execute.local import cluster as local
+from programs import program
+from small_clusters import Create, half_move, send
+from verbs import begun
+from waiting import wait_until
+
+pytestmark = pytest.mark.extended
+
+
+@pytest.mark.parametrize("server", ["shoal", "redis-server"])
+def test_a_dry_run_has_the_nodes_check_the_values(ctl: Any, create: Create, server: str) -> None:
+    port = create(1, 0, "--server", server if server == "shoal" else program(server))
+    before = send(port, "CONFIG GET *")
+    for line in ("maxmemory much", "timeout -1", "databases 3", "hz 20 maxmemory-policy lru"):
+        assert "CONFIG SET failed" in ctl("set-config", *line.split(), "--dry-run", status=1)
+    for line in ("maxmemory 1 maxmemory-policy allkeys-lru", "timeout 1", "requirepass x"):
+        ctl("set-config", *line.split(), "--dry-run")
+    assert sorted(send(port, "CONFIG GET *")) == sorted(before)
+    assert send(port, "GET a") == "kept"
+
+
+@pytest.mark.parametrize(
+    ("line", "why"),
+    [
+        ("call --addr= FLUSHALL", "no address"),
+        ("set-config --stdin requirepass", "standard input is empty"),
+        ("call -h 127.0.0.1 DEL a", "--addr"),
+        ("rebalance -h 127.0.0.1", "--addr"),
+        ("-h 127.0.0.1 fix", "--addr"),
+    ],
+)
+def test_a_slip_in_a_script_is_an_error(ctl: Any, create: Create, line: str, why: str) -> None:
+    create(1, 0)
+    assert why in ctl(*line.split(), "--yes", status=2)
+
+
+@pytest.mark.parametrize(("line", "status"), [("hot-keys --seconds=1", 3), ("fix --patience=0", 1)])
+def test_a_dead_primary_is_not_passed_over(ctl: Any, create: Create, line: str, status: int) -> None:
+    port = create(2, 0)
+    ctl("stop", str(port))
+    assert f"127.0.0.1:{port}" in ctl(*line.split(), status=status)
+
+
+def test_a_saved_repair_reports_what_is_left(ctl: Any, create: Create, tmp_path: Path) -> None:
+    port, plan = create(2, 0), str(tmp_path / "plan")
+    half_move(port + 1, port, "COPY")
+    ctl("fix", "--out", plan)
+    send(port + 1, "SET a changed")
+    assert "with different values" in ctl("apply", plan, "--yes", status=1)
+
+
+def test_a_node_that_was_started_by_hand_does_not_pass_for_stopped(ctl: Any, create: Create) -> None:
+    port = create(1, 0)
+    ctl("stop")
+    conf = ctl.directory / str(port) / "node.conf"
+    with begun(replace(ctl, group="node"), "start", str(conf)):
+        wait_until(lambda: "kept" in ctl("call", "GET", "a", status=None), "it serves")
+        for verb in ("stop", "destroy"):
+            assert "ctl did not start it" in ctl(verb, "--yes", status=1)
+        assert conf.exists()
+
+
+def test_an_autopilot_leaves_another_cluster_on_its_ports_alone(
+    ctl: Any, create: Create, tmp_path: Path
+) -> None:
+    port, other, shape = create(2, 1), replace(ctl, directory=tmp_path / "other"), tmp_path / "shape.toml"
+    ctl("stop")
+    local.mark_stopped(ctl.cluster, stopped=False)  # as after a reboot
+    shape.write_text("shards = 1\nreplicas = 0\n")
+    other("create", "--nodes=2", f"--base-port={port}")
+    try:
+        said = ctl("autopilot", str(shape), "--once", "--yes", status=None)
+        assert len(send(port, "CLUSTER NODES").splitlines()) == 2
+        assert (ctl.directory / str(port + 1)).exists()
+        assert "another node answers" in said
+    finally:
+        other("destroy", "--yes")
+
+
+def test_a_takeover_names_the_shard_that_is_still_down(
+    ctl: Any, create: Create, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("ctl.execute.failover.OTHER_SHARDS_S", 0.1)
+    port = create(6, 1, "--node-option=cluster-replica-no-failover=yes")
+    assert "no-failover" in [each["code"] for each in ctl.json("check", status=1)["findings"]]
+    ctl("stop", *map(str, range(port, port + 3)))
+    ctl("call", "CONFIG", "SET", "cluster-node-timeout", "1000", status=1)
+    wait_until(
+        lambda: ctl("call", "CLUSTER", "INFO", status=1).count("cluster_state:fail") == 3, "it is down"
+    )
+    for primary in (port, port + 1):
+        assert "the cluster is still down" in ctl("failover", str(primary), "--takeover", "--yes", status=1)

@@ -1,0 +1,26 @@
+"""For the clusters of the `create` fixture in tests/ctl, which have the key `a`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from redis import Redis
+
+from gossip.slots import key_slot
+
+Create = Callable[..., int]
+SETSLOT = f"CLUSTER SETSLOT {key_slot(b'a')}"
+
+
+def send(port: int, *lines: str) -> Any:
+    """The reply to the last line."""
+    with Redis(port=port, decode_responses=True, protocol=2) as client:
+        return [client.execute_command(*line.split()) for line in lines][-1]
+
+
+def half_move(source: int, target: int, *options: str) -> None:
+    """Migrates the key, and leaves its slot open."""
+    send(target, f"{SETSLOT} IMPORTING {send(source, 'CLUSTER MYID')}")
+    send(source, f"{SETSLOT} MIGRATING {send(target, 'CLUSTER MYID')}")
+    send(source, f"MIGRATE 127.0.0.1 {target} a 0 60000 {' '.join(options)}")
