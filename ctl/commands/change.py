@@ -161,6 +161,8 @@ def make_change(opts: ChangeOptions, planner: Planner) -> None:
 def propose(opts: ChangeOptions, change: Change) -> None:
     """Shows the change, asks for confirmation, and carries it out. Raises CtlError."""
     if not change.steps:
+        if opts.out is not None and os.path.isfile(opts.out):  # or `apply` would run an older plan
+            write_plan(opts.out, change)
         _nothing(change, as_json=opts.as_json)
     elif opts.dry_run or opts.out is not None:
         if opts.dry_run:

@@ -104,6 +104,10 @@ def command(
             warn(stderr(), f"{planned.replica.name}: {possible_loss(snapshot, planned.replica)}")
         question = f"Promote {planned.replica.name} {_in_place_of(planned)}? Writes may be lost."
         confirm(question, yes=yes, as_json=as_json)
+        if planned.voters is not None and not lost_majority(run(lambda: look(where))):
+            raise CtlError(
+                "a majority of the voters is back, so nothing was done", "See `ctl cluster check`."
+            )
     with progress(quiet=as_json) as on_event:
         report = run(lambda: _carry_out(where.fleet(), planned, snapshot, on_event, timeout))
     if planned.stays_down:

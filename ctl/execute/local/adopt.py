@@ -165,6 +165,9 @@ def _written(path: Path, text: str) -> Path:
 
 def _check_directories(old: LocalCluster, new: LocalCluster) -> None:
     known = {old.node_directory(node) for node in old.nodes}
+    for home in known:
+        if old.copied_from and home.resolve() == (old.copied_from / home.name).resolve():
+            raise CtlError(f"{home} links to the original's own directory", "Copy its files: cp -RL.")
     for home in map(new.node_directory, new.nodes):
         if home not in known and home.exists():
             raise CtlError(f"{home} already exists and belongs to no node", "Give another --base-port.")

@@ -194,3 +194,29 @@ def test_the_replica_of_an_emptied_primary_is_not_removed(ctl: Any, create: Crea
     local.launch(ctl.cluster, ctl.cluster.nodes[:1])
     wait_until(lambda: "PONG" in ctl("call", "--node", str(port), "PING", status=None), "it has started")
     assert "may have the only copy" in ctl("remove-node", str(port + 1), "--yes", status=1)
+
+
+def test_sentinels_keep_the_replica_of_an_emptied_primary(
+    watched: Any, free_run: Callable[[int], int]
+) -> None:
+    port = free_run(3)
+    shape = f"--replicas 1 --sentinels 1 --quorum 1 --base-port {port} --sentinel-port {port + 2}"
+    watched("create", *shape.split(), "--down-after=120000", "--node-option=replica-priority=0")
+    send(port, "SET a kept", "WAIT 1 0")
+    send(port + 1, "CONFIG SET masteruser nobody masterauth x")
+    watched("stop", str(port))
+    (watched.directory / str(port) / "dump.rdb").unlink()
+    local.launch(watched.cluster, watched.cluster.servers[:1])
+    removal = ("remove", str(port + 1), "--yes")
+    wait_until(lambda: "does not answer" not in watched(*removal, status=None), "the primary is back")
+    assert "has lost" in watched(*removal, status=1)
+
+
+def test_the_replica_of_a_dead_target_is_not_removed(ctl: Any, create: Create) -> None:
+    port = create(1, 0)
+    ctl("add-node", "--yes")
+    ctl("add-node", "--replica-of", str(port + 1), "--yes")
+    half_move(port, port + 1)
+    wait_until(lambda: send(port + 2, "DBSIZE"), "it has the key")
+    ctl("stop", str(port + 1), str(port + 2))
+    assert "may have the only copy" in ctl("remove-node", str(port + 2), "--yes", status=1)

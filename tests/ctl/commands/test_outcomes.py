@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -100,3 +101,38 @@ def test_a_takeover_names_the_shard_that_is_still_down(
     )
     for primary in (port, port + 1):
         assert "the cluster is still down" in ctl("failover", str(primary), "--takeover", "--yes", status=1)
+
+
+def test_an_empty_plan_replaces_an_older_one(ctl: Any, create: Create, tmp_path: Path) -> None:
+    port, plan = create(2, 1), str(tmp_path / "plan")
+    ctl("remove-node", str(port + 1), "--out", plan)
+    assert "nothing to do" in ctl("rebalance", "--out", plan)
+    ctl("apply", plan, "--yes")
+    assert len(ctl.cluster.running) == 2
+
+
+def test_adopting_a_copy_follows_no_link_to_the_original(ctl: Any, create: Create, tmp_path: Path) -> None:
+    port, disk = create(1, 0), tmp_path / "disk"
+    ctl("stop")
+    (home := ctl.directory / str(port)).rename(disk)
+    home.symlink_to(disk)
+    before = (disk / "nodes.conf").read_text()
+    copy = replace(ctl, directory=shutil.copytree(ctl.directory, tmp_path / "copy", symlinks=True))
+    said = copy("adopt-copy", f"--base-port={port + 1}", "--yes", status=None)
+    assert (disk / "nodes.conf").read_text() == before
+    assert "the original's own directory" in said
+
+
+def test_a_takeover_overrides_no_voters_that_are_back(
+    ctl: Any, create: Create, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    port = create(3, 2, "--node-option=cluster-replica-no-failover=yes")
+    ctl("stop", str(port), str(port + 2))
+    wait_until(lambda: send(port + 1, "CLUSTER NODES").count("disconnected") == 2, "it has lost both")
+
+    def hesitate(*_: object, **__: object) -> None:
+        local.launch(ctl.cluster, ctl.cluster.nodes[2:])
+        wait_until(lambda: "PONG" in ctl("call", "--node", str(port + 2), "PING", status=None), "it is back")
+
+    monkeypatch.setattr("ctl.commands.failover.confirm", hesitate)
+    assert "is back" in ctl("failover", str(port + 1), "--takeover", status=1)
