@@ -131,3 +131,16 @@ def test_a_restore_brings_back_an_index_that_was_dropped(
     call("FT.DICTDEL", "words", "one")
     assert target.json("restore", str(tmp_path / "b"), "--yes")["indexes"] == 1
     check(call)
+
+
+@pytest.mark.parametrize("options", [(), ("TEMPORARY", 9999)], ids=["replaced", "refused"])
+def test_replacing_an_index_leaves_its_aliases_working(
+    target: Any, call: Caller, start: Any, options: tuple[object, ...]
+) -> None:
+    source = start("shoal")
+    source.execute_command("FT.CREATE", "notes", *options, "SCHEMA", "t", "TEXT")
+    call("FT.CREATE", "notes", "SCHEMA", "t", "TEXT")
+    call("FT.ALIASADD", "own", "notes")
+    for option in ("--dry-run", "--yes"):
+        target("import", source.address, "--replace", option)
+    assert call("FT._NAMES")[0] == [[b"own", b"notes"]]

@@ -24,6 +24,7 @@ from node.resp.client import ReplyError
 
 TERMS_PER_COMMAND = 1000
 _CATALOG_FORMAT = 1
+_TRIAL_INDEX = b"shoal-ctl-trial"
 
 
 class IndexLoader:
@@ -113,7 +114,7 @@ class IndexLoader:
             return
         why = await self._refusal(argv)
         if "already exists" in why and self._existing == "replace":
-            why = await self._refusal([b"FT.DROPINDEX", name]) or await self._refusal(argv)
+            why = await self._replace(argv)
         if not why:
             self._created[name] = argv
             self._outcome.indexes += 1
@@ -124,6 +125,23 @@ class IndexLoader:
             self._note(f"The search index {shown(name)} was skipped: {why}.")
         else:
             self._outcome.definitions[f"search index {shown(name)}"] = why
+
+    async def _replace(self, argv: Argv) -> str:
+        """Drops the old index only if the cluster accepts the new definition, and keeps its aliases."""
+        name, drop_trial = argv[1], [b"FT.DROPINDEX", _TRIAL_INDEX]
+        await self._refusal(drop_trial)  # a killed ctl may have left it
+        if why := await self._refusal([argv[0], _TRIAL_INDEX, *argv[2:]]):
+            return why
+        commands = [drop_trial, [b"FT.DROPINDEX", name], argv]
+        [names] = await self._routes.fleet.pipeline(self._routes.owner(0), [("FT._NAMES",)])
+        for pair in names[0] if isinstance(names, list) and isinstance(names[0], list) else ():
+            match pair:
+                case [bytes(alias), index] if index == name:
+                    commands.append([b"FT.ALIASUPDATE", alias, name])
+        for command in commands:
+            if why := await self._refusal(command):
+                break
+        return why
 
     async def _change(self, argv: Argv) -> None:
         if argv[0] == b"FT.ALIASADD" and self._existing == "replace":
