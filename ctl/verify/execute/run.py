@@ -126,6 +126,8 @@ async def verify_replicas(
                     raise CtlError(
                         f"{replica.name} is not in sync with {primary.name}", "`ctl cluster check` says more."
                     )
+                # It refuses clocks that disagree: the later one would hide keys from the comparison.
+                await read_clocks(fleet, (), fleet, (primary.address, replica.address))
                 source = await open_server(fleet, primary.address, job.timeout_s)
                 copy = await open_server(fleet, replica.address, job.timeout_s)
                 comparison = job.comparison(source, copy, partial(_replica_caught_up, source, copy))

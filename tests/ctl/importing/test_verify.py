@@ -363,3 +363,13 @@ def test_databases_may_alternate_in_a_file(
     verify(str(path))
     send(cluster.proxy_port, "SELECT 1; DEL key:100")
     assert found(verify, path) == {"key:100": "missing"}
+
+
+def test_a_replica_whose_clock_hides_keys_is_not_equal(verify: Verify, cluster: Cluster) -> None:
+    [replica] = cluster.replicas_of("a")
+    cluster.primary_of("a").call("SET", "a", 1, "EX", 1800)
+    replica.call("DEBUG", "CLOCK-OFFSET", 3_600_000)
+    try:
+        assert f"the clock of {replica.address}" in verify(status=1)
+    finally:
+        replica.call("DEBUG", "CLOCK-OFFSET", 0)
