@@ -280,7 +280,8 @@ def _going(series: Sequence[SavedBackup], schedule: Schedule, report: Report) ->
         needed_backups(schedule.folder, schedule.keep_changes_s, schedule.keep.covered_s),
         "the archive of changes starts from it",
     )
-    for each in before_losses(series):
+    exact = [each for each in series if not each.manifest.is_inexact]
+    for each in (*before_losses(series), *before_losses(exact)):
         reasons[each.name] = f"keys may have been lost: {loss_text(each, series[0])}"
     going = outdated(series, schedule.keep)
     for each in going:

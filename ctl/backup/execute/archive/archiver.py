@@ -78,6 +78,11 @@ async def archive(job: ArchiveJob, on_event: OnEvent, stop: trio.Event) -> None:
                 raise CtlError(error.text, MAKE_ROOM) from error
         else:
             on_event(Stopped(writer.last_checkpoint.time_ms if writer.last_checkpoint else None))
+            if writer.is_store_behind:
+                raise CtlError(
+                    "the latest changes cannot be restored from the store",
+                    f"Keep {folder}: the next run stores them.",
+                )
             return
 
 

@@ -135,6 +135,12 @@ class ArchiveWriter:
         """The time from which the lag counts; 0 before the first starting point."""
         return self._sealed.catalog.archived_until_ms(self._flushed_ms)
 
+    @property
+    def is_store_behind(self) -> bool:
+        """Whether there is a store, and it lacks the latest changes or the backup that they start from."""
+        periods = self.index.periods
+        return bool(self._store.store and periods) and self._sealed.catalog.stored_ms != periods[-1].last_ms
+
     def new_resync_path(self) -> Path:
         """Where to write the file of a Resync, and fsync it, before appending the record."""
         return self._directory / f"resync-{secrets.token_hex(8)}.rdb"

@@ -224,9 +224,22 @@ def test_a_restore_says_that_the_keys_at_risk_are_another_clusters(
         assert ("another cluster" in restore(ctl, node, folder, "--replace")) == warns
 
 
-@pytest.mark.parametrize("options", [(), ("--skip-existing",)])
+@pytest.mark.parametrize(
+    ("write", "options"),
+    [
+        ("SET {} value EX 86400", ()),
+        ("SET {} value", ("--skip-existing",)),
+        ("HSETEX {} EX 86400 FIELDS 1 f v", ()),
+    ],
+    ids=["counted", "among other keys", "possibly expired"],
+)
 def test_a_restore_fails_if_a_primary_loses_its_keys_meanwhile(
-    ctl: Any, source: Server, folder: Path, monkeypatch: pytest.MonkeyPatch, options: tuple[str, ...]
+    ctl: Any,
+    source: Server,
+    folder: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    write: str,
+    options: tuple[str, ...],
 ) -> None:
     async def load_and_crash(*arguments: Any) -> None:
         await load(*arguments)
@@ -237,7 +250,7 @@ def test_a_restore_fails_if_a_primary_loses_its_keys_meanwhile(
         key = next(each for each in "ab" if cluster.primary_of(each) != cluster.primary_of(KEY))
         victim, load = cluster.primary_of(key), run.load_source
         source.call("FLUSHALL")
-        source.call("SET", key, "value", "EX", 86_400)
+        source.call(*write.format(key).split())
         back_up(ctl, source, folder)
         monkeypatch.setattr(run, "load_source", load_and_crash)
         assert "run the same restore again" in restore(ctl, victim, folder, *options, status=1)
@@ -270,6 +283,23 @@ def test_a_backup_that_may_split_a_transaction_fails_and_replaces_no_exact_one(
     assert "in part" in restore(ctl, other, single)
     shutil.rmtree(folder / exact)
     ctl("backup", "--list", str(folder), "--max-age", "1d", status=1)
+
+
+@pytest.mark.parametrize("is_lost", [False, True])
+def test_retention_counts_exact_backups_by_themselves(
+    ctl: Any, source: Server, folder: Path, monkeypatch: pytest.MonkeyPatch, is_lost: bool
+) -> None:
+    async def inexact(*arguments: Any) -> Any:
+        return *(await cut(*arguments))[:2], True
+
+    exact, cut = back_up(ctl, source, folder), take._cut
+    with monkeypatch.context() as patch:
+        patch.setattr(take, "_cut", inexact)
+        back_up(ctl, source, folder, status=1)
+    if is_lost:
+        source.call("FLUSHALL")
+    back_up(ctl, source, folder, keep=1 if is_lost else 2)
+    assert exact in names(folder)
 
 
 @pytest.mark.parametrize("is_file", [False, True])
@@ -357,3 +387,11 @@ def test_latest_is_refused_if_the_store_has_later_changes(
         shutil.rmtree(copy)
         max(store.glob("*/index-*")).write_bytes(b"{")
     assert "is not the latest" in restore(ctl, source, copy, "--at", "latest", "--replace", status=1)
+
+
+@pytest.mark.parametrize("refused", ["*.log", "*.rdb"])
+def test_an_archiver_fails_if_it_leaves_the_store_behind(source: Server, folder: Path, refused: str) -> None:
+    command = f"case $BACKUP_NAME in {refused}) exit 1; esac"
+    with Archiver(folder, "--addr", source.address, "--store-with", command) as running:
+        assert running.stop() == 1
+    assert "cannot be restored from the store" in running.output
