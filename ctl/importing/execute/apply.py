@@ -14,6 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import takewhile
 
 import hiredis
 
@@ -28,10 +29,11 @@ from ctl.importing.execute.journal import ImportJournal
 from ctl.importing.execute.target import LiveTarget, ResyncError, SourceLostDataError
 from ctl.sources.execute.clocks import shifted_time
 from node.formats.stream_marks import FLUSHED_SLOT
-from node.resp.client import Reply, ReplyError
+from node.resp.client import Reply, ReplyError, encode_command
 
 _FATAL_ERRORS = ("OOM", "NOPERM", "NOREPLICAS", "MISCONF")
 _EXPIRING_MS = 1000
+_QUIET = rules.IGNORED | {b"select"}  # a new primary begins its stream with SELECT
 _RELATIVE = frozenset({b"expire", b"pexpire", b"setex", b"psetex"})
 _TIMED = _RELATIVE.union(
     b"set pexpireat expireat restore restore-asking msetex hsetex hpexpireat hexpireat hgetex getex".split()
@@ -91,7 +93,10 @@ class ApplyContext:
 
 
 class StreamApplier:
-    """Applies the stream of one source. `databases` has the stale keys, by the source's numbers."""
+    """Applies the stream of one source. `databases` has the stale keys, by the source's numbers.
+
+    `quiet_bytes` is the size of the commands since the last write, such as pings and messages.
+    """
 
     def __init__(
         self,
@@ -110,8 +115,13 @@ class StreamApplier:
         self._plain = {name for name, info in into.table.items() if info.has_one_key}
         self._plain -= {name for name in self._plain if rules.is_special(name)} | self._not_repeated
         self._plain.discard(b"zremrangebylex")
-        self._reader = hiredis.Reader()
+        self.reset_stream()
         self.select(0)
+
+    def reset_stream(self) -> None:
+        """Forgets a command that has arrived in part."""
+        self._reader = hiredis.Reader()
+        self.quiet_bytes = 0
 
     def select(self, db: int) -> None:
         self._selected, self._database = db, self._database_of(db)
@@ -147,6 +157,10 @@ class StreamApplier:
                 await self._flush_all()
                 raise SourceLostDataError("the source received CLUSTER FLUSHSLOT")
         await self._flush_all()
+        quiet = list(takewhile(lambda argv: argv[0].lower() in _QUIET, reversed(commands)))
+        if len(quiet) < len(commands):
+            self.quiet_bytes = 0
+        self.quiet_bytes += sum(len(encode_command(argv)) for argv in quiet)
 
     def _parse(self, data: bytes) -> list[Argv]:
         self._reader.feed(data)

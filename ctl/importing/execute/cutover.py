@@ -16,6 +16,7 @@ the source, and which value to restore. The source's replicas refuse writes too,
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 
 import trio
@@ -107,7 +108,7 @@ class SourceWrites:
 
         async def replica(node: Address) -> None:
             try:
-                if (await _info(self._fleet, node, "replication"))["role"] == "master":
+                if await _is_primary(self._fleet, node):
                     promoted.append(node)
                 else:
                     await self._refuse_writes(node)
@@ -122,10 +123,7 @@ class SourceWrites:
 
         await concurrently((primaries, replicas))
         if promoted:
-            raise CtlError(
-                f"the source's replica {promoted[0]} has become a primary, and its writes were not copied",
-                "Import from the node that the clients use.",
-            )
+            raise _promoted(promoted[0])
 
     async def _refuse_writes(self, node: Address) -> None:
         settings = await _settings(self._fleet, node)
@@ -188,6 +186,24 @@ async def _info(fleet: Fleet, node: Address, *sections: str) -> Mapping[str, str
     reply = await fleet.call(node, "INFO", *sections)
     assert isinstance(reply, bytes), reply
     return parse_info(reply.decode(errors="replace"))
+
+
+async def _is_primary(fleet: Fleet, node: Address) -> bool:
+    return (await _info(fleet, node, "replication"))["role"] == "master"
+
+
+async def require_replica(fleet: Fleet, node: Address) -> None:
+    """Raises CtlError if a replica of the source answers as a primary."""
+    with suppress(ReplyError, LinkError):
+        if await _is_primary(fleet, node):
+            raise _promoted(node)
+
+
+def _promoted(node: Address) -> CtlError:
+    return CtlError(
+        f"the source's replica {node} has become a primary, and its writes were not copied",
+        "Import from the node that the clients use.",
+    )
 
 
 async def _nodes_of(fleet: Fleet, node: Address) -> tuple[tuple[Address, ...], tuple[Address, ...]]:

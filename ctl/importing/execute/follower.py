@@ -254,12 +254,15 @@ class SourceFollower(Follower):
             )
 
     async def _reconnect(self) -> tuple[Address, BufferedStream]:
-        position, timeout_s = ReplicationPosition(self._replication_id, self._received), self._order.timeout_s
+        timeout_s = self._order.timeout_s
         deadline = trio.current_time() + timeout_s
         await trio.sleep(GATHER_S)
         while True:
-            await self._source.look()
-            node = self.node
+            history = (await self._source.look())[self._shard]
+            if history.former_id == self._replication_id:
+                with trio.move_on_at(deadline):
+                    await self._rewind(history.former_offset - 1)
+            node, position = self.node, ReplicationPosition(self._replication_id, self._received)
             try:
                 link = await continue_link(
                     self._fleet, node, position, timeout_s=timeout_s, version=SHOAL_AS_REPLICA
@@ -277,6 +280,19 @@ class SourceFollower(Follower):
             self.push_async_callback(link.aclose)
             self._replication_id = link.position.replication_id
             return node, link.stream
+
+    async def _rewind(self, offset: int) -> None:
+        """Returns to where a new primary left the stream, unless a write has followed.
+
+        Sentinels demote the old primary only seconds later, and publish their messages on it meanwhile.
+        """
+        if self.history.offset <= offset < self._received:
+            await self.reach(self._received)
+            async with self._passing:
+                if self.history.offset <= offset:
+                    self._received = self._settled = self._applied = offset
+                    self._observed.clear()
+                    self._applier.reset_stream()
 
     # Applying
 
@@ -306,7 +322,8 @@ class SourceFollower(Follower):
     def _pass_observations(self) -> None:
         while self._observed and self._observed[0][0].offset <= self._applied:
             self.history, self._unapplied_since = self._observed.popleft()
-        self.history = self.history._replace(replication_id=self._replication_id, offset=self._applied)
+        last_write = self._applied - self._applier.quiet_bytes
+        self.history = self.history._replace(replication_id=self._replication_id, offset=last_write)
 
     async def _find_keys(self, commands: Sequence[Argv]) -> list[KeyFinder]:
         target = self._into.target

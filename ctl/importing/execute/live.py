@@ -38,7 +38,7 @@ from ctl.execute.lock import Lock, LockLostError, locked
 from ctl.execute.routes import SlotRouter
 from ctl.execute.users import users_of
 from ctl.importing.execute.apply import ApplyContext
-from ctl.importing.execute.cutover import SourceWrites
+from ctl.importing.execute.cutover import SourceWrites, require_replica
 from ctl.importing.execute.follower import POLL_S, FollowedShard, Follower, SourceFollower
 from ctl.importing.execute.import_mode import guarding
 from ctl.importing.execute.journal import ImportJournal
@@ -490,6 +490,9 @@ class SyncSession:
                         draining.deadline = math.inf
                         await self._verify_at_rest()
                     await self._require_unchanged()
+                    if self._job.origin.watched:  # sentinels send clients away before they demote a primary
+                        replicas = self.origin.replicas
+                        await concurrently(partial(require_replica, self._control, each) for each in replicas)
                     await concurrently(follower.finish for follower in self._followers)
                     self._job.origin, self._job.is_stopped = self.origin, True
             raise

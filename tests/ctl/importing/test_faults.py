@@ -5,7 +5,7 @@ from __future__ import annotations
 import signal
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -660,3 +660,38 @@ def test_verify_notices_a_restart_during_its_scan(
     with testing.Node(config={"save": ""}) as server:
         server.call("SET", "a", 1)
         assert "has restarted" in ctl("verify", server.address, "--addr", target.address, status=3)
+
+
+# --- failovers by sentinels, which demote the old primary seconds after the promotion
+
+
+def test_messages_that_the_new_primary_lacks_need_no_new_copy(target: Side) -> None:
+    with (
+        started(testing.Node(config=SYNC_AT_ONCE)) as old,
+        replica_of(old) as new,
+        Import(old.address, target, "--live") as running,
+    ):
+        running.catch_up(old)
+        run(old, "SELECT 1", "INCR count", "WAIT 1 0", "SELECT 0")
+        run(new, "REPLICAOF NO ONE", "SELECT 1", "INCR count", "SELECT 0", "SET later 1")
+        run(old, "PUBLISH __sentinel__:hello hello")
+        wait_until(lambda: has_sent_all(old))
+        old.nodes[0].call("REPLICAOF", *new.nodes[0].address)
+        wait_until(lambda: target.call("GET", "later") or not running.is_running)
+        assert running.stop()["resyncs"] == 0
+        compare_sides(new, target)
+
+
+def has_sent_all(source: Side) -> bool:
+    info = source.nodes[0].info("replication")
+    return f"offset={info['master_repl_offset']}," in str(info)
+
+
+def test_a_live_import_does_not_end_well_between_promotion_and_demotion(source: Side, target: Side) -> None:
+    with replica_of(source) as replica, closing(Side(source.setup)) as sentinel:
+        run(sentinel, "SUBSCRIBE __sentinel__:hello")
+        with Import(source.address, target, "--live") as running:
+            running.catch_up(source)
+            run(replica, "REPLICAOF NO ONE", "SET only-here 1")
+            running.process.send_signal(signal.SIGINT)
+            assert "has become a primary" in running.result(1)["error"]
