@@ -199,5 +199,9 @@ def plan_reopening(source: str) -> RestorePlan:
     return RestorePlan(
         f"make {source} accept writes again",
         ("ends the pause or refusal of writes that a cut-over has left there",),
-        ("It lacks the writes that the cluster has accepted since the cut-over.",),
+        (
+            "It lacks the writes that the cluster has accepted since the cut-over.",
+            "A node whose config file was rewritten since then refuses writes again after a restart. "
+            "ctl tries CONFIG REWRITE on Shoal nodes; on other servers, run it yourself.",
+        ),
     )

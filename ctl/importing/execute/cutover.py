@@ -26,7 +26,7 @@ from ctl.errors import CtlError, UnreachableError
 from ctl.execute.call import call_each
 from ctl.execute.fleet import Credentials, Fleet, concurrently
 from ctl.execute.gather import gather, hint_for, past_proxy, refused
-from ctl.snapshot import Address, Expected, parse_info
+from ctl.snapshot import Address, Expected, parse_info, server_name
 from node.resp.client import LinkError, ReplyError
 
 REFUSING = 2_000_000_000
@@ -136,16 +136,19 @@ class SourceWrites:
         """Ends the pause. On an unreachable node it expires by itself."""
         await call_each(self._fleet, self._primaries, ("CLIENT", "UNPAUSE"))
 
-    async def reopen(self) -> None:
-        """Ends the pause and restores the settings. Nodes on which that fails are listed in `unsure`."""
+    async def reopen(self) -> set[Address]:
+        """Ends the pause, restores the settings, and returns the nodes that were refusing writes. Those on
+        which it fails are listed in `unsure`.
+        """
         nodes = (*self._primaries, *self._replicas)
-        self.unsure = list(nodes)
+        self.unsure, reopened = list(nodes), set[Address]()
 
         async def one(node: Address) -> None:
             try:
                 for name, value in (await _settings(self._fleet, node)).items():
                     if value >= REFUSING:
                         await self._fleet.call(node, "CONFIG", "SET", name, value - REFUSING)
+                        reopened.add(node)
                 if node in self._primaries:
                     await self._fleet.call(node, "CLIENT", "UNPAUSE")
             except (ReplyError, LinkError):
@@ -153,6 +156,7 @@ class SourceWrites:
             self.unsure.remove(node)
 
         await concurrently(partial(one, node) for node in nodes)
+        return reopened
 
     async def take_back(self) -> None:
         """Calls `reopen` if anything was changed, shielded from cancellation."""
@@ -234,13 +238,22 @@ async def reopen(credentials: Credentials, node: Address, *, dry_run: bool = Fal
                 await require_commands(fleet, each, _REOPENING, "import")
             return primaries
         writes = SourceWrites(fleet, primaries, replicas)
-        await writes.reopen()
+        await concurrently([partial(_save_reopening, fleet, each) for each in await writes.reopen()])
     if writes.unsure:
         names = ", ".join(map(str, sorted(writes.unsure)))
         raise UnreachableError(
             f"{names} could not be reached, and may still refuse writes", "Try again later."
         )
     return primaries
+
+
+async def _save_reopening(fleet: Fleet, node: Address) -> None:
+    """Other verbs save a Shoal node's settings, and the refusal with them. The files of other servers are
+    left to the operator, whom the plan warns.
+    """
+    with suppress(ReplyError, LinkError):  # it may have no writable file
+        if server_name(await _info(fleet, node, "server")).lower().startswith("shoal"):
+            await fleet.call(node, "CONFIG", "REWRITE")
 
 
 def replicas_of(info: Mapping[str, str]) -> tuple[Address, ...]:

@@ -16,6 +16,7 @@ from redis.cluster import RedisCluster
 from redis.exceptions import ResponseError
 
 from ctl.importing.execute.cutover import SourceWrites
+from shoal.testing import Node
 from waiting import PACE_S, wait_until
 
 pytestmark = pytest.mark.extended
@@ -197,3 +198,13 @@ def test_reopening_copies_nothing(target: Any) -> None:
     assert "--db" in target("import", "127.0.0.1:1", "--reopen", "--db", "0", status=2)
     for option in ("--yes", "--dry-run"):
         assert "connection refused" in target("import", "127.0.0.1:1", "--reopen", option, status=3)
+
+
+def test_a_reopened_source_stays_open_after_a_crash(target: Any) -> None:
+    with Node(config={"repl-diskless-sync-delay": 0}) as source:
+        target("import", source.address, "--cutover", "--yes")
+        source.call("CONFIG", "REWRITE")  # as `ctl cluster stop` and sentinels do
+        target("import", source.address, "--reopen", "--yes")
+        source.kill()
+        source.restart()
+        source.call("SET", "a", 1)
