@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Sequence
 from functools import partial
 from typing import Any
@@ -27,6 +28,7 @@ _INDEXING_POLL_S = 0.1
 _SERIES_SETTINGS = (b"retentionTime", b"sourceKey")
 _INDEX_SETTINGS = (b"key_type", b"filter")
 _FIELD_SETTINGS = (b"identifier", b"attribute", b"type")
+_PUNCTUATION = re.compile(rb"[^\w\x80-\xff]")
 
 State = tuple[bytes | ValueSummary | None, int]
 """A key's DUMP payload or content, and the reply of PEXPIRETIME."""
@@ -147,7 +149,8 @@ async def read_definitions(side: ServerReader, node: Address, *, indexes: bool) 
         return Definitions(found)
     for name in await listing("FT._LIST"):
         if info := _pairs(await listing("FT.INFO", name)):
-            found["index", name] = _index(info, _pairs(await listing("FT.SYNDUMP", name)))
+            phonetic = await _phonetic_fields(side, node, name, info)
+            found["index", name] = _index(info, _pairs(await listing("FT.SYNDUMP", name)), phonetic)
     [names] = await side.ask(node, [("FT._NAMES",)])
     if isinstance(names, ReplyError):
         if names.code not in ("ERR", "NOPERM"):
@@ -189,7 +192,17 @@ async def read_documents(side: ServerReader, index: bytes) -> int | None:
     return int(info[b"num_docs"] if isinstance(found, ReplyError) else found[0])
 
 
-def _index(info: dict[bytes, Any], synonyms: dict[bytes, Any]) -> ValueSummary:
+async def _phonetic_fields(
+    side: ServerReader, node: Address, index: bytes, info: dict[bytes, Any]
+) -> list[bytes]:
+    """FT.INFO does not show PHONETIC, but a query may ask for it only in such a field."""
+    names = [each[b"attribute"] for each in map(_pairs, info[b"attributes"]) if each.get(b"type") == b"TEXT"]
+    queries = [b"@%b:(word=>{$phonetic:true})" % _PUNCTUATION.sub(rb"\\\g<0>", name) for name in names]
+    replies = await side.ask(node, [("FT.EXPLAIN", index, query, "DIALECT", 2) for query in queries])
+    return [name for name, reply in zip(names, replies, strict=True) if not isinstance(reply, ReplyError)]
+
+
+def _index(info: dict[bytes, Any], synonyms: dict[bytes, Any], phonetic: list[bytes]) -> ValueSummary:
     """Servers and their versions list different options in FT.INFO, so the options are inexact."""
     definition = _pairs(info[b"index_definition"])
     parts = (
@@ -198,6 +211,7 @@ def _index(info: dict[bytes, Any], synonyms: dict[bytes, Any]) -> ValueSummary:
         digest((term, group) for term, groups in synonyms.items() for group in groups),
         b"stopwords_list" in info,  # the default words are not listed
         digest(info.get(b"stopwords_list", ())),
+        digest(phonetic),
     )
     options = digest([definition, info[b"attributes"], info.get(b"index_options")])
     return ValueSummary("index", (("definition", digest([parts])),), inexact=("index options", options))

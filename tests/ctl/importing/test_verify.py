@@ -223,6 +223,13 @@ def test_documents_stop_words_and_open_buckets_are_compared(
     assert found(verify, name) == {"{s}out": "value", "words": "definition"}
 
 
+def test_an_index_differs_in_a_phonetic_field(verify: Verify, source: Node, cluster: Cluster) -> None:
+    for port, option in ((source.port, ""), (cluster.proxy_port, "PHONETIC dm:en")):
+        send(port, f"FT.CREATE same SCHEMA t TEXT PHONETIC dm:en; FT.CREATE i SCHEMA a-b TEXT {option}")
+        send(port, "FT.CREATE tags SCHEMA t TAG")
+    assert found(verify, source.address) == {"i": "definition"}
+
+
 def test_an_index_may_have_more_documents_only_where_keys_may_differ(
     verify: Verify, source: Node, cluster: Cluster
 ) -> None:
