@@ -223,6 +223,13 @@ def test_documents_stop_words_and_open_buckets_are_compared(
     assert found(verify, name) == {"{s}out": "value", "words": "definition"}
 
 
+def test_an_index_differs_in_a_phonetic_field(verify: Verify, source: Node, cluster: Cluster) -> None:
+    for port, option in ((source.port, ""), (cluster.proxy_port, "PHONETIC dm:en")):
+        send(port, f"FT.CREATE same SCHEMA t TEXT PHONETIC dm:en; FT.CREATE i SCHEMA a-b TEXT {option}")
+        send(port, "FT.CREATE tags SCHEMA t TAG")
+    assert found(verify, source.address) == {"i": "definition"}
+
+
 def test_an_index_may_have_more_documents_only_where_keys_may_differ(
     verify: Verify, source: Node, cluster: Cluster
 ) -> None:
@@ -363,3 +370,13 @@ def test_databases_may_alternate_in_a_file(
     verify(str(path))
     send(cluster.proxy_port, "SELECT 1; DEL key:100")
     assert found(verify, path) == {"key:100": "missing"}
+
+
+def test_a_replica_whose_clock_hides_keys_is_not_equal(verify: Verify, cluster: Cluster) -> None:
+    [replica] = cluster.replicas_of("a")
+    cluster.primary_of("a").call("SET", "a", 1, "EX", 1800)
+    replica.call("DEBUG", "CLOCK-OFFSET", 3_600_000)
+    try:
+        assert f"the clock of {replica.address}" in verify(status=1)
+    finally:
+        replica.call("DEBUG", "CLOCK-OFFSET", 0)
