@@ -6,7 +6,9 @@ BIN := $(VENV)/bin
 NODES ?= 6
 # Where `make up` serves the whole cluster as one server; empty: nowhere.
 PROXY_PORT ?= 7379
-CLUSTER := data/shoal/cluster.json
+# Always passed to ctl, because SHOAL_DIR may name another cluster.
+CLUSTER_DIR := data/shoal
+CLUSTER := $(CLUSTER_DIR)/cluster.json
 # How many processes run tests side by side: three for each core, since many wait for servers.
 JOBS ?= $(shell echo $$(($$(nproc 2> /dev/null || getconf _NPROCESSORS_ONLN) * 3)))
 SHARE ?= 1/1
@@ -105,12 +107,12 @@ $(VENV)/installed-for-tests: pyproject.toml constraints.txt $(COMPILED) | $(VENV
 
 # A cluster that is there already is started again, with what it holds.
 up: $(VENV)/installed
-	@if [ -e $(CLUSTER) ]; then $(BIN)/ctl cluster start; \
-	else $(BIN)/ctl cluster create --nodes $(NODES) $(PROXY_PORT:%=--proxy-port %) --yes; fi
+	@if [ -e $(CLUSTER) ]; then $(BIN)/ctl cluster start --dir $(CLUSTER_DIR); \
+	else $(BIN)/ctl cluster create --dir $(CLUSTER_DIR) --nodes $(NODES) $(PROXY_PORT:%=--proxy-port %) --yes; fi
 	@echo "Here too:       make down; and '. $(BIN)/activate' puts ctl on the path"
 
 down: $(VENV)/installed
-	@if [ -e $(CLUSTER) ]; then $(BIN)/ctl cluster destroy --yes; \
+	@if [ -e $(CLUSTER) ]; then $(BIN)/ctl cluster destroy --dir $(CLUSTER_DIR) --yes; \
 	else echo "There is no cluster to remove"; fi
 
 PYTEST_PARALLEL = $(BIN)/python -m pytest --numprocesses $(JOBS) --no-loadscope-reorder --durations 10

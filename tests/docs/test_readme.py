@@ -40,3 +40,21 @@ def test_every_line_works_as_typed(
     assert re.search(r"^hello$", reported, re.MULTILINE)
     assert re.search(r"^127\.0\.0\.1:7002 .* failed: ", reported, re.MULTILINE)
     assert "b'hello from Python'" in reported
+
+
+@pytest.mark.extended
+def test_make_leaves_the_cluster_in_shoal_dir_alone(
+    run_typed: Callable[..., str], clone: Path, private_network: list[str]
+) -> None:
+    script = """
+        ip link set lo up
+        make up NODES=2
+        export SHOAL_DIR=other
+        ctl cluster create --nodes 1 --replicas 0
+        make down
+        test ! -e data/shoal/cluster.json
+        make up NODES=2
+        make down
+        ctl cluster destroy --yes
+    """
+    run_typed(script, clone, private_network)
