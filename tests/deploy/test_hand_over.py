@@ -79,6 +79,25 @@ def test_a_primary_that_cannot_save_still_hands_over() -> None:
         assert primary.call("ROLE")[0] == b"slave"
 
 
+def test_a_durable_primary_that_refuses_reads_still_waits() -> None:
+    with Cluster(shards=1, replicas=2, voters=True, config={"min-replicas-to-acknowledge": 1}) as cluster:
+        primary, [lost, _] = cluster.primary_of("key"), cluster.replicas_of("key")
+        all_in_sync = re.compile(rb"shard_in_sync:\w+,\w+,\w+")
+        wait_until(lambda: all_in_sync.search(primary.call("CLUSTER", "INFO")), "the shard has its record")
+        cluster.partition(primary)
+        lost.kill()
+        primary.call("CONFIG", "SET", "min-replicas-acknowledge-timeout", 50)
+
+        def refuses_reads() -> bool:
+            with redis.Redis("127.0.0.1", primary.port) as client:
+                [reply] = client.pipeline(transaction=False).dbsize().execute(raise_on_error=False)
+            return "cannot confirm" in str(reply)
+
+        wait_until(refuses_reads, "the primary has lost touch")
+        with stopping(primary) as hook:
+            assert "waiting to stop" in hook.stdout.readline()
+
+
 def test_a_busy_script_does_not_end_the_wait() -> None:
     with Cluster(shards=1, replicas=2, voters=True, config={"busy-reply-threshold": 1}) as cluster:
         primary, [lost, _] = cluster.primary_of("key"), cluster.replicas_of("key")
