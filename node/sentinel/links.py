@@ -198,8 +198,7 @@ class ServerLink:
             case effects.Follow(address=address):
                 self._order(address)
             case effects.HandOver(replica=replica, timeout_ms=timeout_ms):
-                args = [b"TO", replica.ip.encode(), b"%d" % replica.port, b"TIMEOUT", b"%d" % timeout_ms]
-                ask([self._command_name("FAILOVER"), *args], self._handed_over)
+                self._hand_over(replica, replica.hostname or replica.ip, timeout_ms)
             case effects.KillScript():
                 ask([self._command_name("SCRIPT"), b"KILL"], _ignore)
 
@@ -257,8 +256,18 @@ class ServerLink:
         )  # fmt: skip
         self._commands.request([b"SENTINEL", *(str(arg).encode() for arg in args)], answered)
 
-    def _handed_over(self, reply: Any) -> None:
-        self._events.handed_over(self._id, reply.text if isinstance(reply, ReplyError) else "")
+    def _hand_over(self, replica: Address, host: str, timeout_ms: int) -> None:
+        """The primary knows a replica only by what that announces, which may be its name or its IP."""
+
+        def answered(reply: Any) -> None:
+            refusal = reply.text if isinstance(reply, ReplyError) else ""
+            if refusal and host != replica.ip:
+                self._hand_over(replica, replica.ip, timeout_ms)
+            else:
+                self._events.handed_over(self._id, refusal)
+
+        args = [b"TO", host.encode(), b"%d" % replica.port, b"TIMEOUT", b"%d" % timeout_ms]
+        self._commands.request([self._command_name("FAILOVER"), *args], answered)
 
 
 def _text(reply: Any) -> str:

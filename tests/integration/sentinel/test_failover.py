@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 import redis
 
 NAME = "mymaster"
@@ -29,3 +30,17 @@ class TestKilledPrimary:
         assert address[1] in {each.port for each in site.servers[1:]}
         switch = f"+switch-master {NAME} 127.0.0.1 {old.port} 127.0.0.1 {address[1]}"
         site.until(lambda: all(switch in each.logged() for each in site.sentinels), "all agree")
+
+
+@pytest.mark.extended
+def test_the_primary_hands_over_to_a_replica_that_announces_a_name(site) -> None:
+    site.quorum, site.down_after_ms = 1, 60_000
+    primary = site.server("shoal")
+    replica = site.server("shoal", "--replica-announce-ip", "localhost")
+    site.until(lambda: primary.client.info().get("slave0", {}).get("state") == "online", "it has synced")
+    sentinel = site.sentinel("shoal", "sentinel resolve-hostnames yes")
+    site.settle()
+    site.until(lambda: sentinel.client.sentinel_failover(NAME), "the failover begins")
+    site.until(lambda: replica.client.role()[0] == "master", "the replica is promoted")
+    sent = site.until(lambda: primary.client.info("commandstats"), "it answers")["cmdstat_failover"]
+    assert sent["calls"] - sent["failed_calls"] == 1
