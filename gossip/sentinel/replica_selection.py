@@ -1,8 +1,8 @@
 """Chooses the replica to promote. It must answer and have fresh data. Candidates rank by priority, then by
 replication offset, then by run id, so that every sentinel would choose the same one.
 
-Unlike in Redis, a server that has not synced since its start is promoted only on an operator's order. Its
-files may be of any age, and a primary that is merely slower to restart would then copy them.
+Unlike in Redis, a server that has not synced since its start is promoted only on an operator's order, and as
+the last resort. Its files may be of any age, and a primary that is merely slower to restart would copy them.
 
 Source: https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/, "Replica selection and
 priority"
@@ -20,8 +20,10 @@ _DOWN_AFTERS = 10
 def choose(state: SentinelState, master: Master, now_ms: int, *, ordered: bool = False) -> Replica | None:
     """The best replica, or None if none is suitable."""
     suitable = [each for each in master.replicas.values() if is_suitable(state, master, each, now_ms)]
-    if not ordered and master.role_reported is Role.MASTER:  # else there is no primary to wait for
-        suitable = [each for each in suitable if each.synced_run_id == each.run_id]
+    synced = [each for each in suitable if each.synced_run_id == each.run_id]
+    awaits_primary = not ordered and master.role_reported is Role.MASTER
+    if awaits_primary or (ordered and master.is_down and synced):
+        suitable = synced
     return min(suitable, key=_rank, default=None)
 
 

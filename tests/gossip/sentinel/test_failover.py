@@ -95,6 +95,17 @@ class TestChoice:
         watch.advance(3_000)
         assert watch.master.address == SECOND
 
+    def test_an_operator_gets_one_that_has_synced_if_there_is_any(self, watch):
+        restarted = {"run_id": "c" * 40, "priority": 1, "link_up": False, "link_down_ms": -1000}
+        watch.reports[SECOND] = replace(watch.reports[SECOND], **restarted)
+        watch.kill(PRIMARY)
+        watch.advance(20_000)
+        watch.agree()
+        watch.core.failover("main", watch.now_ms)
+        watch.carry_out()
+        watch.advance(3_000)
+        assert watch.master.address == THIRD
+
     def test_one_that_does_not_answer_is_passed_over(self, watch):
         watch.agree()
         watch.silent.add(SECOND)
