@@ -88,6 +88,22 @@ class SentinelSnapshot:
         return tuple(member for member in self.servers.members if member is not self.primary)
 
     @property
+    def candidates(self) -> tuple[Member, ...]:
+        """The replicas that answer, and whose priority allows a promotion."""
+        return tuple(
+            each for each in self.replicas if each.view and each.view.info.get("slave_priority") != "0"
+        )
+
+    @property
+    def unsynced(self) -> tuple[Member, ...]:
+        """The candidates that have had no link since their start or their last REPLICAOF."""
+        return tuple(
+            each
+            for each in self.candidates
+            if each.view and each.view.info.get("master_link_down_since_seconds") == "-1"
+        )
+
+    @property
     def quorum(self) -> int:
         """The most common quorum setting; sentinels may differ."""
         quorums = Counter(int(view.primary["quorum"]) for view in self.sentinels if view.primary)

@@ -17,7 +17,7 @@ from ctl.sentinel.commands.common import sentinel_target, watch_options
 from ctl.sentinel.commands.status import look
 from ctl.sentinel.execute.failover import Promotion, best_leader, fail_over, hands_over
 from ctl.sentinel.execute.gather import MonitoredPrimary
-from ctl.sentinel.snapshot import SentinelSnapshot
+from ctl.sentinel.snapshot import SentinelSnapshot, flags_of
 
 
 @click.command("failover", cls=Verb, example="ctl sentinel failover --addr 10.0.0.1:26379")
@@ -31,18 +31,39 @@ def command(timeout: float, yes: bool, as_json: bool, **options: Any) -> None:
     """Promote a replica and measure the interruption.
 
     The sentinels choose the replica: the lowest replica-priority first, then the one with the most data. If
-    any sentinel runs Shoal, the primary hands over and no write is lost. Other sentinels promote as if
-    the primary had failed, so ctl asks for a confirmation.
+    the primary is up and any sentinel runs Shoal, the primary hands over and no write is lost. Without a
+    hand-over, ctl warns. It asks for a confirmation if no sentinel runs Shoal, or if the primary is down and
+    a replica has not synced with it.
     """
     where = sentinel_target(options)
     snapshot = run(lambda: look(where.watch))
     require_own_addresses(snapshot.servers.members)
-    if not hands_over(best_leader(snapshot)):
-        question = f"Replace {snapshot.primary.name}? The most recent writes may be lost."
-        confirm(question, yes=yes, as_json=as_json)
+    primary, leader = snapshot.primary, best_leader(snapshot)
+    risks: list[str] = []
+
+    def warn(risk: str) -> None:
+        risks.append(risk)
+        if not as_json:
+            say(risk, err=True)
+
+    is_down = not primary.reachable or "s_down" in flags_of(leader.primary)
+    if is_down or not hands_over(leader):
+        warn(f"{primary.name} cannot hand over, so the most recent writes may be lost.")
+        for replica in snapshot.unsynced:
+            warn(
+                f"{replica.name} has not synced with it, and may have old data or none. "
+                f"If it is promoted, that replaces the data of {primary.name}."
+            )
+        if snapshot.unsynced or not hands_over(leader):
+            confirm(f"Replace {primary.name}?", yes=yes, as_json=as_json)
     with progress(quiet=as_json) as on_event:
         done = run(lambda: _carry_out(where.watch, snapshot, on_event, timeout))
-    _show(snapshot, done, as_json=as_json)
+    if not (done.is_handed_over or risks):
+        warn(
+            f"{primary.name} has not confirmed a hand-over, so the most recent writes may be lost. "
+            f"The sentinels' user needs the command FAILOVER; see the log of {leader.address}."
+        )
+    _show(snapshot, done, risks, as_json=as_json)
 
 
 async def _carry_out(
@@ -52,7 +73,7 @@ async def _carry_out(
         return await fail_over(party, snapshot, on_event, timeout_s=timeout_s)
 
 
-def _show(snapshot: SentinelSnapshot, done: Promotion, *, as_json: bool) -> None:
+def _show(snapshot: SentinelSnapshot, done: Promotion, risks: list[str], *, as_json: bool) -> None:
     report = done.report
     if as_json:
         document: dict[str, json_output.Json] = {
@@ -61,6 +82,7 @@ def _show(snapshot: SentinelSnapshot, done: Promotion, *, as_json: bool) -> None
             "promoted_ms": report.promoted_ms,
             "settled_ms": report.settled_ms,
             "writes_refused_ms": report.writes_refused_ms,
+            "risks": risks,
         }
         say(json_output.text(document))
         return

@@ -12,7 +12,7 @@ from ctl.execute.fleet import primary_exception
 from ctl.execute.gather import refused
 from ctl.plan.steps import OnEvent, StageDone, StageStarted, Waiting
 from ctl.sentinel.execute.convergence import LOOK_EVERY_S, wait_for_convergence
-from ctl.sentinel.execute.gather import SentinelConnections
+from ctl.sentinel.execute.gather import SentinelConnections, info_of
 from ctl.sentinel.snapshot import SentinelSnapshot, SentinelView
 from ctl.snapshot import Address
 from node.resp.client import LinkError, ReplyError
@@ -25,10 +25,11 @@ HINTS = {
 
 @dataclass(frozen=True, slots=True)
 class Promotion:
-    """The result of a failover."""
+    """The result of a failover. `is_handed_over` if the old primary is known to have accepted FAILOVER."""
 
     promoted: Address
     report: FailoverReport
+    is_handed_over: bool
 
 
 def best_leader(snapshot: SentinelSnapshot) -> SentinelView:
@@ -38,7 +39,7 @@ def best_leader(snapshot: SentinelSnapshot) -> SentinelView:
 
 
 def hands_over(view: SentinelView) -> bool:
-    """Whether a manual failover led by this sentinel loses no writes."""
+    """Whether this sentinel asks a running primary to hand over, which loses no writes."""
     return view.info.get("server_name") == "shoal"
 
 
@@ -75,6 +76,7 @@ async def _promote(
     if snapshot.primary.healthy:
         with trio.move_on_after(PROBE_START_S):
             await probe.wrote_since(0)
+    before = await _hand_overs(party, snapshot)
     leader = best_leader(snapshot).address
     title = f"replace {snapshot.primary.name}"
     on_event(StageStarted(title))
@@ -104,6 +106,7 @@ async def _promote(
             "See `ctl sentinel check`.",
         )
     on_event(StageDone(title, round((trio.current_time() - began_s) * 1000)))
+    after = await _hand_overs(party, snapshot)
     return Promotion(
         promoted,
         FailoverReport(
@@ -111,7 +114,20 @@ async def _promote(
             settled_ms=round((converged_s - began_s) * 1000),
             writes_refused_ms=round(probe.longest_gap_s * 1000),
         ),
+        is_handed_over=before is not None and after is not None and after > before,
     )
+
+
+async def _hand_overs(party: SentinelConnections, snapshot: SentinelSnapshot) -> int | None:
+    """How often the snapshot's primary has accepted FAILOVER; None if it does not answer."""
+    if snapshot.primary.view is None:
+        return None
+    try:
+        info = await info_of(party.servers, snapshot.primary.view.address, "commandstats")
+    except (LinkError, ReplyError):
+        return None
+    counts = dict(each.partition("=")[::2] for each in info.get("cmdstat_failover", "").split(","))
+    return int(counts.get("calls", 0)) - int(counts.get("failed_calls", 0))
 
 
 async def _until_replaced(

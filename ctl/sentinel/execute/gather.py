@@ -146,14 +146,14 @@ class SentinelConnections:
         return infos, unreachable
 
 
-async def info_of(servers: Fleet, address: Address) -> Fields:
+async def info_of(servers: Fleet, address: Address, *sections: str) -> Fields:
     """A server's INFO. Retries once after a lost connection, because sentinels close all of a server's
     connections when they change its role. Raises LinkError, ReplyError.
     """
     try:
-        info_reply = await servers.call(address, "INFO")
+        info_reply = await servers.call(address, "INFO", *sections)
     except ConnectionLost:
-        info_reply = await servers.call(address, "INFO")
+        info_reply = await servers.call(address, "INFO", *sections)
     return parse_info(_text(info_reply))
 
 

@@ -19,7 +19,6 @@ from ctl.inspection import Inspection
 from ctl.plan.findings import logins, replication, streams
 from ctl.plan.findings.finding import SEVERITIES, Finding, count
 from ctl.sentinel.snapshot import SentinelSnapshot, address_of
-from ctl.snapshot import Member
 
 SentinelCheck: TypeAlias = Callable[[SentinelSnapshot], Iterator[Finding]]
 
@@ -87,6 +86,9 @@ def primary_down(snapshot: SentinelSnapshot) -> Iterator[Finding]:
         action = f"If its password has changed: SENTINEL SET {snapshot.name} auth-pass PASSWORD, sent to each"
     elif not able:
         why, action = "No replica is left.", f"Start {primary.name} again."
+    elif snapshot.unsynced and snapshot.unsynced == snapshot.candidates:
+        why = "No replica has synced with it, so their data may be of any age."
+        action = f"Start {primary.name} again. If it is lost: ctl sentinel failover"
     elif not snapshot.can_agree:
         why, action = "Too few sentinels answer to agree on a replica.", "ctl sentinel failover"
     else:
@@ -152,7 +154,7 @@ def no_replica(snapshot: SentinelSnapshot) -> Iterator[Finding]:
             (snapshot.primary.node_id,),
             "ctl sentinel add",
         )
-    elif all(_priority(replica) == 0 and not streams.stream_error(replica) for replica in able):
+    elif not any(replica in snapshot.candidates or streams.stream_error(replica) for replica in able):
         yield Finding(
             "warning",
             "no-candidate",
@@ -161,11 +163,6 @@ def no_replica(snapshot: SentinelSnapshot) -> Iterator[Finding]:
             tuple(replica.node_id for replica in able),
             "On one of them: CONFIG SET replica-priority 100",
         )
-
-
-def _priority(member: Member) -> int:
-    text = member.view.info.get("slave_priority", "") if member.view else ""
-    return int(text) if text.isdecimal() else 100
 
 
 def quorum(snapshot: SentinelSnapshot) -> Iterator[Finding]:

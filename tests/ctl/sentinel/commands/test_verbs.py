@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from redis import Redis
+from redis import Redis, RedisError
 
 from ctl.execute.fleet import Credentials
 from ctl.execute.local import cluster as local
@@ -89,7 +89,7 @@ def test_a_manual_failover_reports_how_long_writes_waited(
 ) -> None:
     made = watched.json("create", *ports_of(free_run))
     document = watched.json("failover")
-    assert document["in_place_of"] == made["primary"]
+    assert (document["in_place_of"], document["risks"]) == (made["primary"], [])
     assert document["promoted"] in [each["address"] for each in made["servers"][1:]]
     assert 0 < document["writes_refused_ms"] < DOWN_AFTER_MS
     assert watched.json("status")["primary"] == document["promoted"]
@@ -101,7 +101,9 @@ def test_a_manual_failover_reports_how_long_writes_waited(
     assert problems(watched)["no-primary"] == "ctl sentinel failover"
     with Redis(*addresses(made, "sentinels")[0]) as sentinel:
         wait_until(lambda: has_candidate(sentinel), "the replicas have reported")
-    assert watched.json("failover")["in_place_of"] == dead
+    document = watched.json("failover")
+    assert document["in_place_of"] == dead
+    assert "cannot hand over" in document["risks"][0]
     assert watched.json("start", gone[0])["state"] == "ok"
     watched("start")
     assert "already holds a primary with sentinels (6 of its 6 nodes running)" in watched("create", status=1)
@@ -224,3 +226,35 @@ def test_a_failover_fails_if_the_new_primary_accepts_no_write(
     with Redis(port=addresses(made, "servers")[1][1]) as replica:
         replica.config_set("min-replicas-to-write", "9")
     watched("failover", "--timeout=5", status=1)
+
+
+def test_a_replica_that_has_not_synced_is_promoted_only_after_a_confirmation(
+    watched: Any, free_run: Callable[[int], int]
+) -> None:
+    made = watched.json("create", *ports_of(free_run), "--replicas=1", "--sentinels=1")
+    primary, replica = (each["address"] for each in made["servers"])
+    watched("stop")
+    cluster = watched.cluster
+    local.launch(cluster, [node for node in cluster.nodes if str(cluster.address(node)) != primary])
+
+    def is_seen(sentinel: Redis) -> bool:
+        [seen] = sentinel.sentinel_slaves(NAME)
+        return seen["runid"] and seen["flags"] == "slave" and has_candidate(sentinel)
+
+    with Redis(*addresses(made, "sentinels")[0]) as sentinel:
+        wait_until(lambda: is_seen(sentinel), "the replica has reported", not_yet=RedisError)
+        assert f"{replica} has not synced" in watched("failover", status=2)
+        assert problems(watched)["no-primary"].startswith(f"Start {primary} again")
+        wait_until(lambda: is_seen(sentinel), "the replica has reported")
+    document = watched.json("failover", "--yes")
+    assert document["promoted"] == replica
+    assert f"{replica} has not synced" in " ".join(document["risks"])
+
+
+def test_a_failover_warns_if_the_primary_refuses_to_hand_over(
+    watched: Any, free_run: Callable[[int], int]
+) -> None:
+    made = watched.json("create", *ports_of(free_run), "--replicas=1", "--sentinels=1")
+    with Redis(*addresses(made, "servers")[0]) as primary:
+        primary.execute_command("ACL SETUSER", "default", "-failover")
+    assert "writes may be lost" in watched("failover")
