@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 import signal
 import subprocess
 import sys
@@ -153,6 +154,23 @@ def test_a_replica_that_restarts_before_its_primary_is_not_promoted(containers: 
             wait_until(lambda: events.get_message(ignore_subscribe_messages=True), "the sentinel has decided")
             containers.start("server-1")
             wait_until(lambda: replica.get("key"), "the write is replicated", not_yet=NotThere)
+
+
+@pytest.mark.extended
+def test_a_replica_outlasts_the_volume_of_its_primary(containers: Containers) -> None:
+    for name in ("server-1", "server-2"):
+        containers.start(name)
+    containers.wait({"server-2": "slave up"})
+    with containers.client("server-1") as primary, containers.client("server-2") as replica:
+        primary.set("key", "value")
+        wait_until(lambda: replica.get("key"))
+        containers.stop("server-2")
+        containers.stop("server-1")
+        shutil.rmtree(containers.directory / "server-1")
+        for name in ("server-1", "server-2"):
+            containers.start(name)
+        wait_until(lambda: primary.info()["sync_full"] > 1 or not replica.dbsize(), not_yet=NotThere)
+        assert wait_until(lambda: [replica.get("key")], not_yet=NotThere) == [b"value"]
 
 
 @pytest.mark.extended

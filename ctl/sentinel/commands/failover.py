@@ -7,6 +7,7 @@ from typing import Any
 import click
 
 from ctl.commands.common import Verb, confirm, json_option, run, yes_option
+from ctl.errors import EXIT_FAILED
 from ctl.execute.gather import require_own_addresses
 from ctl.plan.steps import OnEvent
 from ctl.render import json_output
@@ -58,12 +59,14 @@ def command(timeout: float, yes: bool, as_json: bool, **options: Any) -> None:
             confirm(f"Replace {primary.name}?", yes=yes, as_json=as_json)
     with progress(quiet=as_json) as on_event:
         done = run(lambda: _carry_out(where.watch, snapshot, on_event, timeout))
-    if not (done.is_handed_over or risks):
+    if is_unexpected := not (done.is_handed_over or risks):
         warn(
             f"{primary.name} has not confirmed a hand-over, so the most recent writes may be lost. "
             f"The sentinels' user needs the command FAILOVER; see the log of {leader.address}."
         )
     _show(snapshot, done, risks, as_json=as_json)
+    if is_unexpected and not yes:
+        click.get_current_context().exit(EXIT_FAILED)
 
 
 async def _carry_out(

@@ -257,4 +257,4 @@ def test_a_failover_warns_if_the_primary_refuses_to_hand_over(
     made = watched.json("create", *ports_of(free_run), "--replicas=1", "--sentinels=1")
     with Redis(*addresses(made, "servers")[0]) as primary:
         primary.execute_command("ACL SETUSER", "default", "-failover")
-    assert "writes may be lost" in watched("failover")
+    assert "writes may be lost" in watched("failover", status=1)
