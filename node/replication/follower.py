@@ -181,6 +181,8 @@ class Follower:
         self._on_link = on_link
         self._on_replaced = on_replaced
         self.on_snapshot: list[Callable[[RdbLoader], None]] = []  # may raise StreamError
+        self.on_data_dropped: list[Callable[[], None]] = []
+        self.lacks_keys: Callable[[], bool] = bool  # that the stream has at our offset
         self._on_new_history = on_new_history
         context.config.on_change_of((directives.MASTERAUTH, directives.MASTERUSER), self.hurry_up)
 
@@ -377,7 +379,7 @@ class Follower:
             if self.cluster is not None:
                 await identify(connection, self.cluster.primary_id, timeout_s)
             self._primary_lost_files = bool(self._files_of) and await has_lost_files(connection, timeout_s)
-            can_go_on = self._stream.backlog is not None and not self.stuck
+            can_go_on = self._stream.backlog is not None and not (self.stuck or self.lacks_keys())
             history = self._stream if can_go_on else None
             answer = await self._ask(connection, history, timeout_s)
             self._check_history(answer)
@@ -507,6 +509,8 @@ class Follower:
         self._on_new_history()
         if self._stream.backlog is not None:
             self._stream.close_backlog()
+        for callback in self.on_data_dropped:
+            callback()
         for database in loader.empty_out():
             self._lazyfree.take(database.clear())
 

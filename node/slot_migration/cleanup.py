@@ -3,6 +3,9 @@
 The slot's tables are removed from the databases, so no command finds or counts its keys. The remaining work
 takes time per key: freeing the value, and propagating the DEL to replicas and the AOF. If a slot comes back
 before that is done, its cleanup is completed first (`finish`), because a late DEL would delete the new key.
+
+After a demotion the work is suspended: the keys are still in the AOF, and in the stream at this node's
+offset. So the node cannot continue that stream. A full sync drops them, and a promotion resumes the work.
 """
 
 from __future__ import annotations
@@ -37,6 +40,7 @@ class SlotCleanup:
         self._partition: Partition | None = None
         self.wanted = trio.Event()
         self.count = 0
+        self.is_suspended = False
 
     @property
     def slots(self) -> SlotSet:
@@ -72,17 +76,24 @@ class SlotCleanup:
                 self._delete_some(slot)
 
     def drop(self) -> None:
-        """Discards all pending work, because the whole data set has been replaced."""
+        """Discards all pending work, because the whole data set is being replaced."""
         self._slots.clear()
         self._partition = None
         self.count = 0
+        self.is_suspended = False
 
-    def abandon(self) -> None:
-        """Drops the remaining keys without propagating, because the node no longer produces a stream."""
-        self.drop()
+    def suspend(self) -> None:
+        self.is_suspended = bool(self._slots)
+
+    def resume(self) -> None:
+        if self.is_suspended:
+            self.is_suspended = False
+            self.wanted.set()
 
     def work(self, slice_s: float) -> bool:
-        """Deletes keys for about `slice_s`; returns whether any are left."""
+        """Deletes keys for about `slice_s`; returns whether there is more to do."""
+        if self.is_suspended:
+            return False
         end_s = time.monotonic() + slice_s
         while self._slots and time.monotonic() < end_s:
             self._delete_some(next(iter(self._slots)))

@@ -97,6 +97,7 @@ class Migrations:
         self._cluster = cluster
         self._nursery: trio.Nursery | None = None
         self._shard_slots = SlotSet()
+        self._led_shard = cluster.core.state.me.shard_id  # the last one in which we were the primary
         propagate = propagation.propagate
         slot_pause = self._slot_pause = SlotPause(context.server_state, context.clients.end_block)
         slot_pause.on_reads_held.append(self.end_watches)
@@ -175,6 +176,8 @@ class Migrations:
         replication.primary.on_urgent_sync.append(self.target.yield_to_sync)
         replication.primary.on_online.append(self.open_slots.replica_online)
         replication.follower.on_snapshot.append(self.open_slots.take_from)
+        replication.follower.lacks_keys = lambda: cleanup.is_suspended
+        replication.follower.on_data_dropped.append(cleanup.drop)
         snapshots.aux_data.append(self.open_slots)
         replication.on_link_client.append(self.tracking.follow)
         cluster.on_routes_changed.append(self.routes_changed)
@@ -300,6 +303,8 @@ class Migrations:
         Runs as one of the core's effects, so it must not call `order`.
         """
         primary = self._cluster.core.state.my_primary
+        if primary is not None and primary.myself:
+            self._led_shard = primary.shard_id
         before, self._shard_slots = self._shard_slots, SlotSet() if primary is None else primary.slots
         self.end_watches(before - self._shard_slots)
         self.recorded.routes_changed()
@@ -323,11 +328,15 @@ class Migrations:
         """Updates the migrations after this node has become a replica or a primary."""
         self.key_moves.role_changed()
         if self._replication.is_primary:
+            self._slot_cleanup.resume()
             self.tracking.promoted()
             self.slots_lost(self._cluster.core.inherit_exports(self.exported_slots.slots))
             return
         self.routes_changed()  # giving away its last slots is what makes a source a replica
-        self._slot_cleanup.abandon()
+        if self._cluster.core.state.me.shard_id == self._led_shard:
+            self._slot_cleanup.suspend()
+        else:
+            self._slot_cleanup.drop()
         self.old_keys.forget()
         self.source.demoted()
         for incoming in self.target.demoted():

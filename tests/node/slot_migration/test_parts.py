@@ -385,7 +385,7 @@ def test_what_is_abandoned_leaves_no_expiry(
 ) -> None:
     _fill(client, 10)
     slot_cleanup.take(SLOTS)
-    slot_cleanup.abandon()
+    slot_cleanup.drop()
     assert propagated == []
     assert len(node.databases[0].expiries) == 0
     assert not slot_cleanup.work(1)
