@@ -27,9 +27,14 @@ def wire_serving(services: Services) -> None:
     services.effects.on_failure = services.containment.observer_failed
     cancel_save = partial(services.saving.cancel, "a full sync")  # it would keep the old data in memory
     services.loading.on_stop_serving += [cancel_save, services.aof.cancel_rewrite]
+
+    def wake_waiters() -> None:
+        services.timers.after(0, services.effects.wake_waiters)
+
     services.replication.on_data_replaced += [
         cancel_save,
         services.watches.all_replaced,
+        wake_waiters,
         services.tracking.invalidation.all_changed,
     ]
     services.loading.on_end.append(partial(services.databases[0].slots_replaced, None))

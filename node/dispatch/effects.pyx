@@ -125,6 +125,11 @@ cdef class Effects:
             for slot in (ALL_SLOTS,) if slots is None else slots:
                 self.mark(slot)
 
+    def wake_waiters(self):
+        """Lets blocked clients try again, because keys have arrived without a change each."""
+        for db in range(len(self._databases)):
+            self.blocking.database_replaced(db, &self.ready)
+
     def hold_reply(self, Client client not None):
         """Treats the running command as a read of all changes so far, whether or not it names keys."""
         if self.guard.is_on:

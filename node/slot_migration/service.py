@@ -166,6 +166,7 @@ class Migrations:
             propagate=propagate,
             timers=context.timers,
         )
+        self.tracking.on_published += [self.end_watches, lambda _slots: effects.wake_waiters()]
         self.old_keys = OldKeys(context, cluster=cluster, peers=peers, cleanup=cleanup, propagate=propagate)
         context.changes.on_flush.extend([self.key_moves.check_flush, flushes.expect])
         context.clients.on_removed.extend([self.source.client_closed, self.target.client_closed])

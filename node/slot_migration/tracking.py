@@ -10,8 +10,10 @@ the source as the owner, `node.slot_migration.takeover_recovery` decides.
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
 from dataclasses import dataclass
 
+from gossip.slots import SlotSet
 from node.base.errors import CommandError
 from node.base.timers import Timers
 from node.client.client import Client
@@ -41,7 +43,8 @@ class TrackedImport:
 class ImportTracker:
     """All tracked imports. While any is open, this sees the requests of the primary's client first.
 
-    `target` publishes and deletes staged keys.
+    `target` publishes and deletes staged keys. `on_published` gets their slots, which a lagging replica
+    may have served for a while.
     """
 
     def __init__(
@@ -60,6 +63,7 @@ class ImportTracker:
         self._succession = succession
         self._propagate = propagate
         self._timers = timers
+        self.on_published: list[Callable[[SlotSet], None]] = []
         self._link: Client | None = None
         self._tracked: dict[bytes, TrackedImport] = {}
         self._queued: list[tuple[Staging, Database, list[bytes]]] = []
@@ -167,6 +171,8 @@ class ImportTracker:
         if success:
             tracked.job.keys = self._target.publish(staging)
             tracked.job.finish(MigrationState.SUCCESS, why)
+            for callback in self.on_published:
+                callback(staging.slots)
         else:
             self._tracked.pop(tracked.job.name, None)
             tracked.job.finish(MigrationState.FAILED, why)
