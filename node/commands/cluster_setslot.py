@@ -77,6 +77,8 @@ def setslot(
     waits_first = waits and (not has_record or (action is SlotAction.NODE and not is_claim))
     if informed is not None and replication.primary.offset_held:
         raise CommandError(_FAILING_OVER)
+    if action is SlotAction.IMPORTING or is_claim:
+        access.migrations.finish_cleanup(slot)
 
     def propagate_to_replicas() -> None:
         # Orders in quick succession are sent together, at the latest when the core applies their effects.

@@ -289,6 +289,11 @@ class Migrations:
         if self._replication.is_primary and (self.tracking.stages(slot) or self.target.deletes(slot)):
             raise CommandError(b"TRYAGAIN An interrupted import of slot %d is still being resolved" % slot)
 
+    def finish_cleanup(self, slot: int) -> None:
+        """Call before a slot can get keys again. A later DEL would hit them on replicas and in the AOF."""
+        if self._replication.is_primary:
+            self._slot_cleanup.finish([slot])
+
     def info(self) -> Sources:
         """The fields of INFO stats."""
         return {

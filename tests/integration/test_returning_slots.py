@@ -104,3 +104,47 @@ def test_a_cached_key_is_invalidated_when_its_slot_arrives(new_cluster: NewClust
         wait_until(lambda: client.exchange(("GET", "b")) == [b"_\r\n"])
         replica.call("DEBUG", "FAULT", "HEAL")
         assert client.next_message()[0] == b"invalidate"
+
+
+@pytest.mark.parametrize("sync", ["partial", "full"])
+def test_a_lagging_replica_signals_the_keys_that_arrive(new_cluster: NewCluster, sync: str) -> None:
+    cluster = new_cluster(2)
+    source, target = cluster.nodes
+    replica = cluster.join(cluster.start_node(), replica_of=target)
+    source.call("XADD", "b", "1-1", "f", "v")
+    replica.call("DEBUG", "FAULT", "CUT-OFF", 600_000, target.address)
+    if sync == "full":
+        wait_until(lambda: b"connected_slaves:0" in target.call("INFO", "replication"))
+        target.call("CONFIG", "SET", "repl-backlog-size", 16384)
+        for _ in range(8):
+            target.call("SET", "a", bytes(1 << 18))
+    begin_move(source, target)
+    with connect(replica) as watcher, connect(replica) as reader:
+        for client in (watcher, reader):
+            client.call("READONLY")
+        wait_until(lambda: watcher.exchange(("WATCH", "b")) == [b"+OK\r\n"])
+        reader.send(("XREAD", "BLOCK", 0, "STREAMS", "b", 0))
+        wait_until(lambda: b"blocked_clients:1" in replica.call("INFO", "clients"))
+        replica.call("DEBUG", "FAULT", "HEAL")
+        eventually(lambda: replica.call("KEYS", "b"))
+        assert watcher.ask([("MULTI",), ("XLEN", "b"), ("EXEC",)])[2] is None
+        assert b"1-1" in reader.replies()[0]
+    assert replica.log.count("Finished with success") == 1 + (sync == "full")
+
+
+def test_a_key_that_returns_at_once_is_not_deleted_as_a_leftover(new_cluster: NewCluster) -> None:
+    cluster = new_cluster(2)
+    source, target = cluster.nodes
+    source.call("DEBUG", "POPULATE", 50_000, "{b}")
+    replica = cluster.join(cluster.start_node(), replica_of=source)
+    wait_until(lambda: source.call("WAIT", 1, 0))
+    writes = [each for number in range(20) for each in [("ASKING",), ("SET", f"{{b}}:{number}", "new")]]
+    with connect(source) as client:
+        client.send(("BLPOP", "b", 0), ("CLUSTER", "SETSLOT", SLOT, "IMPORTING", target.node_id), *writes)
+        wait_until(lambda: b"blocked_clients:1" in source.call("INFO", "clients"))
+        begin_move(source, target)
+        assert set(client.replies()[1:]) == {b"+OK\r\n"}
+    wait_until(lambda: replica.call("DBSIZE") <= 20)
+    with connect(source) as client:
+        client.ask([("SET", "c", 1), ("WAIT", 1, 0)])
+    assert replica.call("DBSIZE") == 21
