@@ -133,6 +133,11 @@ class Inspection:
             claimed |= member.line.slots
         return contested
 
+    @cached_property
+    def undecided(self) -> SlotSet:
+        """Slots that durable shards are handing over. Their records decide, so no repair may touch them."""
+        return SlotSet(slot for view in self.snapshot.views for slot in view.undecided_slots)
+
     def owner(self, slot: int) -> Member | None:
         """The slot's owner. If several members claim it, the highest config epoch wins."""
         claims = self.owners.get(slot, ())

@@ -233,6 +233,11 @@ class NodeView:
         return frozenset(self.cluster_info.get("shard_in_sync", "").split(",")) - {""}
 
     @property
+    def undecided_slots(self) -> SlotSet:
+        """Slots in a handover between durable shards. Until it ends, SCAN and requests for them may wait."""
+        return parse_slots(self.cluster_info.get("shard_undecided_slots", "").replace(",", " "))[0]
+
+    @property
     def minimum_copies(self) -> int:
         """How many copies a write needs by its shard's record; 0 without a record."""
         return int(self.cluster_info.get("shard_min_copies", "0"))

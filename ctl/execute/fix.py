@@ -36,7 +36,15 @@ from ctl.snapshot import Address, ClusterSnapshot
 from gossip.slots import key_slot
 from node.resp.client import LinkError, ReplyError
 
-PASSING = ("map-disagreement", "epoch-collision", "stranger", "disputed-slots", "bus-link", "state-fail")
+PASSING = (
+    "map-disagreement",
+    "epoch-collision",
+    "stranger",
+    "disputed-slots",
+    "bus-link",
+    "state-fail",
+    "undecided-handover",
+)
 LOOK_EVERY_S = 0.2
 
 

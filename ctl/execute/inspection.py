@@ -106,9 +106,10 @@ async def _count(fleet: Fleet, view: NodeView, suspect: SlotSet) -> dict[int, in
     except CtlError:
         return None
     size = sum(filled.values())
-    if size <= FEW_KEYS and (listed := await _listed(fleet, view, filled)) is not None:
+    may_list = size <= FEW_KEYS and not view.undecided_slots
+    if may_list and (listed := await _listed(fleet, view, filled)) is not None:
         return listed
-    counts = await count_keys_in(fleet, view.address, own | suspect)
+    counts = await count_keys_in(fleet, view.address, own | suspect | view.undecided_slots)
     if counts is None:
         return None
     if size != sum(counts.values()):

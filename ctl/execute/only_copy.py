@@ -8,16 +8,18 @@ from dataclasses import replace
 from ctl.execute.fleet import Fleet
 from ctl.execute.inspection import inspection_of
 from ctl.plan.change import Step
-from ctl.plan.findings.slots import strays
+from ctl.plan.findings.slots import AWAIT_HANDOVER, strays
 from ctl.plan.only_copy import FIX_FIRST, given_up, only_copy, require_other_copy
 from ctl.snapshot import ClusterSnapshot
-from ctl.text import count
+from ctl.text import count, slots_named
 
 
 async def require_other_copies(fleet: Fleet, snapshot: ClusterSnapshot, steps: Sequence[Step]) -> None:
     """Raises PlanError if a node whose data the steps give up may have the only copy of some keys."""
     members = given_up(snapshot, steps)
     for member in members:
+        if member.view and (slots := member.view.undecided_slots - member.line.slots):
+            raise only_copy(member, f"{slots_named(slots)}, whose handover is undecided", AWAIT_HANDOVER)
         if not member.line.slots:
             require_other_copy(snapshot, member)
     if views := tuple(m.view for m in members if m.is_primary and m.view and m.view.key_count):

@@ -73,6 +73,8 @@ async def find_key(
 async def _at_primary(fleet: Fleet, view: NodeView, key: bytes, slot: int, held: int, db: int) -> KeyCopy:
     """Reads the key if the node serves the slot. Otherwise only checks whether the node lists the key."""
     node_id = view.myself.node_id
+    if slot in view.undecided_slots:
+        return KeyCopy(node_id, refusal="its handover is undecided")
     kind, ttl, encoding, size = await asking(
         fleet,
         view.address,

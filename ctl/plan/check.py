@@ -34,7 +34,14 @@ from ctl.snapshot import ClusterSnapshot
 __all__ = ["CHECKS", "Condition", "Finding", "Severity", "check", "condition", "lasting", "role", "worst"]
 
 Condition: TypeAlias = Literal["ok", "warning", "error", "fail"]
-PASSING = ("disputed-slots", "foreign-keys", "map-disagreement", "open-slots", "slot-migration")
+PASSING = (
+    "disputed-slots",
+    "foreign-keys",
+    "map-disagreement",
+    "open-slots",
+    "slot-migration",
+    "undecided-handover",
+)
 """Findings that are transient while slots move."""
 
 CHECKS: tuple[Check, ...] = (
@@ -52,6 +59,7 @@ CHECKS: tuple[Check, ...] = (
     nodes.membership,
     slots.epochs,
     slots.open_slots,
+    slots.undecided_handovers,
     slots.foreign_keys,
     slots.migrations,
     replication.replication_links,

@@ -15,6 +15,7 @@ decides with an option:
     dead nodes       Forgotten only if named by --forget. A named voter is replaced first.
     epochs           Colliding epochs are made distinct. Nodes that do not know each other are introduced, and
                      a node whose address has changed is introduced again.
+    handovers        Between durable shards they are only reported, since the records decide them.
     import mode      Only reported, since another tool's import may rely on it.
 
 Everything else that `check` finds (drift, lag, placement) has no single right answer and is not touched.
@@ -31,7 +32,7 @@ from ctl.plan.failover import best_replica, find_one
 from ctl.plan.findings.finding import NO_SLOTS, count, names
 from ctl.plan.findings.imports import import_mode
 from ctl.plan.findings.nodes import moved, strangers
-from ctl.plan.findings.slots import colliding, differing, open_anywhere, strays
+from ctl.plan.findings.slots import colliding, differing, open_anywhere, strays, undecided_handovers
 from ctl.plan.records import promotion_advice, stranded_replica
 from ctl.plan.repairs import AssignSlots, BumpEpoch, Keep, Meet
 from ctl.plan.steps import PlanError
@@ -153,8 +154,8 @@ class _Planner:
         steps += self._introductions()
         steps += self._bumps()
         settles = [*self._open(), *self._uncovered(), *self._foreign()]
-        for finding in import_mode(self._inspection):
-            self._leave(finding.code, finding.text, finding.action)
+        for finding in (*undecided_handovers(self._inspection), *import_mode(self._inspection)):
+            self._leave(finding.code, finding.text, finding.action, finding.slots)
         change = Change(
             "fix",
             _title([*steps, *settles]),
@@ -203,7 +204,7 @@ class _Planner:
         truth = {
             member.node_id: member.line.slots - inspection.contested for member in self._snapshot.slot_owners
         }
-        for slot in inspection.contested:
+        for slot in inspection.contested - inspection.undecided:
             owner = inspection.owner(slot)
             assert owner is not None
             if not self._disputed(slot, inspection.owners[slot]):
@@ -212,7 +213,7 @@ class _Planner:
         for slots in truth.values():
             handled |= slots
         for view in self._snapshot.views:
-            wrong = differing(truth, view.owners()) & handled
+            wrong = differing(truth, view.owners()) & (handled - inspection.undecided)
             # A node cannot accept the claim of a node it does not know; a separate repair introduces them.
             known = {line.node_id for line in view.lines}
             for node_id, slots in truth.items():

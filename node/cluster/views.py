@@ -13,6 +13,7 @@ from typing import NamedTuple
 from gossip.member import Link, Member
 from gossip.messages import MessageType, NodeFlag
 from gossip.nodes_conf import node_line, record_of
+from gossip.slots import SlotSet
 from gossip.voters import format_voters
 from node.cluster.endpoints import EndpointPreference
 from node.cluster.service import Cluster
@@ -167,9 +168,18 @@ def _shard_info(cluster: Cluster) -> Iterator[tuple[str, object]]:
         yield "shard_min_copies", record.minimum
         yield "shard_is_in_sync", int(core.is_in_sync)
         yield "shard_position", f"{position.epoch}/{position.offset}"
+        if undecided := _undecided_slots(cluster, record.moving):
+            yield "shard_undecided_slots", str(undecided).replace(" ", ",")
     if wait := core.election_wait:
         yield "election_wait_code", wait[0]
         yield "election_wait_reason", wait[1].replace(":", ";")
+
+
+def _undecided_slots(cluster: Cluster, moving: SlotSet) -> SlotSet:
+    """A primary's slots in a handover for which it holds requests, or has keys without owning them."""
+    me = cluster.core.state.me
+    foreign = filter(cluster.host.count_keys_in_slot, moving - me.slots) if me.is_primary else ()
+    return (moving & cluster.core.closed_slots) | SlotSet(foreign)
 
 
 def voters_info(cluster: Cluster) -> Iterator[tuple[str, str]]:

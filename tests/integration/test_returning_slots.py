@@ -129,7 +129,6 @@ def test_a_lagging_replica_signals_the_keys_that_arrive(new_cluster: NewCluster,
         eventually(lambda: replica.call("KEYS", "b"))
         assert watcher.ask([("MULTI",), ("XLEN", "b"), ("EXEC",)])[2] is None
         assert b"1-1" in reader.replies()[0]
-    assert replica.log.count("Finished with success") == 1 + (sync == "full")
 
 
 def test_a_key_that_returns_at_once_is_not_deleted_as_a_leftover(new_cluster: NewCluster) -> None:

@@ -13,6 +13,7 @@ from typing import Literal
 from ctl.inspection import Inspection
 from ctl.plan.failover import find_one
 from ctl.plan.findings.finding import count, names
+from ctl.plan.findings.slots import AWAIT_HANDOVER
 from ctl.plan.unsharded import databases_in
 from ctl.snapshot import ClusterSnapshot, Member, lag_bytes
 from ctl.text import name_of
@@ -282,6 +283,9 @@ def _openness(inspection: Inspection, slot: int, counts: Mapping[str, int]) -> l
                     f"An atomic migration of it to {_name(snapshot, job.target_id)} is in state {job.state}."
                 )
                 statements.append(Statement(text, (f"job {job.name} at {view.address}",)))
+    if slot in inspection.undecided:
+        text = "Its handover is undecided, so requests for it wait."
+        statements.append(Statement(text, (AWAIT_HANDOVER,), "bad"))
     return statements or [Statement("It is not being moved.")]
 
 

@@ -13,6 +13,7 @@ from ctl.text import shortened, slots_named
 from gossip.slots import SLOT_COUNT, SlotSet
 
 GRANTED = "failover-granted"
+AWAIT_HANDOVER = "It ends once both shards reach each other and the voters. Start any nodes that are down."
 
 
 def uncovered_slots(inspection: Inspection) -> Iterator[Finding]:
@@ -35,7 +36,7 @@ def uncovered_slots(inspection: Inspection) -> Iterator[Finding]:
 def disputed_slots(inspection: Inspection) -> Iterator[Finding]:
     """Slots that two nodes claim for themselves."""
     by_claim: dict[tuple[str, ...], list[int]] = {}
-    for slot in inspection.contested:
+    for slot in inspection.contested - inspection.undecided:
         answering = [member for member in inspection.owners[slot] if member.reachable]
         if len(answering) > 1:
             by_claim.setdefault(tuple(member.node_id for member in answering), []).append(slot)
@@ -152,6 +153,20 @@ def _open(
     )
 
 
+def undecided_handovers(inspection: Inspection) -> Iterator[Finding]:
+    if slots := inspection.undecided:
+        members = [each for each in inspection.snapshot.members if each.view and each.view.undecided_slots]
+        yield Finding(
+            "warning",
+            "undecided-handover",
+            f"the handover of {slots_named(slots)} is undecided on {names(members)}",
+            "Requests for these slots wait, and so do KEYS, SCAN, DBSIZE and flushes. Normal for a moment.",
+            tuple(member.node_id for member in members),
+            AWAIT_HANDOVER,
+            slots,
+        )
+
+
 def foreign_keys(inspection: Inspection) -> Iterator[Finding]:
     """Keys in a slot that another node owns, with no open move to explain them."""
     for member, by_slot in strays(inspection).items():
@@ -170,12 +185,12 @@ def foreign_keys(inspection: Inspection) -> Iterator[Finding]:
 
 
 def strays(inspection: Inspection) -> dict[Member, dict[int, int]]:
-    """Each primary's key counts for slots that another node owns and that are not open anywhere."""
+    """Each primary's key counts for slots that another node owns and that are not moving."""
     found: dict[Member, dict[int, int]] = {}
     opened = open_anywhere(inspection.snapshot)
     for member in inspection.snapshot.primaries:
         by_slot = inspection.facts_of(member).slot_keys or {}
-        for slot in SlotSet(by_slot) - member.line.slots:
+        for slot in SlotSet(by_slot) - member.line.slots - inspection.undecided:
             if slot not in opened and by_slot[slot] and inspection.owner(slot) is not None:
                 found.setdefault(member, {})[slot] = by_slot[slot]
     return found

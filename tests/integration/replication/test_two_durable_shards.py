@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import json
+import sys
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from itertools import count
+from pathlib import Path
 from socket import SHUT_RDWR
+from subprocess import run
 from time import monotonic
 
 import pytest
@@ -227,3 +231,43 @@ def test_a_targets_successor_does_not_take_the_keys_for_leftovers(handover: Hand
     for node in (successor, handover.target):
         node.call("DEBUG", "FAULT", "HEAL")
     assert eventually(lambda: successor.call("MGET", "b")) == [b"1"]
+
+
+def test_ctl_names_a_stuck_handover_and_leaves_it_alone(handover: Handover) -> None:
+    def ctl(*args: str) -> str:
+        command = [Path(sys.executable).with_name("ctl"), "cluster", *args, "--addr", handover.source.address]
+        return run(command, capture_output=True, text=True, check=False).stdout
+
+    handover.source.call("SET", "b", 1)
+    handover.give()
+    codes = {finding["code"] for finding in json.loads(ctl("check", "--json"))["findings"]}
+    assert codes & {"undecided-handover", "foreign-keys"} == {"undecided-handover"}
+    left = json.loads(ctl("fix", "--dry-run", "--patience", "0", "--json"))["left"]
+    assert [each["code"] for each in left] == ["undecided-handover"]
+    explanation = ctl("explain", "--key", "b")
+    assert "undecided" in explanation
+    assert "no answer" not in explanation
+    handover.finish()
+    assert handover.target.call("GET", "b") == b"1"
+
+
+def test_a_source_that_is_demoted_before_its_deletions_keeps_no_key_in_its_aof() -> None:
+    """The script makes it learn of both events at once."""
+    config = CONFIG | {"appendonly": "yes", "busy-reply-threshold": 1}
+    with Cluster(shards=2, replicas=1, voters=True, config=config) as cluster:
+        handover = Handover(cluster)
+        source, successor = handover.source, handover.replicas[0]
+        source.call("SET", "b", 1)
+        handover.give()
+        with connect(source.port) as client:
+            client.send(("EVAL_RO", "while true do end", 1, "c"))
+            wait_until(lambda: "Slow script" in source.log)
+            handover.finish()
+            wait_until(lambda: not has_recorded(successor, "given") and "State: success" in source.log)
+            successor.call("CLUSTER", "FAILOVER", "FORCE")
+            wait_until(lambda: "myself,slave" in (source.directory / "nodes.conf").read_text())
+            source.call("SCRIPT", "KILL")
+        wait_until(lambda: not successor.call("CLUSTER", "COUNTKEYSINSLOT", SLOT))
+        eventually(lambda: successor.call("SET", "c", 1))
+        eventually(lambda: source.call("DEBUG", "LOADAOF"))
+        assert source.call("KEYS", "*") == [b"c"]
