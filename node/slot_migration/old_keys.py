@@ -107,14 +107,19 @@ class OldKeys:
         is_complete = await self._runs_since(client)
         kept = SlotSet()
         for slot in slots:
-            if slot not in self.slots:
+            is_stale = is_complete or (self._is_pending(slot) and await self._has_all(client, slot))
+            if not self._is_pending(slot):
                 continue
-            if is_complete or await self._has_all(client, slot):
+            if is_stale:
                 self._cleanup.take([slot])
                 self.slots -= SlotSet([slot])
             else:
                 kept |= SlotSet([slot])
         self._keep(owner, kept & self.slots)
+
+    def _is_pending(self, slot: int) -> bool:
+        """Ask after every wait: the slot may have become ours, or the data another node's."""
+        return slot in self.slots and slot not in self._cluster.core.state.me.slots
 
     async def _runs_since(self, client: Client) -> bool:
         """Whether the owner's process is older than our files."""
@@ -137,7 +142,7 @@ class OldKeys:
         if has_all:
             return True
         for database, batch in there:
-            if batch and slot in self.slots:  # nothing has happened to the data meanwhile
+            if batch and self._is_pending(slot):
                 for key in batch:
                     database.free(key, slot, REPLACED)
                 database.slots_replaced([slot])

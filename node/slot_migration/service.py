@@ -293,6 +293,8 @@ class Migrations:
         """Call before a slot can get keys again. A later DEL would hit them on replicas and in the AOF."""
         if self._replication.is_primary:
             self._slot_cleanup.finish([slot])
+            if slot in self.exported_slots.slots:  # or a promoted replica would delete them
+                self.exported_slots.announce()
 
     def info(self) -> Sources:
         """The fields of INFO stats."""
