@@ -8,10 +8,10 @@ from dataclasses import replace
 from ctl.execute.fleet import Fleet
 from ctl.execute.inspection import count_keys_in, inspection_of
 from ctl.plan.change import Move, Step
-from ctl.plan.findings.slots import strays
+from ctl.plan.findings.slots import AWAIT_HANDOVER, strays
 from ctl.plan.only_copy import FIX_FIRST, given_up, only_copy, require_not_ahead, require_other_copy
 from ctl.snapshot import ClusterSnapshot, NodeView
-from ctl.text import count
+from ctl.text import count, slots_named
 from gossip.slots import SLOT_COUNT
 
 _REDIS_JOBS = ("cluster_slot_migration_active_tasks", "cluster_slot_migration_active_trim_running")
@@ -21,6 +21,8 @@ async def require_other_copies(fleet: Fleet, snapshot: ClusterSnapshot, steps: S
     """Raises PlanError if a node whose data the steps give up may have the only copy of some keys."""
     members = given_up(snapshot, steps)
     for member in members:
+        if member.view and (slots := member.view.undecided_slots - member.line.slots):
+            raise only_copy(member, f"{slots_named(slots)}, whose handover is undecided", AWAIT_HANDOVER)
         if not member.line.slots:
             require_other_copy(snapshot, member)
             require_not_ahead(member, snapshot.member(member.line.primary_id or ""))
