@@ -174,10 +174,10 @@ def _order(options: dict[str, Any]) -> ImportOptions:
         source_credentials(options),
         mode,
         selection_of(options),
-        options["timeout"],
-        options["pause"],
-        options["users"],
-        options["leftovers"],
+        timeout_s=options["timeout"],
+        pause_s=options["pause"],
+        users=options["users"],
+        leftovers=options["leftovers"],
     )
 
 

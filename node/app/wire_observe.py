@@ -37,8 +37,8 @@ def wire_observers(services: Services) -> Callable[[], Iterator[str]]:
         services.table,
         services.command_log,
         services.latency,
-        lambda: _cluster_metrics(services),
-        lambda: services.config[directives.MAXMEMORY_PROTECTED_DATABASES],
+        cluster=lambda: _cluster_metrics(services),
+        protected_databases=lambda: services.config[directives.MAXMEMORY_PROTECTED_DATABASES],
     ).pieces
 
 

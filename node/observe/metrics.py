@@ -118,6 +118,7 @@ class NodeMetrics:
         table: CommandTable,
         logs: CommandLog,
         latency: LatencyMonitor,
+        *,
         cluster: Callable[[], Mapping[str, str]],
         protected_databases: Callable[[], frozenset[int]],
     ) -> None:

@@ -197,8 +197,10 @@ async def _phonetic_fields(
 ) -> list[bytes]:
     """FT.INFO does not show PHONETIC, but a query may ask for it only in such a field."""
     names = [each[b"attribute"] for each in map(_pairs, info[b"attributes"]) if each.get(b"type") == b"TEXT"]
-    queries = [b"@%b:(word=>{$phonetic:true})" % _PUNCTUATION.sub(rb"\\\g<0>", name) for name in names]
-    replies = await side.ask(node, [("FT.EXPLAIN", index, query, "DIALECT", 2) for query in queries])
+    queries = [b"@%b:(zqkx=>{$phonetic:true})" % _PUNCTUATION.sub(rb"\\\g<0>", name) for name in names]
+    replies = await side.ask(
+        node, [("FT.SEARCH", index, query, "LIMIT", 0, 0, "DIALECT", 2) for query in queries]
+    )
     return [name for name, reply in zip(names, replies, strict=True) if not isinstance(reply, ReplyError)]
 
 

@@ -30,6 +30,9 @@ class FakeServices:
         self.votes = self.owns_slots = self.is_replica = False
         self.handed_over: list[list[str]] = []
 
+    def is_data_dropped(self) -> bool:
+        return False
+
     def save_last(self, _wanted: bool | None) -> None:
         if self.failure:
             raise SaveError(self.failure)
