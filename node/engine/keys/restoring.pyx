@@ -15,7 +15,7 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 from libc.stdint cimport INT64_MAX, int64_t, uint64_t
 from libc.string cimport memset
 
-from node.engine.command cimport engine_handler
+from node.engine.command cimport called, engine_handler
 from node.engine.core.buffer cimport Buffer, append, reserve
 from node.engine.core.lazyfree cimport REPLACED
 from node.engine.core.numbers cimport write_integer
@@ -215,7 +215,8 @@ cdef int restore(Request request) noexcept nogil:
     if not _read_expiry(request, &options, &expire_at_ms):
         return 0
     memset(&value, 0, sizeof(Loaded))
-    if not is_ready and (request.lru_flag or not _load(request, &value, &content)):
+    cdef bint needs_usage = request.lru_flag and request is not called  # the caller in Python records it
+    if not is_ready and (needs_usage or not _load(request, &value, &content)):
         close_loaded(&value)
         request.waits = True
         return 0
