@@ -30,6 +30,7 @@ from node.engine.files.value cimport (
     drop_content, is_known, is_valkeys_version, is_version, load_value, save_value,
 )
 from node.engine.hashes.common cimport rewrite_expiry
+from node.engine.hashes.restored cimport note_restored
 from node.engine.hashes.value cimport Cursor, Field, next_field, open_cursor
 from node.engine.keys.removal cimport rewrite_lazy_removal
 from node.engine.keys.value cimport adopt
@@ -242,6 +243,7 @@ cdef int restore(Request request) noexcept nogil:
         request.record_replaced(&key, type_before)
         if request.is_followed:
             _propagate(request, &key, &options, expire_at_ms, due_ms != 0)
+        note_restored(request.db, &key)
         if compression_mode:
             compress_loaded(request.db.index, key.entry)
     close_loaded(&value)

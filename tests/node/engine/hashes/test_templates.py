@@ -92,8 +92,34 @@ def test_restored_hashes_share_names(client, usage, count):
     payload = client.call("DUMP", "source")
     for number in range(30):
         client.call("RESTORE", number, 0, payload)
-    assert usage.users > 20
-    assert client.call("HGETALL", 29) == pairs
+    assert usage.users == 30
+    assert client.call("HGETALL", 0) == client.call("HGETALL", 29) == pairs
+
+
+def test_restored_hashes_take_a_later_template_unless_they_have_changed(client, usage):
+    def restore(key, names):
+        client.call("HSET", key, *ones(names))
+        payload = client.call("DUMP", key)
+        client.call("MEMORY", "PURGE")  # so that no template is inferred yet
+        client.call("RESTORE", key, 5000, payload, "REPLACE")
+
+    for key in ("deleted", "string", "longer", "timed"):
+        restore(key, NAMES)
+    restore("shorter", NAMES[2:])
+    client.call("DEL", "deleted")
+    client.call("SET", "string", "text")
+    client.call("HSET", "longer", "more", 1)
+    client.call("HPEXPIRE", "timed", 3000, "FIELDS", 1, NAMES[1])
+    before = {key: client.call("DUMP", key) for key in client.call("KEYS", "*")}
+    client.call("SELECT", 1)
+    share(client, usage, NAMES)
+    restore("last", NAMES)
+    client.call("FLUSHDB", "SYNC")
+    client.call("SELECT", 0)
+    assert usage.users == 2
+    assert {key: client.call("DUMP", key) for key in before} == before
+    assert client.call("PTTL", "timed") == 5000
+    assert client.call("HPTTL", "timed", "FIELDS", 2, *NAMES[:2]) == [-1, 3000]
 
 
 def test_restored_hashes_soon_share_long_names_in_a_crowded_registry(client, usage):
@@ -103,7 +129,7 @@ def test_restored_hashes_soon_share_long_names_in_a_crowded_registry(client, usa
     payload = client.call("DUMP", "source")
     for number in range(10):
         client.call("RESTORE", number, 0, payload)
-    assert usage.users >= 5
+    assert usage.users == 10
 
 
 def test_removing_fields_never_makes_a_hash_longer(client, usage):
