@@ -217,6 +217,13 @@ def test_restored_strings_of_two_kinds_evict_nothing() -> None:
         assert_fits(connect(target), 40_000)
 
 
+def test_restore_compresses_a_long_string_at_once_under_lru() -> None:
+    with Node(config={**ON, "maxmemory-policy": "allkeys-lru"}) as node:
+        (client := connect(node)).set("page", page := document(0) * 60)
+        _, size = client.pipeline().restore("copy", 0, client.dump("page")).memory_usage("copy").execute()
+        assert size < len(page) / 2
+
+
 def test_an_import_that_cannot_fit_stops_waiting_and_fails(new_cluster) -> None:
     cluster = new_cluster(1, ON)
     fill(connect(cluster.nodes[0]), range(20_000))
