@@ -11,7 +11,7 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes
 from libc.string cimport memcpy
 
 from node.base.free_memory cimport can_allocate
-from node.base.parallel cimport is_parallel
+from node.base.parallel cimport enter_node_lock, is_parallel, leave_node_lock
 from node.client.modes cimport NO_SLOT
 from node.client.output cimport iovec, share_output
 from node.engine.core.blob cimport Blob, release_blob
@@ -31,6 +31,7 @@ from node.base.parallel import with_node_lock
 cdef enum:
     DIRECT_BYTES = 16384  # replies of this size are sent at once if they may be, instead of copied
     DIRECT_PARTS_MAX = 33
+    UNREAD_BYTES = 1 << 20  # a client with more is closed when memory runs out
     UNCHECKED_BYTES_MAX = 4 << 20  # of shared strings; beyond that the output limit is checked at once
 
 
@@ -239,6 +240,8 @@ cdef class Call(Request):
                 run = self._run(index)
                 parts[index] = iovec(<void*> run.start, run.size)
             sent = self.client.worker.send_at_once(self.client, parts, min(count, <size_t> DIRECT_PARTS_MAX), False)
+        if self.client.unsent_bytes() > UNREAD_BYTES and not self.client.is_link:
+            _check_unread(self)
         for index in range(count if self.client.is_connected else 0):
             run = self._run(index)
             if sent < run.size:
@@ -249,6 +252,21 @@ cdef class Call(Request):
             clear(&self._shared)
         self.forget_reply()
         return 0
+
+
+cdef void _check_unread(Call call) noexcept nogil:
+    """Has the client closed if there is no memory for its next replies. Those that refer to a key's value take none."""
+    cdef size_t index, size = 0
+    cdef Run run
+    for index in range(run_count(&call._shared)):
+        run = call._run(index)
+        size += run.size if run.blob == NULL or run.blob.is_relayed else 0
+    if can_allocate(size):
+        return
+    cdef bint was_held = enter_node_lock()
+    call.client.has_overflowed = True
+    call.client.proceed()
+    leave_node_lock(was_held)
 
 
 cdef ServerHandler server_handler(Serve run):

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import resource
+import socket
 import struct
+from contextlib import suppress
 
 import hiredis
 import pytest
@@ -232,3 +234,16 @@ def test_a_proxy_port_refuses_replies_of_other_nodes_that_do_not_fit(free_port):
             client.send([[b"MGET", b"b", *[b"a"] * 120]])
             assert client.socket.recv(MB) in (b"", refused)
             assert admin.call(b"EXISTS", b"b") == b":1\r\n"
+
+
+@pytest.mark.parametrize(("size", "threads"), [(10_000, 1), (100_000, 1), (100_000, 2)])
+def test_a_client_is_closed_before_its_unread_replies_exhaust_the_memory(size, threads):
+    with testing.Node(config={"enable-debug-command": "yes", "worker-threads": threads}) as node:
+        node.call("DEBUG", "FORCE-COMPRESSION", 1)
+        node.call("SET", "page", "v" * size)
+        _limit(node.pid, 48 * MB)
+        with socket.create_connection(("127.0.0.1", node.port)) as slow:
+            with suppress(ConnectionError):
+                slow.sendall(b"GET page\r\n" * (200 * MB // size))
+            wait_until(lambda: b"client_output_buffer_limit_disconnections:1" in node.call("INFO", "stats"))
+        assert node.call("STRLEN", "page") == size
