@@ -20,6 +20,11 @@ import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from types import FunctionType
+from typing import ParamSpec, TypeVar
+from weakref import WeakMethod
+
+P = ParamSpec("P")
+T = TypeVar("T")
 
 YOUNG_OBJECTS = 5000
 """Net number of new containers that triggers a young collection."""
@@ -29,6 +34,18 @@ YOUNG_ROUNDS = 5
 _ANNOTATIONS_UNUSED = ("node.", "gossip.", "trio.")  # a user's module may read its own
 # They cost little before 3.14. And 3.11 may collect while its C code converts them, and would then crash.
 _DROPS_ANNOTATIONS = sys.version_info >= (3, 14)
+
+
+def weakly(method: Callable[P, T]) -> Callable[P, T]:
+    """A bound method that an object can give to one of its own parts without forming a cycle."""
+    reference = WeakMethod(method)
+
+    def call(*args: P.args, **kwargs: P.kwargs) -> T:
+        bound = reference()
+        assert bound is not None, "the part has outlived its owner"
+        return bound(*args, **kwargs)
+
+    return call
 
 
 @contextmanager

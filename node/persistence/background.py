@@ -93,7 +93,7 @@ class Snapshot:
         patience_s: float,
         is_awaited: Callable[[], bool],
         on_progress: Callable[[], None],
-        on_close: Callable[[], None],
+        on_close: Callable[[Snapshot], None],
     ) -> None:
         self._stats = context.stats
         self._errors = context.errors
@@ -165,7 +165,7 @@ class Snapshot:
         if not self._is_closed:
             self._is_closed = True
             self._stop("the snapshot was cancelled")
-            self._on_close()
+            self._on_close(self)
 
     def _stop(self, reason: str) -> None:
         self._failure = self._failure or reason

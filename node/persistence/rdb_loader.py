@@ -14,6 +14,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
+from node.base.garbage_collection import weakly
 from node.base.plurals import plural
 from node.dataset.database import Database
 from node.engine.core import templates
@@ -83,7 +84,7 @@ class RdbLoader:
         self._reader = RdbReader(
             limits=databases[0].limits,
             batches=not merge,
-            store_keys=None if merge else self._store_packed,
+            store_keys=None if merge else weakly(self._store_packed),
             check=check,
             relaxed=relaxed,
         )

@@ -195,7 +195,7 @@ class Snapshots:
         while self._keys is not None and self._keys.goes_on:  # cancelled a moment ago
             self._keys.step(SLICE_S, PIECE_BYTES)
         self._keys = KeySnapshot(self._databases, content.encoder, content.slots)
-        snapshot: Snapshot = Snapshot(
+        snapshot = Snapshot(
             self._context,
             content=content,
             keys=self._keys,
@@ -203,7 +203,7 @@ class Snapshots:
             patience_s=self._patience_s if is_retried else FULL_TIMEOUT_S,
             is_awaited=lambda: any(each() for each in self.has_waiters),
             on_progress=self._progressed,
-            on_close=lambda: self._closed(snapshot),
+            on_close=self._closed,
         )
         self._started.append(snapshot)
         self._set_current(kind, snapshot)

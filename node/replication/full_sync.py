@@ -31,6 +31,7 @@ from enum import Enum
 
 import trio
 
+from node.base.garbage_collection import weakly
 from node.config import table as directives
 from node.config.config import Config
 from node.context import NodeContext
@@ -92,7 +93,8 @@ class FullSync:
         self._spool: Spool | None = None
         self._way = LoadMode.DISK if rehearses and way is LoadMode.FLUSH else way
         self._rehearses = rehearses
-        self.receiver = SnapshotReceiver(self._counted(read), connection, self._open, context.log)
+        self._read = read
+        self.receiver = SnapshotReceiver(weakly(self._receive), connection, weakly(self._open), context.log)
 
     async def run(self, timeout_s: float) -> bytes:
         """Loads the whole snapshot into the loader; returns the bytes received after it.
@@ -126,15 +128,12 @@ class FullSync:
             self._give_up()
             self._log.notice("MASTER <-> REPLICA sync: Flushing old data")
 
-    def _counted(self, read: Callable[[], Awaitable[bytes]]) -> Callable[[], Awaitable[bytes]]:
-        async def counted() -> bytes:
-            data = await read()
-            if self._spool is None:
-                self._make_room()
-                self._loading.progress(self.receiver.bytes_read, self._loader.used_memory_bytes)
-            return data
-
-        return counted
+    async def _receive(self) -> bytes:
+        data = await self._read()
+        if self._spool is None:
+            self._make_room()
+            self._loading.progress(self.receiver.bytes_read, self._loader.used_memory_bytes)
+        return data
 
     async def _from_file(self, spool: Spool) -> None:
         failed: list[RdbError | HandshakeRefused] = []

@@ -349,18 +349,20 @@ class Replication:
         The replicas are asked. Returns a function that cancels the wait; a new history cancels it too.
         """
         replicas, replid = self.primary.replicas, self.stream.replid
+        waiting: list[Callable[[], None]] = []  # `check` until the end, so that no cycle keeps the callback
 
         def check() -> None:
             if not (self.is_primary and self.stream.replid == replid):
                 cancel()
-            elif check in replicas.on_ack and self.is_confirmed(offset, count=count):
+            elif waiting and self.is_confirmed(offset, count=count):
                 cancel()
                 callback()
 
         def cancel() -> None:
-            if check in replicas.on_ack:
-                replicas.on_ack.remove(check)
+            if waiting:
+                replicas.on_ack.remove(waiting.pop())
 
+        waiting.append(check)
         replicas.on_ack.append(check)
         replicas.ask()
         self._timers.after(0, check)

@@ -58,6 +58,7 @@ import trio
 
 from gossip.records import Grant
 from gossip.slots import SlotSet
+from node.base.garbage_collection import weakly
 from node.base.integers import parse_integer
 from node.config.special_kinds import BufferLimit
 from node.observe.stats import Stats
@@ -174,7 +175,9 @@ class Export:
         self._peer_is_ours = self._peer_has_record = False
         self._recorded_grant: Grant | None = None
         self._round = 0
-        self._throttle = Throttle(self._hold_writers, lambda: node.unthrottle(job.slots), node.buffer_limit)
+        self._throttle = Throttle(
+            weakly(self._hold_writers), lambda: node.unthrottle(job.slots), node.buffer_limit
+        )
         self._probed_bytes = 0  # the offset in the last probe
         self._closed_ms = 0.0  # when the current pause started
         self._granted_ms = 0.0

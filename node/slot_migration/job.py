@@ -135,6 +135,7 @@ class MigrationJob:
         (self.log.warning if state is MigrationState.FAILED else self.log.notice)(text)
         for callback in self.on_end:
             callback()
+        self.on_end.clear()  # they refer to the job
 
     def follow(self, last: MigrationJob) -> None:
         """Makes this job a retry of the failed job `last`."""

@@ -65,6 +65,10 @@ class Staging:
         self._source = Client(0, self.databases, changes, self._served)  # the client that commands see
         self._source.from_primary = True
 
+    def __del__(self) -> None:
+        for database in self.databases:
+            database.databases = None  # a cycle would keep their memory
+
     def __contains__(self, slot: int) -> bool:
         return bool(self._served[slot])
 

@@ -326,7 +326,8 @@ class MigrationTarget:
 
     def client_closed(self, client: Client) -> None:
         """Fails the import that used a closed connection."""
-        if client.intercept is not None:
+        if client.intercept_many is not None:
+            client.intercept = client.intercept_many = None  # they form a cycle with the import
             for incoming in list(self._imports.values()):
                 if incoming.is_of(client):
                     incoming.link_lost()

@@ -13,6 +13,7 @@ import hiredis
 import pytest
 
 from programs import program
+from shoal.testing import Node
 from waiting import wait_until
 
 MB = 1 << 20
@@ -137,3 +138,35 @@ def test_reading_an_imported_key_takes_no_memory(new_cluster):
     size = target.call("MEMORY", "USAGE", "b")
     target.call("GET", "b")
     assert target.call("MEMORY", "USAGE", "b") == size
+
+
+def allocated_bytes(node) -> int:
+    stats = node.call("MEMORY", "STATS")
+    return stats[stats.index(b"total.allocated") + 1]
+
+
+@pytest.mark.extended
+def test_finished_saves_and_syncs_keep_no_memory():
+    config = {"enable-debug-command": "yes", "repl-diskless-sync-delay": 0}
+    with Node(config=config) as primary, Node() as replica:
+        primary.call("DEBUG", "POPULATE", 30_000)
+        limit_bytes = allocated_bytes(primary) + MB
+        for _ in range(6):
+            replica.call("REPLICAOF", "127.0.0.1", primary.port)
+            wait_until(lambda: b"master_link_status:up" in replica.call("INFO"))
+            replica.call("REPLICAOF", "NO", "ONE")
+            wait_until(lambda: b"rdb_bgsave_in_progress:0" in primary.call("INFO"))
+            primary.call("BGSAVE")
+        wait_until(lambda: allocated_bytes(primary) < limit_bytes, "the primary has freed its buffers")
+        wait_until(lambda: allocated_bytes(replica) < limit_bytes, "the replica has freed its buffers")
+
+
+@pytest.mark.extended
+def test_finished_slot_moves_keep_little_memory(new_cluster):
+    cluster = new_cluster(2, {"cluster-databases": 16})
+    source, target = cluster.nodes
+    cluster.reshard([0], to=target)
+    limits = {node: allocated_bytes(node) + 2 * MB // 3 for node in (source, target)}
+    for slot in range(1, 21):
+        cluster.reshard([slot], to=target)
+    wait_until(lambda: all(allocated_bytes(node) < limit for node, limit in limits.items()))

@@ -369,7 +369,9 @@ cdef class KeySnapshot:
         release_table(table)
         self._cursor = 0
         self._next_table += 1
-        if self._next_table + 2 < self._table_count:
+        if self._next_table == self._table_count:
+            close(&self._tables)
+        elif self._next_table + 2 < self._table_count:
             prefetch(self._table_at(self._next_table + 2).table)
             prefetch(self._table_at(self._next_table + 1).table.directory[0])
 
