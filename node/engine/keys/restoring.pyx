@@ -15,7 +15,7 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 from libc.stdint cimport INT64_MAX, int64_t, uint64_t
 from libc.string cimport memset
 
-from node.engine.command cimport engine_handler
+from node.engine.command cimport called, engine_handler
 from node.engine.core.buffer cimport Buffer, append, reserve
 from node.engine.core.lazyfree cimport REPLACED
 from node.engine.core.numbers cimport write_integer
@@ -30,6 +30,7 @@ from node.engine.files.value cimport (
     drop_content, is_known, is_valkeys_version, is_version, load_value, save_value,
 )
 from node.engine.hashes.common cimport rewrite_expiry
+from node.engine.hashes.restored cimport note_restored
 from node.engine.hashes.value cimport Cursor, Field, next_field, open_cursor
 from node.engine.keys.removal cimport rewrite_lazy_removal
 from node.engine.keys.value cimport adopt
@@ -215,7 +216,8 @@ cdef int restore(Request request) noexcept nogil:
     if not _read_expiry(request, &options, &expire_at_ms):
         return 0
     memset(&value, 0, sizeof(Loaded))
-    if not is_ready and (request.lru_flag or not _load(request, &value, &content)):
+    cdef bint needs_usage = request.lru_flag and request is not called  # the caller in Python records it
+    if not is_ready and (needs_usage or not _load(request, &value, &content)):
         close_loaded(&value)
         request.waits = True
         return 0
@@ -241,6 +243,7 @@ cdef int restore(Request request) noexcept nogil:
         request.record_replaced(&key, type_before)
         if request.is_followed:
             _propagate(request, &key, &options, expire_at_ms, due_ms != 0)
+        note_restored(request.db, &key)
         if compression_mode:
             compress_loaded(request.db.index, key.entry)
     close_loaded(&value)
