@@ -76,6 +76,7 @@ class NodeFacts:
 
     `functions` and `users` are digests by name. `slot_keys` counts the keys of all databases in each
     non-empty slot, whether or not the node owns the slot. `now_ms` is the node's clock.
+    Only `fix` counts the `hidden_keys`, which `slot_keys` lacks.
     """
 
     config: Mapping[str, str] | None = None
@@ -86,6 +87,7 @@ class NodeFacts:
     slot_keys: Mapping[int, int] | None = None
     now_ms: int | None = None
     accounts: Mapping[str, Account] | None = None
+    hidden_keys: int = 0
 
     def keys_of(self, slot: int) -> int:
         return (self.slot_keys or {}).get(slot, 0)

@@ -22,12 +22,12 @@ from ctl.commands.common import (
 )
 from ctl.errors import EXIT_FAILED
 from ctl.execute.change import ChangeTarget, require_lockable
-from ctl.execute.fix import AFTERWARDS_S, can_lock, carry_out, collisions_of, stable_inspection
+from ctl.execute.fix import AFTERWARDS_S, can_lock, carry_out, diagnose, stable_inspection
 from ctl.execute.gather import require_own_addresses
 from ctl.inspection import Inspection
 from ctl.plan.check import check
 from ctl.plan.findings.stopped import suggest_start
-from ctl.plan.fix import Diagnosis, FixOptions, plan_fix
+from ctl.plan.fix import Diagnosis, FixOptions
 from ctl.plan.repairs import Keep
 from ctl.plan.steps import OnEvent
 from ctl.render import json_output
@@ -43,7 +43,7 @@ from ctl.render.progress import progress
 @click.option(
     "--keep",
     type=click.Choice(["source", "target", "newer"]),
-    help="Which value of a duplicated key to keep: the source's or the owner's. newer keeps both.",
+    help="Which value of a duplicated key to keep: the source's, the owner's, or the one used last.",
 )
 @click.option(
     "--forget",
@@ -125,7 +125,7 @@ async def _diagnose(
     async with where.fleet() as fleet:
         looked = await stable_inspection(fleet, where.seeds, patience_s=patience_s)
         require_own_addresses(looked.snapshot.members)
-        return looked, plan_fix(looked, await collisions_of(fleet, looked), wishes)
+        return looked, await diagnose(fleet, looked, wishes)
 
 
 async def _repair(
@@ -142,8 +142,8 @@ async def _repair(
             diagnosis.change, fleet, where.credentials, where.seeds, on_event, timeout_s=timeout_s
         )
         looked = await stable_inspection(fleet, where.seeds, patience_s=max(patience_s, AFTERWARDS_S))
-        wishes = FixOptions(wishes.cover_uncovered, wishes.keep)
-        return looked, plan_fix(looked, await collisions_of(fleet, looked), wishes)
+        wishes = FixOptions(wishes.cover_uncovered, wishes.keep, has_run=True)
+        return looked, await diagnose(fleet, looked, wishes)
 
 
 def _report(

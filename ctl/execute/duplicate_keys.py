@@ -5,18 +5,25 @@ Otherwise only the key's name is known (a `KeyVersion` without a digest).
 
 A copy's digest is the hash of its DUMP payload without version and checksum. Sets, hashes and sorted sets
 have no fixed order in a payload (each server has its own hash seed), so their sorted members are hashed.
+
+Reading a value resets its idle time on a server without CLIENT NO-TOUCH. Then all copies are read or none, so
+that ctl never makes one of them look newer.
 """
 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
+
+import trio
 
 from ctl.execute.databases import filled_databases
 from ctl.execute.fleet import Fleet
+from ctl.execute.idle_times import IdleClock, doubt_about
 from ctl.inspection import Inspection
 from ctl.plan.fix import DuplicateKey, KeyVersion
-from ctl.snapshot import Address, Member
+from ctl.snapshot import Address
 from node.resp.client import Reply, ReplyError
 
 DUMP_TRAILER_BYTES = 10
@@ -24,32 +31,53 @@ DIGEST_LENGTH = 12
 UNORDERED = {b"set": ("SMEMBERS",), b"hash": ("HGETALL",), b"zset": ("ZRANGE", "0", "-1", "WITHSCORES")}
 
 
-async def find_collisions(fleet: Fleet, inspection: Inspection, slots: Iterable[int]) -> list[DuplicateKey]:
+async def find_collisions(
+    fleet: Fleet, inspection: Inspection, slots: Iterable[int], *, spare_idle: bool
+) -> list[DuplicateKey]:
     """Keys of `slots` that several answering primaries hold. Raises LinkError, ReplyError."""
     found = []
     for slot in slots:
         holders = inspection.holders(slot)
         if len(holders) < 2:
             continue
-        by_key: dict[tuple[int, bytes], list[Member]] = {}
+        by_key: dict[tuple[int, bytes], dict[str, Address]] = {}
         for member, number in holders.items():
             assert member.view is not None
             address = member.view.address
             for db in await filled_databases(fleet, address):
                 for key in await keys_of(fleet, address, slot, number, db=db):
-                    by_key.setdefault((db, key), []).append(member)
-        for (db, key), members in by_key.items():
-            if len(members) > 1:
-                found.append(await _collision(fleet, slot, key, members, db))
+                    by_key.setdefault((db, key), {})[member.node_id] = address
+        for (db, key), nodes in by_key.items():
+            if len(nodes) > 1:
+                found.append(await compare(fleet, slot, key, nodes, db=db, spare_idle=spare_idle))
     return found
 
 
-async def _collision(fleet: Fleet, slot: int, key: bytes, members: Sequence[Member], db: int) -> DuplicateKey:
-    copies = []
-    for member in members:
-        assert member.view is not None
-        copies.append(await read_copy(fleet, member.view.address, member.node_id, key, db=db))
-    return DuplicateKey(slot, key, tuple(copies), db)
+async def compare(
+    fleet: Fleet, slot: int, key: bytes, nodes: Mapping[str, Address], *, db: int, spare_idle: bool = False
+) -> DuplicateKey:
+    """Describes the copies on `nodes`, which are by id. Raises LinkError.
+
+    With `spare_idle`, idle times that show the last use are not reset.
+    """
+    clocks = [await IdleClock.of(fleet, address) for address in nodes.values()]
+    started_s = trio.current_time()
+    copies = [await _glance(fleet, clock, node, key, db) for node, clock in zip(nodes, clocks, strict=True)]
+    pairs = zip(clocks, copies, strict=True)
+    readings = [(clock, copy.idle_s) for clock, copy in pairs if copy.kind or not clock.is_running]
+    doubt = await doubt_about(fleet, readings, trio.current_time() - started_s, db)
+    if not await _no_touch(fleet, nodes.values(), "ON", db):
+        await _no_touch(fleet, nodes.values(), "OFF", db)
+        if not all(copy.kind for copy in copies) or (spare_idle and not doubt):
+            return DuplicateKey(slot, key, tuple(copies), db, doubt)
+    copies = [await _with_value(fleet, nodes[copy.node], copy, key, db) for copy in copies]
+    return DuplicateKey(slot, key, tuple(copies), db, doubt)
+
+
+async def _no_touch(fleet: Fleet, nodes: Iterable[Address], state: str, db: int) -> bool:
+    """Whether all nodes accept it."""
+    replies = [await fleet.pipeline(node, [("CLIENT", "NO-TOUCH", state)], db=db) for node in nodes]
+    return all(each == [b"OK"] for each in replies)
 
 
 async def keys_of(fleet: Fleet, address: Address, slot: int, limit: int, *, db: int) -> list[bytes]:
@@ -69,20 +97,25 @@ async def asking(
     return (await fleet.pipeline(address, interleaved, db=db))[1::2]
 
 
-async def read_copy(fleet: Fleet, address: Address, node_id: str, key: bytes, *, db: int) -> KeyVersion:
-    """Describes the node's copy of `key`. Raises LinkError."""
-    kind, dump, ttl = await asking(fleet, address, [("TYPE", key), ("DUMP", key), ("PTTL", key)], db=db)
-    if not isinstance(dump, bytes):
-        return KeyVersion(node_id)
-    # TYPE answers with a simple string, which arrives as bytes like any other.
-    name = kind if isinstance(kind, bytes) else b""
-    return KeyVersion(
-        node=node_id,
-        kind=name.decode(),
-        digest=await _digest(fleet, address, key, name, dump, db),
-        size_bytes=len(dump) - DUMP_TRAILER_BYTES,
-        ttl_ms=ttl if isinstance(ttl, int) and ttl >= 0 else None,
-    )
+async def _glance(fleet: Fleet, clock: IdleClock, node: str, key: bytes, db: int) -> KeyVersion:
+    """What can be read without using the key. OBJECT IDLETIME would make Shoal record use from then on."""
+    usage = [("OBJECT", "IDLETIME", key), ("OBJECT", "REFCOUNT", key)] if clock.is_running else []
+    kind, ttl, *used = await asking(fleet, clock.address, [("TYPE", key), ("PTTL", key), *usage], db=db)
+    if not isinstance(kind, bytes) or kind == b"none":
+        return KeyVersion(node)
+    copy = KeyVersion(node, kind.decode(), ttl_ms=ttl if isinstance(ttl, int) and ttl >= 0 else None)
+    match used:
+        case [int(idle_s), 1]:  # in Redis 7, all keys with the same small integer share one idle time
+            return replace(copy, idle_s=idle_s)
+    return copy
+
+
+async def _with_value(fleet: Fleet, address: Address, copy: KeyVersion, key: bytes, db: int) -> KeyVersion:
+    [dump] = await asking(fleet, address, [("DUMP", key)], db=db)
+    if copy.kind is None or not isinstance(dump, bytes):
+        return KeyVersion(copy.node)
+    digest = await _digest(fleet, address, key, copy.kind.encode(), dump, db)
+    return replace(copy, digest=digest, size_bytes=len(dump) - DUMP_TRAILER_BYTES)
 
 
 async def _digest(fleet: Fleet, address: Address, key: bytes, kind: bytes, dump: bytes, db: int) -> str:

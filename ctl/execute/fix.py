@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
+from dataclasses import replace
 
 import trio
 
@@ -18,6 +19,7 @@ from ctl.execute.deployment import Deployment
 from ctl.execute.duplicate_keys import find_collisions
 from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.gather import gather
+from ctl.execute.hidden_keys import count_hidden
 from ctl.execute.inspection import inspect
 from ctl.execute.lock import KEY as LOCK_KEY
 from ctl.execute.lock import locked
@@ -27,7 +29,7 @@ from ctl.inspection import Inspection
 from ctl.plan.change import Change, Leave, SetVoters, Step, check_current
 from ctl.plan.check import check
 from ctl.plan.findings.slots import open_anywhere, strays
-from ctl.plan.fix import DuplicateKey, FixOptions, dead_member, plan_fix
+from ctl.plan.fix import Diagnosis, FixOptions, dead_member, plan_fix
 from ctl.plan.membership import plan_leave
 from ctl.plan.repairs import AssignSlots, BumpEpoch, Meet
 from ctl.plan.step_titles import step_title
@@ -55,17 +57,22 @@ async def stable_inspection(fleet: Fleet, seeds: tuple[Address, ...], *, patienc
     return looked
 
 
-async def collisions_of(fleet: Fleet, looked: Inspection) -> list[DuplicateKey]:
-    """Keys that are on several nodes, in slots that are open, uncovered or have stray keys."""
+async def diagnose(fleet: Fleet, looked: Inspection, wishes: FixOptions) -> Diagnosis:
+    """Looks for hidden keys and for keys on several nodes, and plans the repairs. Raises CtlError."""
     slots = open_anywhere(looked.snapshot) | set(looked.snapshot.uncovered)
     for by_slot in strays(looked).values():
         slots |= by_slot.keys()
     try:
-        return await find_collisions(fleet, looked, sorted(slots))
+        facts = dict(looked.facts)
+        for view in looked.snapshot.views:
+            if view.myself.is_primary and (hidden := await count_hidden(fleet, view)):
+                facts[view.myself.node_id] = replace(looked.facts_of(view), hidden_keys=hidden)
+        collisions = await find_collisions(fleet, looked, sorted(slots), spare_idle=wishes.keep == "newer")
     except LinkError as error:
         raise UnreachableError(str(error)) from error
     except ReplyError as error:
         raise CtlError(f"cannot list keys: {error.text}") from error
+    return plan_fix(replace(looked, facts=facts), collisions, wishes)
 
 
 async def carry_out(
@@ -84,6 +91,7 @@ async def carry_out(
 
     async with _lock_if_possible(fleet, credentials, seeds, on_event, say) as check_lock:
         context = ChangeContext(Deployment(fleet), seeds, change.roster, None, timeout_s, check_lock, say)
+        context.note = lambda text: on_event(Note(text))
         for step in change.steps:
             await trio.lowlevel.checkpoint()
             title = step_title(step, change.roster)
@@ -102,7 +110,7 @@ async def apply_repairs(where: ChangeTarget, change: Change, on_event: OnEvent) 
     async with Fleet(where.credentials) as fleet:
         await carry_out(change, fleet, where.credentials, where.seeds, on_event, timeout_s=where.timeout_s)
         looked = await stable_inspection(fleet, where.seeds, patience_s=AFTERWARDS_S)
-        after = plan_fix(looked, await collisions_of(fleet, looked), FixOptions())
+        after = await diagnose(fleet, looked, FixOptions(has_run=True))
     if after.left or after.change.steps:
         left = after.left[0].text if after.left else "more repairs are needed"
         raise CtlError(f"the plan has run, but {left}", "Run `ctl cluster fix`.")

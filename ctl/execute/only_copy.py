@@ -6,15 +6,13 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from ctl.execute.fleet import Fleet
+from ctl.execute.hidden_keys import count_hidden
 from ctl.execute.inspection import count_keys_in, inspection_of
 from ctl.plan.change import Move, Step
 from ctl.plan.findings.slots import strays
 from ctl.plan.only_copy import FIX_FIRST, given_up, only_copy, require_not_ahead, require_other_copy
-from ctl.snapshot import ClusterSnapshot, NodeView
+from ctl.snapshot import ClusterSnapshot
 from ctl.text import count
-from gossip.slots import SLOT_COUNT
-
-_REDIS_JOBS = ("cluster_slot_migration_active_tasks", "cluster_slot_migration_active_trim_running")
 
 
 async def require_other_copies(fleet: Fleet, snapshot: ClusterSnapshot, steps: Sequence[Step]) -> None:
@@ -28,6 +26,9 @@ async def require_other_copies(fleet: Fleet, snapshot: ClusterSnapshot, steps: S
         looked = await inspection_of(fleet, ClusterSnapshot(views))
         for member, by_slot in strays(replace(looked, snapshot=snapshot)).items():
             raise only_copy(member, f"{count(sum(by_slot.values()), 'key')} in other nodes' slots", FIX_FIRST)
+    for member in members:
+        if member.is_primary and member.view and (keys := await count_hidden(fleet, member.view)):
+            raise only_copy(member, f"{count(keys, 'key')} in other nodes' slots", FIX_FIRST)
 
 
 async def require_clear_targets(fleet: Fleet, snapshot: ClusterSnapshot, moves: Sequence[Move]) -> None:
@@ -41,27 +42,7 @@ async def require_clear_targets(fleet: Fleet, snapshot: ClusterSnapshot, moves: 
             counts = await count_keys_in(fleet, target.view.address, move.slots - target.line.slots)
             if keys := sum((counts or {}).values()):
                 raise only_copy(target, f"{count(keys, 'key')} in the slots to move", FIX_FIRST)
-            if keys := await _hidden_keys(fleet, target.view):
+            if keys := await count_hidden(fleet, target.view):
                 raise only_copy(
                     target, f"{count(keys, 'key')} in other nodes' slots", "--no-atomic keeps them."
                 )
-
-
-async def _hidden_keys(fleet: Fleet, view: NodeView) -> int:
-    """Since 8.4, Redis counts keys in other nodes' slots only in DBSIZE. 0 while slots are moving."""
-    if _REDIS_JOBS[0] not in view.cluster_info:
-        return 0
-    counting = [("CLUSTER", "COUNTKEYSINSLOT", slot) for slot in range(SLOT_COUNT)]
-    commands: list[tuple[str | int, ...]] = [
-        ("MULTI",),
-        ("CLUSTER", "INFO"),
-        ("DBSIZE",),
-        *counting,
-        ("EXEC",),
-    ]
-    match (await fleet.pipeline(view.address, commands))[-1]:
-        case [bytes(state), int(total), *counts] if all(
-            f"{name}:0".encode() in state for name in _REDIS_JOBS
-        ):
-            return total - sum(each for each in counts if isinstance(each, int))
-    return 0

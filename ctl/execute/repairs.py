@@ -18,13 +18,14 @@ that a client creates on the owner meanwhile is never overwritten: MIGRATE witho
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from ctl.errors import UnreachableError
 from ctl.execute.context import ChangeContext, addresses, primary_addresses
 from ctl.execute.databases import filled_databases, require_databases
-from ctl.execute.duplicate_keys import asking, keys_of, read_copy
+from ctl.execute.duplicate_keys import asking, compare, keys_of
 from ctl.execute.gather import refused
+from ctl.execute.hidden_keys import count_hidden, find_hidden
 from ctl.execute.inspection import count_keys_in
 from ctl.execute.runner import run
 from ctl.execute.slots.slot_move import (
@@ -41,7 +42,7 @@ from ctl.execute.slots.slot_move import (
 )
 from ctl.plan.create import meet_command
 from ctl.plan.findings.slots import open_anywhere
-from ctl.plan.fix import same
+from ctl.plan.fix import DuplicateKey
 from ctl.plan.repairs import AssignSlots, BumpEpoch, Keep, Meet
 from ctl.plan.steps import Await, Plan, Stage
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
@@ -92,6 +93,7 @@ class Repairer:
     def __init__(self, context: ChangeContext) -> None:
         self._context = context
         self._fleet = context.fleet
+        self._compared: set[DbKey] = set()
 
     async def bump(self, step: BumpEpoch) -> None:
         snapshot = await self._context.look()
@@ -196,6 +198,10 @@ class Repairer:
         address = holder.view.address
         counts = await count_keys_in(self._fleet, address, slots) or {}
         held = [slot for slot, number in counts.items() if number]
+        if await count_hidden(self._fleet, holder.view):
+            self._context.check_lock()
+            closed = slots - SlotSet([*held, *holder.line.importing, *holder.line.migrating])
+            held += await find_hidden(self._fleet, address, closed, owner.node_id)
         if not held:
             return SlotSet()
         route = route_between(snapshot, holder.node_id, owner.node_id)
@@ -221,7 +227,9 @@ class Repairer:
         both = sorted(ours & await self._keys(route.target, slot)) if ours else []
         left = []
         for db, key in both:
-            if not await self._keep_only(route, db, key, await self._survivor(route, db, key, keep, served)):
+            nodes = {route.source_id: route.source, route.target_id: route.target}
+            found = await compare(self._fleet, slot, key, nodes, db=db)
+            if not await self._keep_only(route, db, key, self._survivor(route, found, keep, served)):
                 left.append((db, key))
         return left
 
@@ -242,10 +250,19 @@ class Repairer:
                 return False
         return True
 
-    async def _survivor(self, route: MoveRoute, db: int, key: bytes, keep: Keep, served: Keep) -> Keep:
-        here = await read_copy(self._fleet, route.source, route.source_id, key, db=db)
-        there = await read_copy(self._fleet, route.target, route.target_id, key, db=db)
-        return served if same(here, there) else keep
+    def _survivor(self, route: MoveRoute, found: DuplicateKey, keep: Keep, served: Keep) -> Keep:
+        if (found.db, found.key) in self._compared:
+            found = replace(found, doubt="ctl has just used it to settle a third copy")
+        self._compared.add((found.db, found.key))
+        if found.same:
+            return served
+        if keep != "newer":
+            return keep
+        if found.doubt:
+            self._context.note_once(f"Both copies of a key stay: {found.doubt}.")
+        if found.used_last is None:
+            return ""
+        return "source" if found.used_last == route.source_id else "target"
 
     async def _keys(self, address: Address, slot: int) -> set[DbKey]:
         found: set[DbKey] = set()

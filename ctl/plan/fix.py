@@ -23,7 +23,7 @@ Everything else that `check` finds (drift, lag, placement) has no single right a
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from ctl.inspection import Inspection
 from ctl.plan.change import Change, Leave, Roster, Step
@@ -42,15 +42,20 @@ from gossip.slots import SlotSet
 
 TTL_TOLERANCE_MS = 2000
 _FOREIGN_KEYS = "other nodes hold keys in them"
+_HIDDEN_KEYS = "Redis hides keys on other nodes, which may be in them"
 
 
 @dataclass(frozen=True, slots=True)
 class FixOptions:
-    """What the operator allows. `forget` are node names as `find_one` takes them."""
+    """What the operator allows. `forget` are node names as `find_one` takes them.
+
+    `has_run` says that repairs with these options have just been made.
+    """
 
     cover_uncovered: bool = False
     keep: Keep = ""
     forget: tuple[str, ...] = ()
+    has_run: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,6 +67,7 @@ class KeyVersion:
     digest: str | None = None
     size_bytes: int | None = None
     ttl_ms: int | None = None
+    idle_s: int | None = None
 
 
 def same(one: KeyVersion, other: KeyVersion) -> bool:
@@ -73,12 +79,20 @@ def same(one: KeyVersion, other: KeyVersion) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class DuplicateKey:
-    """A key that several nodes hold."""
+    """A key that several nodes hold. `doubt` says why idle times do not show which copy was used last."""
 
     slot: int
     key: bytes
     copies: tuple[KeyVersion, ...]
     db: int = 0
+    doubt: str = ""
+
+    @property
+    def used_last(self) -> str | None:
+        """The node whose copy was used last, if that is known."""
+        if self.doubt or any(copy.idle_s is None for copy in self.copies):
+            return None
+        return min(self.copies, key=lambda copy: copy.idle_s or 0).node
 
     @property
     def same(self) -> bool:
@@ -148,10 +162,6 @@ class _Planner:
         self._snapshot = inspection.snapshot
         self._collisions = collisions
         self._wishes = wishes
-        self._choice = "--keep source | target"
-        if wishes.keep == "newer":  # a read, a restart and ctl's own comparison all reset OBJECT IDLETIME
-            self._wishes = replace(wishes, keep="")
-            self._choice = f"No server records which value is newer: {self._choice}"
         self._left: list[UnfixedProblem] = []
         self._forgotten = [dead_member(self._snapshot, name) for name in wishes.forget]
 
@@ -160,7 +170,7 @@ class _Planner:
         steps += [Leave(member.node_id, member.address) for member in self._forgotten]
         steps += self._introductions()
         steps += self._bumps()
-        settles = [*self._open(), *self._uncovered(), *self._foreign()]
+        settles = [*self._open(), *self._uncovered(), *self._foreign(), *self._hidden()]
         for member in self._snapshot.slot_owners:
             if not (member.reachable or member in self._forgotten) and member.node_id in owners(
                 self._snapshot
@@ -381,29 +391,54 @@ class _Planner:
                     )
         for collision in self._collisions:
             owner = self._inspection.owner(collision.slot)
-            if owner and collision.slot in groups.get(owner.node_id, ()) and not self._wishes.keep:
+            if owner and collision.slot in groups.get(owner.node_id, ()) and not self._is_decided(collision):
                 self._leave(
                     "foreign-keys",
                     f"key {collision.key!r} of slot {collision.slot} is on {self._holders(collision)}; both"
                     " copies stay unless they are identical",
-                    self._choice,
+                    self._choice(collision.doubt),
                     SlotSet([collision.slot]),
                 )
         return [self._settle(owner, sorted(slots), _FOREIGN_KEYS) for owner, slots in groups.items()]
+
+    def _hidden(self) -> list[AssignSlots]:
+        """Only the repair can find out which slots hidden keys are in, so it gets all that are closed."""
+        hiding = [m for m in self._snapshot.primaries if self._inspection.facts_of(m).hidden_keys]
+        if not hiding:
+            return []
+        if self._wishes.has_run:
+            text = f"{names(hiding, 'hides')} keys that their slot's owner has not taken"
+            self._leave("foreign-keys", text, f"If it has other values: {self._choice('')}")
+            return []
+        unsettled = SlotSet(open_anywhere(self._snapshot)) | self._inspection.contested
+        return [
+            AssignSlots(owner.node_id, slots, 0, self._wishes.keep, _HIDDEN_KEYS)
+            for owner in self._snapshot.slot_owners
+            if owner.reachable and hiding != [owner] and (slots := owner.line.slots - unsettled)
+        ]
+
+    def _is_decided(self, collision: DuplicateKey) -> bool:
+        """Whether --keep chooses a copy. Only the repair can read an idle time in a closed slot."""
+        if self._wishes.keep == "newer":
+            return not (collision.doubt or self._wishes.has_run)
+        return bool(self._wishes.keep)
+
+    def _choice(self, doubt: str) -> str:
+        if self._wishes.keep != "newer":
+            return "--keep source | target"
+        return f"ctl cannot tell which value is newer{doubt and f' ({doubt})'}: --keep source | target"
 
     def _collides(self, slot: int, owner: Member, code: str) -> bool:
         """Whether the slot has keys with two values, which need a decision. If so, records a
         `UnfixedProblem`.
         """
-        if self._wishes.keep:
-            return False
-        found = [c for c in self._collisions if c.slot == slot and not c.same]
+        found = [c for c in self._collisions if c.slot == slot and not (c.same or self._is_decided(c))]
         if found:
             self._leave(
                 code,
                 f"{count(len(found), 'key')} of slot {slot} {'is' if len(found) == 1 else 'are'} on"
                 f" {self._holders(found[0])} with different values",
-                f"{self._choice}, where target is {owner.name}",
+                f"{self._choice(found[0].doubt)}, where target is {owner.name}",
                 SlotSet([slot]),
             )
         return bool(found)
@@ -433,12 +468,13 @@ class _Planner:
                 "Slots with no known keys become writable. If their old owner returns, its keys in them"
                 " are unreachable, and redis-server and valkey-server delete them."
             )
-        if any(step.reason == _FOREIGN_KEYS for step in settles):
+        if any(step.reason in (_FOREIGN_KEYS, _HIDDEN_KEYS) for step in settles):
             yield (
                 "Keys that a slot's owner lacks are taken to be the only copy. If clients have deleted them"
                 " there, they come back."
             )
-        colliding_keys = sum(1 for each in self._collisions if not each.same)
+        colliding_keys = sum(1 for each in self._collisions if not each.same and self._is_decided(each))
+        colliding_keys += sum(self._inspection.facts_of(m).hidden_keys for m in self._snapshot.primaries)
         if colliding_keys and self._wishes.keep:
             yield (
                 f"{count(colliding_keys, 'key')} may have two values: the {_kept(self._wishes.keep)}"
@@ -452,7 +488,7 @@ class _Planner:
 
 
 def _kept(keep: Keep) -> str:
-    return "copy on the source node" if keep == "source" else "copy on the owner"
+    return {"source": "copy on the source node", "target": "copy on the owner"}.get(keep, "copy used last")
 
 
 def _title(steps: Sequence[Step]) -> str:

@@ -51,11 +51,15 @@ def _print_collision(console: Console, collision: DuplicateKey, snapshot: Cluste
 
 
 def _copy(copy: KeyVersion) -> str:
-    if copy.digest is None:
+    if copy.kind is None:
         return "not readable while the slot is closed there"
-    parts = [f"{copy.kind} of {memory(copy.size_bytes)}", f"digest {copy.digest}"]
+    parts = [copy.kind]
+    if copy.digest is not None:
+        parts = [f"{copy.kind} of {memory(copy.size_bytes)}", f"digest {copy.digest}"]
     if copy.ttl_ms is not None:
         parts.append(f"expires in {copy.ttl_ms / 1000:.0f} s")
+    if copy.idle_s is not None:
+        parts.append(f"last used {copy.idle_s} s ago")
     return ", ".join(parts)
 
 
@@ -94,7 +98,7 @@ def _collision(collision: DuplicateKey) -> dict[str, Json]:
                 "digest": copy.digest,
                 "bytes": copy.size_bytes,
                 "ttl_ms": copy.ttl_ms,
-                "idle_s": None,  # earlier releases have this field
+                "idle_s": copy.idle_s,
             }
             for copy in collision.copies
         ],
