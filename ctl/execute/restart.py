@@ -79,27 +79,28 @@ class RestartCommand:
 
     async def stop(self, member: Member) -> None:
         """Runs the command, which also starts the node again."""
-        self._run_before = await self._run_id(member)
+        self._run_before = await run_id_of(self._fleet, member)
         await run_command(self._command, member, self._timeout_s)
 
     async def start(self, member: Member) -> None:
         """Returns once a new process answers."""
         with trio.move_on_after(READY_TIMEOUT_S):
-            while await self._run_id(member) in ("", self._run_before):
+            while await run_id_of(self._fleet, member) in ("", self._run_before):
                 await trio.sleep(local.READY_EVERY_S)
             return
         raise CtlError(
             f"after the command no new process answers at {member.name}", "The command must restart $NODE."
         )
 
-    async def _run_id(self, member: Member) -> str:
-        """The run id of the process that answers, even if it is still loading; empty if none answers."""
-        assert member.address is not None, "it answered"
-        try:
-            reply = await self._fleet.call(member.address, "INFO", "server")
-        except (LinkError, ReplyError):
-            return ""
-        return parse_info(reply.decode()).get("run_id", "") if isinstance(reply, bytes) else ""
+
+async def run_id_of(fleet: Fleet, member: Member) -> str:
+    """The run id of the process that answers, even if it is still loading; empty if none answers."""
+    assert member.address is not None, "it answered"
+    try:
+        reply = await fleet.call(member.address, "INFO", "server")
+    except (LinkError, ReplyError):
+        return ""
+    return parse_info(reply.decode()).get("run_id", "") if isinstance(reply, bytes) else ""
 
 
 def local_node(cluster: LocalCluster, member: Member) -> LocalNode:

@@ -37,7 +37,7 @@ from ctl.execute.change import ChangeTarget
 from ctl.execute.fleet import Credentials, Fleet, primary_exception
 from ctl.execute.local.cluster import LocalCluster
 from ctl.execute.local.node_files import save_data
-from ctl.execute.restart import LocalRestarter, Restarter, StopStartCommands
+from ctl.execute.restart import LocalRestarter, Restarter, StopStartCommands, run_id_of
 from ctl.execute.rolling import RollingRestart, until_well
 from ctl.plan.steps import Note, OnEvent, StageDone, StageStarted, Waiting
 from ctl.sentinel.execute.convergence import wait_for_convergence
@@ -155,6 +155,8 @@ class DrillRunner:
         for view in (member.view for member in self._drill.saved_first if member.view):
             await self._stage(f"save {view.address}", save_data(self._fleet, view.address))
         await self._stage("clients write to all shards", self._warm_up())
+        if not (self._replacement or self._interrupted.is_set()):  # that one looks before each node
+            await self._require_health()
         if self._interrupted.is_set():
             raise KeyboardInterrupt
         self._fault_at_s = time.time()
@@ -195,6 +197,20 @@ class DrillRunner:
         with trio.move_on_after(self._opts.warm_up_s):
             await self._interrupted.wait()
 
+    async def _require_health(self) -> None:
+        """A node may have failed since the plan was made. Raises CtlError."""
+        try:
+            await self._until_well(self._opts.recover_timeout_s)
+        except CtlError as error:
+            raise CtlError(error.text, "No fault was injected.") from None
+
+    async def _require_stopped(self, victim: Member) -> None:
+        """Raises CtlError if the victim's process has survived the operator's command."""
+        assert victim.view is not None, "it answered"
+        with trio.move_on_after(self._opts.client_timeout_ms / 1000):
+            if await run_id_of(self._fleet, victim) == victim.view.info.get("run_id"):
+                raise CtlError(f"--fault-command did not stop {victim.name}", "It must stop $DRILL_NODE.")
+
     async def _break_it(self) -> None:
         """Injects the fault and waits for its duration."""
         drill = self._drill
@@ -206,6 +222,13 @@ class DrillRunner:
         end_s = self._records.reached_ms["fault"] / 1000 + drill.duration_s
         with trio.move_on_at(end_s):
             await self._interrupted.wait()
+        if (
+            drill.kind in ("kill", "restart-rolling")
+            and self._opts.commands[0]
+            and not self._interrupted.is_set()
+        ):
+            for victim in drill.victims:
+                await self._require_stopped(victim)
 
     async def _heal(self) -> None:
         if not self._drill.outline.is_rolling:

@@ -136,9 +136,7 @@ def _plan(
         victim = _one_primary(snapshot, named)
         title = f"kill {victim.name}, and start it again after {lasts_s:g} s"
         fears = _fears(snapshot, victim, by_sentinels=by_sentinels)
-        can_elect = by_sentinels or snapshot.is_majority(snapshot.identities - {victim.node_id})
-        is_replaced = can_elect and lasts_s >= TIMEOUTS * node_timeout_ms / 1000
-        saved = (victim,) if _returns_to_snapshot(snapshot, victim, is_replaced=is_replaced) else ()
+        saved = (victim,) if _returns_to_snapshot(snapshot, victim) else ()
         fears += tuple(
             f"{each.name} has no AOF, so it is saved first; later writes may be lost." for each in saved
         )
@@ -178,11 +176,11 @@ def _one_primary(snapshot: ClusterSnapshot, named: list[Member]) -> Member:
     return next((each for each in owners if snapshot.replicas_of(each.node_id)), owners[0])
 
 
-def _returns_to_snapshot(snapshot: ClusterSnapshot, victim: Member, *, is_replaced: bool) -> bool:
-    """Whether a kill would set the victim's shard back to its last snapshot."""
+def _returns_to_snapshot(snapshot: ClusterSnapshot, victim: Member) -> bool:
+    """Whether a kill can set the shard back to its last snapshot. A drill may end before the election."""
     if victim.view is None or not victim.view.key_count or victim.view.info.get("aof_enabled") == "1":
         return False
-    is_copied = not is_replaced and any(
+    is_copied = any(
         not replica.server.startswith("shoal") for replica in snapshot.replicas_of(victim.node_id)
     )
     return is_copied or bool(without_replica(snapshot, [victim]))

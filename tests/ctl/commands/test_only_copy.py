@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import signal
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
@@ -14,6 +16,7 @@ from ctl.execute.local import cluster as local
 from gossip.slots import key_slot
 from programs import program
 from small_clusters import SETSLOT, Create, half_move, send
+from verbs import begun
 from waiting import wait_until
 
 pytestmark = pytest.mark.extended
@@ -146,7 +149,7 @@ def test_a_move_deletes_no_keys_that_were_left_on_its_target(
     assert send(port, "GET a") == "kept"
 
 
-def test_idle_times_do_not_decide_between_two_values(
+def test_idle_times_that_are_not_recorded_do_not_decide(
     ctl: Any, create: Create, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     port = create(2, 0)
@@ -220,3 +223,55 @@ def test_the_replica_of_a_dead_target_is_not_removed(ctl: Any, create: Create) -
     wait_until(lambda: send(port + 2, "DBSIZE"), "it has the key")
     ctl("stop", str(port + 1), str(port + 2))
     assert "may have the only copy" in ctl("remove-node", str(port + 2), "--yes", status=1)
+
+
+def test_keys_that_redis_hides_are_not_removed_with_their_node(ctl: Any, create: Create) -> None:
+    port = create(2, 0, "--server", program("redis-8/redis-server"))
+    half_move(port + 1, port)
+    ctl("call", *SETSLOT.split(), "STABLE")
+    assert "fix`" in ctl("remove-node", str(port), "--yes", status=1)
+    ctl("fix", "--yes")
+    assert send(port + 1, "GET a") == "kept"
+    ctl("remove-node", str(port), "--dry-run")
+
+
+@pytest.mark.parametrize("group", ["cluster", "sentinel"])
+def test_a_crashed_redis_does_not_start_and_empty_its_replica(
+    ctl: Any, create: Create, watched: Any, free_run: Callable[[int], int], group: str
+) -> None:
+    server = f"--server={program('redis-server')}"
+    if group == "cluster":
+        port = create(2, 1, server)
+    else:
+        ctl, port = watched, free_run(3)
+        shape = f"--replicas 1 --sentinels 1 --quorum 1 --base-port {port} --sentinel-port {port + 2}"
+        ctl("create", server, *shape.split(), "--down-after=120000")
+    send(port, "SET a saved", "WAIT 1 0")
+    ctl("stop", str(port))
+    ctl("start")
+    send(port, "SET b unsaved", "WAIT 1 0")
+    os.kill(ctl.cluster.nodes[0].process.pid, signal.SIGKILL)
+    wait_until(lambda: not ctl.cluster.nodes[0].running, "it has ended")
+    said = ctl("start", status=None)
+    assert send(port + 1, "KEYS b") == ["b"]
+    assert "may have the only copy" in said
+
+
+def test_a_drill_that_ends_before_the_election_keeps_earlier_keys(ctl: Any, create: Create) -> None:
+    port = create(6, 1, "--server", program("redis-server"))
+    send(port, "SET b kept")
+    with begun(replace(ctl, group="drill"), "kill", str(port), *BRIEFLY) as drill:
+        wait_until(lambda: not ctl.cluster.nodes[0].running, "it is killed")
+        drill.terminate()
+        drill.communicate()
+    assert send(port, "GET b") == "kept"
+
+
+def test_a_drill_spares_a_primary_whose_replica_was_lost_during_the_question(
+    ctl: Any, create: Create, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    port = create(2, 1, "--node-option=save=")
+    monkeypatch.setattr("ctl.drill.commands.common.confirm", lambda *_, **__: ctl("stop", str(port + 1)))
+    said = replace(ctl, group="drill")("kill", "--duration=0.1", "--timeout=1", *BRIEFLY, status=1)
+    assert send(port, "KEYS a") == ["a"]
+    assert "No fault was injected" in said
