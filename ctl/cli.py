@@ -310,7 +310,7 @@ class RootGroup(click.Group):
         """redis-cli's `-h HOST` would print the help and exit with 0, as if the command had run."""
         verbs = {*self.commands, *CLUSTER_VERBS, *SENTINEL_VERBS, *DRILL_VERBS}
         for at, (option, value) in enumerate(pairwise(takewhile("--".__ne__, argv))):
-            asks_about_verb = value in verbs and at + 2 == len(argv)
+            asks_about_verb = verbs.issuperset(argv[at + 1 :])
             if option == "-h" and not (value.startswith("-") or asks_about_verb):
                 raise click.UsageError(
                     "-h takes no host: write --addr HOST:PORT, or put -- before it to pass it on"

@@ -57,7 +57,12 @@ def destroy(cluster: LocalCluster, timeout: float, *, yes: bool, as_json: bool) 
     run(lambda: local.require_ended(cluster, cluster.nodes))
     run(lambda: local.sweep(cluster))
     local.remove(cluster)
+    notes = local.kept_files(cluster, (node.port for node in cluster.nodes))
     if as_json:
-        say(json_output.text({"destroyed": [str(address) for address in cluster.addresses]}))
+        say(json_output.text({"destroyed": [str(address) for address in cluster.addresses], "notes": notes}))
+    elif notes:
+        removed = len(cluster.nodes) - len(notes)
+        for line in (f"{count} stopped, {removed} removed from {cluster.directory}", *notes):
+            say(line)
     else:
         say(f"{count} removed from {cluster.directory}")

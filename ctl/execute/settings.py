@@ -15,6 +15,7 @@ from node.resp.client import LinkError, ReplyError
 
 NODE_TIMEOUT_DEFAULT_MS = 15_000
 CONFIG = ("CONFIG",)
+_NOT_IDEMPOTENT = ("requirepass", "tls-", "port", "bind")
 _NUMERIC = ("acllog-max-len", "lfu-decay-time", "tcp-keepalive")
 
 
@@ -48,7 +49,12 @@ async def require_accepted(fleet: Fleet, snapshot: ClusterSnapshot, values: Mapp
 
     CONFIG SET checks its pairs in order before it applies any, and names the first bad one. So a bad pair at
     the end makes it a mere check. Servers before Redis 7 take only one pair, and stay unchecked.
+
+    After a refusal, Redis 8 applies the old values again. So directives for which that has an effect are left
+    out: requirepass would replace all passwords of the default user.
     """
+    if any(member.server.startswith("redis") for member in snapshot.members):
+        values = {name: value for name, value in values.items() if not name.startswith(_NOT_IDEMPOTENT)}
     for last in [name for name in _NUMERIC if name not in values][:1]:
         command = ["CONFIG", "SET", *chain.from_iterable(values.items()), last, "dry-run"]
         for answer in await call_each(fleet, [view.address for view in snapshot.views], command):

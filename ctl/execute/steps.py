@@ -11,7 +11,7 @@ from ctl.execute.context import ChangeContext, addresses
 from ctl.execute.durable import directives_for, write_alone
 from ctl.execute.gather import gather_only, refused, view_of
 from ctl.execute.local import membership as local_growth
-from ctl.execute.local.cluster import LocalCluster, wait_ready
+from ctl.execute.local.cluster import LocalCluster, kept_files, wait_ready
 from ctl.execute.local.ports import require_free
 from ctl.execute.local.reservations import reserved_ports
 from ctl.execute.local.save_state import keeping_edits, save_state
@@ -140,6 +140,8 @@ async def _start(context: ChangeContext, step: Start) -> None:
 async def _stop(context: ChangeContext, step: Stop) -> None:
     if step.remove:
         require_outsider(await context.look(), step.address)
+        for note in kept_files(_local(context), [step.address.port]):
+            context.note(note)
     context.local = await local_growth.end_node(_local(context), step.address.port, remove=step.remove)
 
 

@@ -6,7 +6,6 @@ else has heard of. Then the new owner gets the slot, and nodes are killed and st
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 
@@ -29,11 +28,6 @@ CONFIG = {
     "cluster-replica-no-failover": "yes",  # a restart may take longer than the node timeout
 }
 eventually = partial(wait_until, not_yet=(redis.RedisError, Error))
-
-
-def problems(ctl: Callable[..., str], address: str) -> list[str]:
-    findings = json.loads(ctl("check", address, "--json", status=1))["findings"]
-    return [each["code"] for each in findings if each["severity"] != "info"]
 
 
 class Shards:
@@ -133,7 +127,7 @@ def test_the_new_owner_insists_after_a_restart(shards: Shards, who: str, ctl: Ca
     shards.restart(killed)
     shards.wait_for_owner(shards.b)
     assert shards.found() == dict.fromkeys(KEYS, "old")
-    assert problems(ctl, shards.a.address) == ["no-failover"]
+    assert "no problems found" in ctl("check", shards.a.address)
 
 
 def test_the_successor_of_the_new_owner_keeps_its_claim(shards: Shards) -> None:
@@ -161,7 +155,7 @@ def test_a_slot_that_moved_at_one_go_stays_with_what_was_written_since(
     address = shards.a.address
     assert f"{address} holds {len(KEYS)} keys in 1 slot" in ctl("check", address, status=1)
     ctl("fix", "--addr", address, "--yes", "--keep", "target")
-    assert problems(ctl, address) == ["no-failover"]
+    assert "no problems found" in ctl("check", address)
     assert shards.found() == expected
 
 
@@ -179,7 +173,7 @@ def test_keys_that_a_claim_left_behind_are_found_and_brought_back(
     shards.cluster.settle()
     assert f"holds {len(KEYS)} keys" in ctl("check", address, status=1)
     ctl("fix", "--addr", address, "--yes")
-    assert problems(ctl, address) == ["no-failover"]
+    assert "no problems found" in ctl("check", address)
     assert shards.found() == dict.fromkeys(KEYS, "old")
 
 
@@ -190,7 +184,7 @@ def test_a_successor_takes_an_imported_slot_whose_keys_it_has(
     shards.wait_for_link(shards.b)
     shards.wait_for_owner(shards.of_b)
     assert shards.found() == dict.fromkeys(KEYS, "old")
-    assert problems(ctl, shards.a.address) == ["no-failover"]
+    assert "no problems found" in ctl("check", shards.a.address)
 
 
 def test_a_replaced_primary_that_keeps_a_slot_becomes_a_shard_of_its_own(

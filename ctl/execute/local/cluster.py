@@ -638,6 +638,12 @@ async def sweep(cluster: LocalCluster) -> None:
     shutil.rmtree(directory, ignore_errors=True)
 
 
+def kept_files(cluster: LocalCluster, ports: Iterable[int]) -> list[str]:
+    """Sentences about the files that the removal of these nodes leaves."""
+    links = filter(Path.is_symlink, (cluster.directory / str(port) for port in ports))
+    return [f"{link} is a symbolic link, so the files in {link.readlink()} stay." for link in links]
+
+
 def remove(cluster: LocalCluster) -> None:
     """Removes the files that `prepare` created, and all in the nodes' directories. Raises CtlError."""
     try:

@@ -15,7 +15,13 @@ from ctl.render.console import say
 from ctl.render.progress import progress_with_notes
 from ctl.sentinel.commands.common import SentinelTarget, sentinel_target, watch_options
 from ctl.sentinel.commands.status import look
-from ctl.sentinel.execute.membership import setting_risks, start_one_more, take_in, until_joined
+from ctl.sentinel.execute.membership import (
+    setting_risks,
+    share_sentinel_users,
+    start_one_more,
+    take_in,
+    until_joined,
+)
 from ctl.sentinel.plan.membership import AlreadyMemberError
 from ctl.sentinel.render import show
 from ctl.sentinel.snapshot import SentinelSnapshot
@@ -75,5 +81,7 @@ async def _add(
             await take_in(party, before, where, on_event, is_sentinel=is_sentinel)
             for risk in () if is_sentinel else await setting_risks(party.servers, before, where):
                 on_event(Note(risk))
+        if is_sentinel:
+            await share_sentinel_users(party.sentinels, before, where)
         snapshot = await until_joined(party, before, on_event, is_sentinel=is_sentinel, timeout_s=timeout_s)
         return where, snapshot

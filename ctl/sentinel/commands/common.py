@@ -85,7 +85,7 @@ def as_sentinel_options(options: dict[str, Any]) -> dict[str, Any]:
     otherwise the sentinels' environment variables and defaults apply.
     """
 
-    addr = options["addr"] if is_typed("addr") else addresses(os.environ.get(ADDRESS_VARIABLE, ""))
+    addr = options["addr"] if is_typed("addr") else addresses(os.environ.get(ADDRESS_VARIABLE) or ())
     directory = os.environ.get(DIRECTORY_VARIABLE) or DEFAULT_DIRECTORY
     path = options["directory"] if is_typed("directory") else Path(directory)
     return {

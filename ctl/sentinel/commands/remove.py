@@ -11,7 +11,8 @@ from ctl.commands.addresses import node_name
 from ctl.commands.common import Verb, confirm, json_option, run, yes_option
 from ctl.errors import CtlError
 from ctl.execute.gather import require_own_addresses
-from ctl.plan.steps import OnEvent
+from ctl.execute.local.cluster import kept_files
+from ctl.plan.steps import Note, OnEvent
 from ctl.render.progress import progress
 from ctl.sentinel.commands.common import SentinelTarget, sentinel_target, watch_options
 from ctl.sentinel.commands.status import look
@@ -56,8 +57,9 @@ def command(node: str, timeout: float, yes: bool, as_json: bool, **options: Any)
 async def _remove(
     target: SentinelTarget, before: SentinelSnapshot, leaver: Removal, on_event: OnEvent, timeout_s: float
 ) -> SentinelSnapshot:
-    if target.local is not None:
-        await end_local(target.local, leaver)
+    if target.local is not None and await end_local(target.local, leaver):
+        for note in kept_files(target.local, [leaver.address.port]):
+            on_event(Note(note))
     staying = tuple(view.address for view in before.sentinels if view.address != leaver.address)
     async with replace(target.watch, sentinels=staying).party() as party:
         await forget(party, before, leaver, on_event, timeout_s=timeout_s)

@@ -65,17 +65,7 @@ class SentinelDeployment(Deployment):
         if node not in self._sentinels:
             await super().save(node)
             return
-        try:
-            users, settings = await self._party.sentinels.pipeline(
-                node, [("ACL", "SAVE"), self.rewrite_command(node)]
-            )
-        except LinkError as error:
-            raise UnreachableError(str(error)) from error
-        if isinstance(users, ReplyError) and NO_ACL_FILE in users.text:
-            users = None  # its users are in its configuration file
-        for reply in (users, settings):
-            if isinstance(reply, ReplyError):
-                raise refused(node, "to save its users and settings", reply)
+        await save_sentinel(self._party.sentinels, node)
 
     def lockable(self, snapshot: ClusterSnapshot) -> tuple[Address, ...]:
         """Includes the replicas, since one of them may become the primary."""
@@ -157,3 +147,16 @@ class SentinelDeployment(Deployment):
                 match[1]: match[2] for match in map(_NAMED.search, text_of(reply).splitlines()) if match
             }
         return found
+
+
+async def save_sentinel(fleet: Fleet, node: Address) -> None:
+    """Makes a sentinel save its users and settings. Raises CtlError."""
+    try:
+        users, settings = await fleet.pipeline(node, [("ACL", "SAVE"), ("SENTINEL", "FLUSHCONFIG")])
+    except LinkError as error:
+        raise UnreachableError(str(error)) from error
+    if isinstance(users, ReplyError) and NO_ACL_FILE in users.text:
+        users = None  # its users are in its configuration file
+    for reply in (users, settings):
+        if isinstance(reply, ReplyError):
+            raise refused(node, "to save its users and settings", reply)

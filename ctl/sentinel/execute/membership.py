@@ -17,6 +17,7 @@ from ctl.inspection import parse_config
 from ctl.plan.copy_users import Settings, other_settings
 from ctl.plan.steps import Note, OnEvent, StageDone, StageStarted, Waiting
 from ctl.sentinel.execute.convergence import wait_for_convergence
+from ctl.sentinel.execute.deployment import save_sentinel
 from ctl.sentinel.execute.gather import NOT_ONE, SentinelConnections, ask_sentinel, reason_of
 from ctl.sentinel.plan.membership import AlreadyMemberError, Removal, require_unused
 from ctl.sentinel.snapshot import SentinelSnapshot
@@ -130,6 +131,13 @@ async def _share_users(fleet: Fleet, snapshot: SentinelSnapshot, address: Addres
     servers = [member.view.address for member in snapshot.servers.members if member.view]
     users = await shared_users(fleet, servers)
     await give_users(fleet, address, server_name(parse_info(await _info(fleet, address))), users)
+
+
+async def share_sentinel_users(fleet: Fleet, snapshot: SentinelSnapshot, address: Address) -> None:
+    """Gives a new sentinel the users that are identical on the others. Raises CtlError."""
+    users = await shared_users(fleet, (view.address for view in snapshot.sentinels))
+    if await give_users(fleet, address, server_name(parse_info(await _info(fleet, address))), users):
+        await save_sentinel(fleet, address)
 
 
 async def setting_risks(fleet: Fleet, snapshot: SentinelSnapshot, address: Address) -> list[str]:

@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import shutil
+from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
+from click.testing import CliRunner
+from redis import Redis
 
+from ctl.cli import cli
 from ctl.execute.local import cluster as local
 from programs import program
 from small_clusters import Create, half_move, send
@@ -93,7 +97,8 @@ def test_a_takeover_names_the_shard_that_is_still_down(
 ) -> None:
     monkeypatch.setattr("ctl.execute.failover.OTHER_SHARDS_S", 0.1)
     port = create(6, 1, "--node-option=cluster-replica-no-failover=yes")
-    assert "no-failover" in [each["code"] for each in ctl.json("check", status=1)["findings"]]
+    findings = ctl.json("check", status=None)["findings"]
+    assert ("no-failover", "info") in [(each["code"], each["severity"]) for each in findings]
     ctl("stop", *map(str, range(port, port + 3)))
     ctl("call", "CONFIG", "SET", "cluster-node-timeout", "1000", status=1)
     wait_until(
@@ -136,3 +141,45 @@ def test_a_takeover_overrides_no_voters_that_are_back(
 
     monkeypatch.setattr("ctl.commands.failover.confirm", hesitate)
     assert "is back" in ctl("failover", str(port + 1), "--takeover", status=1)
+
+
+def test_a_dry_run_leaves_the_passwords_of_redis_8_alone(ctl: Any, create: Create) -> None:
+    port = create(1, 0, "--server", program("redis-8/redis-server"))
+    with Redis(port=port) as client:
+        client.execute_command("ACL SETUSER default >secret")
+        before = client.acl_list()
+        ctl("set-config", "requirepass", "other", "--password=secret", "--dry-run")
+        ctl("set-config", "requirepass", "other", "maxmemory", "much", "--password=secret", "--yes", status=1)
+        assert client.acl_list() == before
+
+
+def test_linked_directories_do_not_pass_for_removed(ctl: Any, create: Create, tmp_path: Path) -> None:
+    port = create(2, 1)
+    for name in map(str, (port, port + 1)):
+        (ctl.directory / name).symlink_to((ctl.directory / name).rename(tmp_path / name))
+    assert "symbolic link" in " ".join(ctl("remove-node", str(port + 1), "--yes").split())
+    [note] = ctl.json("destroy", "--yes")["notes"]
+    assert str(tmp_path / str(port)) in note
+
+
+@pytest.mark.parametrize("kind", ["kill --duration=0.1", "restart-rolling"])
+def test_a_drill_fails_if_its_command_has_stopped_nothing(ctl: Any, create: Create, kind: str) -> None:
+    create(1, 0)
+    line = f"{kind} --fault-command=true --heal-command=true --warm-up=0 --keys=1 --client-timeout-ms=30000"
+    assert "did not stop" in replace(ctl, group="drill")(*line.split(), "--yes", status=1)
+
+
+def test_help_may_be_asked_for_before_a_verb() -> None:
+    assert CliRunner().invoke(cli, ["-h", "cluster", "fix"]).exit_code == 0
+
+
+def test_a_new_sentinel_gets_the_users_of_the_others(watched: Any, free_run: Callable[[int], int]) -> None:
+    port = free_run(4)
+    shape = f"--replicas 1 --sentinels 1 --quorum 1 --base-port {port} --sentinel-port {port + 2}"
+    watched("create", *shape.split(), "--down-after=120000")
+    send(port + 2, "ACL SETUSER app on >secret +@all")
+    watched("add", "--sentinel")
+    added = watched.cluster.sentinels[-1]
+    assert "app" in send(added.port, "ACL USERS")
+    assert "user app" in watched.cluster.conf_path(added).read_text()
+    assert "PONG" in CliRunner().invoke(cli, ["shell", "--sentinel", "PING"], env=watched.environment).output
