@@ -12,6 +12,7 @@ from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.membership import common_directives, copy_users, end_node, next_port, pattern
 from ctl.execute.local.node_conf import MonitorConfig, quoted, render_sentinel, render_server
 from ctl.execute.local.save_state import save_state
+from ctl.execute.settings import CONFIG, settings_of
 from ctl.execute.users import give_users, save, shared_users
 from ctl.inspection import parse_config
 from ctl.plan.copy_users import Settings, other_settings
@@ -87,8 +88,8 @@ async def take_in(
         fleet = party.servers
         require_unused(snapshot, address, await _info(fleet, address))
         primary = watching.primary
-        password = party.watch.server_credentials.password
-        commands = [("CONFIG", "SET", "masterauth", password)] if password else []
+        login = await _replication_login(fleet, snapshot)
+        commands = [("CONFIG", "SET", name, value) for name, value in login.items()]
         commands.append(("REPLICAOF", primary.host, str(primary.port)))
     for command in commands:
         try:
@@ -109,6 +110,18 @@ async def take_in(
             await save(fleet, address)
         except CtlError as error:
             on_event(Note(f"{address} has its role and users only until it restarts: {error.text}."))
+
+
+async def _replication_login(fleet: Fleet, snapshot: SentinelSnapshot) -> dict[str, str]:
+    """The directives with which the servers log in to their primary; else ctl's login. Raises CtlError."""
+    own = fleet.credentials
+    if not own.password:
+        return {}
+    views = sorted(snapshot.servers.views, key=lambda view: view.info.get("master_link_status") != "up")
+    for login in (await settings_of(fleet, views, ("masteruser", "masterauth"), CONFIG)).values():
+        if login.get("masterauth"):
+            return login
+    return {"masteruser": own.user or "", "masterauth": own.password}
 
 
 async def _already_monitoring(

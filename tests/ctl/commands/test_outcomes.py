@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 from click.testing import CliRunner
-from redis import Redis
+from redis import Redis, RedisError
 
 from ctl.cli import cli
 from ctl.execute.local import cluster as local
@@ -183,3 +183,23 @@ def test_a_new_sentinel_gets_the_users_of_the_others(watched: Any, free_run: Cal
     assert "app" in send(added.port, "ACL USERS")
     assert "user app" in watched.cluster.conf_path(added).read_text()
     assert "PONG" in CliRunner().invoke(cli, ["shell", "--sentinel", "PING"], env=watched.environment).output
+
+
+def test_a_new_replica_of_sentinels_logs_in_as_the_others_do(
+    watched: Any, free_run: Callable[[int], int], tmp_path: Path
+) -> None:
+    port, login = free_run(4), {"masteruser": "copier", "masterauth": "other"}
+    shape = f"--replicas 1 --sentinels 1 --quorum 1 --base-port {port} --sentinel-port {port + 2}"
+    watched("create", *shape.split(), "--down-after=120000", "--password=secret")
+    for server in (port, port + 1):
+        with Redis(port=server, password="secret") as client:
+            client.execute_command("ACL SETUSER copier on >other +@all")
+            client.execute_command("CONFIG SET masteruser copier masterauth other")
+    options = f"--port {port + 3} --bind 127.0.0.1 --dir {tmp_path} --requirepass secret --masteruser copier"
+    with (
+        begun(replace(watched, group="node"), "start", *options.split()),
+        Redis(port=port + 3, password="secret", decode_responses=True) as spare,
+    ):
+        wait_until(spare.ping, "it has started", not_yet=(RedisError,))
+        watched("add", f"127.0.0.1:{port + 3}", "--yes", "--timeout=0.1", status=None)
+        assert spare.config_get(*login) == login
