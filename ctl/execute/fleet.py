@@ -145,6 +145,13 @@ class Fleet:
         self._credentials, self._former = replace(self._credentials, password=password), former
         await self.disconnect()
 
+    def fall_back_to(self, former: str) -> bool:
+        """Sets the fallback of `log_in`, unless there is one. Returns whether it did."""
+        if self._former is not None or former == self._credentials.password:
+            return False
+        self._former = former
+        return True
+
     async def disconnect(self, node: Address | None = None) -> None:
         """Closes the connections to `node`, or to all nodes; the next command reconnects."""
         for client in [client for where, client in self._clients.items() if node in (where[0], None)]:

@@ -151,7 +151,7 @@ class PasswordRotator:
         if password is not None:
             await context.log_in(step.user, password, step.among)
         if found.missing:
-            return found
+            return await self._round(wanted) if self._recall_old(found) else found
         for address, holding in found.nodes:
             if holding.own_user == step.user and hash_of(holding.own) not in wanted:
                 await self._change(address, [(*holding.set_own, self._needed(password))])
@@ -159,6 +159,15 @@ class PasswordRotator:
             return found
         unready = await context.deployment.renew_logins(snapshot, step.user, wanted, password)
         return replace(found, unready=unready)
+
+    def _recall_old(self, found: RoundResult) -> bool:
+        """Lets a ctl that resumes log in to nodes that have missed the new password. True the first time."""
+        old = self._readable(self._old, found)
+        return old is not None and any(
+            fleet.fall_back_to(old)
+            for kind, fleet in self._context.deployment.fleets.items()
+            if kind in self._step.among and (fleet.credentials.user or DEFAULT) == self._step.user
+        )
 
     async def _mark(self, node: Address) -> None:
         """Records a client id: clients that connect later get a greater id and may know the new password."""

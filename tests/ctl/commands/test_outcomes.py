@@ -9,11 +9,17 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import trio
 from click.testing import CliRunner
 from redis import Redis, RedisError
 
 from ctl.cli import cli
+from ctl.dashboard.commands.key_routes import KeyRoutes
+from ctl.errors import CtlError
+from ctl.execute.fleet import Credentials, Fleet
+from ctl.execute.gather import gather
 from ctl.execute.local import cluster as local
+from ctl.snapshot import Address, ClusterSnapshot
 from programs import program
 from small_clusters import Create, half_move, send
 from verbs import begun
@@ -203,3 +209,32 @@ def test_a_new_replica_of_sentinels_logs_in_as_the_others_do(
         wait_until(spare.ping, "it has started", not_yet=(RedisError,))
         watched("add", f"127.0.0.1:{port + 3}", "--yes", "--timeout=0.1", status=None)
         assert spare.config_get(*login) == login
+
+
+def test_a_resumed_rotation_reaches_a_node_that_has_missed_the_new_password(ctl: Any, create: Create) -> None:
+    port = create(2, 1, "--node-option=requirepass=old")
+    ctl("stop", str(port + 1))
+    ctl("rotate-password", "--quiet-for=0", "--wait=0", "--yes", status=1, SHOAL_NEW_PASSWORD="new")
+    local.launch(ctl.cluster, ctl.cluster.nodes[1:])
+
+    def has_new_password() -> bool:
+        ctl("resume", status=None)
+        with Redis(port=port + 1, password="new", retry=None) as client:
+            return bool(client.ping())
+
+    wait_until(has_new_password, not_yet=(RedisError,))
+
+
+def test_the_dashboard_edits_only_the_cluster_of_its_plan(ctl: Any, create: Create) -> None:
+    async def look(port: int) -> ClusterSnapshot:
+        async with Fleet(Credentials()) as fleet:
+            return await gather(fleet, [Address("127.0.0.1", port)])
+
+    polled = [trio.run(look, create(1, 0))]
+    routes = KeyRoutes(lambda: Fleet(Credentials()), lambda: polled[-1])
+    trio.run(routes.answer, "plan", {"key": "a", "type": "string", "action": "delete"})
+    ctl("destroy", "--yes")
+    polled.append(trio.run(look, port := create(1, 0)))
+    with pytest.raises(CtlError, match="another cluster"):
+        trio.run(routes.answer, "run", {"number": "1"})
+    assert send(port, "GET a") == "kept"
