@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
+from dataclasses import replace
 
 import trio
 
@@ -35,6 +36,7 @@ from ctl.plan.change import (
     Move,
     Pause,
     Restart,
+    Roster,
     SetVoters,
     Start,
     Step,
@@ -46,7 +48,7 @@ from ctl.plan.durable import CONFIRMED, POLICY
 from ctl.plan.failover import find_one
 from ctl.plan.membership import plan_attach, plan_join, plan_leave
 from ctl.plan.only_copy import require_other_copy, require_outsider
-from ctl.plan.passwords import AddPassword, AwaitLogins, DropPasswords
+from ctl.plan.passwords import SENTINELS, AddPassword, AwaitLogins, DropPasswords, is_among
 from ctl.plan.records import lacking_records
 from ctl.plan.repairs import AssignSlots, BumpEpoch, Meet
 from ctl.plan.steps import Event, Plan, Waiting
@@ -79,7 +81,7 @@ async def do(context: ChangeContext, step: Step) -> None:
         case SetVoters():
             await _set_voters(context, step)
         case Configure():
-            await _configure(context, step, dict.fromkeys(step.before, step.values))
+            await _configure(context, step, backward=False)
         case TrialStart():
             await run_trial(context, step)
         case Restart():
@@ -103,7 +105,7 @@ async def do(context: ChangeContext, step: Step) -> None:
 async def undo(context: ChangeContext, step: Step, undone: Step) -> None:
     """Runs `undone`, the inverse of `step` from `ctl.plan.change.undo_of`. Raises CtlError."""
     if isinstance(step, Configure):
-        await _configure(context, step, step.before)
+        await _configure(context, step, backward=True)
     elif isinstance(step, AddPassword):
         await PasswordRotator(context, step).take_back_add()
     elif isinstance(step, DropPasswords):
@@ -345,11 +347,21 @@ async def _await_missing_records(context: ChangeContext, snapshot: ClusterSnapsh
         await await_records(context.fleet, addresses(snapshot), context.say, timeout_s=context.timeout_s)
 
 
-async def _configure(
-    context: ChangeContext, step: Configure, wanted: Mapping[str, Mapping[str, str]]
-) -> None:
+def _with_newcomers(step: Configure, roster: Roster, snapshot: ClusterSnapshot) -> Configure:
+    """Treats the nodes that have joined since the plan was made like the others of their kind."""
+    sentinels = {member.node_id for member in snapshot.members if is_among(member, (SENTINELS,))}
+    before = dict(step.before)
+    for new in (member.node_id for member in snapshot.members if roster.seat(member.node_id) is None):
+        if kin := [node for node in step.before if (node in sentinels) == (new in sentinels)]:
+            before[new] = step.before[kin[0]]
+    return replace(step, before=before)
+
+
+async def _configure(context: ChangeContext, step: Configure, *, backward: bool) -> None:
     """Configures all nodes or none: if one refuses, the earlier ones get their old values back."""
     snapshot = await context.look()
+    step = _with_newcomers(step, context.roster, snapshot)
+    wanted = step.before if backward else dict.fromkeys(step.before, step.values)
     nodes = [member for member in snapshot.members if member.node_id in wanted]
     if silent := [member.name for member in nodes if not member.reachable]:
         raise UnreachableError(f"{listed(silent, 'does')} not answer")
@@ -373,7 +385,7 @@ async def _configure(
     if context.local is not None and context.local.credentials.tls is not None:
         renamed: dict[str, str] = {}
         for node, values in wanted.items():
-            former = step.values if wanted is step.before else step.before[node]
+            former = step.values if backward else step.before[node]
             renamed |= {former[name]: value for name, value in values.items() if name.startswith("tls-")}
         context.local = local_growth.with_files(context.local, renamed)
 

@@ -128,3 +128,11 @@ def test_resume_takes_no_replica_from_a_dead_primary(ctl: Any, create: Create) -
     ctl("stop", str(port + 2))
     assert "may have the only copy" in ctl("resume", status=1)
     assert send(port + 3, "DBSIZE") == 1
+
+
+def test_a_node_that_has_joined_since_the_plan_gets_its_settings_too(ctl: Any, create: Create) -> None:
+    """A rotation of certificates pauses between such steps, and would lock the node out."""
+    port = create(1, 0)
+    killed(ctl, "set-config maxmemory-samples 7", "begin 0", after="add-node --replica")
+    ctl("resume")
+    assert send(port + 1, "CONFIG GET maxmemory-samples") == ["maxmemory-samples", "7"]
