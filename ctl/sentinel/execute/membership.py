@@ -12,11 +12,13 @@ from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.membership import common_directives, copy_users, end_node, next_port, pattern
 from ctl.execute.local.node_conf import MonitorConfig, quoted, render_sentinel, render_server
 from ctl.execute.local.save_state import save_state
+from ctl.execute.settings import CONFIG, settings_of
 from ctl.execute.users import give_users, save, shared_users
 from ctl.inspection import parse_config
 from ctl.plan.copy_users import Settings, other_settings
 from ctl.plan.steps import Note, OnEvent, StageDone, StageStarted, Waiting
 from ctl.sentinel.execute.convergence import wait_for_convergence
+from ctl.sentinel.execute.deployment import save_sentinel
 from ctl.sentinel.execute.gather import NOT_ONE, SentinelConnections, ask_sentinel, reason_of
 from ctl.sentinel.plan.membership import AlreadyMemberError, Removal, require_unused
 from ctl.sentinel.snapshot import SentinelSnapshot
@@ -86,8 +88,8 @@ async def take_in(
         fleet = party.servers
         require_unused(snapshot, address, await _info(fleet, address))
         primary = watching.primary
-        password = party.watch.server_credentials.password
-        commands = [("CONFIG", "SET", "masterauth", password)] if password else []
+        login = await _replication_login(fleet, snapshot)
+        commands = [("CONFIG", "SET", name, value) for name, value in login.items()]
         commands.append(("REPLICAOF", primary.host, str(primary.port)))
     for command in commands:
         try:
@@ -110,6 +112,18 @@ async def take_in(
             on_event(Note(f"{address} has its role and users only until it restarts: {error.text}."))
 
 
+async def _replication_login(fleet: Fleet, snapshot: SentinelSnapshot) -> dict[str, str]:
+    """The directives with which the servers log in to their primary; else ctl's login. Raises CtlError."""
+    own = fleet.credentials
+    if not own.password:
+        return {}
+    views = sorted(snapshot.servers.views, key=lambda view: view.info.get("master_link_status") != "up")
+    for login in (await settings_of(fleet, views, ("masteruser", "masterauth"), CONFIG)).values():
+        if login.get("masterauth"):
+            return login
+    return {"masteruser": own.user or "", "masterauth": own.password}
+
+
 async def _already_monitoring(
     party: SentinelConnections, snapshot: SentinelSnapshot, address: Address
 ) -> CtlError:
@@ -130,6 +144,13 @@ async def _share_users(fleet: Fleet, snapshot: SentinelSnapshot, address: Addres
     servers = [member.view.address for member in snapshot.servers.members if member.view]
     users = await shared_users(fleet, servers)
     await give_users(fleet, address, server_name(parse_info(await _info(fleet, address))), users)
+
+
+async def share_sentinel_users(fleet: Fleet, snapshot: SentinelSnapshot, address: Address) -> None:
+    """Gives a new sentinel the users that are identical on the others. Raises CtlError."""
+    users = await shared_users(fleet, (view.address for view in snapshot.sentinels))
+    if await give_users(fleet, address, server_name(parse_info(await _info(fleet, address))), users):
+        await save_sentinel(fleet, address)
 
 
 async def setting_risks(fleet: Fleet, snapshot: SentinelSnapshot, address: Address) -> list[str]:
