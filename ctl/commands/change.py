@@ -30,9 +30,10 @@ from ctl.execute.fix import apply_repairs
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather, require_own_addresses
 from ctl.execute.journal import at_work, unfinished
-from ctl.execute.only_copy import require_clear_targets, require_other_copies
+from ctl.execute.only_copy import require_other_copies
 from ctl.execute.slots.capacity import find_shortages
 from ctl.execute.slots.estimate import costs_of
+from ctl.execute.slots.targets import require_clear_targets
 from ctl.plan.capacity import may_evict, require_no_shortages
 from ctl.plan.change import Change, Move, Roster, Step
 from ctl.plan.change_file import to_json

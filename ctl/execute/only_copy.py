@@ -7,8 +7,8 @@ from dataclasses import replace
 
 from ctl.execute.fleet import Fleet
 from ctl.execute.hidden_keys import count_hidden
-from ctl.execute.inspection import count_keys_in, inspection_of
-from ctl.plan.change import Move, Step
+from ctl.execute.inspection import inspection_of
+from ctl.plan.change import Step
 from ctl.plan.findings.slots import AWAIT_HANDOVER, strays
 from ctl.plan.only_copy import FIX_FIRST, given_up, only_copy, require_not_ahead, require_other_copy
 from ctl.snapshot import ClusterSnapshot
@@ -31,20 +31,3 @@ async def require_other_copies(fleet: Fleet, snapshot: ClusterSnapshot, steps: S
     for member in members:
         if member.is_primary and member.view and (keys := await count_hidden(fleet, member.view)):
             raise only_copy(member, f"{count(keys, 'key')} in other nodes' slots", FIX_FIRST)
-
-
-async def require_clear_targets(fleet: Fleet, snapshot: ClusterSnapshot, moves: Sequence[Move]) -> None:
-    """Raises PlanError if a target has keys in the slots of an atomic move.
-
-    Redis would delete them, and Valkey crashes. Shoal refuses by itself, unless it knows them to be stale.
-    """
-    for move in moves:
-        target = snapshot.member(move.target)
-        if target and target.view and target.view.key_count and not target.server.startswith("shoal"):
-            counts = await count_keys_in(fleet, target.view.address, move.slots - target.line.slots)
-            if keys := sum((counts or {}).values()):
-                raise only_copy(target, f"{count(keys, 'key')} in the slots to move", FIX_FIRST)
-            if keys := await count_hidden(fleet, target.view):
-                raise only_copy(
-                    target, f"{count(keys, 'key')} in other nodes' slots", "--no-atomic keeps them."
-                )

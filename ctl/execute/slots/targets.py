@@ -1,0 +1,30 @@
+"""Checks that an atomic move destroys no keys on its target."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from ctl.execute.fleet import Fleet
+from ctl.execute.hidden_keys import count_hidden
+from ctl.execute.slots.estimate import count_keys
+from ctl.plan.change import Move
+from ctl.plan.only_copy import FIX_FIRST, only_copy
+from ctl.snapshot import ClusterSnapshot
+from ctl.text import count
+
+
+async def require_clear_targets(fleet: Fleet, snapshot: ClusterSnapshot, moves: Sequence[Move]) -> None:
+    """Raises PlanError if a target has keys in the slots of an atomic move.
+
+    Redis would delete them, and Valkey crashes. Shoal refuses by itself, unless it knows them to be stale.
+    """
+    for move in moves:
+        target = snapshot.member(move.target)
+        if target and target.view and target.view.key_count and not target.server.startswith("shoal"):
+            counts = await count_keys(fleet, target.view.address, move.slots - target.line.slots)
+            if keys := sum(counts.values()):
+                raise only_copy(target, f"{count(keys, 'key')} in the slots to move", FIX_FIRST)
+            if keys := await count_hidden(fleet, target.view):
+                raise only_copy(
+                    target, f"{count(keys, 'key')} in other nodes' slots", "--no-atomic keeps them."
+                )
