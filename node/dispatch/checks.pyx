@@ -442,4 +442,4 @@ cdef int _reject_with(Call call, bytes error) except -1:
 
 
 cdef bint _is_restore(Call call) except -1:
-    return call.client.is_connected and not call.from_primary and call.command.name in (b"restore", b"restore-asking")
+    return call.client.is_connected and not call.from_primary and call.command.name in (b"RESTORE", b"RESTORE-ASKING")

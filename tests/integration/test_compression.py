@@ -14,6 +14,7 @@ import redis
 from redis.crc import key_slot
 
 from json_documents import document
+from node.formats.rdb.value import dump_payload
 from shoal.testing import Error, Node
 from waiting import wait_until
 
@@ -222,6 +223,23 @@ def test_restore_compresses_a_long_string_at_once_under_lru() -> None:
         (client := connect(node)).set("page", page := document(0) * 60)
         _, size = client.pipeline().restore("copy", 0, client.dump("page")).memory_usage("copy").execute()
         assert size < len(page) / 2
+
+
+def test_restores_wait_for_a_better_dictionary() -> None:
+    """They would outrun its trial, which must find the strings among many other keys."""
+    with Node(config=ON) as node:
+        client = connect(node)
+        fill(client, range(2000))
+        at_rest(client)
+        node.call("DEBUG", "POPULATE", 500_000)
+        client.set(key(0), document(0))  # INFO measures again after a change
+        limit_bytes = counted_bytes(client.info()) + (3 << 20)
+        client.config_set("maxmemory", limit_bytes, "maxmemory-policy", "allkeys-random")
+        with client.pipeline(transaction=False) as pipeline:
+            for number in range(2000, 12_000):
+                pipeline.restore(key(number), 0, dump_payload(document(number, "user"), compress=False))
+            pipeline.execute()
+        assert client.dbsize() == 512_000
 
 
 def test_an_import_that_cannot_fit_stops_waiting_and_fails(new_cluster) -> None:
