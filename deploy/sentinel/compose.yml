@@ -43,7 +43,10 @@ services:
     # For all services. Several builds of one tag would collide.
     build: {context: ../.., dockerfile: deploy/Dockerfile}
     command: [server, "6379"]
-    environment: {<<: *environment, SHOAL_PORT: "6379"}
+    environment:
+      <<: *environment
+      SHOAL_PORT: "6379"
+      SHOAL_REPLICAS: "${SHOAL_ANNOUNCE:-127.0.0.1}:6380 ${SHOAL_ANNOUNCE:-127.0.0.1}:6381"
     volumes: ["server-1:/data"]
 
   server-2:

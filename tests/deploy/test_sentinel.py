@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -51,15 +52,18 @@ class Containers:
         self.services, self.root, self.directory, self.ports = services, root, directory, ports
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
 
-    def start(self, name: str) -> None:
+    def start(self, name: str, *, asks_replicas: bool = False) -> None:
         service, home = self.services[name], self.directory / name
         home.mkdir(exist_ok=True)
         words = [self.ports.get(word, word) for word in service["command"]]
         path = f"{self.root / 'deploy/bin'}:{self.directory}:{os.environ['PATH']}"
+        replicas = service["environment"].get("SHOAL_REPLICAS", "") if asks_replicas else ""
+        replicas = re.sub(r"(?<=:)\d+", lambda port: self.ports[port[0]], replicas)
+        own = {"PATH": path, "SHOAL_RESTART_DELAY": "0", "SHOAL_REPLICAS": replicas}
         self.processes[name] = subprocess.Popen(
             [*service["entrypoint"], *words],
             cwd=home,
-            env={**os.environ, **service["environment"], "PATH": path, "SHOAL_RESTART_DELAY": "0"},
+            env={**os.environ, **service["environment"], **own},
             stdout=subprocess.DEVNULL,
         )
 
@@ -171,6 +175,27 @@ def test_a_replica_outlasts_the_volume_of_its_primary(containers: Containers) ->
             containers.start(name)
         wait_until(lambda: primary.info()["sync_full"] > 1 or not replica.dbsize(), not_yet=NotThere)
         assert wait_until(lambda: [replica.get("key")], not_yet=NotThere) == [b"value"]
+
+
+@pytest.mark.extended
+def test_a_primary_without_its_volume_starts_as_a_replica(containers: Containers) -> None:
+    """Replicas would copy an empty primary once it has a few keys, or has restarted again."""
+    servers = ("server-1", "server-2", "server-3")
+    for name in servers:
+        containers.start(name, asks_replicas=True)
+    containers.wait({"server-1": "master", "server-2": "slave up", "server-3": "slave up"})
+    containers.stop("server-2")
+    with containers.client("server-1") as primary, containers.client("server-3") as replica:
+        primary.set("key", "value")
+        wait_until(lambda: replica.get("key"))
+        containers.stop("server-3")
+        containers.stop("server-1")
+        shutil.rmtree(containers.directory / "server-1")
+        for name in servers:
+            containers.start(name, asks_replicas=True)
+        assert wait_until(lambda: containers.role("server-1")) == "slave down"
+        wait_until(lambda: replica.replicaof("NO", "ONE"), not_yet=NotThere)
+        wait_until(lambda: primary.get("key"), not_yet=NotThere)
 
 
 @pytest.mark.extended
