@@ -37,6 +37,7 @@ _ESTIMATE_KEPT_S = 0.1
 _MEASUREMENT_KEPT_S = 10.0  # the cron measures more often
 _IDLE_SAMPLE_S = 8.0
 _NOTICED_BYTES = 256 * 1024
+_SHOWN_BYTES = 64 * 1024  # an estimate that is off by so much is not kept
 
 
 class Usage(NamedTuple):
@@ -204,7 +205,7 @@ class MemoryWatch:
             self._measure()
         if now_s - since_s > _ESTIMATE_KEPT_S:
             self._pages, since_s = resident_bytes(), now_s
-        elif changes == before:
+        elif changes == before and abs(memory.counted_bytes() - self._last.counted_bytes) < _SHOWN_BYTES:
             return self._last
         self._estimated = changes, since_s
         return self._record(_usage(self._objects_bytes, self._pages))

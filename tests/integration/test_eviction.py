@@ -170,3 +170,11 @@ def test_finished_slot_moves_keep_little_memory(new_cluster):
     for slot in range(1, 21):
         cluster.reshard([slot], to=target)
     wait_until(lambda: all(allocated_bytes(node) < limit for node, limit in limits.items()))
+
+
+def test_info_shows_at_once_what_is_freed_without_a_change(ready_node):
+    client = ready_node().connect()
+    client.call("SCRIPT", "LOAD", "--" + "x" * MB)
+    client.send(b"INFO memory\r\nSCRIPT FLUSH SYNC\r\nINFO memory\r\n")
+    before, after = map(int, re.findall(rb"used_memory:(\d+)", b"".join(client.reply() for _ in range(3))))
+    assert after < before - MB // 2
