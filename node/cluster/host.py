@@ -9,6 +9,7 @@ from functools import cache
 from gossip.records import SavedPosition
 from gossip.settings import StreamState
 from node.base.platform import boot_id
+from node.base.state import StateFlag
 from node.client.client import Client
 from node.client.transaction import follows_links, key_databases
 from node.context import NodeContext
@@ -57,6 +58,7 @@ class DataHost:
         self._may_change = may_change
         self._runs_script = runs_script
         self._clock = context.clock
+        self._server_state = context.server_state
         self._databases = context.databases
         self._replication = replication
         self._aof = aof
@@ -153,7 +155,8 @@ class DataHost:
         return self._runs_script()
 
     def has_bad_disk(self) -> bool:
-        return self._aof.writer.has_slow_disk or bool(self._aof.writer.error)
+        writer = self._aof.writer
+        return writer.has_slow_disk or bool(writer.error) or StateFlag.SAVE_FAILED in self._server_state
 
 
 def count_keys(client: Client, command: Command, keys: list[bytes], now_ms: int) -> int:

@@ -27,6 +27,7 @@ from node.resp.stream import BufferedStream, TimedOut
 LINE_BYTES_MAX = 1024
 _UNPRINTABLE = dict.fromkeys((*range(32), 127), "?")
 _ASKS_FOR_PASSWORD = (b"-NOAUTH", b"-NOPERM", b"-ERR operation not permitted")
+_DISK_ERROR = b"-MISCONF"  # such a primary needs its replicas, to hand over to one
 
 
 class HandshakeRefused(Exception):  # noqa: N818  the name says what happened
@@ -68,7 +69,7 @@ async def greet(
     """Everything before PSYNC. Raises HandshakeRefused, LinkError."""
     await stream.send(command([b"PING"]))
     reply = await reply_line(stream, timeout_s)
-    if not reply.startswith(b"+") and not reply.startswith(_ASKS_FOR_PASSWORD):
+    if not reply.startswith((b"+", _DISK_ERROR, *_ASKS_FOR_PASSWORD)):
         raise HandshakeRefused(f"Error reply to PING from master: '{shown(reply)}'")
     log.notice("Master replied to PING, replication can continue...")
     if introduction.password:

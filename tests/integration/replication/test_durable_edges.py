@@ -7,6 +7,7 @@ import shutil
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from itertools import cycle
 from typing import Any
 
 import pytest
@@ -157,3 +158,23 @@ def test_a_replica_that_wins_during_a_script_serves_only_as_a_primary(durable: N
         replica.call("SCRIPT", "KILL")
         *_, value, role = client.replies()
     assert (value, role.split()[2]) == (b"$-1\r\n", b"master")
+
+
+@pytest.mark.parametrize("is_promoted", [False, True])
+def test_a_primary_whose_save_has_failed_hands_over(new_cluster: NewCluster, is_promoted: bool) -> None:
+    """A node that is promoted in this state first needs its replicas to connect."""
+    cluster = new_cluster(1, CONFIG, replicas=2, voters=True)
+    for node in cluster.nodes:
+        wait_until(lambda node=node: b"shard_is_in_sync:1" in node.call("CLUSTER", "INFO"))
+    cluster.primary_of("b").call("SET", "b", 1)
+    failing = cluster.replicas_of("b")[0] if is_promoted else cluster.primary_of("b")
+    failing.call("CONFIG", "SET", "save", "3600 1", "replica-ignore-disk-write-errors", "yes")
+    (failing.directory / "dump.rdb").unlink(missing_ok=True)
+    (failing.directory / "dump.rdb").mkdir()
+    failing.call("BGSAVE", "SCHEDULE")
+    wait_until(lambda: b"rdb_last_bgsave_status:err" in failing.call("INFO", "persistence"))
+    if is_promoted:
+        failing.call("CLUSTER", "FAILOVER", "FORCE")
+        wait_until(lambda: "Failover election won" in failing.log)
+    nodes = cycle(cluster.nodes)
+    assert eventually(lambda: next(nodes).call("SET", "b", 1, "GET") or b"lost") == b"1"
