@@ -251,7 +251,8 @@ def test_ctl_names_a_stuck_handover_and_leaves_it_alone(handover: Handover) -> N
     assert handover.target.call("GET", "b") == b"1"
 
 
-def test_a_source_that_is_demoted_before_its_deletions_keeps_no_key_in_its_aof() -> None:
+@pytest.mark.parametrize("wins_again", [False, True])
+def test_a_source_that_is_demoted_before_its_deletions_keeps_no_key_in_its_aof(wins_again: bool) -> None:
     """The script makes it learn of both events at once."""
     config = CONFIG | {"appendonly": "yes", "busy-reply-threshold": 1}
     with Cluster(shards=2, replicas=1, voters=True, config=config) as cluster:
@@ -259,6 +260,8 @@ def test_a_source_that_is_demoted_before_its_deletions_keeps_no_key_in_its_aof()
         source, successor = handover.source, handover.replicas[0]
         source.call("SET", "b", 1)
         handover.give()
+        if wins_again:
+            successor.call("ACL", "SETUSER", "default", "-psync", "-sync")
         with connect(source.port) as client:
             client.send(("EVAL_RO", "while true do end", 1, "c"))
             wait_until(lambda: "Slow script" in source.log)
@@ -268,6 +271,8 @@ def test_a_source_that_is_demoted_before_its_deletions_keeps_no_key_in_its_aof()
             wait_until(lambda: "myself,slave" in (source.directory / "nodes.conf").read_text())
             source.call("SCRIPT", "KILL")
         wait_until(lambda: not successor.call("CLUSTER", "COUNTKEYSINSLOT", SLOT))
-        eventually(lambda: successor.call("SET", "c", 1))
+        if wins_again:
+            eventually(lambda: source.call("CLUSTER", "FAILOVER", "FORCE"))
+        eventually(lambda: (source if wins_again else successor).call("SET", "c", 1))
         eventually(lambda: source.call("DEBUG", "LOADAOF"))
-        assert source.call("KEYS", "*") == [b"c"]
+        assert source.call("KEYS", "*") == successor.call("KEYS", "*") == [b"c"]
