@@ -67,8 +67,10 @@ cdef class WorkerEviction(KeyEvictor):
     cdef bint wait_for(self, int slot) noexcept nogil:
         return lock_slots(self._lock_set.locks, &slot, 1)
 
+    cdef int apply_removals(self) except -1 nogil:
+        return self._effects.apply(None, None)
+
     cdef int unlock_all(self) except -1 nogil:
-        self._effects.apply(None, None)
         if has_items(&self._effects.ready):
             ensure_node_lock()
             self._retries.serve_waiters()

@@ -63,4 +63,5 @@ cdef class KeyEvictor:
     cdef int evict_keys(self, int samples, int64_t now_ms, Evicted most, Evicted* evicted) except -1 nogil
     cdef bint try_lock(self, int slot) noexcept nogil
     cdef bint wait_for(self, int slot) noexcept nogil
+    cdef int apply_removals(self) except -1 nogil
     cdef int unlock_all(self) except -1 nogil

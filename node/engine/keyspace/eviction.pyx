@@ -145,6 +145,9 @@ cdef class KeyEvictor:
         """Locks a slot, for a thread that holds no other; False if it must stop instead."""
         return True
 
+    cdef int apply_removals(self) except -1 nogil:
+        return 0
+
     cdef int unlock_all(self) except -1 nogil:
         return 0
 
@@ -222,7 +225,8 @@ cdef int _release_slots(KeyEvictor evictor) except -1 nogil:
     """Frees the tables that have become empty, and unlocks all slots."""
     cdef const Candidate* emptied = <const Candidate*> evictor._emptied.start
     cdef size_t at
-    publish_key_counts()  # first, since SCAN sees without the slot's lock that a table is gone
+    evictor.apply_removals()  # so that a durable DBSIZE or SCAN which sees them waits
+    publish_key_counts()  # next, since SCAN sees without the slot's lock that a table is gone
     for at in range(evictor._emptied.size // sizeof(Candidate)):
         (<Keyspace> list_item(evictor._databases, emptied[at].db)).slots.trim(emptied[at].slot)
     evictor._emptied.size = 0
