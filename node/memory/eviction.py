@@ -65,6 +65,7 @@ from node.memory.compression import Compression
 from node.observe.access import AccessRecorder
 from node.observe.info import Derived, If, Of, Sources
 from node.observe.memory import MemoryWatch
+from node.persistence import side_buffers
 from node.persistence.aof.writer import AofWriter
 from node.persistence.snapshot import Snapshots
 from node.replication.service import Replication
@@ -242,7 +243,8 @@ class Eviction:
 
     def _lasting_bytes(self) -> int:
         """The part of `not_counted_bytes` that is not about to be sent. A read may last for minutes."""
-        return self._queries.held_bytes() + relayed_bytes() + overhead_bytes() + self._deferred.size_bytes()
+        read_bytes = self._queries.held_bytes() + relayed_bytes() + self._deferred.size_bytes()
+        return read_bytes + overhead_bytes() + side_buffers.size_bytes()
 
     def _over_bytes(self, not_counted_bytes: int) -> int:
         return self._watch.used_bytes() - not_counted_bytes - self._limit_bytes

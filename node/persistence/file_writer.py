@@ -20,7 +20,7 @@ from queue import Empty, SimpleQueue
 
 import trio
 
-from node.persistence import files
+from node.persistence import files, side_buffers
 from node.persistence.background import GaveWayError, Snapshot, SnapshotError
 
 QUEUE_BYTES = 2 << 20
@@ -73,6 +73,7 @@ class FileJob:
         """Ends the snapshot. The file is discarded, unless its installation has begun."""
         self.is_closed = True
         self._scope.cancel()
+        side_buffers.add(*self._unwritten)
         self._unwritten.clear()
         with suppress(Empty):
             while True:

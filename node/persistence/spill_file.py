@@ -16,6 +16,8 @@ from typing import IO
 
 import trio
 
+from node.persistence import side_buffers
+
 _PARTS_MAX = 512  # fewer than IOV_MAX
 
 
@@ -30,7 +32,12 @@ class SpillFile:
 
     async def write(self, offset: int, parts: Sequence[bytes | memoryview]) -> None:
         self._is_used = True
-        await trio.to_thread.run_sync(self._write, offset, parts, abandon_on_cancel=True)
+        views = [part if isinstance(part, memoryview) else memoryview(part) for part in parts]
+        try:
+            await trio.to_thread.run_sync(self._write, offset, views, abandon_on_cancel=True)
+        except trio.Cancelled:
+            side_buffers.add(*views)
+            raise
 
     async def read(self, offset: int, size: int) -> bytes:
         """Returns exactly `size` bytes. It also fails if the file is closed meanwhile."""

@@ -6,6 +6,7 @@ from collections import defaultdict, deque
 
 import trio
 
+from node.persistence import side_buffers
 from node.persistence.spill_file import SpillFile
 
 READ_BYTES = 512 * 1024
@@ -33,6 +34,7 @@ class Spool:
         self._lanes: defaultdict[int, deque[_Piece]] = defaultdict(deque)
         self._lane_bytes: defaultdict[int, int] = defaultdict(int)
         self._in_memory: dict[_Piece, None] = {}  # oldest first
+        self._writing: dict[_Piece, memoryview] = {}
         self._overflow = trio.lowlevel.ParkingLot()
         self._file = SpillFile(directory)
         self.memory_bytes = 0
@@ -74,6 +76,7 @@ class Spool:
         else:
             data = b"".join([piece.data for piece in run])
             self.memory_bytes -= size
+            side_buffers.add(*(self._writing[piece] for piece in run if piece in self._writing))
         for _ in run:
             self._in_memory.pop(lane.popleft(), None)
         self._lane_bytes[0] -= size
@@ -85,16 +88,22 @@ class Spool:
         while True:
             while self.memory_bytes <= self._memory_bytes_max:
                 await self._overflow.park()
-            end = end if self.disk_bytes else 0
-            pieces = self._newest(min(self.memory_bytes - self._memory_bytes_max + WRITE_BYTES, BATCH_BYTES))
-            await self._file.write(end, [piece.data for piece in pieces])
-            for piece in pieces:
-                if piece in self._in_memory:  # else it was read meanwhile
-                    del self._in_memory[piece]
-                    piece.data, piece.offset = b"", end
-                    self.memory_bytes -= piece.size
-                    self.disk_bytes += piece.size
-                end += piece.size
+            end = await self._write_batch(end if self.disk_bytes else 0)
+
+    async def _write_batch(self, end: int) -> int:
+        """Writes at the offset `end`; returns the next one."""
+        pieces = self._newest(min(self.memory_bytes - self._memory_bytes_max + WRITE_BYTES, BATCH_BYTES))
+        self._writing = {piece: memoryview(piece.data) for piece in pieces}
+        await self._file.write(end, list(self._writing.values()))
+        self._writing.clear()
+        for piece in pieces:
+            if piece in self._in_memory:  # else it was read meanwhile
+                del self._in_memory[piece]
+                piece.data, piece.offset = b"", end
+                self.memory_bytes -= piece.size
+                self.disk_bytes += piece.size
+            end += piece.size
+        return end
 
     def _newest(self, size: int) -> list[_Piece]:
         pieces = []
@@ -107,6 +116,8 @@ class Spool:
 
     def close(self) -> None:
         """Drops all bytes. Cancel `spill` first."""
+        side_buffers.add(*self._writing.values())
+        self._writing.clear()
         self._lanes.clear()
         self._lane_bytes.clear()
         self._in_memory.clear()

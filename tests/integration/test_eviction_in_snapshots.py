@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import random
+import struct
 from collections.abc import Iterator
 
 import pytest
@@ -76,3 +78,19 @@ def test_a_flush_makes_room(client: Redis, policy: str, flush: str) -> None:
     infos = write(client, count, 20_000, flush, "SYNC")
     assert client.dbsize() == count
     assert most_counted_bytes(infos) < 1.4 * infos[0]["maxmemory"]
+
+
+def test_deleting_from_a_vector_graph_evicts_nothing() -> None:
+    """The snapshot keeps the old links of each vector's neighbours."""
+    field = "v VECTOR HNSW 8 TYPE FLOAT32 DIM 4 DISTANCE_METRIC L2 EF_CONSTRUCTION 32"
+    rng = random.Random(1)
+    with Node(config={"rdb-key-save-delay": HELD_US}) as node, Redis(port=node.port, socket_timeout=60) as client:
+        node.call("FT.CREATE", "index", "SCHEMA", *field.split())
+        for number in range(8000):
+            client.hset(number, "v", struct.pack("4f", *(rng.random() for _ in range(4))))
+        client.bgsave()
+        limit_bytes = most_counted_bytes([client.info()]) + (400 << 10)
+        client.config_set("maxmemory", limit_bytes, "maxmemory-policy", "allkeys-random")
+        for number in range(400):
+            client.delete(number)
+        assert client.dbsize() == 7600

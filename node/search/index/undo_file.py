@@ -41,8 +41,8 @@ class UndoFile:
         """Raises GaveWayError if the disk is too far behind."""
         self._queued_bytes += len(data)
         self._jobs.put(partial(self._write, data))
-        self._wait(lambda: self._backlog_bytes() <= self._backlog_bytes_max // 2, THROTTLE_S)
-        if self._backlog_bytes() > self._backlog_bytes_max:
+        self._wait(lambda: self.backlog_bytes() <= self._backlog_bytes_max // 2, THROTTLE_S)
+        if self.backlog_bytes() > self._backlog_bytes_max:
             raise GaveWayError("the disk is too slow for the changes to a vector graph")
 
     def begin_read(self, read: Callable[[int], bytes]) -> None:
@@ -65,7 +65,7 @@ class UndoFile:
                 self._jobs.get_nowait()
         self._jobs.put(None)
 
-    def _backlog_bytes(self) -> int:
+    def backlog_bytes(self) -> int:
         return self._queued_bytes - self._written_bytes
 
     def _wait(self, is_done: Callable[[], bool], seconds: float) -> None:

@@ -142,6 +142,33 @@ async def test_a_stalled_snapshot_gives_way_to_writes_and_is_tried_again(
         assert field(client, "aof_rewrites") == "2"
 
 
+async def test_maxmemory_does_not_count_what_an_ended_snapshot_leaves_with_a_stalled_disk(
+    running, node, client, new_client, stall, monkeypatch
+):
+    def write(_file, _offset, parts) -> None:
+        sizes.append(sum(map(len, parts)))
+        released.wait()
+
+    def not_counted_bytes() -> int:
+        return int(field(admin, "mem_not_counted_for_evict"))
+
+    sizes, released, admin = [], threading.Event(), new_client()
+    monkeypatch.setattr(SpillFile, "_write", write)
+    fill(client, 200)
+    disk = stall(os, "open")
+    client.call("BGSAVE")
+    client.feed(b"".join(b"DEL %d\r\n" % number for number in range(200)))
+    try:
+        await wait_until_async(lambda: node.loop.end_turn() or sizes)
+        admin.call("BGSAVE", "CANCEL")
+        stalled_bytes = not_counted_bytes()
+        assert stalled_bytes >= sizes[0]
+    finally:
+        released.set()
+        disk.end()
+    await wait_until_async(lambda: not_counted_bytes() <= stalled_bytes - sizes[0])
+
+
 async def test_a_slow_disk_holds_the_walk_back_and_evicts_nothing(running, node, client, stall):
     fill(client, 400)
     disk = stall(files, "_write")
