@@ -232,8 +232,7 @@ class Eviction:
         queued, shared = self._replication.stream.unsent_bytes()
         queued += self._aof_writer.buffer_bytes + self._replication.primary.sync_bytes()
         shared += self._aof_writer.shared_bytes
-        if self._snapshots.current is not None:
-            queued += self._snapshots.current.buffered_bytes
+        queued += self._snapshots.buffered_bytes
         if self._migrations is not None:
             queued += self._migrations.source.memory_bytes()
         for each in self._replication.replicas:

@@ -104,6 +104,13 @@ class Snapshots:
         return self._keys is not None and self._keys.holds_dropped_data
 
     @property
+    def buffered_bytes(self) -> int:
+        """The memory of the running snapshot, or of a cancelled one that has yet to reset its marks."""
+        if self.current is not None:
+            return self.current.buffered_bytes
+        return 0 if self._keys is None else self._keys.memory_bytes
+
+    @property
     def is_full(self) -> bool:
         """Whether a snapshot's buffers have no room for more keys."""
         return self._keys is not None and self._keys.is_full

@@ -84,7 +84,10 @@ def test_deleting_from_a_vector_graph_evicts_nothing() -> None:
     """The snapshot keeps the old links of each vector's neighbours."""
     field = "v VECTOR HNSW 8 TYPE FLOAT32 DIM 4 DISTANCE_METRIC L2 EF_CONSTRUCTION 32"
     rng = random.Random(1)
-    with Node(config={"rdb-key-save-delay": HELD_US}) as node, Redis(port=node.port, socket_timeout=60) as client:
+    with (
+        Node(config={"rdb-key-save-delay": HELD_US}) as node,
+        Redis(port=node.port, socket_timeout=60) as client,
+    ):
         node.call("FT.CREATE", "index", "SCHEMA", *field.split())
         for number in range(8000):
             client.hset(number, "v", struct.pack("4f", *(rng.random() for _ in range(4))))
@@ -94,3 +97,17 @@ def test_deleting_from_a_vector_graph_evicts_nothing() -> None:
         for number in range(400):
             client.delete(number)
         assert client.dbsize() == 7600
+
+
+def test_deleting_from_a_large_json_document_evicts_nothing() -> None:
+    """The snapshot collects up to a megabyte of its text, to compress it."""
+    with (
+        Node(config={"rdb-key-save-delay": HELD_US}) as node,
+        Redis(port=node.port, socket_timeout=60) as client,
+    ):
+        client.json().set("document", "$", ["x" * 1000] * 1000)
+        client.bgsave()
+        limit_bytes = most_counted_bytes([client.info()]) + (600 << 10)
+        client.config_set("maxmemory", limit_bytes, "maxmemory-policy", "allkeys-random")
+        client.json().delete("document", "$[0]")
+        assert client.json().arrlen("document") == 999

@@ -222,8 +222,9 @@ cdef class KeySnapshot:
         """The size of its buffers and shadows."""
         lock(&_mutex)
         cdef size_t size = self._main.out.capacity + self._aside.out.capacity + self._tables.capacity
+        size += self._main.pack.capacity + self._aside.pack.capacity
         unlock(&_mutex)
-        return 0 if self._is_cancelled else size + min(peek_int64(&self._shadow_bytes), self._buffered_shadow_bytes_max())
+        return size if self._is_cancelled else size + min(peek_int64(&self._shadow_bytes), self._buffered_shadow_bytes_max())
 
     cdef inline int64_t _buffered_shadow_bytes_max(self) noexcept nogil:
         """The rest counts as dropped data. Only a request that removes much at once, as LTRIM can, gets that far."""
