@@ -80,6 +80,12 @@ def test_a_flush_makes_room(client: Redis, policy: str, flush: str) -> None:
     assert most_counted_bytes(infos) < 1.4 * infos[0]["maxmemory"]
 
 
+def save_nearly_full(client: Redis) -> None:
+    client.bgsave()
+    client.config_set("maxmemory", "1gb", "maxmemory-policy", "allkeys-random")  # measures the memory
+    client.config_set("maxmemory", most_counted_bytes([client.info()]) + (600 << 10))
+
+
 def test_deleting_from_a_vector_graph_evicts_nothing() -> None:
     """The snapshot keeps the old links of each vector's neighbours."""
     field = "v VECTOR HNSW 8 TYPE FLOAT32 DIM 4 DISTANCE_METRIC L2 EF_CONSTRUCTION 32"
@@ -91,9 +97,7 @@ def test_deleting_from_a_vector_graph_evicts_nothing() -> None:
         node.call("FT.CREATE", "index", "SCHEMA", *field.split())
         for number in range(8000):
             client.hset(number, "v", struct.pack("4f", *(rng.random() for _ in range(4))))
-        client.bgsave()
-        limit_bytes = most_counted_bytes([client.info()]) + (400 << 10)
-        client.config_set("maxmemory", limit_bytes, "maxmemory-policy", "allkeys-random")
+        save_nearly_full(client)
         for number in range(400):
             client.delete(number)
         assert client.dbsize() == 7600
@@ -106,8 +110,6 @@ def test_deleting_from_a_large_json_document_evicts_nothing() -> None:
         Redis(port=node.port, socket_timeout=60) as client,
     ):
         client.json().set("document", "$", ["x" * 1000] * 1000)
-        client.bgsave()
-        limit_bytes = most_counted_bytes([client.info()]) + (600 << 10)
-        client.config_set("maxmemory", limit_bytes, "maxmemory-policy", "allkeys-random")
+        save_nearly_full(client)
         client.json().delete("document", "$[0]")
         assert client.json().arrlen("document") == 999
