@@ -32,7 +32,14 @@ from ctl.plan.failover import best_replica, find_one
 from ctl.plan.findings.finding import NO_SLOTS, count, names
 from ctl.plan.findings.imports import import_mode
 from ctl.plan.findings.nodes import moved, strangers
-from ctl.plan.findings.slots import colliding, differing, open_anywhere, strays, undecided_handovers
+from ctl.plan.findings.slots import (
+    colliding,
+    differing,
+    lone_node_advice,
+    open_anywhere,
+    strays,
+    undecided_handovers,
+)
 from ctl.plan.records import promotion_advice, stranded_replica
 from ctl.plan.repairs import AssignSlots, BumpEpoch, Keep, Meet
 from ctl.plan.steps import PlanError
@@ -337,7 +344,8 @@ class _Planner:
             self._leave(
                 "uncovered-slots",
                 f"{slots_named(missing, 'has')} no owner; ctl cannot tell whether their keys are lost",
-                "Bring back the node that had them, or assign them: --cover-uncovered",
+                lone_node_advice(self._snapshot)
+                or "Bring back the node that had them, or assign them: --cover-uncovered",
                 missing,
             )
             return []
@@ -464,6 +472,8 @@ class _Planner:
         for member in self._forgotten:
             lost = f"; the keys of its {slots_named(member.line.slots)} are lost" if member.line.slots else ""
             yield f"{member.name} is forgotten permanently{lost}."
+        if settles and (advice := lone_node_advice(self._snapshot)):
+            yield advice
         if any(step.reason == "no node has keys in them" for step in settles):
             yield (
                 "Slots with no known keys become writable. If their old owner returns, its keys in them"

@@ -13,7 +13,7 @@ from typing import Literal
 from ctl.inspection import Inspection
 from ctl.plan.failover import find_one
 from ctl.plan.findings.finding import count, names
-from ctl.plan.findings.slots import AWAIT_HANDOVER
+from ctl.plan.findings.slots import AWAIT_HANDOVER, lone_node_advice
 from ctl.plan.unsharded import databases_in
 from ctl.snapshot import ClusterSnapshot, Member, lag_bytes
 from ctl.text import name_of
@@ -187,7 +187,7 @@ def _ownership(inspection: Inspection, slot: int) -> list[Statement]:
             if node_id
         ]
         text = f"Slot {slot} has no owner; commands for its keys are refused."
-        action = "`ctl cluster fix --cover-uncovered` assigns it to a primary"
+        action = lone_node_advice(snapshot) or "`ctl cluster fix --cover-uncovered` assigns it to a primary"
         return [Statement(text, (*blamed, action), "bad")]
     statements = [
         Statement(

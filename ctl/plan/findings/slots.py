@@ -16,19 +16,30 @@ GRANTED = "failover-granted"
 AWAIT_HANDOVER = "It ends once both shards reach each other and the voters. Start any nodes that are down."
 
 
+def lone_node_advice(snapshot: ClusterSnapshot) -> str:
+    """Returns "" unless the only node has no slots. With them, it would serve its old cluster's clients."""
+    if len(snapshot.members) != 1 or snapshot.covered:
+        return ""
+    return (
+        "This node is in no cluster. If it has lost its files, name another node with --addr: "
+        "assigning slots here would start a second cluster."
+    )
+
+
 def uncovered_slots(inspection: Inspection) -> Iterator[Finding]:
     if missing := inspection.snapshot.uncovered:
         counted = (inspection.facts_of(member).slot_keys or {} for member in inspection.snapshot.primaries)
         keys = sum(number for by_slot in counted for slot, number in by_slot.items() if slot in missing)
         have = "has" if len(missing) == 1 else "have"
         replica = stranded_replica(inspection.snapshot)
+        advice = promotion_advice(replica) if replica else lone_node_advice(inspection.snapshot)
         yield Finding(
             "error",
             "uncovered-slots",
             f"{len(missing)} of {SLOT_COUNT} slots {have} no owner: {shortened(missing)}",
             "Commands on their keys are refused; with cluster-require-full-coverage, commands on all keys "
             "are." + (f" Nodes still hold {count(keys, 'key')} in them." if keys else ""),
-            action=promotion_advice(replica) if replica else f"{FIX} --cover-uncovered",
+            action=advice or f"{FIX} --cover-uncovered",
             slots=missing,
         )
 

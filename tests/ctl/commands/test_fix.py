@@ -29,6 +29,7 @@ from ctl.plan.check import check
 from ctl.plan.fix import FixOptions, plan_fix
 from ctl.snapshot import ClusterSnapshot, NodeLine
 from gossip.slots import key_slot
+from shoal.testing import Cluster
 from waiting import wait_until
 
 pytestmark = pytest.mark.extended
@@ -338,3 +339,12 @@ def test_epoch_collisions_are_resolved(broken: Broken) -> None:
 
 def _with_epoch(line: NodeLine, node_id: str, epoch: int) -> NodeLine:
     return replace(line, config_epoch=epoch) if line.node_id == node_id else line
+
+
+def test_no_verb_advises_making_a_second_cluster_of_an_emptied_node(ctl: Any) -> None:
+    """A pod that has lost its volume would become Ready, and serve the cluster's clients without its data."""
+    with Cluster(shards=1, replicas=0, joined=False) as cluster:
+        for line in ("check", "explain --slot 0", "fix --patience 0", "fix --cover-uncovered --dry-run"):
+            said = ctl(*line.split(), "--addr", cluster.nodes[0].address, status=None)
+            assert "would start a second cluster" in " ".join(said.split()), line
+            assert "--cover-uncovered" not in said, line
