@@ -208,7 +208,7 @@ def _tls_options(function: Decorated, key_option: str) -> Decorated:
             f"tls_{field}",
             cls=SharedOption,
             is_flag=flag,
-            type=click.Path(exists=True, resolve_path=True) if file else None,
+            type=click.Path(exists=True, path_type=Path) if file else None,
             envvar=variable or f"SHOAL_{name.strip('-').upper()}",
             show_envvar=True,
             expose_value=False,
@@ -234,7 +234,14 @@ def _tls_options(function: Decorated, key_option: str) -> Decorated:
 
 def _keep_tls_option(ctx: click.Context, parameter: click.Parameter, value: object) -> None:
     assert parameter.name is not None
-    ctx.meta.setdefault(TLS, {})[parameter.name.removeprefix("tls_")] = value
+    kept = _absolute(value) if isinstance(value, Path) else value
+    ctx.meta.setdefault(TLS, {})[parameter.name.removeprefix("tls_")] = kept
+
+
+def _absolute(path: Path) -> str:
+    """Resolves links only up to the last "..": Kubernetes and certbot renew files by repointing a link."""
+    start = next((each for each in (path, *path.parents) if each.name == ".."), None)
+    return str(start.resolve() / path.relative_to(start) if start else path.absolute())
 
 
 def credentials(user: str | None, password: str | None, seeds: Addresses = ()) -> Credentials:

@@ -7,8 +7,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import redis
 from click.testing import CliRunner
 
+from archiving import Archiver
 from ctl.cli import cli
 
 
@@ -107,3 +109,38 @@ def test_a_refused_rotation_leaves_the_trusted_authorities_alone(
     more.write_text((certificates / "ca.crt").read_text() + foreign)
     assert "was not finished" in ctl("rotate-certificates", *pair, f"--new-cacert={more}", status=1)
     assert foreign not in (ctl.directory / "authorities.crt").read_text()
+
+
+def _renew(link: Path, version: Path) -> None:
+    """Points `link` at files of a new authority, as a kubelet updates a Secret."""
+    import trustme  # slow to import
+
+    version.mkdir()
+    authority = trustme.CA()
+    authority.cert_pem.write_to_path(version / "ca.crt")
+    authority.issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(version / "tls.pem")
+    (version / "link").symlink_to(version)
+    (version / "link").replace(link)
+
+
+@pytest.mark.extended
+def test_the_archiver_follows_a_link_to_renewed_certificates(
+    ctl: Any, free_run: Callable[[int], int], tmp_path: Path
+) -> None:
+    port, link = free_run(1), tmp_path / "secret"
+    ca, own = f"{link}/ca.crt", f"{link}/tls.pem"
+    tls = ("--tls", "--cacert", ca, "--cert", own, "--key", own)
+    _renew(link, tmp_path / "old")
+    ctl("create", "--nodes=1", "--replicas=0", f"--base-port={port}", *tls)
+    with (
+        Archiver(tmp_path / "backups", "--addr", port, *tls) as archiver,
+        redis.Redis("127.0.0.1", port, ssl=True, ssl_ca_certs=ca, ssl_certfile=own) as client,
+    ):
+        client.ping()
+        _renew(link, tmp_path / "new")
+        client.config_set("tls-ca-cert-file", ca, "tls-cert-file", own, "tls-key-file", own)
+        client.client_kill_filter(user="default")
+        client.set("key", "value")
+        archiver.moment()
+    assert "SET key value" in ctl("history", str(archiver.folder), "--key", "key")
+    assert "value" in ctl("call", "GET", "key")
