@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 import redis
 
-from ctl.execute.repairs import Repairer
+from ctl.execute import repairs
 from shoal.testing import Cluster
 
 pytestmark = pytest.mark.extended
@@ -32,15 +32,15 @@ def owner(request: pytest.FixtureRequest) -> Iterator[redis.Redis]:
             yield client
 
 
-def write_after(monkeypatch: pytest.MonkeyPatch, step: str, owner: redis.Redis) -> None:
-    original = getattr(Repairer, step)
+def write_after(monkeypatch: pytest.MonkeyPatch, place: object, step: str, owner: redis.Redis) -> None:
+    original = getattr(place, step)
 
     async def with_write(*args: Any, **options: Any) -> Any:
         result = await original(*args, **options)
         owner.set(KEY, "new")
         return result
 
-    monkeypatch.setattr(Repairer, step, with_write)
+    monkeypatch.setattr(place, step, with_write)
 
 
 def address(client: redis.Redis) -> str:
@@ -50,7 +50,7 @@ def address(client: redis.Redis) -> str:
 def test_a_key_that_is_created_after_the_keys_were_listed(
     ctl: Callable[..., str], owner: redis.Redis, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    write_after(monkeypatch, "_reconcile", owner)
+    write_after(monkeypatch, repairs.Repairer, "_reconcile", owner)
     ctl("fix", "--addr", address(owner), "--yes", "--keep", "target")
     assert owner.mget(KEY, OTHER) == [b"new", b"old"]
     assert "nothing to repair" in ctl("fix", "--addr", address(owner), "--yes")
@@ -60,6 +60,6 @@ def test_a_key_that_changes_after_its_copies_were_found_equal(
     ctl: Callable[..., str], owner: redis.Redis, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     owner.set(KEY, "old")
-    write_after(monkeypatch, "_survivor", owner)
+    write_after(monkeypatch, repairs, "compare", owner)
     ctl("fix", "--addr", address(owner), "--yes", "--keep", "target")
     assert owner.mget(KEY, OTHER) == [b"new", b"old"]

@@ -93,11 +93,11 @@ def test_fix_gives_no_slots_away_whose_keys_only_a_replica_has(ctl):
             replica.call("CLUSTER", "VOTERS", "SET", before[1], *voters)
         wait_until(lambda: all(n.call("CLUSTER", "VOTERS")[3::2] == [voters, None] for n in cluster.nodes))
         primary.call("SET", "b", 1)
-        replica.pause()
+        cluster.partition(primary)  # or the replica may hear of its restart, and stand in for it
         primary.kill()
         primary.restart()
         primary.call("CLUSTER", "RESET")
-        replica.resume()
+        cluster.reconnect()
         where, advice = ("--addr", replica.address), f"--node {replica.address} CLUSTER FAILOVER FORCE"
         wait_until(lambda: advice in " ".join(ctl("check", *where, status=None).split()))
         assert advice in " ".join(ctl("fix", *where, "--cover-uncovered", "--yes", status=None).split())
