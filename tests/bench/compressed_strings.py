@@ -61,7 +61,8 @@ def settle(client: Client) -> None:
     saved = None
     while saved != (saved := client.info("memory")["compression_saved_bytes"]):
         time.sleep(2)
-    while saved != "0" and client.info("memory")["compression_running"] != "0":  # a trial saves nothing
+    shrinks = int(saved) > 1 << 20  # else the walk is throttled, and takes minutes
+    while shrinks and client.info("memory")["compression_running"] != "0":  # a trial saves nothing
         time.sleep(0.1)
     while client.info("memory")["active_defrag_running"] != "0":
         time.sleep(0.1)
