@@ -15,7 +15,6 @@ cdef struct ReplyBatch:  # the replies to the writes of one turn, some to its re
     int writes  # replies that are not errors
     bint is_released
     Buffer replacement  # to send in place of those; empty: none
-    bint is_relayed  # `count_relayed` has counted the capacity of the replacement
 
 
 cdef struct HeldOutput:  # a client's output from its first held reply on; all zeros: none

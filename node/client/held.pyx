@@ -13,7 +13,7 @@ from libc.string cimport memmove, memset
 
 from node.client.output cimport append_output, move_output, share_output
 from node.client.topics cimport drop_interests
-from node.engine.core.blob cimport SHARED_BYTES_MIN, count_relayed, new_blob, new_relayed_blob, release_blob
+from node.engine.core.blob cimport SHARED_BYTES_MIN, new_blob, release_blob
 from node.engine.core.buffer cimport append, close, reserve
 from node.engine.core.memory cimport give_block, take_block
 
@@ -45,8 +45,6 @@ cdef void release_batch(ReplyBatch* batch) noexcept nogil:
 cdef void _drop_reference(ReplyBatch* batch) noexcept nogil:
     batch.uses -= 1
     if not batch.uses:
-        if batch.is_relayed:
-            count_relayed(-<Py_ssize_t> batch.replacement.capacity)
         close(&batch.replacement)
         give_block(<char*> batch, sizeof(ReplyBatch))
 
@@ -119,7 +117,7 @@ cdef inline void _append_replacement(Output* output, ReplyBatch* batch) noexcept
     if reply.size < SHARED_BYTES_MIN or batch.uses > 1 or reply.capacity > 2 * reply.size:
         append_output(output, reply.start, reply.size)
         return
-    blob = new_relayed_blob(reply.start, reply.capacity) if batch.is_relayed else new_blob(reply.start, reply.capacity)
+    blob = new_blob(reply.start, reply.capacity)
     batch.replacement = Buffer(NULL, 0, 0)
     share_output(output, reply.start, reply.size, blob)
     release_blob(blob)

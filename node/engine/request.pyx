@@ -25,7 +25,7 @@ from node.base.parallel cimport add_count
 from node.engine.core.buffer cimport append, close, reserve as reserve_in
 from node.engine.core.doubles cimport DOUBLE_BYTES_MAX, parse_bound, parse_double, write_double
 from node.engine.core.lazyfree cimport EXPIRED
-from node.engine.core.memory cimport allocate, free, prefetch, resized
+from node.engine.core.memory cimport allocate, count_heap, free, prefetch, resized
 from node.engine.core.numbers cimport parse_integer, write_integer
 from node.engine.core.records cimport HAS_LRU, TIMED, expiry_of, free_record, new_record, timed_record
 from node.engine.core.spliced cimport append_run, clear_spliced, close_spliced
@@ -65,7 +65,7 @@ cdef class Request:
     """The current request. The same object is reused for one request after another."""
 
     def __cinit__(self):
-        self._out_capacity = FIRST_OUT_BYTES
+        _set_out_capacity(self, FIRST_OUT_BYTES)
         self.out = <char*> allocate(self._out_capacity)
         self.reserve_args(FIRST_ARGS)
         self._changes_capacity = FIRST_CHANGES
@@ -77,6 +77,7 @@ cdef class Request:
         borrow_db(self, None)
         borrow_permissions(self, None)
         free(self.out)
+        _set_out_capacity(self, 0)
         free(self.argv)
         free(self.sizes)
         free(self._located)
@@ -439,7 +440,7 @@ cdef class Request:
         self.out_bytes = 0
         if self._out_capacity > LARGE_BYTES:
             free(self.out)
-            self._out_capacity = FIRST_OUT_BYTES
+            _set_out_capacity(self, FIRST_OUT_BYTES)
             self.out = <char*> allocate(self._out_capacity)
 
     cdef void drop_reply(self, size_t start) noexcept nogil:
@@ -454,7 +455,7 @@ cdef class Request:
         if self.is_cut or (self.may_cut and size > LARGE_BYTES and not self._may_grow(size)):
             self.is_cut = True
             return False
-        self._out_capacity = size + size // 4 if size > LARGE_BYTES else min(2 * size, <size_t> LARGE_BYTES)
+        _set_out_capacity(self, size + size // 4 if size > LARGE_BYTES else min(2 * size, <size_t> LARGE_BYTES))
         self.out = <char*> resized(self.out, self._out_capacity)
         return True
 
@@ -537,6 +538,12 @@ cdef class Request:
         memcpy(few, self.out + start, size)
         memmove(self.out + position + size, self.out + position, start - position)
         memcpy(self.out + position, few, size)
+
+
+cdef void _set_out_capacity(Request request, size_t capacity) noexcept nogil:
+    """The part of the buffer that may be kept belongs to the program, like the buffer for input. Otherwise one read would evict."""
+    count_heap(min(<Py_ssize_t> request._out_capacity, <Py_ssize_t> LARGE_BYTES) - min(<Py_ssize_t> capacity, <Py_ssize_t> LARGE_BYTES))
+    request._out_capacity = capacity
 
 
 cdef void prefetch_records(Slots slots, const int* slot_numbers, const uint64_t* hashes, int count) noexcept nogil:

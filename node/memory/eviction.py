@@ -28,10 +28,12 @@ Meanwhile memory may pass the limit by `SNAPSHOT_EXCESS`; beyond that, writes wa
 With string-compression, a node compresses what it can before it refuses writes, fails an import, or evicts
 for what it has loaded (`node.memory.compression`).
 
-An eviction is propagated to replicas and the AOF as DEL, or UNLINK with lazyfree-lazy-eviction. Replica, AOF
-and snapshot buffers are not counted: a burst of evictions fills them, which would cause more evictions.
-Nor is the memory of search queries, which has a limit of its own (`node.search.budget`), or of long
-replies from other nodes (`node.proxy.forwarding.link`) or from compressed strings.
+An eviction is propagated to replicas and the AOF as DEL, or UNLINK with lazyfree-lazy-eviction.
+
+What does not count. The buffers of snapshots and syncs, compression's own memory and copies of long replies
+are *exempt*: the allocator leaves them out of its total (`node.engine.core.memory`). Memory that is not known
+by allocation is subtracted here: the queues of replicas and the AOF, which share long values with the keys
+and which evictions fill, a snapshot's shadows, and search queries (`node.search.budget`).
 
 A key from before an LRU or LFU policy grows when its first use is recorded. What reads add in this way is
 *deferred*: each later change makes one key's share of it count, so only writes evict for it.
@@ -57,15 +59,13 @@ from node.dataset.lazyfree import LazyFree
 from node.dispatch.effects import first_use_bytes
 from node.dispatch.propagation import PropagationLog
 from node.dispatch.snapshot_waits import SnapshotWaits
-from node.engine.core.blob import held_bytes, relayed_bytes
-from node.engine.core.dictionaries import overhead_bytes
+from node.engine.core.blob import held_bytes
 from node.engine.core.memory import counted_bytes
 from node.engine.keyspace.eviction import KeyEvictor
 from node.memory.compression import Compression
 from node.observe.access import AccessRecorder
 from node.observe.info import Derived, If, Of, Sources
 from node.observe.memory import MemoryWatch
-from node.persistence import side_buffers
 from node.persistence.aof.writer import AofWriter
 from node.persistence.snapshot import Snapshots
 from node.replication.service import Replication
@@ -228,11 +228,11 @@ class Eviction:
     # Measuring
 
     def not_counted_bytes(self) -> int:
-        """The memory of reads, and the outgoing buffers, which evicting would grow."""
+        """The memory of reads, and the outgoing buffers, which evicting would grow. None is exempt."""
         queued, shared = self._replication.stream.unsent_bytes()
-        queued += self._aof_writer.buffer_bytes + self._replication.primary.sync_bytes()
+        queued += self._aof_writer.buffer_bytes
         shared += self._aof_writer.shared_bytes
-        queued += self._snapshots.buffered_bytes
+        queued += self._snapshots.shadow_bytes
         if self._migrations is not None:
             queued += self._migrations.source.memory_bytes()
         for each in self._replication.replicas:
@@ -242,11 +242,10 @@ class Eviction:
 
     def _lasting_bytes(self) -> int:
         """The part of `not_counted_bytes` that is not about to be sent. A read may last for minutes."""
-        read_bytes = self._queries.held_bytes() + relayed_bytes() + self._deferred.size_bytes()
-        return read_bytes + overhead_bytes() + side_buffers.size_bytes()
+        return self._queries.held_bytes() + self._deferred.size_bytes()
 
     def _over_bytes(self, not_counted_bytes: int) -> int:
-        return self._watch.used_bytes() - not_counted_bytes - self._limit_bytes
+        return self._watch.limited_bytes() - not_counted_bytes - self._limit_bytes
 
     def _count_time(self, *, is_exceeded: bool) -> None:
         if is_exceeded and self._exceeded_since_s is None:
@@ -422,7 +421,7 @@ class Eviction:
 
     def info_memory(self) -> Sources:
         """Fields of INFO memory."""
-        return {"mem_not_counted_for_evict": lambda: self.not_counted_bytes()}
+        return {"mem_not_counted_for_evict": lambda: self.not_counted_bytes() + self._watch.exempt_bytes()}
 
     def info_stats(self) -> Sources:
         """Fields of INFO stats."""

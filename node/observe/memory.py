@@ -92,6 +92,10 @@ def _small_objects_bytes(statistics: bytes) -> int:
     return int(found[1].replace(b",", b"")) if found else 0
 
 
+def _allocated_bytes() -> int:
+    return memory.counted_bytes() + memory.exempt_bytes()
+
+
 def usage() -> Usage:
     """The process now. Of the program, `used_bytes` includes only a part: compare it with an earlier one."""
     return _usage(_small_objects_bytes(_python_statistics()), resident_bytes())
@@ -99,7 +103,7 @@ def usage() -> Usage:
 
 def _usage(objects_bytes: int, pages: tuple[int, int]) -> Usage:
     private, resident = pages
-    counted = memory.counted_bytes()
+    counted = _allocated_bytes()
     return Usage(objects_bytes + counted, resident, private, counted)
 
 
@@ -152,6 +156,7 @@ class MemoryWatch:
         self._estimated = (0, -1.0)  # the number of changes at the last estimate, and its time
         self._sampled = (0, 0)  # what `sample` saw last
         self._program = Usage(0, 0)  # the process without data
+        self._program_exempt_bytes = memory.exempt_bytes()
         self.cost_s = 0.0  # of the last measurement; CPU time, so a busy machine does not inflate it
         self._measured_s = 0.0
         self._last = Usage(0, 0)
@@ -162,6 +167,7 @@ class MemoryWatch:
     def started(self) -> None:
         """Call when the node is set up and still empty: memory in use now is the program."""
         self._program = self._measure()
+        self._program_exempt_bytes = memory.exempt_bytes()
         self._last = Usage(0, self._program.resident_bytes)
         self.peak_bytes = 0
 
@@ -172,11 +178,19 @@ class MemoryWatch:
 
     def used_bytes(self) -> int:
         """Estimates the memory in use, with Python's small objects as last measured."""
+        return _allocated_bytes() + self._objects_bytes - self._program.used_bytes
+
+    def exempt_bytes(self) -> int:
+        """The part of `used_bytes` that is exempt from maxmemory."""
+        return max(0, memory.exempt_bytes() - self._program_exempt_bytes)
+
+    def limited_bytes(self) -> int:
+        """`used_bytes` without `exempt_bytes`, which other threads may change between two readings."""
         return memory.counted_bytes() + self.uncounted_bytes()
 
     def uncounted_bytes(self) -> int:
-        """What `used_bytes` adds to the allocators' running total."""
-        return self._objects_bytes - self._program.used_bytes
+        """What `limited_bytes` adds to the allocators' running total."""
+        return self._objects_bytes - self._program.used_bytes + self._program_exempt_bytes
 
     def wasted_bytes(self) -> int:
         """Private resident memory that is not in use. Negative if much is allocated but not resident."""
@@ -184,7 +198,7 @@ class MemoryWatch:
 
     def sample(self) -> None:
         """Called by the cron, to catch a peak between two measurements. An idle node measures seldom."""
-        activity = self._changes(), memory.counted_bytes() // _NOTICED_BYTES
+        activity = self._changes(), _allocated_bytes() // _NOTICED_BYTES
         if activity != self._sampled or time.monotonic() - self._measured_s > _IDLE_SAMPLE_S:
             self._sampled = activity
             self.measure(self.SAMPLE_SHARE)
@@ -205,7 +219,7 @@ class MemoryWatch:
             self._measure()
         if now_s - since_s > _ESTIMATE_KEPT_S:
             self._pages, since_s = resident_bytes(), now_s
-        elif changes == before and abs(memory.counted_bytes() - self._last.counted_bytes) < _SHOWN_BYTES:
+        elif changes == before and abs(_allocated_bytes() - self._last.counted_bytes) < _SHOWN_BYTES:
             return self._last
         self._estimated = changes, since_s
         return self._record(_usage(self._objects_bytes, self._pages))

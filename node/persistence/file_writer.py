@@ -20,7 +20,7 @@ from queue import Empty, SimpleQueue
 
 import trio
 
-from node.persistence import files, side_buffers
+from node.persistence import files
 from node.persistence.background import GaveWayError, Snapshot, SnapshotError
 
 QUEUE_BYTES = 2 << 20
@@ -73,7 +73,6 @@ class FileJob:
         """Ends the snapshot. The file is discarded, unless its installation has begun."""
         self.is_closed = True
         self._scope.cancel()
-        side_buffers.add(*self._unwritten)
         self._unwritten.clear()
         with suppress(Empty):
             while True:
@@ -103,7 +102,6 @@ class FileJob:
         return bool(piece)
 
     def _written(self) -> None:
-        """Frees the oldest piece here, so that `reader_bytes` agrees with the allocator at all times."""
         if not self.is_closed:
             with self._unwritten.popleft() as piece:
                 self.snapshot.reader_bytes -= len(piece)

@@ -104,11 +104,9 @@ class Snapshots:
         return self._keys is not None and self._keys.holds_dropped_data
 
     @property
-    def buffered_bytes(self) -> int:
-        """The memory of the running snapshot, or of a cancelled one that has yet to reset its marks."""
-        if self.current is not None:
-            return self.current.buffered_bytes
-        return 0 if self._keys is None else self._keys.memory_bytes
+    def shadow_bytes(self) -> int:
+        """The old parts of values that a snapshot keeps."""
+        return 0 if self._keys is None else self._keys.shadow_bytes
 
     @property
     def is_full(self) -> bool:

@@ -16,7 +16,7 @@ from typing import IO
 
 import trio
 
-from node.persistence import side_buffers
+from node.observe.python_heap import read_exempted
 
 _PARTS_MAX = 512  # fewer than IOV_MAX
 
@@ -32,12 +32,7 @@ class SpillFile:
 
     async def write(self, offset: int, parts: Sequence[bytes | memoryview]) -> None:
         self._is_used = True
-        views = [part if isinstance(part, memoryview) else memoryview(part) for part in parts]
-        try:
-            await trio.to_thread.run_sync(self._write, offset, views, abandon_on_cancel=True)
-        except trio.Cancelled:
-            side_buffers.add(*views)
-            raise
+        await trio.to_thread.run_sync(self._write, offset, parts, abandon_on_cancel=True)
 
     async def read(self, offset: int, size: int) -> bytes:
         """Returns exactly `size` bytes. It also fails if the file is closed meanwhile."""
@@ -74,7 +69,7 @@ class SpillFile:
 
     def _read(self, offset: int, size: int) -> bytes:
         with self._lock:
-            return os.pread(self._descriptor(), size, offset)
+            return read_exempted(self._descriptor(), size, offset)
 
     def _close(self) -> None:
         with self._lock:

@@ -1,4 +1,7 @@
-"""A queue of bytes for a slow reader, which moves to disk what exceeds its share of memory."""
+"""A queue of bytes for a slow reader, which moves to disk what exceeds its share of memory.
+
+Its bytes are exempt from maxmemory, also after they have been read.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +9,7 @@ from collections import defaultdict, deque
 
 import trio
 
-from node.persistence import side_buffers
+from node.observe.python_heap import SMALL_BYTES_MAX, exempted
 from node.persistence.spill_file import SpillFile
 
 READ_BYTES = 512 * 1024
@@ -18,7 +21,7 @@ class _Piece:
     __slots__ = ("data", "offset", "size")
 
     def __init__(self, data: bytes) -> None:
-        self.data = data  # empty once it is on disk
+        self.data = exempted(data)  # empty once it is on disk
         self.size = len(data)
         self.offset = 0
 
@@ -34,7 +37,6 @@ class Spool:
         self._lanes: defaultdict[int, deque[_Piece]] = defaultdict(deque)
         self._lane_bytes: defaultdict[int, int] = defaultdict(int)
         self._in_memory: dict[_Piece, None] = {}  # oldest first
-        self._writing: dict[_Piece, memoryview] = {}
         self._overflow = trio.lowlevel.ParkingLot()
         self._file = SpillFile(directory)
         self.memory_bytes = 0
@@ -45,12 +47,16 @@ class Spool:
         return self._lane_bytes[0]
 
     def append(self, data: bytes, lane: int = 0) -> None:
-        for start in range(0, len(data), WRITE_BYTES):
-            piece = _Piece(data[start : start + WRITE_BYTES])
-            self._lanes[lane].append(piece)
-            self._in_memory[piece] = None
         self._lane_bytes[lane] += len(data)
         self.memory_bytes += len(data)
+        pieces = self._lanes[lane]
+        if data and pieces and 0 < len(pieces[-1].data) <= SMALL_BYTES_MAX:  # too short to be exempt
+            del self._in_memory[pieces[-1]]
+            data = pieces.pop().data + data
+        for start in range(0, len(data), WRITE_BYTES):
+            piece = _Piece(data[start : start + WRITE_BYTES])
+            pieces.append(piece)
+            self._in_memory[piece] = None
         if self.memory_bytes > self._memory_bytes_max:
             self._overflow.unpark()
 
@@ -74,9 +80,8 @@ class Spool:
             data = await self._file.read(run[0].offset, size)
             self.disk_bytes -= size
         else:
-            data = b"".join([piece.data for piece in run])
+            data = exempted(b"".join([piece.data for piece in run]))
             self.memory_bytes -= size
-            side_buffers.add(*(self._writing[piece] for piece in run if piece in self._writing))
         for _ in run:
             self._in_memory.pop(lane.popleft(), None)
         self._lane_bytes[0] -= size
@@ -93,11 +98,9 @@ class Spool:
     async def _write_batch(self, end: int) -> int:
         """Writes at the offset `end`; returns the next one."""
         pieces = self._newest(min(self.memory_bytes - self._memory_bytes_max + WRITE_BYTES, BATCH_BYTES))
-        self._writing = {piece: memoryview(piece.data) for piece in pieces}
-        await self._file.write(end, list(self._writing.values()))
-        self._writing.clear()
+        await self._file.write(end, [piece.data for piece in pieces])
         for piece in pieces:
-            if piece in self._in_memory:  # else it was read meanwhile
+            if piece in self._in_memory:  # else it was read or extended meanwhile
                 del self._in_memory[piece]
                 piece.data, piece.offset = b"", end
                 self.memory_bytes -= piece.size
@@ -116,8 +119,6 @@ class Spool:
 
     def close(self) -> None:
         """Drops all bytes. Cancel `spill` first."""
-        side_buffers.add(*self._writing.values())
-        self._writing.clear()
         self._lanes.clear()
         self._lane_bytes.clear()
         self._in_memory.clear()

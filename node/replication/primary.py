@@ -296,10 +296,6 @@ class Primary(Sender):
         for callback in self.on_online:
             callback()
 
-    def sync_bytes(self) -> int:
-        """The memory that full syncs hold."""
-        return self.spill.buffered_bytes + sum(each.buffered_bytes for each in self._transfers)
-
     def transfer_ended(self, transfer: SnapshotTransfer) -> None:
         self._transfers.remove(transfer)
         self.start_waiting()

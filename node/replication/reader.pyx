@@ -15,7 +15,7 @@ from node.base.clock cimport now_ns
 from node.base.state cimport SNAPSHOTTING
 from node.dispatch.snapshot_waits cimport AwaitedKey, find_awaited_key
 from node.engine.core.blob cimport consume, expect_bytes, lend_buffer
-from node.engine.core.buffer cimport append, close, reserve
+from node.engine.core.buffer cimport append, close, exempt_buffer, reserve
 from node.engine.core.numbers cimport write_integer
 from node.engine.core.spliced cimport append_run, clear_spliced, close_spliced, is_empty, run_at, run_count, spliced_bytes
 from node.net.system cimport receive_bytes
@@ -91,6 +91,7 @@ cdef class StreamReader(CompiledSource):
         """Returns how many bytes have arrived. Raises OSError, or EOFError at the end of the stream."""
         cdef ssize_t size
         cdef int error
+        exempt_buffer(&self._received)
         expect_bytes(&self._received, missing_bytes(&self.client.parser, self._received.size - self._run_bytes))
         if self.plain_fd < 0:
             size = self._receive_by_python()

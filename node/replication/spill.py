@@ -68,7 +68,6 @@ class StreamSpill:
         self._segments: list[_Segment] = []
         self._draining: set[Replica] = set()  # their sockets have yet to take the last piece
         self._is_running = self._has_failed = False
-        self.buffered_bytes = 0  # on their way from the disk
 
     def size_bytes(self) -> int:
         """The size of the files."""
@@ -106,7 +105,7 @@ class StreamSpill:
             finally:
                 nursery.cancel_scope.cancel()
                 self._hold_writes(False)
-                self._is_running, self.buffered_bytes = False, 0
+                self._is_running = False
                 self._sender.is_spill_due = self._has_failed  # while it is set, the sender does not call
 
     async def _throttle(self) -> None:
@@ -167,7 +166,6 @@ class StreamSpill:
             replica.client.when_sent(partial(self._drained, replica))
             return False
         segment = next(each for each in self._segments if each.start <= position < each.end)
-        self.buffered_bytes = most_bytes
         try:
             data = await segment.file.read(position - segment.start, min(most_bytes, segment.end - position))
         except OSError as failed:

@@ -15,7 +15,6 @@ Source: Redis's replication protocol, "disk-less" and "disk-backed" synchronisat
 from __future__ import annotations
 
 import secrets
-import sys
 from collections.abc import Awaitable, Callable
 from contextlib import closing
 from typing import Protocol
@@ -24,6 +23,7 @@ import trio
 
 from node.config import table as directives
 from node.context import NodeContext
+from node.observe.python_heap import exempted
 from node.persistence.background import PIECE_BYTES, Snapshot, SnapshotError
 from node.persistence.file_writer import STUCK_S
 from node.persistence.snapshot import Snapshots, StreamPosition
@@ -50,10 +50,12 @@ class TransferDeps(Protocol):
     def transfer_ended(self, transfer: SnapshotTransfer) -> None: ...
 
 
-async def _read_head(snapshot: Snapshot, head: bytearray) -> None:
+async def _read_head(snapshot: Snapshot) -> bytes:
     """Reads all of a short snapshot, or enough to know that it is long."""
+    head = b""
     while len(head) <= SHORT_BYTES and (piece := await snapshot.read()):
-        head += piece
+        head = exempted(head + piece)
+    return head
 
 
 class SnapshotTransfer:
@@ -69,13 +71,7 @@ class SnapshotTransfer:
         self._scope = trio.CancelScope()
         self._replicas: list[Replica] = []
         self._is_sending = False
-        self._head = bytearray()
         self.needs_snapshot = True
-
-    @property
-    def buffered_bytes(self) -> int:
-        """At most what it holds besides the snapshot's buffers and the replicas' output."""
-        return sys.getsizeof(self._head) + (0 if self.needs_snapshot else PIECE_BYTES * len(self._replicas))
 
     def waiting(self) -> list[Replica]:
         """The replicas that have received nothing of the snapshot yet."""
@@ -122,38 +118,37 @@ class SnapshotTransfer:
         content = self._snapshots.rdb(position, is_sync=True, dialect=self._replicas[0].dialect)
         is_retried = not any(each.snapshot_only or each.is_observer for each in self._replicas)
         with closing(self._snapshots.start(SNAPSHOT_KIND, content, is_retried=is_retried)) as snapshot:
-            await _read_head(snapshot, head := self._head)
+            head = await _read_head(snapshot)
             if len(head) <= SHORT_BYTES:
                 snapshot.close()
-                await self._from_memory(head)
+                sending = self._from_memory(head)
             elif is_diskless:
-                await self._stream(head, snapshot)
+                sending = self._stream(head, snapshot)
             else:
-                await self._through_file(head, snapshot)
+                sending = self._through_file(head, snapshot)
+            del head  # it is freed once it is sent
+            await sending
 
-    async def _stream(self, head: bytearray, snapshot: Snapshot) -> None:
+    async def _stream(self, piece: bytes, snapshot: Snapshot) -> None:
         mark = secrets.token_hex(20).encode()
-        head[:0] = b"$EOF:%b\r\n" % mark
         self._is_sending = True
-        await self._send(self._replicas, head)
-        head.clear()
-        while piece := await snapshot.read():
+        piece = exempted(b"$EOF:%b\r\n%b" % (mark, piece))
+        while piece:
             await self._send(self._replicas, piece)
+            piece = await snapshot.read()
         await self._send(self._replicas, mark)
         self._log.notice(f"Diskless rdb transfer done, {len(self._replicas)} replicas still up.")
         self._finish(self._replicas, starts_on_ack=True)
 
-    async def _from_memory(self, whole: bytearray) -> None:
+    async def _from_memory(self, whole: bytes) -> None:
         async def read(start: int, size: int) -> bytes:
-            return bytes(whole[start : start + size])
+            return exempted(whole[start : start + size])
 
         await self._send_to_each(len(whole), read)
 
-    async def _through_file(self, head: bytearray, snapshot: Snapshot) -> None:
+    async def _through_file(self, piece: bytes, snapshot: Snapshot) -> None:
         with closing(SpillFile(self._config[directives.DIR])) as file:
-            size, piece = 0, bytes(head)
-            snapshot.reader_bytes = len(piece)
-            head.clear()
+            size = 0
             while piece:
                 with trio.move_on_after(STUCK_S) as waiting:  # keep-alives stop the replicas from timing out
                     await file.write(size, [piece])
@@ -187,7 +182,7 @@ class SnapshotTransfer:
     def _still_up(self, replicas: list[Replica]) -> list[Replica]:
         return [replica for replica in replicas if replica in self._replicas]
 
-    async def _send(self, replicas: list[Replica], data: bytes | bytearray) -> None:
+    async def _send(self, replicas: list[Replica], data: bytes) -> None:
         """Queues bytes for the replicas, each piece once every socket has accepted the one before."""
         for start in range(0, len(data), PIECE_BYTES):
             self._end_turn()  # usually the sockets accept it all, and nothing has to wait
@@ -196,10 +191,10 @@ class SnapshotTransfer:
                 if not await replica.drained(deadline_s):
                     self._log.warning(f"Disconnecting timedout replica (full sync): {replica.name}")
                     replica.client.close()
-            piece = bytes(data[start : start + PIECE_BYTES])
+            piece = exempted(data[start : start + PIECE_BYTES])
             for replica in self._still_up(replicas):
                 replica.client.send(piece)
-            del piece  # it would count toward maxmemory while the next one waits
+            del piece  # before the next one waits
 
     def _finish(self, replicas: list[Replica], *, starts_on_ack: bool) -> None:
         """Call this before the last piece leaves, or a replica may acknowledge it too early."""

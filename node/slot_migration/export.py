@@ -61,6 +61,7 @@ from gossip.slots import SlotSet
 from node.base.garbage_collection import weakly
 from node.base.integers import parse_integer
 from node.config.special_kinds import BufferLimit
+from node.observe.python_heap import exempted
 from node.observe.stats import Stats
 from node.persistence.spool import Spool
 from node.resp.encode import command
@@ -190,8 +191,8 @@ class Export:
 
     @property
     def memory_bytes(self) -> int:
-        """The size of the unsent changes that are not on disk."""
-        return self._queued_bytes - self._spool.disk_bytes
+        """The size of the unsent changes that the spool has yet to take."""
+        return len(self._batch)
 
     # Calls from the node
 
@@ -422,7 +423,7 @@ class Export:
                 await self._disk_failed(failed)
                 return
             for at in range(0, len(data), SEND_BYTES):
-                await link.send(data[at : at + SEND_BYTES])
+                await link.send(exempted(data[at : at + SEND_BYTES]))
                 self._queued_bytes -= min(SEND_BYTES, len(data) - at)
                 self._record_sent()
                 self._move_on()

@@ -142,7 +142,7 @@ class MigrationSource:
         self._start(export)
 
     def memory_bytes(self) -> int:
-        """The size of the changes that wait in memory to be sent to targets."""
+        """The size of the changes that wait in memory to be sent to targets, outside the spools."""
         return sum(each.memory_bytes for each in self._exports.values()) if self._exports else 0
 
     def add_channel(self, client: Client, name: bytes) -> None:

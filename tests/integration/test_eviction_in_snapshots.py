@@ -86,6 +86,17 @@ def save_nearly_full(client: Redis) -> None:
     client.config_set("maxmemory", most_counted_bytes([client.info()]) + (600 << 10))
 
 
+def test_compressing_long_strings_evicts_nothing() -> None:
+    with Node() as node, Redis(port=node.port, socket_timeout=60) as client:
+        for number in range(20):
+            client.set(number, random.randbytes(1_000_000))
+        client.config_set("rdb-key-save-delay", HELD_US)
+        save_nearly_full(client)
+        client.config_set("rdb-key-save-delay", 0)
+        wait_until(lambda: not client.info()["rdb_bgsave_in_progress"], "the save has ended")
+        assert client.dbsize() == 20
+
+
 def test_deleting_from_a_vector_graph_evicts_nothing() -> None:
     """The snapshot keeps the old links of each vector's neighbours."""
     field = "v VECTOR HNSW 8 TYPE FLOAT32 DIM 4 DISTANCE_METRIC L2 EF_CONSTRUCTION 32"

@@ -7,14 +7,13 @@ same way. Nobody changes a blob: a string that is edited while others still own 
 """
 
 from libc.stdint cimport int64_t
-from libc.string cimport memmove
+from libc.string cimport memcpy, memmove
 
 from node.base.atomics cimport add_int, add_int64, peek_int64
 from node.engine.core.buffer cimport append, clear
-from node.engine.core.memory cimport free, give_block, resized, take_block
+from node.engine.core.memory cimport allocate, end_exemption, exempt, free, give_block, is_exempt, resized, take_block
 
-cdef int64_t _orphan_bytes  # of the blobs that are not, or no longer, a key's value, except relayed ones
-cdef int64_t _relayed_bytes
+cdef int64_t _orphan_bytes  # of the blobs that are not, or no longer, a key's value, except exempt ones
 
 
 def held_bytes(size_t queued, size_t shared):
@@ -27,25 +26,16 @@ def held_bytes(size_t queued, size_t shared):
 cdef Blob* new_blob(char* start, size_t capacity) noexcept nogil:
     """Takes over an allocation; the caller is its one owner."""
     cdef Blob* blob = <Blob*> take_block(sizeof(Blob))
-    blob[0] = Blob(start, capacity, 1, False, False)
-    add_int64(&_orphan_bytes, capacity)
+    blob[0] = Blob(start, capacity, 1, False, is_exempt(start))
+    if not blob.is_exempt:
+        add_int64(&_orphan_bytes, capacity)
     return blob
 
 
-def relayed_bytes():
-    """The memory of long replies from other nodes or from compressed strings, on their way to this node's clients."""
-    return peek_int64(&_relayed_bytes)
-
-
-cdef void count_relayed(Py_ssize_t change_bytes) noexcept nogil:
-    add_int64(&_relayed_bytes, change_bytes)
-
-
-cdef Blob* new_relayed_blob(char* start, size_t capacity) noexcept nogil:
-    """Like `new_blob`, for an allocation that `count_relayed` has counted. It stays counted until it is freed."""
-    cdef Blob* blob = <Blob*> take_block(sizeof(Blob))
-    blob[0] = Blob(start, capacity, 1, False, True)
-    return blob
+cdef Blob* exempt_copy(const char* data, size_t size) noexcept nogil:
+    """A new blob for a long reply, which must evict nothing while it is unread."""
+    cdef void* start = resized(exempt(allocate(1)), size)  # so that no other thread sees it count
+    return new_blob(<char*> memcpy(start, data, size), size)
 
 
 cdef void mark_blob(Blob* blob, bint is_value) noexcept nogil:
@@ -62,9 +52,7 @@ cdef void release_blob(Blob* blob) noexcept nogil:
 
 cdef void unwrap_blob(Blob* blob) noexcept nogil:
     """Frees a blob, but leaves its allocation to its only owner."""
-    if blob.is_relayed:
-        count_relayed(-<Py_ssize_t> blob.capacity)
-    else:
+    if not blob.is_exempt:
         mark_blob(blob, True)
     give_block(<char*> blob, sizeof(Blob))
 
@@ -79,6 +67,7 @@ cdef void expect_bytes(Buffer* buffer, size_t missing) noexcept nogil:
 cdef Blob* lend_buffer(Buffer* buffer) noexcept nogil:
     """Makes a buffer's content, which may move, a blob. The buffer must not change until `consume`."""
     buffer.start, buffer.capacity = <char*> resized(buffer.start, buffer.size), buffer.size
+    end_exemption(buffer.start)
     return new_blob(buffer.start, buffer.capacity)
 
 

@@ -2,7 +2,7 @@
 
 from libc.string cimport memcpy
 
-from node.engine.core.memory cimport free, resized
+from node.engine.core.memory cimport exempt, free, resized
 
 cdef enum:
     KEPT_BYTES = 1 << 18
@@ -27,6 +27,13 @@ cdef inline char* reserve(Buffer* buffer, size_t more) noexcept nogil:
 cdef inline void append(Buffer* buffer, const void* data, size_t size) noexcept nogil:
     memcpy(reserve(buffer, size), data, size)
     buffer.size += size
+
+
+cdef inline void exempt_buffer(Buffer* buffer) noexcept nogil:
+    """Leaves the buffer out of maxmemory, until its memory is freed."""
+    if buffer.start == NULL:
+        reserve(buffer, 0)
+    exempt(buffer.start)
 
 
 cdef inline void clear(Buffer* buffer) noexcept nogil:

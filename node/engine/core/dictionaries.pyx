@@ -16,7 +16,7 @@ from node.base.atomics cimport add_int64, peek_int64
 from node.base.parallel cimport THREADS_MAX, Mutex, add_count, lock, pthread_mutex_init, thread_number, unlock
 from node.engine.core.buffer cimport append, close
 from node.engine.core.exports cimport exported
-from node.engine.core.memory cimport allocate, free, resized
+from node.engine.core.memory cimport allocate, exempt, free, resized
 
 from lz4.block import _block
 
@@ -68,7 +68,7 @@ pthread_mutex_init(&_mutex, NULL)
 
 
 cdef void* _new_state() noexcept nogil:
-    cdef void* state = _lz4.init(allocate(_lz4.state_bytes()), _lz4.state_bytes())
+    cdef void* state = _lz4.init(exempt(allocate(_lz4.state_bytes())), _lz4.state_bytes())
     _lz4.reset(state, LEVEL)
     return state
 
@@ -77,7 +77,7 @@ cdef inline Scratch* _scratch() noexcept nogil:
     cdef Scratch** own = &_scratches[thread_number()]
     if own[0] == NULL:
         add_int64(&_scratch_count, 1)
-        own[0] = <Scratch*> memset(allocate(sizeof(Scratch)), 0, sizeof(Scratch))
+        own[0] = <Scratch*> memset(exempt(allocate(sizeof(Scratch))), 0, sizeof(Scratch))
         own[0].state = _new_state()
     return own[0]
 
@@ -100,7 +100,7 @@ cdef Dictionary* new_dictionary(Buffer* samples) noexcept nogil:
     for number in range(1, NUMBERS):
         if _by_number[number] == NULL:
             made = _by_number[number] = <Dictionary*> allocate(sizeof(Dictionary))
-            made.text = Buffer(<char*> resized(samples.start, samples.size), samples.size, samples.size)
+            made.text = Buffer(<char*> exempt(resized(samples.start, samples.size)), samples.size, samples.size)
             made.number, made.index, samples.start = number, _new_state(), NULL
             _lz4.load(made.index, made.text.start, made.text.size)
             add_int64(&_dictionary_bytes, made.text.size + _lz4.state_bytes())
@@ -144,11 +144,6 @@ def totals():
     for number in range(NUMBERS if _scratch_count else 0):
         strings += _users[number]
     return strings, _saved_bytes, _dictionary_bytes
-
-
-def overhead_bytes():
-    """The memory of the dictionaries and the threads' buffers. It is not counted for maxmemory, or a read could evict."""
-    return peek_int64(&_dictionary_bytes) + peek_int64(&_scratch_count) * (sizeof(Scratch) + _lz4.state_bytes())
 
 
 # Values

@@ -54,10 +54,16 @@ cdef bint is_exhausted() noexcept nogil
 cdef void* allocate(size_t size) noexcept nogil
 cdef void* allocate_movable(size_t size) noexcept nogil
 cdef void* resized(void* memory, size_t size) noexcept nogil
+cdef void* try_resize(void* memory, size_t size) noexcept nogil
 cdef void free(void* memory) noexcept nogil
 cdef size_t allocated_bytes(void* memory) noexcept nogil
 cpdef Py_ssize_t counted_bytes() noexcept nogil
 cdef void count_heap(Py_ssize_t change_bytes) noexcept nogil
+
+cdef void* exempt(void* memory) noexcept nogil
+cdef void end_exemption(void* memory) noexcept nogil
+cdef bint is_exempt(const void* memory) noexcept nogil
+cdef void count_exempt(Py_ssize_t change_bytes) noexcept nogil
 
 cdef void begin_moving(bint moves_all) noexcept nogil
 cdef bint should_move(const char* block, size_t size) noexcept nogil

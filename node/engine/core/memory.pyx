@@ -14,6 +14,10 @@ Larger blocks come from the arena (arena.pyx), and so do the parts of tables and
 comes from the C library (`allocate`), which any thread may use. `resized` and `free` take both kinds, and keep a running total.
 Never mix them with the C library's own functions: the total would drift, and maxmemory with it.
 
+The server's own buffers must evict no keys, so their owners make them *exempt*. Such an allocation is in a second total until it
+is freed, however it is resized and whoever holds it by then. A hash set has their addresses. Freeing other memory takes no lock,
+unless its bucket is in use.
+
 Defragmentation moves a block out of any page that is not full, into the page that serves new blocks of its size. So pages fill
 up one after the other, and those that are left at the end of a cycle are empty. The arena chooses which of its segments to empty.
 
@@ -30,8 +34,10 @@ from libc.stdlib cimport abort, malloc, realloc
 from libc.stdlib cimport free as free_uncounted
 from libc.string cimport memcpy
 
-from node.base.atomics cimport add_int64, peek_int64, poke_int64
-from node.base.parallel cimport CACHE_LINE_BYTES, THREADS_MAX, Mutex, is_parallel, lock, pthread_mutex_init, thread_number, unlock
+from node.base.atomics cimport add_int64, peek_int64, peek_pointer, poke_int64, poke_pointer
+from node.base.parallel cimport (
+    CACHE_LINE_BYTES, THREADS_MAX, Mutex, is_parallel, lock, pthread_mutex_init, pthread_mutex_unlock, thread_number, unlock,
+)
 from node.base.platform cimport discard_pages, malloc_usable_size
 from node.engine.core.arena cimport (
     ARENA_BYTES_MAX, arena_allocate, arena_free, arena_held_bytes, arena_used_bytes, chunk_bytes, is_draining, is_in_arena,
@@ -47,6 +53,11 @@ cdef extern from "<sys/mman.h>" nogil:
     int PROT_READ, PROT_WRITE, MAP_PRIVATE, MAP_ANONYMOUS
 
 
+cdef extern from "<pthread.h>" nogil:
+    int pthread_mutex_lock(Mutex* mutex)
+    int pthread_atfork(void (*before)() noexcept nogil, void (*in_parent)() noexcept nogil, void (*in_child)() noexcept nogil)
+
+
 cdef enum:
     CHUNK_BYTES = 8  # the C library's header, and the arena's, before each allocation
     REGION_PAGES = 64
@@ -54,6 +65,7 @@ cdef enum:
     RESERVE_BYTES = 16 << 20
     BATCH_BLOCKS = 16  # a worker takes and returns so many at a time
     UNCOUNTED_BYTES_MAX = 2048
+    EXEMPTION_BITS = 12
 
 
 cdef struct Region:
@@ -78,6 +90,16 @@ cdef struct Cache:  # a worker's free blocks, by size; each holds the address of
     char[CACHE_LINE_BYTES] _apart
 
 
+cdef struct Exemption:
+    Exemption* next  # in its bucket
+    const void* memory
+
+
+cdef (Exemption*)[1 << EXEMPTION_BITS] _exemptions
+cdef Mutex _exemptions_mutex
+_reset_exemptions_mutex()
+pthread_atfork(NULL, NULL, _reset_exemptions_mutex)
+
 cdef Cache[THREADS_MAX] _caches
 cdef Mutex _mutex
 pthread_mutex_init(&_mutex, NULL)
@@ -87,7 +109,7 @@ cdef Page* _roomy[SIZES]  # for each size, the first page with free blocks
 cdef Region* _regions  # with free pages
 cdef int64_t _used_bytes, _held_bytes
 cdef bint _moves_all
-cdef int64_t _heap_bytes  # other threads allocate too
+cdef int64_t _heap_bytes, _exempt_bytes  # other threads allocate too
 cdef void* _reserve = mmap(NULL, RESERVE_BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0)  # addresses alone
 # A sanitizer must know the bounds of each block, so under one all blocks come from malloc.
 cdef size_t _longest = 0 if os.environ.get("PYTHONMALLOC", "").startswith("malloc") else BLOCK_BYTES_MAX
@@ -138,15 +160,25 @@ cdef void* _reallocated(void* memory, size_t size) noexcept nogil:
 
 cdef void* resized(void* memory, size_t size) noexcept nogil:
     """Like `realloc`, but never NULL. `memory` may be NULL, and may move."""
-    cdef size_t before = allocated_bytes(memory)
-    cdef void* moved = NULL
+    cdef size_t before
+    cdef void* moved
     if is_in_arena(memory):
+        before = chunk_bytes(memory)
         return memory if size + CHUNK_BYTES <= before < size + CHUNK_BYTES + 16 else _reallocated(memory, size)
-    while moved == NULL:
-        moved = realloc(memory, size or 1)  # with 0, it would free the memory and return NULL
-        if moved == NULL:
-            _give_reserve(size)
-    count_heap(<Py_ssize_t> allocated_bytes(moved) - <Py_ssize_t> before)
+    while (moved := try_resize(memory, size)) == NULL:
+        _give_reserve(size)
+    return moved
+
+
+cdef void* try_resize(void* memory, size_t size) noexcept nogil:
+    """Like `realloc`, for memory that is not movable."""
+    cdef int64_t before = allocated_bytes(memory)
+    cdef Exemption* exemption = _take_exemption(memory)  # before another thread can get this address
+    cdef void* moved = realloc(memory, size or 1)  # with 0, it would free the memory and return NULL
+    if moved != NULL:
+        add_int64(&_heap_bytes if exemption == NULL else &_exempt_bytes, <int64_t> allocated_bytes(moved) - before)
+    if exemption != NULL:
+        _put_exemption(exemption, exemption.memory if moved == NULL else moved)
     return moved
 
 
@@ -157,7 +189,7 @@ cdef void free(void* memory) noexcept nogil:
         arena_free(memory)
         unlock(&_mutex)
     elif memory != NULL:
-        count_heap(-<Py_ssize_t> allocated_bytes(memory))
+        add_int64(&_exempt_bytes if _drop_exemption(memory) else &_heap_bytes, -<int64_t> allocated_bytes(memory))
         free_uncounted(memory)
 
 
@@ -173,13 +205,13 @@ cdef void count_heap(Py_ssize_t change_bytes) noexcept nogil:
 
 
 cpdef Py_ssize_t counted_bytes() noexcept nogil:
-    """The running total of all that is allocated here."""
+    """The running total of all that is allocated here and is not exempt."""
     return peek_int64(&_used_bytes) + arena_used_bytes() + peek_int64(&_heap_bytes)
 
 
 def heap_bytes() -> int:
     """The running total of allocations from the C library and the arena."""
-    return _heap_bytes + arena_used_bytes()
+    return _heap_bytes + _exempt_bytes + arena_used_bytes()
 
 
 def in_use() -> tuple[int, int]:
@@ -257,6 +289,85 @@ cdef void give_pages(char* start, size_t size) noexcept nogil:
     cdef size_t last = (<size_t> start + size) & ~(_system_page_bytes - 1)
     if last > first:
         discard_pages(<void*> first, last - first)
+
+
+# Exempt allocations
+
+
+cdef void* exempt(void* memory) noexcept nogil:
+    """Leaves memory from `allocate` out of maxmemory, and returns it. It may be NULL, or exempt already."""
+    cdef Exemption* exemption
+    if memory != NULL and not is_exempt(memory) and (exemption := <Exemption*> malloc(sizeof(Exemption))) != NULL:
+        _put_exemption(exemption, memory)
+        count_exempt(allocated_bytes(memory))
+    return memory
+
+
+cdef void end_exemption(void* memory) noexcept nogil:
+    """For a buffer that may become a key's value."""
+    if _drop_exemption(memory):
+        count_exempt(-<Py_ssize_t> allocated_bytes(memory))
+
+
+cdef bint is_exempt(const void* memory) noexcept nogil:
+    if peek_pointer(_bucket_of(memory)) == NULL:
+        return False
+    pthread_mutex_lock(&_exemptions_mutex)
+    cdef bint is_found = _link_to(memory)[0] != NULL
+    pthread_mutex_unlock(&_exemptions_mutex)
+    return is_found
+
+
+cdef void count_exempt(Py_ssize_t change_bytes) noexcept nogil:
+    """Exempts an amount whose allocations are not known. The caller must take it back."""
+    add_int64(&_heap_bytes, -change_bytes)
+    add_int64(&_exempt_bytes, change_bytes)
+
+
+def exempt_bytes() -> int:
+    return peek_int64(&_exempt_bytes)
+
+
+cdef void _reset_exemptions_mutex() noexcept nogil:
+    pthread_mutex_init(&_exemptions_mutex, NULL)
+
+
+cdef inline Exemption** _bucket_of(const void* memory) noexcept nogil:
+    return &_exemptions[<uint64_t> <size_t> memory * 0x9E3779B97F4A7C15ULL >> (64 - EXEMPTION_BITS)]
+
+
+cdef Exemption** _link_to(const void* memory) noexcept nogil:
+    cdef Exemption** link = _bucket_of(memory)
+    while link[0] != NULL and link[0].memory != memory:
+        link = &link[0].next
+    return link
+
+
+cdef void _put_exemption(Exemption* exemption, const void* memory) noexcept nogil:
+    exemption[0] = Exemption(NULL, memory)
+    pthread_mutex_lock(&_exemptions_mutex)
+    poke_pointer(_link_to(memory), exemption)
+    pthread_mutex_unlock(&_exemptions_mutex)
+
+
+cdef inline Exemption* _take_exemption(const void* memory) noexcept nogil:
+    if peek_pointer(_bucket_of(memory)) == NULL:
+        return NULL
+    pthread_mutex_lock(&_exemptions_mutex)
+    cdef Exemption** link = _link_to(memory)
+    cdef Exemption* found = link[0]
+    if found != NULL:
+        poke_pointer(link, found.next)
+    pthread_mutex_unlock(&_exemptions_mutex)
+    return found
+
+
+cdef inline bint _drop_exemption(const void* memory) noexcept nogil:
+    cdef Exemption* exemption = _take_exemption(memory)
+    if exemption == NULL:
+        return False
+    free_uncounted(exemption)
+    return True
 
 
 # The workers' free blocks

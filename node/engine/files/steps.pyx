@@ -10,7 +10,7 @@ The value must neither change nor move between steps. It may be read, and any th
 
 from libc.string cimport memset
 
-from node.engine.core.buffer cimport Buffer, append, close, reserve
+from node.engine.core.buffer cimport Buffer, append, close, exempt_buffer, reserve
 from node.engine.core.memory cimport allocate, free
 from node.engine.files.codes cimport LZF
 from node.engine.files.lzf cimport pack_piece
@@ -40,6 +40,8 @@ cdef void _defer(Saving* to, const char* text, size_t size, bint needs_packing) 
     cdef LongString string = LongString(to.out.size, text, size, needs_packing)
     if to.deferred == NULL:
         to.deferred = memset(allocate(sizeof(Deferred)), 0, sizeof(Deferred))
+        exempt_buffer(&(<Deferred*> to.deferred).rest)
+        exempt_buffer(&(<Deferred*> to.deferred).packed)
     append(&(<Deferred*> to.deferred).strings, &string, sizeof(string))
     to.work += STEP_BYTES
 

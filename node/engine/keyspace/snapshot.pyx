@@ -26,7 +26,7 @@ from libc.string cimport memmove
 from node.base.atomics cimport peek_int64
 from node.base.clock cimport now_ns
 from node.base.parallel cimport Mutex, is_parallel, lock, pthread_mutex_init, unlock
-from node.engine.core.buffer cimport append, close
+from node.engine.core.buffer cimport append, close, exempt_buffer
 from node.engine.core.memory cimport allocate, free, prefetch
 from node.engine.core.records cimport (
     KIND, TYPE, big_value, changed_record, free_record, is_big, key_bytes, key_of, record_bytes, share_value, value_bytes, value_of,
@@ -137,11 +137,21 @@ cdef class KeySnapshot:
         self._encoder, self.is_frozen, self._value_end, self.room_bytes = encoder, is_frozen, -1, KEPT_BYTES
         self._main.compresses, self._main.reader, self._main.in_steps = encoder.compresses, encoder.reader, True
         self._aside, self.shadow_bytes_max = self._main, SHADOW_BYTES
+        self._exempt_output()
+        exempt_buffer(&self._tables)
+        exempt_buffer(&self._removed)
+        exempt_buffer(&self._shadowed)
         self._sources = <Source*> allocate((len(filled) + 1) * sizeof(Source))
         for number, database in enumerate(filled):
             self._sources[number] = Source(Preserver(_preserve), <void*> self, database.index, database.count, len(database.expiries))
             for at in range(SLOTS if chosen is None else len(chosen)):
                 self._include(table_at(database.slots, <int> at if chosen is None else <int> chosen[at]), &self._sources[number])
+
+    cdef void _exempt_output(self) noexcept:
+        exempt_buffer(&self._main.out)
+        exempt_buffer(&self._main.pack)
+        exempt_buffer(&self._aside.out)
+        exempt_buffer(&self._aside.pack)
 
     cdef int _include(self, Table* table, Source* source) except -1:
         cdef SourceTable included = SourceTable(table, source)
@@ -224,7 +234,12 @@ cdef class KeySnapshot:
         cdef size_t size = self._main.out.capacity + self._aside.out.capacity + self._tables.capacity
         size += self._main.pack.capacity + self._aside.pack.capacity
         unlock(&_mutex)
-        return size if self._is_cancelled else size + min(peek_int64(&self._shadow_bytes), self._buffered_shadow_bytes_max())
+        return size + self.shadow_bytes
+
+    @property
+    def shadow_bytes(self):
+        """The old parts of values that it keeps, as far as maxmemory leaves them out."""
+        return 0 if self._is_cancelled else min(peek_int64(&self._shadow_bytes), self._buffered_shadow_bytes_max())
 
     cdef inline int64_t _buffered_shadow_bytes_max(self) noexcept nogil:
         """The rest counts as dropped data. Only a request that removes much at once, as LTRIM can, gets that far."""
@@ -559,4 +574,5 @@ cdef bytes _take(Buffer* buffer):
     buffer.size = 0
     if buffer.capacity > KEPT_BYTES:
         close(buffer)
+        exempt_buffer(buffer)
     return taken

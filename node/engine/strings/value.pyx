@@ -8,7 +8,7 @@ stored in the record; a longer string is a separate value (big.pyx). Either may 
 from libc.stdint cimport INT64_MAX, int64_t
 from libc.string cimport memcpy, memset
 
-from node.engine.core.blob cimport SHARED_BYTES_MIN, Blob, count_relayed, is_shared, new_relayed_blob, release_blob
+from node.engine.core.blob cimport SHARED_BYTES_MIN, Blob, exempt_copy, is_shared, release_blob
 from node.engine.core.dictionaries cimport PLAIN_BYTES_MIN, decompress, plain_bytes
 from node.engine.core.memory cimport allocate, free
 from node.engine.core.numbers cimport parse_integer, write_integer
@@ -94,8 +94,7 @@ cdef int reply_text(Request request, const Text* text, size_t offset, size_t siz
 
 cdef int _reply_decompressed(Request request, const char* text, size_t size) noexcept nogil:
     """The plain string's reply would take no memory, so this copy must evict nothing."""
-    cdef Blob* blob = new_relayed_blob(<char*> memcpy(allocate(size), text, size), size)
-    count_relayed(size)
+    cdef Blob* blob = exempt_copy(text, size)
     request.reply_shared(blob.start, size, blob)
     release_blob(blob)
     return 0

@@ -37,7 +37,6 @@ cdef class Link(Client):
     cdef Buffer _frames  # the replies to the oldest request so far
     cdef size_t _frame_at  # where the last of them begins
     cdef int _frame_count
-    cdef size_t _counted_bytes  # of `_frames`, as relayed
     cdef bint _is_paused
     cdef bint _is_discarding  # the rest of the current frame
     cdef readonly Client origin
@@ -47,7 +46,6 @@ cdef class Link(Client):
     cdef void forward(self, Sent* sent) noexcept nogil
     cdef int _buffer_long(self, const char* data, size_t size) except -1 nogil
     cdef bint _has_room(self, const Sent* sent, size_t size) except -1 with gil
-    cdef void _recount(self) noexcept nogil
     cdef void _clear_frames(self) noexcept nogil
     cdef int _announce(self, size_t size) except -1 with gil
     cdef bint _must_pause(self) noexcept nogil

@@ -10,7 +10,7 @@ long replies *pauses* while its client has a backlog. Short replies are copies a
 A client may write all its requests before it reads. So its input is buffered while a link is paused, even if it is stalled.
 If that input grows too long, the links resume, and only the client's output limit bounds the backlog.
 
-**Memory.** Long replies count as *relayed* from here to the client's socket, and no keys are evicted for them. A reply that
+**Memory.** Long replies are exempt from maxmemory from here to the client's socket. A reply that
 outgrows the free memory is discarded as it arrives, and an error takes its place. One above the output limit closes the client.
 """
 
@@ -23,9 +23,9 @@ from node.client.client cimport READABLE
 from node.client.held cimport backlog_of, is_next, release_held
 from node.client.output cimport append_output, share_output
 from node.client.queue cimport dequeue, enqueue, has_items
-from node.engine.core.blob cimport SHARED_BYTES_MIN, count_relayed, new_blob, release_blob
-from node.engine.core.buffer cimport append, close
-from node.engine.core.memory cimport give_block, resized, take_block
+from node.engine.core.blob cimport SHARED_BYTES_MIN, new_blob, release_blob
+from node.engine.core.buffer cimport append, close, exempt_buffer
+from node.engine.core.memory cimport give_block, is_exempt, resized, take_block
 from node.engine.request cimport LARGE_BYTES
 from node.net.connections cimport Connections
 from node.net.streams cimport Stream
@@ -79,7 +79,6 @@ cdef class Link(Client):
             _free(sent)
         close(&self._sent.items)
         close(&self._frames)
-        count_relayed(-<Py_ssize_t> self._counted_bytes)
 
     @property
     def is_idle(self):
@@ -164,8 +163,9 @@ cdef class Link(Client):
         if sent != NULL and total % LARGE_BYTES < size and not self._has_room(sent, total):
             self._is_discarding, data, size = True, bytes_data(_TOO_LARGE), bytes_len(_TOO_LARGE)
             self._frames = Buffer(<char*> resized(self._frames.start, self._frame_at + size), self._frame_at, self._frame_at + size)
+        if self.on_long_reply is None:  # else its owner accounts for the reply
+            exempt_buffer(&self._frames)
         append(&self._frames, data, size)
-        self._recount()
         return 0
 
     cdef bint _has_room(self, const Sent* sent, size_t size) except -1 with gil:
@@ -178,17 +178,9 @@ cdef class Link(Client):
             return False
         return can_allocate(REPLY_COPIES * size if is_copied else size // 2 + LARGE_BYTES)
 
-    cdef void _recount(self) noexcept nogil:
-        """Whoever has set `on_long_reply` accounts for the reply itself."""
-        cdef size_t size = self._frames.capacity if self.on_long_reply is None else 0
-        if size != self._counted_bytes:
-            count_relayed(<Py_ssize_t> size - <Py_ssize_t> self._counted_bytes)
-            self._counted_bytes = size
-
     cdef void _clear_frames(self) noexcept nogil:
-        if self._counted_bytes or self._frames.capacity > 2 * SHARED_BYTES_MIN:
+        if is_exempt(self._frames.start) or self._frames.capacity > 2 * SHARED_BYTES_MIN:
             close(&self._frames)
-            self._recount()
         self._frames.size = self._frame_at = self._frame_count = 0
 
     cdef int _announce(self, size_t size) except -1 with gil:
@@ -274,7 +266,7 @@ cdef class Link(Client):
     cdef int _hand_over(self, Sent* sent, bint is_answered) except -1 with gil:
         cdef bytes frames = self._frames.start[:self._frames.size] if is_answered else None
         cdef void* order = _awaiting(self.origin)
-        if self._counted_bytes and order != NULL:
+        if is_exempt(self._frames.start) and order != NULL:
             (<ReplyOrder> order).keep(self._frames.size)
         self._clear_frames()
         cdef list replies = None if frames is None else [frames] if sent.reply_count == 1 else split(frames)

@@ -15,8 +15,9 @@ from node.client.client cimport ON
 from node.client.held cimport hold_reply, insert_before_last, new_batch, release_batch
 from node.client.topics cimport add_interest, drop_interests
 from node.dispatch.checks cimport BLOCKED
-from node.engine.core.blob cimport SHARED_BYTES_MIN, count_relayed
+from node.engine.core.blob cimport SHARED_BYTES_MIN
 from node.engine.core.buffer cimport append
+from node.engine.core.memory cimport count_exempt, exempt
 
 from node.client import blocks
 
@@ -48,13 +49,13 @@ cdef class ReplyOrder(Forwarder):
             self.client.proceed()
 
     cdef void keep(self, size_t size) noexcept nogil:
-        """Counts a reply that the session holds as relayed, until the next place is filled."""
+        """Exempts a reply that the session holds from maxmemory, until the next place is filled."""
         self._kept_bytes += size
-        count_relayed(size)
+        count_exempt(size)
 
     cdef void _forget_gathered(self) noexcept nogil:
         if self._kept_bytes:
-            count_relayed(-<Py_ssize_t> self._kept_bytes)
+            count_exempt(-<Py_ssize_t> self._kept_bytes)
         self.gathered_bytes = self._kept_bytes = 0
 
     def close(self):
@@ -92,8 +93,7 @@ cdef void fill(ReplyBatch* place, const char* reply, size_t size) noexcept nogil
     if order != NULL:
         append(&place.replacement, reply, size)
         if place.replacement.size >= SHARED_BYTES_MIN:
-            place.is_relayed = True
-            count_relayed(place.replacement.capacity)
+            exempt(place.replacement.start)
         (<ReplyOrder> order)._answered()
     release_batch(place)
 

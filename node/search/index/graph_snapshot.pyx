@@ -15,13 +15,13 @@ from libc.stdint cimport uint32_t, uint64_t
 from libc.string cimport memcpy, memset
 from posix.unistd cimport pread
 
-from node.engine.core.buffer cimport Buffer, append, close, reserve
-from node.engine.core.memory cimport allocate, free
+from node.engine.core.buffer cimport Buffer, append, close, exempt_buffer, reserve
+from node.engine.core.memory cimport allocate, exempt, free
 from node.engine.core.records cimport key_bytes, key_of
 from node.engine.vectors.nodes cimport Graph, Node, Watcher, graph_bytes, links_in, node_at, vector_at
 from node.search.index.vectors cimport Head, Vectors
 
-from node.persistence import side_buffers
+from node.observe.python_heap import exempted
 from node.persistence.background import FULL_BYTES, GaveWayError
 from node.search.index.undo_file import UndoFile
 
@@ -103,14 +103,12 @@ cdef class GraphSnapshot:
     cdef Watcher _watcher
     cdef Head _head  # of the last piece
     cdef Page** _pages
-    cdef size_t _page_count
     # The log's first `_kept_bytes` and its end are in `_log`, and the `_spilled_bytes` between them in `_file`
     cdef Buffer _log
     cdef size_t _memory_bytes_max, _kept_bytes, _spilled_bytes
     cdef object _open_file, _file
     cdef object _new_error
     cdef bint _is_reading
-    cdef object __weakref__
 
     def __cinit__(self, Vectors vectors not None, open_file):
         cdef Graph* graph = &vectors.graph
@@ -121,19 +119,12 @@ cdef class GraphSnapshot:
         self._memory_bytes_max = max(graph_bytes(graph) // MEMORY_SHARE, <size_t> MEMORY_BYTES_MIN)
         self._watcher = Watcher(_before_change, <void*> self, graph.watchers)
         graph.watchers = &self._watcher
-        side_buffers.add(self)
+        exempt_buffer(&self._log)
         if not graph.count:  # `Vectors.load` may replace an empty graph
             self._close()
 
     def __dealloc__(self):
         self._close()
-
-    @property
-    def nbytes(self):
-        """The memory of the undo log."""
-        if self._vectors is None:
-            return 0
-        return self._log.capacity + self._page_count * sizeof(Page) + (0 if self._file is None else self._file.backlog_bytes())
 
     def __iter__(self):
         return self
@@ -176,7 +167,7 @@ cdef class GraphSnapshot:
         try:
             if self._file is None:
                 self._file = UndoFile(self._open_file, max(self._memory_bytes_max, FULL_BYTES))
-            self._file.append(self._log.start[self._kept_bytes:self._log.size])
+            self._file.append(exempted(self._log.start[self._kept_bytes:self._log.size]))
         except (OSError, GaveWayError) as failed:
             self._new_error = partial(type(failed), *failed.args)  # a traceback would refer to this object
             self._close()
@@ -191,8 +182,7 @@ cdef class GraphSnapshot:
             return
         page = self._pages[position // PAGE_NODES]
         if page == NULL:
-            page = self._pages[position // PAGE_NODES] = <Page*> memset(allocate(sizeof(Page)), 0, sizeof(Page))
-            self._page_count += 1
+            page = self._pages[position // PAGE_NODES] = <Page*> memset(exempt(allocate(sizeof(Page))), 0, sizeof(Page))
         if page.sizes[position % PAGE_NODES][part]:
             return
         page.logged[position % PAGE_NODES][part] = self._spilled_bytes + start

@@ -40,7 +40,7 @@ def used(node, monkeypatch, nothing_waits):
         used_bytes = bytes_now()
         return Usage(used_bytes, used_bytes)
 
-    monkeypatch.setattr(node.memory, "used_bytes", bytes_now)
+    monkeypatch.setattr(node.memory, "limited_bytes", bytes_now)
     monkeypatch.setattr(node.memory, "measure", measure)
     return bytes_now
 

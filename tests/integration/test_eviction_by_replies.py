@@ -1,0 +1,61 @@
+"""Long replies evict no keys."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Iterator
+
+import pytest
+from redis import Redis, ResponseError
+
+from node.resp.encode import bulk
+from shoal.testing import Node
+from waiting import wait_until
+
+pytestmark = pytest.mark.extended
+
+PAGE = bytes(range(256)) * 3000
+
+
+@pytest.fixture(scope="module")
+def node() -> Iterator[Node]:
+    with Node(config={"maxmemory-policy": "allkeys-random"}) as node:
+        yield node
+
+
+@pytest.fixture
+def client(node: Node) -> Iterator[Redis]:
+    with Redis(port=node.port, socket_timeout=60) as client:
+        client.config_set("maxmemory", 0)
+        client.set("page", PAGE)
+        client.delete("done")
+        client.eval("return", 0)
+        client.config_set("maxmemory", "1gb")  # measures the code just loaded
+        client.config_set("maxmemory", client.info()["used_memory"] + (600 << 10))
+        yield client
+
+
+@pytest.mark.parametrize(
+    ("requests", "expected"),
+    [
+        (b"EVAL \"return redis.call('GET','page')\" 0\r\n", bulk(PAGE)),
+        (
+            b"MULTI\r\nEVAL \"return {redis.call('GET','page'),1}\" 0\r\nGET page\r\nEXEC\r\n",
+            b"+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n*2\r\n%b:1\r\n%b" % (bulk(PAGE), bulk(PAGE)),
+        ),
+    ],
+    ids=["string", "table in a transaction"],
+)
+def test_unread_replies_of_scripts(node: Node, client: Redis, requests: bytes, expected: bytes) -> None:
+    with socket.create_connection(("127.0.0.1", node.port), 60) as slow, slow.makefile("rb") as replies:
+        slow.sendall(requests * 30 + b"SET done 1\r\n")
+        wait_until(lambda: client.exists("done") or client.info()["evicted_keys"])
+        assert client.info()["evicted_keys"] == 0
+        assert client.info()["mem_not_counted_for_evict"] > 10 * len(PAGE)
+        assert all(replies.read(len(expected)) == expected for _ in range(10))
+    wait_until(lambda: not client.info()["mem_not_counted_for_evict"], "the replies are freed")
+
+
+def test_a_long_error_of_a_script_stays_an_error(client: Redis) -> None:
+    with pytest.raises(ResponseError, match=r"^LONG x{20000}$"):
+        client.eval("return {err='LONG '..string.rep('x',20000)}", 0)
