@@ -20,7 +20,8 @@ Nothing is evicted on a replica that leaves eviction to its primary (replica-ign
 loading, or while the node is paused or handing slots over, because others then rely on the data not changing.
 
 Nor is anything evicted for the keys of a slot import, which may yet fail. If memory is above the limit while
-a primary holds such keys, the import fails, and eviction waits until they are deleted.
+a primary holds such keys, the import fails, and eviction waits until they are deleted. The keys of
+slots that have left are deleted before any other is evicted.
 
 Eviction also waits for a snapshot that has yet to free removed keys, or has no room for evicted ones.
 Meanwhile memory may pass the limit by `SNAPSHOT_EXCESS`; beyond that, writes wait too.
@@ -329,7 +330,7 @@ class Eviction:
             return None
         if self._has_imported_keys() or time.monotonic() < self._spared_until_s or self._waits_for_snapshot():
             return None
-        if self._compression.needs_main_thread:
+        if self._compression.needs_main_thread or (self._migrations and self._migrations.has_keys_to_delete):
             return None
         self._measure_objects()
         not_counted_bytes = self.not_counted_bytes() + input_bytes
@@ -365,6 +366,12 @@ class Eviction:
 
     def _free(self, not_counted_bytes: int) -> bool:
         """Frees memory. Returns False if more is needed and nothing is left to free."""
+        if self._migrations is not None and self._migrations.has_keys_to_delete:
+            has_more = self._migrations.delete_keys(LAZYFREE_S)
+            self._watch.measure()  # each slot has small objects
+            if has_more:
+                self._go_on_soon()
+                return True
         if not self._lazyfree.is_idle and self._lazyfree.work(LAZYFREE_S):  # this may be enough
             self._go_on_soon()
             return True

@@ -120,6 +120,8 @@ class SlotCleanup:
             del lifted[0]
             if not lifted:
                 del self._slots[slot]
+            if not self._slots:
+                self._slots.clear()  # frees its table
 
 
 def _count(lifted: Lifted) -> int:

@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from hiredis import pack_command
 
-from gossip.slots import SlotSet
+from gossip.slots import SLOT_COUNT, SlotSet
 from node.dataset.changes import SinkFunction
 from node.dataset.database import Database
 from node.dataset.downgrade import encoded_for_older, known_to_older
@@ -90,7 +90,8 @@ class ChangeFeed:
     ) -> None:
         self._databases = databases
         self._sinks = sinks
-        self._receivers: dict[int, FeedReceiver] = {}
+        self._receivers: list[FeedReceiver | None] = [None] * SLOT_COUNT  # now, so a move evicts nothing
+        self._slots = SlotSet()  # that have a receiver
         self._table = table
         self._unchecked: dict[bytes, Command] = {}  # the single-key commands that all receivers have
 
@@ -103,6 +104,7 @@ class ChangeFeed:
         receiver = FeedReceiver(take, dialect is not RdbDialect.REDIS, known)
         for slot in slots:
             self._receivers[slot] = receiver
+        self._slots |= slots
         if self.take not in self._sinks:
             self._sinks.append(self.take)
             self._unchecked = dict(self._table().of_one_key)
@@ -111,13 +113,14 @@ class ChangeFeed:
 
     def end(self, slots: SlotSet) -> None:
         for slot in slots:
-            self._receivers.pop(slot, None)
+            self._receivers[slot] = None
+        self._slots -= slots
 
     def rest(self) -> None:
         """Stops being a sink if no migration runs. Call it outside any command: the sink after this one would
         miss a command that is being propagated.
         """
-        if not self._receivers and self.take in self._sinks:
+        if not self._slots and self.take in self._sinks:
             self._sinks.remove(self.take)
 
     def take(self, db_index: int, data: bytes) -> None:
@@ -133,7 +136,7 @@ class ChangeFeed:
 
     def _take_one(self, db_index: int, args: list[bytes]) -> None:
         slots = slots_of(self._databases[db_index], self._table().resolve(args, declared=True), args)
-        receiver = self._receivers.get(slots[0]) if slots else None
+        receiver = self._receivers[slots[0]] if slots else None
         if receiver is None:
             return
         sent = known_to_older(args) if receiver.is_older else args

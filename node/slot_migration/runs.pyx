@@ -15,7 +15,7 @@ from node.resp.request cimport parse_encoded
 cdef Request _command = Request()
 
 
-def by_receiver(bytes encoded not None, dict of_one_key not None, dict receivers not None, int only_slot):
+def by_receiver(bytes encoded not None, dict of_one_key not None, list receivers not None, int only_slot):
     """Splits a sequence of complete commands by the receiver of their slot, keeping their order.
 
     Commands named in `of_one_key` are returned as (receiver, encoded), with consecutive ones merged, and dropped
@@ -35,7 +35,7 @@ def by_receiver(bytes encoded not None, dict of_one_key not None, dict receivers
         here += length
         has_one_key = _command.argc > 1 and _command.argv[0][:_command.sizes[0]] in of_one_key
         if has_one_key:
-            receiver = receivers.get(slot_in(only_slot, _command.argv[1], _command.sizes[1]))
+            receiver = receivers[slot_in(only_slot, _command.argv[1], _command.sizes[1])]
         if receiver is not running:
             if running is not None:
                 found.append((running, encoded[run_start:start]))

@@ -220,6 +220,15 @@ class Migrations:
         return self.is_staging or bool(self._slot_cleanup.count)
 
     @property
+    def has_keys_to_delete(self) -> bool:
+        """Whether keys of slots that have left still take memory, and `delete_keys` can free it."""
+        return self._slot_cleanup.count > 0 and not self._slot_cleanup.is_suspended
+
+    def delete_keys(self, slice_s: float) -> bool:
+        """Deletes such keys for about `slice_s`; returns whether more are left."""
+        return self._slot_cleanup.work(slice_s)
+
+    @property
     def is_holding(self) -> bool:
         """Whether a slot is changing hands right now, so that its keys must not change."""
         return self._slot_pause.is_on

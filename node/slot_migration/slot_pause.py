@@ -11,6 +11,7 @@ keyless requests and eviction go on.
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import NamedTuple
 
 from gossip.slots import SlotSet
 from node.base.state import ServerState
@@ -24,6 +25,11 @@ _MAY_WRITE = Flag.WRITE | Flag.MAY_REPLICATE
 _EXPORT = b""  # a slot has one export at a time
 
 
+class _Hold(NamedTuple):
+    slots: SlotSet = SlotSet()
+    for_reads: SlotSet = SlotSet()  # those of them whose reads wait too
+
+
 class SlotPause:
     """The slots that are held; `end_block` comes from node.client.registry.
 
@@ -34,8 +40,8 @@ class SlotPause:
         self.on_reads_held: list[Callable[[SlotSet], None]] = []
         self._server_state = server_state
         self._end_block = end_block
-        self._held: dict[int, dict[bytes, bool]] = {}  # slot → holder → whether reads wait too
-        self._throttled: set[int] = set()
+        self._held: dict[bytes, _Hold] = {}  # by holder
+        self._throttled = SlotSet()
         self._waiting: list[Client] = []
 
     @property
@@ -47,36 +53,35 @@ class SlotPause:
 
         An import gives its name as `holder`: its slots may be exported again before it has opened them.
         """
-        for slot in slots:
-            if slot not in self._held:
-                self._server_state.hold_slot(slot)
-            self._held.setdefault(slot, {})[holder] = reads
+        held, for_reads = self._held.get(holder, _Hold())
+        for slot in slots - held:
+            self._server_state.hold_slot(slot)
+        if slots:
+            self._held[holder] = _Hold(held | slots, for_reads | slots if reads else for_reads - slots)
         for hear in self.on_reads_held if reads else ():
             hear(slots)
 
     def open(self, slots: SlotSet, holder: bytes = _EXPORT) -> None:
         """Releases these slots, and lets all waiting clients retry."""
-        found = False
-        for slot in slots:
-            if self._held.get(slot, {}).pop(holder, None) is not None:
-                found = True
-                if not self._held[slot]:
-                    del self._held[slot]
-                    self._server_state.release_slot(slot)
-        if found:
+        held, for_reads = self._held.pop(holder, _Hold())
+        if held - slots:
+            self._held[holder] = _Hold(held - slots, for_reads - slots)
+        for slot in held & slots:
+            self._server_state.release_slot(slot)
+        if held & slots:
             self._wake()
 
     def throttle(self, slots: SlotSet) -> None:
         """Holds writes to these slots, independently of `close` and `open`."""
-        for slot in set(slots) - self._throttled:
+        for slot in slots - self._throttled:
             self._server_state.hold_slot(slot)
-            self._throttled.add(slot)
+        self._throttled |= slots
 
     def unthrottle(self, slots: SlotSet) -> None:
         """Ends `throttle`, and lets all waiting clients retry."""
-        for slot in self._throttled.intersection(slots):
+        for slot in self._throttled & slots:
             self._server_state.release_slot(slot)
-            self._throttled.remove(slot)
+        self._throttled -= slots
         self._wake()
 
     def _wake(self) -> None:
@@ -92,8 +97,8 @@ class SlotPause:
             return None
         writes = bool(command.flags & _MAY_WRITE)
         if slot >= 0:
-            holds = held.get(slot, {})
-            if not ((holds or slot in self._throttled) and (writes or any(holds.values()))):
+            is_held = any(slot in (each.slots if writes else each.for_reads) for each in held.values())
+            if not (is_held or (writes and slot in self._throttled)):
                 return None
         elif not (writes and held) or command.flags & Flag.PUBSUB:
             return None

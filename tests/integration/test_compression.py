@@ -197,7 +197,7 @@ def test_a_nearly_full_node_restarts_without_evicting(file: str) -> None:
 def test_a_nearly_full_node_syncs_and_reshards_without_evicting(new_cluster) -> None:
     cluster = new_cluster(1, ON)
     (first,) = cluster.nodes
-    fill_two_kinds(connect(first), unique_bytes=300)  # 5 % must cover the half megabyte of the links
+    fill_two_kinds(connect(first), unique_bytes=300)  # 5 % must cover the growth of the cluster's state
     config = {"maxmemory": limit_to_95_percent(connect(first)), "maxmemory-policy": "allkeys-random"}
     second = cluster.join(cluster.start_node(config=config), replica_of=first)
     cluster.failover(second)
