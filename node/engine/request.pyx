@@ -542,7 +542,8 @@ cdef class Request:
 
 cdef void _set_out_capacity(Request request, size_t capacity) noexcept nogil:
     """The part of the buffer that may be kept belongs to the program, like the buffer for input. Otherwise one read would evict."""
-    count_heap(min(<Py_ssize_t> request._out_capacity, <Py_ssize_t> LARGE_BYTES) - min(<Py_ssize_t> capacity, <Py_ssize_t> LARGE_BYTES))
+    cdef Py_ssize_t most = LARGE_BYTES
+    count_heap(min(<Py_ssize_t> request._out_capacity, most) - min(<Py_ssize_t> capacity, most))
     request._out_capacity = capacity
 
 

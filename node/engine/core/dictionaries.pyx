@@ -12,7 +12,7 @@ from libc.stdint cimport int64_t, uint64_t
 from libc.stdlib cimport abort
 from libc.string cimport memcmp, memset
 
-from node.base.atomics cimport add_int64, peek_int64
+from node.base.atomics cimport add_int64
 from node.base.parallel cimport THREADS_MAX, Mutex, add_count, lock, pthread_mutex_init, thread_number, unlock
 from node.engine.core.buffer cimport append, close
 from node.engine.core.exports cimport exported
