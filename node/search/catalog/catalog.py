@@ -198,7 +198,7 @@ class Catalog:
 
     def dump(self) -> Iterator[bytes]:
         """Returns all entries as of this call, in the format of `encode`, in pieces."""
-        packer = msgpack.Packer()
+        packer = msgpack.Packer(buf_size=4096)  # a snapshot holds it, and 256 KB could evict keys
         head = packer.pack_array_header(3) + packer.pack(FORMAT) + packer.pack(self.clock_ms)
         rows = (b"".join(map(packer.pack, batch)) for batch in self.batches())
         return chain([head + packer.pack_array_header(len(self))], rows)
