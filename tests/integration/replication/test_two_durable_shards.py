@@ -99,7 +99,7 @@ def test_no_write_passes_the_pause(handover: Handover) -> None:
             writer.exchange(("MULTI",), ("GET", "c"), ("EVAL", "return redis.call('SET', '{b}new', 1)", 0))
             handover.give()
             writer.send(("EXEC",))
-            wait_until(lambda: b"cmd=exec" in source.call("CLIENT", "LIST") or source.call("DBSIZE") > 1)
+            wait_until(lambda: b"cmd=exec" in source.call("CLIENT", "LIST"))
             handover.finish()
             delivered = deliveries.result(TIMEOUT_S)
             assert b"non local key" in writer.replies()[0]
