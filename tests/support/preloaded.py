@@ -33,6 +33,21 @@ int clock_gettime(clockid_t clock, struct timespec *now) {
 """
 """The wall clock is ahead by the seconds in the `SharedNumber` at $CLOCK_SHIFT."""
 
+SLOW_APPENDS = r"""
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <sys/uio.h>
+#include <unistd.h>
+
+ssize_t writev(int fd, const struct iovec *parts, int count) {
+    static int appends;
+    struct stat file;
+    if (!fstat(fd, &file) && file.st_mode == (S_IFREG | 0744) && appends++ % 2) usleep(1100000);
+    return syscall(SYS_writev, fd, parts, count);
+}
+"""
+"""Every second append to a file with the mode 744 blocks, as behind a slow fsync."""
+
 
 class SharedNumber:
     """An int64_t in a file, which a library maps. It starts as 0."""

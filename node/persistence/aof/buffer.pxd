@@ -26,7 +26,8 @@ cdef class AofBuffer(Sink):
     cdef object _faults
     cdef public bint stamps, postpones, syncs_each_write, ignores_errors
     cdef public double last_sync_s, sync_due_s  # monotonic time
-    cdef readonly int slow_syncs  # in a row
+    cdef readonly double last_stall_s
+    cdef readonly int stalls  # recent writes that have waited long for the disk
     cdef public bytes position_prefix  # unless empty, each write ends with this and the stream's offset
     cdef readonly int64_t position_offset  # the last of those offsets
     cdef public bint is_position_due  # even without a change

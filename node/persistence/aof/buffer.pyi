@@ -23,7 +23,8 @@ class AofBuffer(Sink):
     ignores_errors: bool
     last_sync_s: float
     sync_due_s: float
-    slow_syncs: int
+    last_stall_s: float
+    stalls: int
     position_prefix: bytes
     position_offset: int
     is_position_due: bool

@@ -16,7 +16,8 @@ cdef extern from "<pthread.h>" nogil:
     int pthread_mutex_trylock(Mutex* mutex)
 
 
-cdef double SLOW_SYNC_S = 1.0
+cdef double STALL_S = 1.0
+cdef double RECOVERY_S = 2.0  # with `everysec`, quick writes come between those that an fsync blocks
 
 cdef Mutex _writer  # held by the worker that appends to the file, which gives up the node's lock meanwhile
 cdef bint _is_appending
@@ -103,6 +104,7 @@ cdef class AofBuffer(Sink):
                     self.before_position()
             _add_position(self)
         self._has_news, fed, offset = False, self.fed, self._stream.offset
+        cdef int64_t started_ns = now_ns()
         error = self._append(&size)
         self.size_bytes += size
         if error:
@@ -116,9 +118,10 @@ cdef class AofBuffer(Sink):
         if self.syncs_each_write:
             with gil:
                 self.sync_now()
-        elif now_ns() >= self.sync_due_s * 1e9:
+        elif started_ns >= self.sync_due_s * 1e9:
             with gil:
                 self.sync_if_due()
+        _count_stall(self, started_ns / 1e9, now_ns() / 1e9)
         return 0
 
     cdef int _append(self, size_t* written_bytes) noexcept nogil:
@@ -157,7 +160,6 @@ cdef class AofBuffer(Sink):
 
     cpdef sync_now(self):
         """Syncs the written data in this thread."""
-        cdef double started_s = now_ns() / 1e9
         if self._faults.sync_delay_ms:
             self._faults.before_sync()
         try:
@@ -167,7 +169,6 @@ cdef class AofBuffer(Sink):
         except OSError as failed:
             self.sync_failed(failed)
         self.last_sync_s = now_ns() / 1e9
-        self.slow_syncs = self.slow_syncs + 1 if self.last_sync_s - started_s >= SLOW_SYNC_S else 0
         self.synced_up_to(self.written_fed, self.written_offset)
         if self.on_synced:
             self.notify_synced()
@@ -207,6 +208,13 @@ cdef class AofBuffer(Sink):
     def shared_bytes(self):
         """The unwritten bytes that are shared rather than copied: see node.engine.core.blob."""
         return self._unwritten.shared_bytes + _appended_shared_bytes
+
+
+cdef void _count_stall(AofBuffer buffer, double started_s, double ended_s) noexcept nogil:
+    if ended_s - started_s >= STALL_S:
+        buffer.stalls, buffer.last_stall_s = buffer.stalls + 1, ended_s
+    elif buffer.syncs_each_write or ended_s - buffer.last_stall_s > RECOVERY_S:
+        buffer.stalls = 0
 
 
 cdef void _add_position(AofBuffer buffer) noexcept nogil:

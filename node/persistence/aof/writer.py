@@ -40,7 +40,7 @@ from node.persistence.snapshot import Snapshots
 SYNC_PERIOD_S = 1.0
 POSTPONED_MAX_S = 2.0
 ERROR_LOG_PERIOD_S = 30.0
-SLOW_SYNCS = 2  # in a row, since one may be a hiccup
+SLOW_DISK_STALLS = 2  # one may be a hiccup
 SLOW_DISK_KEPT_S = 30.0
 
 
@@ -283,9 +283,8 @@ class AofWriter(AofBuffer):
 
     @property
     def has_slow_disk(self) -> bool:
-        """Whether the last writes have each waited long for their sync."""
-        is_recent = self._fsync == "always" and time.monotonic() < self.last_sync_s + SLOW_DISK_KEPT_S
-        return is_recent and self.slow_syncs >= SLOW_SYNCS
+        """Whether writes keep waiting long for the disk."""
+        return self.stalls >= SLOW_DISK_STALLS and time.monotonic() < self.last_stall_s + SLOW_DISK_KEPT_S
 
     @property
     def increment_bytes(self) -> int:

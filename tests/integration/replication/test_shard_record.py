@@ -18,6 +18,7 @@ import pytest
 import redis
 
 from connections import redis_client
+from preloaded import SLOW_APPENDS, preloaded
 from shoal.testing import Cluster, Error, Node, Server
 from waiting import wait_until
 
@@ -671,6 +672,16 @@ def test_a_primary_with_a_slow_disk_hands_over(new_shard: NewShard) -> None:
     shard = new_shard()
     primary, *replicas = shard.nodes
     primary.call("DEBUG", "FAULT", "SLOW-SYNC", 1100, FAULT_MS)
+    wait_until(lambda: shard.write(*replicas, primary) is not primary)
+
+
+def test_a_primary_whose_appends_block_hands_over(
+    new_shard: NewShard, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("LD_PRELOAD", preloaded(SLOW_APPENDS, tmp_path))
+    shard = new_shard({"appendfsync": "everysec"})
+    primary, *replicas = shard.nodes
+    increment_of(primary).chmod(0o744)
     wait_until(lambda: shard.write(*replicas, primary) is not primary)
 
 
