@@ -5,6 +5,7 @@ Each probe runs on the single server and on the proxy port, and must observe the
 
 from __future__ import annotations
 
+import os
 import time
 from collections.abc import Callable
 from contextlib import ExitStack
@@ -255,6 +256,28 @@ def unread_replies(server: Single):
             other.call("SET", b"{%b}" % key, "")
         client.close()
     return other.call("EXISTS", *server.keys)
+
+
+@probe
+def queue_beside_a_full_cache(server: Single):
+    """Eviction spares the protected database, before and after a failover."""
+    limit_bytes, value = MAXMEMORY_BYTES // 4, os.urandom(100_000)
+    server.configure("maxmemory", limit_bytes)
+    server.configure("maxmemory-policy", "allkeys-lru")
+    server.configure("maxmemory-protected-databases", 1)
+    queue, cache = server.connect(("SELECT", 1), ("RPUSH", "jobs", *range(100))), server.connect()
+
+    def overfill() -> None:
+        for tag in server.keys:
+            keys = [b"{%b}%d" % (tag, at) for at in range(limit_bytes // len(value) + 10)]
+            for key in keys:
+                cache.call("SET", key, value)
+            assert 0 < cache.call("EXISTS", *keys) < len(keys)
+
+    overfill()
+    server.fail_over()
+    overfill()
+    assert queue.call("LLEN", "jobs") == 100
 
 
 @probe
