@@ -11,7 +11,6 @@ Nothing is ever written to a source, or deleted there.
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -30,6 +29,7 @@ from ctl.backup.plan.backup import TransferProgress, changed, choose_sources
 from ctl.backup.plan.restore import DatabaseMap, RestoreResult
 from ctl.backup.plan.selection import KeySelection
 from ctl.errors import CtlError, UnreachableError
+from ctl.execute.definitions import means_none
 from ctl.execute.fleet import Credentials, Fleet, concurrently
 from ctl.execute.gather import gather, hint_for, past_proxy, refused
 from ctl.execute.rdb import Cutter, Entry, Item, Library, kind_in
@@ -118,7 +118,7 @@ async def inspect_server(order: ImportOptions, node: Address) -> DataSource:
     node = node.expecting(None)  # a replica that has taken over gets new replication IDs from now on
     counts = keys_by_database(info)
     keys = sum(keys for db, keys in counts.items() if order.selection.target_db(db) is not None)
-    watched = isinstance(listening, list) and listening[1:] not in ([], [0])
+    watched = listening[1:] not in ([], [0]) if isinstance(listening, list) else None
     return DataSource(
         str(node),
         node,
@@ -263,7 +263,7 @@ async def copy_by_scan(
 ) -> None:
     """Copies the functions, and exactly once each key that exists throughout the scan."""
     with link_errors(node, ""):
-        for library in await _libraries(await fleet.client(node)):
+        for library in await _libraries(fleet, node):
             await functions.load(library)
         keyspace = parse_info(_bulk(await fleet.call(node, "INFO", "keyspace")).decode())
         for db, keys in keys_by_database(keyspace).items():
@@ -271,16 +271,23 @@ async def copy_by_scan(
                 await _scan_database(await fleet.client(node, db=db), loader, order, goal, meter, shift)
             else:
                 loader.outcome.others[db, "key"] += keys
-        with suppress(ReplyError):  # it has no search
-            names = await fleet.call(node, "FT._LIST")
-            for name in names if isinstance(names, list) and databases.goal(0) == 0 else ():
-                [info] = await loader.routes.fleet.pipeline(
-                    loader.routes.owner(0), [("FT.INFO", _bulk(name))]
-                )
-                if isinstance(info, ReplyError):
-                    loader.outcome.definitions[f"search index {name_of(_bulk(name))!r}"] = NO_INDEXES
-                elif f"{NO_INDEXES}." not in loader.outcome.notes:
-                    loader.outcome.notes.append(f"{NO_INDEXES}.")
+        if databases.goal(0) == 0:
+            await _report_indexes(fleet, node, loader)
+
+
+async def _report_indexes(fleet: Fleet, node: Address, loader: KeyLoader) -> None:
+    outcome = loader.outcome
+    [names] = await fleet.pipeline(node, [("FT._LIST",)])
+    if isinstance(names, ReplyError) and not await means_none(
+        partial(fleet.pipeline, node), "FT._LIST", names
+    ):
+        outcome.definitions["search indexes, if there are any"] = refused(node, "FT._LIST", names).text
+    for name in map(_bulk, names if isinstance(names, list) else ()):
+        [info] = await loader.routes.fleet.pipeline(loader.routes.owner(0), [("FT.INFO", name)])
+        if isinstance(info, ReplyError):
+            outcome.definitions[f"search index {name_of(name)!r}"] = NO_INDEXES
+        elif f"{NO_INDEXES}." not in outcome.notes:
+            outcome.notes.append(f"{NO_INDEXES}.")
 
 
 async def _scan_database(
@@ -304,14 +311,14 @@ def _bulk(reply: Reply) -> bytes:
     return reply
 
 
-async def _libraries(client: Client) -> list[Library]:
+async def _libraries(fleet: Fleet, node: Address) -> list[Library]:
     """The server's function libraries; empty before Redis 7.0."""
     try:
-        dump = await client.call("FUNCTION", "DUMP")
+        dump = await fleet.call(node, "FUNCTION", "DUMP")
     except ReplyError as error:
-        if error.code == "ERR":
+        if await means_none(partial(fleet.pipeline, node), "FUNCTION", error):
             return []
-        raise
+        raise refused(node, "FUNCTION DUMP", error) from error
     assert isinstance(dump, bytes), dump
     return libraries_in(dump)
 

@@ -35,6 +35,13 @@ async def source_users(
     return shared({name: each[name] for name in each if name != "default"} for each in found if each)
 
 
+async def _cluster_users(routes: SlotRouter, *, are_wanted: bool) -> dict[str, str]:
+    users = await users_of(routes.fleet, routes.owner(0))
+    if users is None and are_wanted:
+        raise CtlError("the cluster does not list its users", "--users needs ACL LIST there.")
+    return users or {}
+
+
 async def copy_users(
     are_wanted: bool,
     source: Fleet,
@@ -54,7 +61,7 @@ async def copy_users(
     users, differing = await source_users(source, origin, are_wanted=are_wanted)
     if not users and not differing:
         return
-    there = await users_of(fleet, routes.owner(0)) or {}
+    there = await _cluster_users(routes, are_wanted=are_wanted)
     if not are_wanted:
         if absent := sorted({*users, *differing} - set(there)):
             outcome.notes.append(f"Not imported: ACL users ({listed(absent)}). --users copies them.")
@@ -91,7 +98,7 @@ async def remove_deleted_users(
     it may have lost them. Raises CtlError, LinkError, ReplyError.
     """
     users, differing = await source_users(source, origin, are_wanted=True)
-    extra = {*(await users_of(routes.fleet, routes.owner(0)) or ())} - {*users, *differing, "default"}
+    extra = {*await _cluster_users(routes, are_wanted=True)} - {*users, *differing, "default"}
     leftovers = extra.intersection(created) - {routes.fleet.credentials.user}
     deleted = sorted(name for name in leftovers if created[name])
     for name in sorted(leftovers.difference(deleted)):

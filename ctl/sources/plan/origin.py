@@ -45,11 +45,16 @@ class DataSource:
     size_bytes: int | None = None
     databases: frozenset[int] = field(default_factory=frozenset)
     rare: Mapping[str, TypeCount] = field(default_factory=dict)  # by kind
-    watched: bool = False  # by sentinels
+    watched: bool | None = False  # by sentinels; None if the server does not say
     closed: bool = False  # refuses writes because of a cut-over
     is_replica: bool = False
     is_keydb: bool = False
     is_stale: bool = False
+
+    @property
+    def is_shoal_cluster(self) -> bool:
+        views = self.snapshot.views if self.snapshot else ()
+        return any(view.info.get("server_name") == "shoal" for view in views)
 
     def owner_of(self, db: int, key: bytes) -> Address | None:
         """The one of `nodes` that has the key."""

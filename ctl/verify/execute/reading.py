@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import re
 from collections.abc import Sequence
 from functools import partial
 from typing import Any
@@ -11,6 +10,7 @@ from typing import Any
 import trio
 
 from ctl.errors import CtlError
+from ctl.execute.definitions import index_outline, means_none, pairs_of
 from ctl.snapshot import Address
 from ctl.text import name_of
 from ctl.verify.execute.content import MODULE_HEAD_BYTES, digest
@@ -26,9 +26,7 @@ _UNKNOWN_BYTES = BATCH_BYTES // 64  # assumed of each key if MEMORY USAGE is ref
 _SERIES_PER_BATCH, _SAMPLES_PER_PAGE = 50, 2000
 _INDEXING_POLL_S = 0.1
 _SERIES_SETTINGS = (b"retentionTime", b"sourceKey")
-_INDEX_SETTINGS = (b"key_type", b"filter")
-_FIELD_SETTINGS = (b"identifier", b"attribute", b"type")
-_PUNCTUATION = re.compile(rb"[^\w\x80-\xff]")
+_NO_SERIES = ("WRONGTYPE", "key does not exist", "not a TSDB key")
 
 State = tuple[bytes | ValueSummary | None, int]
 """A key's DUMP payload or content, and the reply of PEXPIRETIME."""
@@ -78,6 +76,10 @@ async def read_states(side: ServerReader, db: int, keys: Sequence[bytes]) -> lis
     return list(zip(values, expiries, strict=True))
 
 
+def is_no_series(error: ReplyError) -> bool:
+    return any(sign in error.text for sign in _NO_SERIES)
+
+
 def _is_series(payload: bytes) -> bool:
     return kind_of(Reader(payload[1:MODULE_HEAD_BYTES])).endswith("TSDB-TYPE")
 
@@ -94,11 +96,13 @@ async def _read_series(side: ServerReader, db: int, keys: list[bytes]) -> dict[b
         for key, reply in zip(commands, await side.send(db, [*commands], [*commands.values()]), strict=True):
             if not isinstance(reply, ReplyError):
                 found[key] = reply
-            elif "WRONGTYPE" not in reply.text and "TSDB" not in reply.text:
+            elif not is_no_series(reply):
                 raise refusal(side.nodes[0], str(commands[key][0]), reply)
         return found
 
-    infos = {key: _pairs(info) for key, info in (await ask({key: ("TS.INFO", key) for key in keys})).items()}
+    infos = {
+        key: pairs_of(info) for key, info in (await ask({key: ("TS.INFO", key) for key in keys})).items()
+    }
     starts, digests, lengths = (dict.fromkeys(infos, 0) for _ in range(3))
     while starts:
         pages = await ask(
@@ -125,32 +129,27 @@ def _series_settings(info: dict[bytes, Any]) -> int:
     return digest([settings, *info[b"labels"], *info[b"rules"]])
 
 
-def _pairs(reply: list[Any]) -> dict[bytes, Any]:
-    return {name: value for name, value in zip(reply[::2], reply[1::2], strict=False) if type(name) is bytes}
-
-
-async def _listing(side: ServerReader, node: Address, *command: str | bytes) -> list[Any]:
+async def read_listing(side: ServerReader, node: Address, *command: str | bytes) -> list[Any]:
     """Empty if the server lacks the feature, or the index has just been dropped."""
     [reply] = await side.ask(node, [command])
     if not isinstance(reply, ReplyError):
         return list(reply)
-    if any(sign in reply.text.lower() for sign in ("unknown", "not found", "no such index")):
+    if await means_none(partial(side.ask, node), str(command[0]), reply):
         return []
     raise refusal(node, str(command[0]), reply)
 
 
 async def read_definitions(side: ServerReader, node: Address, *, indexes: bool) -> Definitions:
-    listing = partial(_listing, side, node)
+    listing = partial(read_listing, side, node)
     found: dict[tuple[Subject, bytes], ValueSummary] = {}
-    for library in map(_pairs, await listing("FUNCTION", "LIST", "WITHCODE")):
+    for library in map(pairs_of, await listing("FUNCTION", "LIST", "WITHCODE")):
         code = hash(library[b"library_code"])
         found["library", library[b"library_name"]] = ValueSummary("library", (("definition", code),))
     if not indexes:
         return Definitions(found)
     for name in await listing("FT._LIST"):
-        if info := _pairs(await listing("FT.INFO", name)):
-            phonetic = await _phonetic_fields(side, node, name, info)
-            found["index", name] = _index(info, _pairs(await listing("FT.SYNDUMP", name)), phonetic)
+        if info := pairs_of(await listing("FT.INFO", name)):
+            found["index", name] = await _index(side, node, name, info)
     [names] = await side.ask(node, [("FT._NAMES",)])
     if isinstance(names, ReplyError):
         if names.code not in ("ERR", "NOPERM"):
@@ -166,14 +165,11 @@ async def read_definitions(side: ServerReader, node: Address, *, indexes: bool) 
     return Definitions(found)
 
 
-async def read_documents(side: ServerReader, index: bytes) -> int | None:
-    """How many documents an index has on all shards, once it is built; None if there is no such index.
-
-    A query is preferred, because the figure of FT.INFO may include expired keys.
-    """
+async def _built_info(side: ServerReader, index: bytes) -> dict[bytes, Any]:
+    """Waits until an index can be queried, and returns its FT.INFO; empty if there is no such index."""
 
     async def build_state(node: Address) -> dict[bytes, Any]:
-        return _pairs(await _listing(side, node, "FT.INFO", index))
+        return pairs_of(await read_listing(side, node, "FT.INFO", index))
 
     progress, deadline = None, math.inf
     while int((info := (await side.on_each(build_state))[side.nodes[0]]).get(b"indexing", 0)):
@@ -185,35 +181,30 @@ async def read_documents(side: ServerReader, index: bytes) -> int | None:
                 "Give a longer --timeout.",
             )
         await trio.sleep(_INDEXING_POLL_S)
-    if not info:
+    return info
+
+
+async def read_documents(side: ServerReader, index: bytes) -> int | None:
+    """How many documents an index has on all shards, once it is built; None if there is no such index.
+
+    A query is preferred, because the figure of FT.INFO may include expired keys.
+    """
+    if not (info := await _built_info(side, index)):
         return None
     query = "FT.SEARCH", index, "*", "LIMIT", 0, 0, "TIMEOUT", round(side.timeout_s * 1000)
     [found] = await side.ask(side.nodes[0], [query])
     return int(info[b"num_docs"] if isinstance(found, ReplyError) else found[0])
 
 
-async def _phonetic_fields(
-    side: ServerReader, node: Address, index: bytes, info: dict[bytes, Any]
-) -> list[bytes]:
-    """FT.INFO does not show PHONETIC, but a query may ask for it only in such a field."""
-    names = [each[b"attribute"] for each in map(_pairs, info[b"attributes"]) if each.get(b"type") == b"TEXT"]
-    queries = [b"@%b:(zqkx=>{$phonetic:true})" % _PUNCTUATION.sub(rb"\\\g<0>", name) for name in names]
-    replies = await side.ask(
-        node, [("FT.SEARCH", index, query, "LIMIT", 0, 0, "DIALECT", 2) for query in queries]
-    )
-    return [name for name, reply in zip(names, replies, strict=True) if not isinstance(reply, ReplyError)]
-
-
-def _index(info: dict[bytes, Any], synonyms: dict[bytes, Any], phonetic: list[bytes]) -> ValueSummary:
+async def _index(side: ServerReader, node: Address, name: bytes, info: dict[bytes, Any]) -> ValueSummary:
     """Servers and their versions list different options in FT.INFO, so the options are inexact."""
-    definition = _pairs(info[b"index_definition"])
-    parts = (
-        [*map(definition.get, _INDEX_SETTINGS), digest(filter(None, definition.get(b"prefixes", ())))],
-        digest([*map(_pairs(field).get, _FIELD_SETTINGS)] for field in info[b"attributes"]),
-        digest((term, group) for term, groups in synonyms.items() for group in groups),
-        b"stopwords_list" in info,  # the default words are not listed
-        digest(info.get(b"stopwords_list", ())),
-        digest(phonetic),
-    )
-    options = digest([definition, info[b"attributes"], info.get(b"index_options")])
+    if int(info.get(b"indexing", 0)):
+        await _built_info(side, name)
+    try:
+        outline = await index_outline(partial(side.ask, node), info)
+    except ReplyError as error:
+        raise refusal(node, "FT.SEARCH", error) from error
+    synonyms = pairs_of(await read_listing(side, node, "FT.SYNDUMP", name))
+    parts = outline, digest((term, group) for term, groups in synonyms.items() for group in groups)
+    options = digest([pairs_of(info[b"index_definition"]), info[b"attributes"], info.get(b"index_options")])
     return ValueSummary("index", (("definition", digest([parts])),), inexact=("index options", options))

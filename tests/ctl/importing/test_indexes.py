@@ -66,10 +66,21 @@ def test_an_alias_that_is_taken_is_reported(target: Any, call: Caller, source: A
     for option in ("--dry-run", "--yes"):
         assert "search alias 'alias'" in target("import", source.address, option, status=1)
     said = target("import", source.address, "--cutover", "--yes", "--exclude", "*", status=1)
-    assert "alias 'alias': the definition differs" in said
-    assert said.count("starts over") == 1
+    assert "alias 'alias': the cluster uses it for another index" in said
     target("import", source.address, "--cutover", "--yes", "--replace")
     check(call)
+
+
+def test_a_definition_that_stays_different_is_copied_only_twice(
+    target: Any, call: Caller, start: Any
+) -> None:
+    source = start("shoal")
+    for send in (source.execute_command, call):
+        send("FT.CREATE", "notes", "SCHEMA", "t", "TEXT")
+    call("FT.SYNUPDATE", "notes", 1, "own", "mine")
+    said = target("import", source.address, "--cutover", "--yes", status=1)
+    assert "index 'notes': the definition differs" in said
+    assert said.count("starts over") == 1
 
 
 def test_a_server_and_its_aof_bring_their_indexes(target: Any, call: Caller, source: Any) -> None:
@@ -144,3 +155,17 @@ def test_replacing_an_index_leaves_its_aliases_working(
     for option in ("--dry-run", "--yes"):
         target("import", source.address, "--replace", option)
     assert call("FT._NAMES")[0] == [[b"own", b"notes"]]
+
+
+def test_an_existing_index_must_be_the_sources(target: Any, call: Caller, start: Any) -> None:
+    source = start("shoal")
+    for line in ("FT.CREATE notes SCHEMA t TEXT", "FT.ALIASADD alias notes", "FT.SYNUPDATE notes 1 a1 b1"):
+        source.execute_command(*line.split())
+    call("FT.CREATE", "notes", "SCHEMA", "t", "TAG")
+    for option in ("--yes", "--dry-run"):
+        assert "another definition" in target("import", source.address, option, status=1)
+    call("FT.DROPINDEX", "notes")
+    call("FT.CREATE", "notes", "SCHEMA", "t", "TEXT")
+    for option in ("--dry-run", "--yes"):
+        target("import", source.address, option)
+    target("verify", source.address)

@@ -254,4 +254,14 @@ class _DryRunIndexes(IndexLoader):
         if self._target.lacks(argv[0].lower()):
             raise ReplyError(f"ERR unknown command '{argv[0].decode()}'")
         if self._target.is_shoal:
-            await self._target.stand_in.call(*argv)
+            await super()._send(argv)
+
+    async def _receiver(self) -> tuple[Fleet, Address]:
+        return await self._target.stand_in.open()
+
+    async def _create(self, argv: Argv) -> None:
+        """If the cluster has an index of that name, the temporary node gets one first."""
+        [names] = await self._routes.fleet.pipeline(self._routes.owner(0), [("FT._LIST",)])
+        if isinstance(names, list) and argv[1] in names:
+            await self._refusal(argv)
+        await super()._create(argv)

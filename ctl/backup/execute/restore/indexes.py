@@ -7,15 +7,19 @@ several times.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
+from functools import partial
 from itertools import groupby
 
 import msgpack
 import trio
 
 from ctl.backup.plan.restore import Existing, RestoreResult
+from ctl.execute.definitions import index_outline, is_unknown_command, pairs_of
+from ctl.execute.fleet import Fleet
 from ctl.execute.rdb import Catalog
 from ctl.execute.routes import CALL_TIMEOUT_S, SlotRouter
+from ctl.snapshot import Address
 from node.base.errors import CommandError
 from node.formats.rdb.foreign import ModuleAux
 from node.formats.rdb.search import Argv, SavedDefinitions, read_definitions, shown
@@ -25,12 +29,13 @@ from node.resp.client import ReplyError
 TERMS_PER_COMMAND = 1000
 _CATALOG_FORMAT = 1
 _TRIAL_INDEX = b"shoal-ctl-trial"
+_DROP_TRIAL = [b"FT.DROPINDEX", _TRIAL_INDEX]
 
 
 class IndexLoader:
     """Creates a source's search indexes in the cluster.
 
-    An existing index is replaced, or else kept with a note. The methods raise LinkError.
+    An existing index is replaced, or else kept and reported if it differs. The methods raise LinkError.
     """
 
     def __init__(
@@ -40,6 +45,7 @@ class IndexLoader:
         outcome: RestoreResult,
         on_created: Callable[[Argv], None],
     ) -> None:
+        self.imported: Collection[tuple[bytes, ...]] = ()  # what `on_created` got during earlier copies
         self._on_created = on_created
         self._routes = routes
         self._existing = existing
@@ -47,6 +53,7 @@ class IndexLoader:
         self._seen: set[Catalog | ModuleAux] = set()
         self._created: dict[bytes, Argv] = {}  # the FT.CREATE of each index
         self._left_out: set[bytes] = set()
+        self._shared: set[bytes] = set()  # the cluster had them already, so they are never dropped
         self._aliases: set[bytes] = set()  # that came from the source
         self._lock = trio.Lock()
 
@@ -101,6 +108,8 @@ class IndexLoader:
             elif index not in self._left_out or command in (b"FT.DICTADD", b"FT.DICTDEL", b"FT.ALIASDEL"):
                 if command.startswith(b"FT.DROP"):
                     self._created.pop(index, None)
+                    if index in self._shared:
+                        continue
                 await self._change(argv)
 
     async def _create(self, argv: Argv) -> None:
@@ -113,8 +122,17 @@ class IndexLoader:
                 await self._change([b"FT.ALTER", name, b"SCHEMA", b"ADD", *argv[len(known) :]])
             return
         why = await self._refusal(argv)
-        if "already exists" in why and self._existing == "replace":
+        if "already exists" in why and self._replaces(b"FT.DROPINDEX", name):
             why = await self._replace(argv)
+        elif (
+            "already exists" in why
+            and self._existing == "refuse"
+            and not (why := await self._difference(argv))
+        ):
+            self._created[name] = argv
+            self._shared.add(name)
+            self._note(f"The cluster keeps its search index {shown(name)}, which has the same fields.")
+            return
         if not why:
             self._created[name] = argv
             self._outcome.indexes += 1
@@ -126,14 +144,34 @@ class IndexLoader:
         else:
             self._outcome.definitions[f"search index {shown(name)}"] = why
 
+    async def _create_trial(self, argv: Argv) -> str:
+        await self._refusal(_DROP_TRIAL)  # a killed ctl may have left it
+        return await self._refusal([argv[0], _TRIAL_INDEX, b"SKIPINITIALSCAN", *argv[2:]])
+
+    async def _difference(self, argv: Argv) -> str:
+        """Why the cluster's index cannot stand for this definition; empty if it can."""
+        if why := await self._create_trial(argv):
+            return why
+        try:
+            there = await _outline(self._routes.fleet, self._routes.owner(0), argv[1])
+            if there != await _outline(*await self._receiver(), _TRIAL_INDEX):
+                why = "the cluster has another definition; --replace replaces it"
+        except ReplyError as error:
+            why = f"it cannot be compared with the cluster's: {error.text}"
+        return await self._refusal(_DROP_TRIAL) or why
+
+    def _replaces(self, *removal: bytes) -> bool:
+        return self._existing == "replace" or removal in self.imported
+
     async def _replace(self, argv: Argv) -> str:
         """Drops the old index only if the cluster accepts the new definition, and keeps its aliases."""
-        name, drop_trial = argv[1], [b"FT.DROPINDEX", _TRIAL_INDEX]
-        await self._refusal(drop_trial)  # a killed ctl may have left it
-        if why := await self._refusal([argv[0], _TRIAL_INDEX, *argv[2:]]):
-            return why
-        commands = [drop_trial, [b"FT.DROPINDEX", name], argv]
+        name = argv[1]
         [names] = await self._routes.fleet.pipeline(self._routes.owner(0), [("FT._NAMES",)])
+        if isinstance(names, ReplyError) and not is_unknown_command(names):
+            return f"the aliases of the cluster's index are unknown: {names.text}"
+        if why := await self._create_trial(argv):
+            return why
+        commands = [_DROP_TRIAL, [b"FT.DROPINDEX", name], argv]
         for pair in names[0] if isinstance(names, list) and isinstance(names[0], list) else ():
             match pair:
                 case [bytes(alias), index] if index == name:
@@ -144,7 +182,7 @@ class IndexLoader:
         return why
 
     async def _change(self, argv: Argv) -> None:
-        if argv[0] == b"FT.ALIASADD" and self._existing == "replace":
+        if argv[0] == b"FT.ALIASADD" and self._replaces(b"FT.ALIASDEL", argv[1]):
             argv = [b"FT.ALIASUPDATE", *argv[1:]]
         if argv[0] == b"FT.ALIASADD" and await self._is_taken(argv[1], argv[-1]):
             what, why = f"search alias {shown(argv[1])}", "the cluster uses it for another index"
@@ -155,6 +193,7 @@ class IndexLoader:
             return
         if argv[0] in (b"FT.ALIASADD", b"FT.ALIASUPDATE"):
             self._aliases.add(argv[1])
+            self._on_created([b"FT.ALIASDEL", argv[1]])
         if argv[0] == b"FT.DICTADD":
             self._on_created([b"FT.DICTDEL", *argv[1:]])
         why = await self._refusal(argv)
@@ -176,7 +215,18 @@ class IndexLoader:
         return ""
 
     async def _send(self, argv: Argv) -> None:
-        await self._routes.fleet.call(self._routes.owner(0), *argv, timeout_s=CALL_TIMEOUT_S)
+        fleet, node = await self._receiver()
+        await fleet.call(node, *argv, timeout_s=CALL_TIMEOUT_S)
+
+    async def _receiver(self) -> tuple[Fleet, Address]:
+        """The node that gets the commands. A dry run overrides this."""
+        return self._routes.fleet, self._routes.owner(0)
+
+
+async def _outline(fleet: Fleet, node: Address, index: bytes) -> object:
+    info = await fleet.call(node, "FT.INFO", index, timeout_s=CALL_TIMEOUT_S)
+    assert isinstance(info, list), info
+    return await index_outline(partial(fleet.pipeline, node, timeout_s=CALL_TIMEOUT_S), pairs_of(info))
 
 
 def _with_terms(head: Argv, opts: Argv) -> Iterator[Argv]:
