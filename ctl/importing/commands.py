@@ -62,7 +62,7 @@ COPYING = (
 @click.option(
     "--leftovers",
     type=click.Choice(["keep", "remove"]),
-    help="When resuming: what to do with imported keys that the source no longer has.",
+    help="When resuming: what to do with imported keys and definitions that the source no longer has.",
 )
 @click.option("--skip-existing", is_flag=True, help="Keep existing keys.")
 @click.option("--live", is_flag=True, help="Keep following the source's writes until Ctrl-C.")

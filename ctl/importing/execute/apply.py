@@ -25,6 +25,7 @@ from ctl.backup.plan.restore import CHOOSE_DATABASE, DatabaseMap, RestoreResult
 from ctl.backup.plan.stream import Argv, CommandInfo, title_of
 from ctl.errors import CtlError
 from ctl.execute.lock import KEY
+from ctl.importing.execute.discarded import RecentWrites
 from ctl.importing.execute.journal import ImportJournal
 from ctl.importing.execute.target import LiveTarget, ResyncError, SourceLostDataError
 from ctl.sources.execute.clocks import shifted_time
@@ -33,6 +34,7 @@ from node.resp.client import Reply, ReplyError, encode_command
 
 _FATAL_ERRORS = ("OOM", "NOPERM", "NOREPLICAS", "MISCONF")
 _EXPIRING_MS = 1000
+_WITH_DEFAULTS = (b"bf.", b"cf.", b"ts.")
 _QUIET = rules.IGNORED | {b"select"}  # a new primary begins its stream with SELECT
 _RELATIVE = frozenset({b"expire", b"pexpire", b"setex", b"psetex"})
 _TIMED = _RELATIVE.union(
@@ -105,6 +107,7 @@ class StreamApplier:
         shift_ms: int,
     ) -> None:
         self._shift_ms = shift_ms
+        self.recent = RecentWrites()
         self.databases: dict[int, SourceDatabase] = {}
         self._into = into
         self._target = into.target
@@ -139,6 +142,7 @@ class StreamApplier:
         """Applies all commands that `data` completes. Raises CtlError, LinkError."""
         commands = self._parse(data)
         names = [argv[0].lower() for argv in commands]
+        self._target.has_used_defaults |= any(name.startswith(_WITH_DEFAULTS) for name in set(names))
         plain = self._plain
         unknown = [at for at, name in enumerate(names) if name not in plain and not rules.is_special(name)]
         keys = dict(zip(unknown, await self._find_keys([commands[at] for at in unknown]), strict=True))
@@ -201,10 +205,12 @@ class StreamApplier:
         elif rules.moves_slots(name):
             raise ResyncError("the source is moving slots or failing over")
         elif name == b"function":
+            self.recent.forget()
             await self._into.functions.follow(argv)
         elif rules.DEFINING(name):
             if self._into.databases.goal(0) == 0:
                 await self._flush_all()
+                self.recent.forget()
                 await self._into.functions.indexes.follow([*argv])
         elif self._concerns_cluster(name, argv):
             self._into.outcome.commands += 1
@@ -304,7 +310,9 @@ class StreamApplier:
 
     async def _flush(self, database: SourceDatabase) -> None:
         batch, database.batch = database.batch, CommandBatch()
-        self._into.journal.record_keys(database.goal, [*batch.first.keys, *batch.derived])
+        written = {*batch.first.keys, *batch.derived}
+        self._into.journal.record_keys(database.goal, written)
+        self.recent.add(database.goal, written)
         replies = await self._send(database, batch.first, batch.derived)
         for pop, push in batch.moves:
             if isinstance(element := replies[pop], bytes):  # without one the push fails

@@ -16,7 +16,7 @@ import tempfile
 from abc import abstractmethod
 from collections import defaultdict, deque
 from collections.abc import AsyncIterator, Sequence
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass
 from functools import partial
 
@@ -41,6 +41,7 @@ from ctl.execute.replication_link import (
 )
 from ctl.execute.slots.slot_move import Command
 from ctl.importing.execute.apply import ApplyContext, SourceDatabase, StreamApplier
+from ctl.importing.execute.discarded import save_keys
 from ctl.importing.execute.run import ImportOptions, ShiftingCutter, entries_of, knows_deadlines, reads_of
 from ctl.importing.execute.source import RETRY_S, LiveSource
 from ctl.importing.execute.target import CHANGING, LiveLoader, ResyncError
@@ -48,7 +49,8 @@ from ctl.importing.plan import History
 from ctl.plan.engines import SHOAL_AS_REPLICA
 from ctl.snapshot import Address, parse_info
 from ctl.sources.execute.clocks import Shift
-from ctl.text import name_of
+from ctl.text import count, name_of
+from ctl.verify.execute.reading import is_no_series
 from gossip.slots import key_slot
 from node.resp.client import BufferedStream, LinkError, Reply, ReplyError, TimedOut
 
@@ -60,6 +62,7 @@ POLL_S = 0.005
 LATE_S = 1.0
 """A relative TTL that may be older than this is not repeated."""
 OBSERVATIONS_MAX = 1000
+_READING = "to let ctl read a key with MULTI, DUMP and INFO"
 
 Fetched = dict[int, tuple[list[bytes], list[Entry]]]
 """By the offset at which they were read: keys, and the entries of those that exist."""
@@ -119,7 +122,9 @@ class Follower(AsyncExitStack):
 
     @abstractmethod
     async def reach(self, offset: int, /) -> None:
-        """Returns once the cluster has the writes of a source that has just been at `offset`."""
+        """Returns once the cluster has the writes of a source that has just been at `offset`, or the
+        source has discarded them.
+        """
 
     @abstractmethod
     def mark_stale(self, db: int, key: bytes) -> None:
@@ -165,9 +170,23 @@ class Follower(AsyncExitStack):
         series = [entry.key for entry in entries if is_series(entry.payload)]
         for key in series if b"ts.info" in self._into.table else ():
             [info] = await self._fleet.pipeline(self.node, [("TS.INFO", key)], db=db)
+            if isinstance(info, ReplyError) and not is_no_series(info):
+                self._checked([info], "TS.INFO")
             pairs = zip(info[::2], info[1::2], strict=True) if isinstance(info, list) else ()
             if any(value for name, value in pairs if name in (b"rules", b"sourceKey")):
                 raise ResyncError(f"{name_of(key)!r} has a compaction rule, so it cannot be copied by itself")
+
+    def _checked(self, replies: list[Reply], what: str = _READING) -> list[Reply]:
+        for reply in replies:
+            if isinstance(reply, ReplyError):
+                if reply.code in CHANGING:
+                    raise ResyncError(f"the source is changing: {self.node} answered {reply.text}")
+                raise refused(self.node, what, reply)
+        return replies
+
+
+class _ForkedError(Exception):
+    """Ends a pass that waits for a primary which has been replaced. Its keys remain stale."""
 
 
 class SourceFollower(Follower):
@@ -187,6 +206,9 @@ class SourceFollower(Follower):
         self._spool = self.enter_context(tempfile.TemporaryFile(prefix="shoal-import-"))  # noqa: SIM115
         self._waiting: deque[bytes] = deque()
         self._more = trio.Event()
+        self._is_applying = trio.Event()
+        self._is_forked = False
+        self._rewinds = 0
 
     @property
     def behind(self) -> int:
@@ -201,7 +223,8 @@ class SourceFollower(Follower):
         return True
 
     async def reach(self, offset: int) -> None:
-        while self._settled < offset:
+        rewinds = self._rewinds
+        while self._settled < offset and self._rewinds == rewinds:
             await trio.sleep(POLL_S)
 
     def mark_stale(self, db: int, key: bytes) -> None:
@@ -217,8 +240,8 @@ class SourceFollower(Follower):
             )
             self.push_async_callback(link.aclose)
             self._replication_id = link.position.replication_id
-            self._received = self._settled = self._applied = link.position.offset
-            self._pass_observations()
+            self._settled = link.position.offset
+            self._start_at(link.position.offset)
             await link.begin()
             async for piece in link.snapshot():
                 await trio.to_thread.run_sync(self._spool.write, piece)
@@ -241,7 +264,7 @@ class SourceFollower(Follower):
                         raise
                 self._link = None
                 await stream.aclose()
-                node, stream = await self._reconnect()
+                node, stream = await self._reconnect(node)
 
     async def _receive(self, data: bytes) -> None:
         self._received += len(data)
@@ -253,15 +276,14 @@ class SourceFollower(Follower):
                 "Try again when the source is less busy.",
             )
 
-    async def _reconnect(self) -> tuple[Address, BufferedStream]:
+    async def _reconnect(self, old: Address) -> tuple[Address, BufferedStream]:
         timeout_s = self._order.timeout_s
         deadline = trio.current_time() + timeout_s
         await trio.sleep(GATHER_S)
         while True:
             history = (await self._source.look())[self._shard]
             if history.former_id == self._replication_id:
-                with trio.move_on_at(deadline):
-                    await self._rewind(history.former_offset - 1)
+                await self._rewind(old, history.former_offset - 1)
             node, position = self.node, ReplicationPosition(self._replication_id, self._received)
             try:
                 link = await continue_link(
@@ -281,18 +303,46 @@ class SourceFollower(Follower):
             self._replication_id = link.position.replication_id
             return node, link.stream
 
-    async def _rewind(self, offset: int) -> None:
-        """Returns to where a new primary left the stream, unless a write has followed.
+    def _start_at(self, offset: int) -> None:
+        self._received = self._applied = self._applier.recent.offset = offset
+        self._applier.recent.forget()
+        self._applier.reset_stream()
+        self._pass_observations()
 
-        Sentinels demote the old primary only seconds later, and publish their messages on it meanwhile.
-        """
-        if self.history.offset <= offset < self._received:
-            await self.reach(self._received)
-            async with self._passing:
-                if self.history.offset <= offset:
-                    self._received = self._settled = self._applied = offset
-                    self._observed.clear()
-                    self._applier.reset_stream()
+    async def _rewind(self, old: Address, offset: int) -> None:
+        """Returns to where a new primary left the stream, if the writes since then can be undone."""
+        if offset < self._received:
+            await self._is_applying.wait()
+        self._is_forked = True
+        self._more.set()
+        async with self._passing:
+            self._is_forked = False
+            if offset >= self._received:
+                return
+            await self._apply_until(self._received)
+            if self.history.offset <= offset or await self._discard_since(old, offset):
+                self._observed.clear()
+                self._start_at(offset)
+                self._settled = min(self._settled, offset - 1)  # until the stale keys are copied
+                self._rewinds += 1
+
+    async def _discard_since(self, old: Address, offset: int) -> bool:
+        """See `ctl.importing.execute.discarded`."""
+        into, keys = self._into, self._applier.recent.since(offset)
+        if keys is None or not await self._source.has_demoted(old, self.history):
+            return False
+        if keys:
+            path = await save_keys(into.target, keys, into.journal.path.parent)
+            number = count(sum(map(len, keys.values())), "key")
+            text = (
+                f"{old} was demoted, and lost its last writes to up to {number}. "
+                f"The cluster follows {self.node}; the values that it had before are in {path}"
+            )
+            self._source.on_notice(text)
+            into.outcome.notes.append(f"{text}.")
+        for database in self._applier.databases.values():
+            database.stale.update(keys.get(database.goal, ()))
+        return True
 
     # Applying
 
@@ -310,14 +360,18 @@ class SourceFollower(Follower):
             yield piece
 
     async def _run_pass(self) -> None:
+        self._is_applying.set()
         goal = self._received
         await self._apply_until(goal)
-        for db, database in list(self._applier.databases.items()):
-            keys = list(database.stale)
-            for at in range(0, len(keys), BATCH_KEYS):
-                await self._refresh(db, database, keys[at : at + BATCH_KEYS])
-        self._settled = goal
+        with suppress(_ForkedError):
+            for db, database in list(self._applier.databases.items()):
+                keys = list(database.stale)
+                for at in range(0, len(keys), BATCH_KEYS):
+                    await self._refresh(db, database, keys[at : at + BATCH_KEYS])
+            self._settled = goal
         self._pass_observations()
+        if self._source.origin.snapshot is not None or not self._source.origin.replicas:
+            self._applier.recent.forget()  # no planned failover can discard writes
 
     def _pass_observations(self) -> None:
         while self._observed and self._observed[0][0].offset <= self._applied:
@@ -332,6 +386,8 @@ class SourceFollower(Follower):
     async def _apply_until(self, offset: int) -> None:
         while self._applied < offset:
             while not self._waiting:
+                if self._is_forked:
+                    raise _ForkedError
                 self._more = trio.Event()
                 await self._more.wait()
             pieces, left = [], min(offset - self._applied, CHUNK_BYTES)
@@ -343,6 +399,7 @@ class SourceFollower(Follower):
                 left -= len(pieces[-1])
             data = b"".join(pieces)
             self._pass_observations()
+            self._applier.recent.offset = self._applied + len(data)
             await self._applier.feed(data, is_late=trio.current_time() - self._unapplied_since > LATE_S)
             self._applied += len(data)
             self._pass_observations()
@@ -355,13 +412,14 @@ class SourceFollower(Follower):
                 raise ResyncError(f"the replication offset of {self.node} has gone back")
             await self._require_no_rules(db, entries)
             await self._apply_until(offset)
+            self._applier.recent.add(database.goal, names)
             await self._store(database.goal, names, entries)
             database.stale.difference_update(names)
 
     async def _fetch(self, db: int, goal: int, keys: Sequence[bytes]) -> Fetched:
         """Reads keys from the node whose stream we follow, which may take until a failover has ended."""
         deadline = None
-        while True:
+        while not self._is_forked:
             try:
                 return await self._fetch_once(db, goal, keys)
             except (LinkError, ResyncError):
@@ -370,6 +428,7 @@ class SourceFollower(Follower):
                     raise
             await trio.sleep(RETRY_S)
             await self._source.look()
+        raise _ForkedError
 
     async def _fetch_once(self, db: int, goal: int, keys: Sequence[bytes]) -> Fetched:
         absolute = await self._has_deadlines()
@@ -391,11 +450,3 @@ class SourceFollower(Follower):
             names += group
             entries += entries_of(group, values, goal, self._shift, absolute=absolute)
         return found
-
-    def _checked(self, replies: list[Reply]) -> list[Reply]:
-        for reply in replies:
-            if isinstance(reply, ReplyError):
-                if reply.code in CHANGING:
-                    raise ResyncError(f"the source is changing: {self.node} answered {reply.text}")
-                raise refused(self.node, "to let ctl read a key with MULTI, DUMP and INFO", reply)
-        return replies

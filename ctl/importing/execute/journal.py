@@ -36,6 +36,9 @@ SUFFIX, FINISHED_SUFFIX = ".import", ".imported"
 REMEMBERED_KEYS = 250_000
 """Of each database, so that a key that changes often is recorded seldom."""
 
+Removal = tuple[bytes, ...]
+"""The command that removes one library, index, alias or word of a dictionary."""
+
 
 class ImportJournal:
     """Finds the journal of an earlier run, if there is one. All methods raise CtlError."""
@@ -45,6 +48,7 @@ class ImportJournal:
         self._targets = {member.node_id for member in target.members}
         self._selection = str(selection)
         self._recorded: dict[int, set[bytes]] = defaultdict(set)
+        self._definitions: set[Removal] | None = None
         self._directory = state_directory()
         paths = (sorted(self._directory.glob(f"*{suffix}")) for suffix in (SUFFIX, FINISHED_SUFFIX))
         self._earlier = earlier = next(filter(self._is_ours, chain(*paths)), None)
@@ -64,6 +68,22 @@ class ImportJournal:
     def records(self) -> Iterator[tuple[int | None, list[bytes]]]:
         if self._earlier is not None:
             yield from (record for record in self._read(self._earlier) if len(record) == 2)
+
+    def _earlier_definitions(self) -> Iterator[Removal]:
+        for db, command in self.records():
+            if db is None:
+                yield from _removals_in(command)
+
+    @property
+    def definitions(self) -> set[Removal]:
+        """The imported libraries and search definitions. Some may have been removed since."""
+        if self._definitions is None:
+            self._definitions = set(self._earlier_definitions())
+        return self._definitions
+
+    @property
+    def libraries(self) -> set[Removal]:
+        return {each for each in self.definitions if each[0] == b"FUNCTION"}
 
     def key_batches(self) -> Iterator[tuple[int, set[bytes]]]:
         """The keys with their databases. It joins records, most of which have few."""
@@ -98,10 +118,12 @@ class ImportJournal:
             if not folder.is_dir() or not os.access(folder, os.W_OK | os.X_OK):
                 raise OSError(0, f"{folder} is not a writable folder")
 
-    def begin(self, imported: Mapping[int, Iterable[bytes]]) -> None:
-        """Starts the journal anew, with only the keys that the cluster still has from an earlier copy."""
+    def begin(self, imported: Mapping[int, Iterable[bytes]], definitions: Iterable[Removal]) -> None:
+        """Starts the journal anew, with only what the cluster still has from an earlier copy."""
         header = (FORMAT, sorted(self._sources), sorted(self._targets), self._selection)
-        self._replace(self.path, chain([header], _in_records(imported)))
+        self._definitions = set(definitions)
+        removals = ((None, each) for each in self._definitions)
+        self._replace(self.path, chain([header], removals, _in_records(imported)))
         with self._accessing():
             self.path.with_suffix(FINISHED_SUFFIX).unlink(missing_ok=True)
 
@@ -115,6 +137,7 @@ class ImportJournal:
 
     def record_removal(self, command: Sequence[bytes]) -> None:
         self._append(None, command)
+        self.definitions.update(_removals_in(command))
 
     def finish(self) -> None:
         with self._accessing():
@@ -153,6 +176,10 @@ class ImportJournal:
                 f"cannot keep the import's journal in {self._directory}: {error.strerror}",
                 "XDG_STATE_HOME names another place.",
             ) from error
+
+
+def _removals_in(command: Sequence[bytes]) -> list[Removal]:
+    return [(*command[:2], word) for word in command[2:]] if command[0] == b"FT.DICTDEL" else [(*command,)]
 
 
 def _in_records(imported: Mapping[int, Iterable[bytes]]) -> Iterator[tuple[int, list[bytes]]]:

@@ -1,4 +1,4 @@
-"""Finds *leftovers*: imported keys that the cluster still has, and the source no longer.
+"""Finds *leftovers*: imported keys and definitions that the cluster still has, and the source no longer.
 
 If clients deleted them, keeping them revives them. If the source lost them, removing them destroys the only
 copy. So a new copy removes them only if the source's counters rule out a loss. In any doubt the import stops
@@ -7,38 +7,81 @@ before it overwrites a key, and the operator decides with --leftovers.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from functools import partial
 from itertools import compress
 
 from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet
-from ctl.importing.execute.journal import ImportJournal
+from ctl.importing.execute.journal import ImportJournal, Removal
 from ctl.importing.execute.run import ImportOptions
 from ctl.importing.execute.source import LiveSource
 from ctl.importing.plan import DECIDE
+from ctl.snapshot import Address
+from ctl.sources.plan.origin import DataSource
 from ctl.text import count, name_of
-from ctl.verify.execute.reading import BATCH_KEYS, ask_keys
+from ctl.verify.execute.reading import BATCH_KEYS, ask_keys, read_listing
 from ctl.verify.execute.side import ServerReader, open_cluster, open_source
 
+_SUBJECTS = {
+    b"FUNCTION": "function library",
+    b"FT.DROPINDEX": "search index",
+    b"FT.ALIASDEL": "search alias",
+    b"FT.DICTDEL": "dictionary word",
+}
 
-async def check_leftovers(order: ImportOptions, source: LiveSource, journal: ImportJournal) -> bool:
-    """Whether the source has certainly lost nothing. Otherwise raises CtlError if there are leftovers."""
+
+async def check_leftovers(order: ImportOptions, source: LiveSource, journal: ImportJournal) -> None:
+    """Raises CtlError if there are leftovers, unless the source has certainly lost nothing."""
     doubt = (
         "there has been a cut-over" if journal.is_finished else await source.doubt_since(journal.histories())
     )
     if doubt is None:
-        return True
+        return
     leftovers: list[bytes] = []
     async with Fleet(order.credentials) as fleet:
         reader = await open_source(fleet, source.origin.nodes[0], order.timeout_s)
         for db, keys in (await imported_keys(order, journal)).items():
             leftovers += keys - await _existing(reader, order.selection.source_db(db) or 0, keys)
     if leftovers:
-        raise CtlError(
-            f"{doubt}, and the source lacks {count(len(leftovers), 'imported key')}, such as "
-            f"{name_of(min(leftovers))!r}: the cluster may have the only copy",
-            DECIDE,
-        )
-    return False
+        what = f"{count(len(leftovers), 'imported key')}, such as {name_of(min(leftovers))!r}"
+    elif definitions := await leftover_definitions(order, source.origin, journal.definitions):
+        first = max(definitions)
+        example = f"the {_SUBJECTS[first[0]]} {name_of(first[-1])!r}"
+        what = f"{count(len(definitions), 'imported definition')}, such as {example}"
+    else:
+        return
+    raise CtlError(f"{doubt}, and the source lacks {what}: the cluster may have the only copy", DECIDE)
+
+
+async def leftover_definitions(
+    order: ImportOptions, origin: DataSource, imported: Iterable[Removal]
+) -> set[Removal]:
+    """Those that the cluster has, and the source does not. Raises CtlError."""
+    if not (found := set(imported)):
+        return found
+    async with Fleet(order.credentials) as theirs, Fleet(order.into.credentials) as ours:
+        found = await _defined(await open_cluster(ours, order.into.seeds, order.timeout_s), found)
+        return found - await _defined(await open_source(theirs, origin.nodes[0], order.timeout_s), found)
+
+
+async def _defined(side: ServerReader, definitions: set[Removal]) -> set[Removal]:
+    """Those that any primary has."""
+
+    async def at(node: Address) -> set[Removal]:
+        listing, found = partial(read_listing, side, node), set[Removal]()
+        for command, name in {each[:2] for each in definitions}:
+            if command == b"FUNCTION":
+                libraries = await listing("FUNCTION", "LIST")
+                found.update((command, name, each[each.index(b"library_name") + 1]) for each in libraries)
+            elif command == b"FT.DICTDEL":
+                found.update((command, name, word) for word in await listing("FT.DICTDUMP", name))
+            elif info := await listing("FT.INFO", name):
+                is_index = info[info.index(b"index_name") + 1] == name
+                found.add((b"FT.DROPINDEX" if is_index else b"FT.ALIASDEL", name))
+        return found
+
+    return definitions & set().union(*(await side.on_each(at)).values())
 
 
 async def imported_keys(order: ImportOptions, journal: ImportJournal) -> dict[int, set[bytes]]:

@@ -41,8 +41,8 @@ from ctl.importing.execute.apply import ApplyContext
 from ctl.importing.execute.cutover import SourceWrites, require_replica
 from ctl.importing.execute.follower import POLL_S, FollowedShard, Follower, SourceFollower
 from ctl.importing.execute.import_mode import guarding
-from ctl.importing.execute.journal import ImportJournal
-from ctl.importing.execute.leftovers import check_leftovers
+from ctl.importing.execute.journal import ImportJournal, Removal
+from ctl.importing.execute.leftovers import check_leftovers, leftover_definitions
 from ctl.importing.execute.notifications import NotifiedFollower
 from ctl.importing.execute.run import ImportOptions
 from ctl.importing.execute.source import LiveSource, find_source
@@ -52,6 +52,7 @@ from ctl.importing.plan import RESUME, History
 from ctl.plan.findings.imports import EXPIRY_ON
 from ctl.snapshot import Address, ClusterSnapshot
 from ctl.sources.execute.clocks import Clocks, read_clocks
+from ctl.sources.execute.defaults import check_defaults
 from ctl.sources.plan.origin import STALE, DataSource
 from ctl.text import count, listed, name_of
 from ctl.verify.execute.comparison import Comparison
@@ -288,7 +289,7 @@ class SyncSession:
         self._job.first_histories = self._job.first_histories or histories
         self._clocks = await self._read_clocks()
         target.clock_offset_ms = self._clocks.offset_ms
-        destination = ApplyContext(
+        self._into = destination = ApplyContext(
             target,
             await commands_of(target.fleet, target.owner(0)),
             await databases_of(target.fleet, self._snapshot, order.selection),
@@ -366,8 +367,9 @@ class SyncSession:
             await follower.is_ready.wait()
         if not self._job.has_copied:
             await self._source.require_keys_of(self._job.first_histories)
-        old = await self._old_copy()
-        self._journal.begin(old)
+        old, definitions = await self._old_copy()
+        self._into.functions.indexes.imported = definitions
+        self._journal.begin(old, definitions)
         self._record_histories()
         self._job.record_users()
         self._job.has_copied = True
@@ -385,30 +387,40 @@ class SyncSession:
                 f"such as {name_of(min(own[0]))!r}."
             )
 
-    async def _old_copy(self) -> dict[int, set[bytes]]:
-        """Tells the cluster's own keys from those that the new copy replaces, and removes old definitions."""
-        target = self._target
+    async def _old_copy(self) -> tuple[dict[int, set[bytes]], set[Removal]]:
+        """The keys and search definitions that the new copy replaces. All others are the cluster's own.
+
+        What could be in its way is removed: leftover search definitions, and all imported libraries, since
+        a function may have moved to another one.
+        """
+        target, job, definitions = self._target, self._job, self._journal.definitions
         await target.find_own_keys()
         old: dict[int, set[bytes]] = defaultdict(set)
-        removals = []
-        for db, arguments in self._journal.records():
-            if db is None:
-                removals.append(arguments)
-            else:
-                old[db] |= target.own_keys[db].intersection(arguments)
-        job = self._job
+        for db, keys in self._journal.key_batches():
+            old[db] |= target.own_keys[db] & keys
         choice = None if job.has_copied else job.order.leftovers  # it was made for what had happened by then
-        if choice == "keep" or not (removals or any(old.values())):
-            return {}
+        if self._journal.is_finished and job.order.into.existing != "replace":
+            choice = "keep"  # since the cut-over they are the cluster's
+        if choice == "keep" or not (definitions or any(old.values())):
+            return {}, set()
+        libraries = self._journal.libraries
+        going = libraries | await leftover_definitions(job.order, self.origin, definitions - libraries)
         if job.has_copied and (loss := await self._source.loss_since(self._journal.histories())):
             raise SourceLostDataError(loss)
-        is_certain = choice == "remove" or await check_leftovers(job.order, self._source, self._journal)
+        if choice != "remove":
+            await check_leftovers(job.order, self._source, self._journal)
         for db, keys in old.items():
             target.own_keys[db] -= keys
-        for command in removals if is_certain or job.has_copied else ():
-            if command[0] == b"FUNCTION" or not self._order.scans:  # a scan brings no search definitions
-                await target.remove_definition(command)
-        return old
+        await target.remove_definitions(going)
+        return old, definitions - going
+
+    async def _remove_deleted_definitions(self) -> None:
+        """Neither notifications nor the streams of a Shoal cluster report them."""
+        if self._order.scans or self.origin.is_shoal_cluster:
+            deleted = await leftover_definitions(self._job.order, self.origin, self._journal.definitions)
+            if deleted:
+                await self._catch_up()  # which fails if the source has lost them
+                await self._target.remove_definitions(deleted)
 
     def _record_histories(self) -> None:
         if (histories := [follower.history for follower in self._followers]) != self._recorded:
@@ -467,9 +479,12 @@ class SyncSession:
 
     async def _catch_up(self) -> None:
         """Returns once the cluster has all that the sources have now."""
-        while (offsets := await self._observe()) is None:
+        while True:
+            if (offsets := await self._observe()) is not None:
+                await self._reach(offsets)
+                if offsets.keys() == set(self.origin.nodes):
+                    return
             await trio.sleep(POLL_S)
-        await self._reach(offsets)
 
     async def _reach(self, offsets: dict[Address, int]) -> None:
         await concurrently([partial(each.reach, offsets[each.node]) for each in self._followers])
@@ -486,13 +501,15 @@ class SyncSession:
                 self.is_ending, draining.deadline = True, trio.current_time() + DRAIN_S
                 with draining:
                     await self._catch_up()
-                    if self._order.scans and self._outcome.is_complete:
+                    if self._outcome.is_complete:
                         draining.deadline = math.inf
-                        await self._verify_at_rest()
+                        await (self._verify_at_rest if self._order.scans else self._verify_unstreamed)()
                     await self._require_unchanged()
-                    if self._job.origin.watched:  # sentinels send clients away before they demote a primary
+                    # Sentinels send clients away before they demote a primary.
+                    if self._job.origin.watched is not False:
                         replicas = self.origin.replicas
                         await concurrently(partial(require_replica, self._control, each) for each in replicas)
+                        await self._catch_up()  # they may have done so just now
                     await concurrently(follower.finish for follower in self._followers)
                     self._job.origin, self._job.is_stopped = self.origin, True
             raise
@@ -550,6 +567,25 @@ class SyncSession:
             if follower.last_written is not None:
                 raise _still_written(follower.last_written)
 
+    async def _verify_unstreamed(self) -> None:
+        """Compares what a stream does not vouch for: the search definitions of a Shoal cluster, and the keys
+        if commands may have depended on defaults that ctl cannot read.
+        """
+        target = self._target
+        may_differ = target.has_used_defaults and not await check_defaults(
+            self._order.credentials, self.origin.nodes, target.fleet, target.primaries
+        )
+        if not (may_differ or self.origin.is_shoal_cluster):
+            return
+        await self._remove_deleted_definitions()
+        async with self._comparing() as comparison:
+            if may_differ:
+                await comparison.run(self._job.on_progress)
+            else:
+                await comparison.compare_definitions()
+        if differences := _differences(comparison.report):
+            raise CtlError(_differs(differences), "`ctl cluster verify` lists all differences.")
+
     async def _try_notifications(self) -> None:
         """Verifies while the source still serves, so that missing notifications show before clients stop."""
         async with self._comparing() as comparison:
@@ -562,7 +598,7 @@ class SyncSession:
         if is_final or any(each.kind == "extra" for each in differences):
             notified = ", and that the source sends all keyspace notifications" * self._order.scans
             raise CtlError(
-                f"the cluster differs from the source: {listed(map(str, differences), limit=3)}",
+                _differs(differences),
                 f"Check that no client writes to the cluster{notified}. "
                 "`ctl cluster verify` lists all differences.",
             )
@@ -649,6 +685,7 @@ class SyncSession:
     async def _settle(self, comparison: Comparison) -> list[Difference]:
         """Compares the keys that kept changing, and definitions, which a Shoal cluster does not stream."""
         report = comparison.report
+        await self._remove_deleted_definitions()
         for difference in await comparison.different_definitions() if self.origin.snapshot else ():
             report.add(difference)
         with trio.move_on_after(min(SETTLE_S, self._order.pause_s / 3)):
@@ -671,6 +708,10 @@ class SyncSession:
                 f"such as {name_of(report.undecided[0].name)!r}."
             )
         return []
+
+
+def _differs(differences: list[Difference]) -> str:
+    return f"the cluster differs from the source: {listed(map(str, differences), limit=3)}"
 
 
 def _still_written(key: bytes) -> CtlError:

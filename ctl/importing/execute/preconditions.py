@@ -20,7 +20,7 @@ from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather, hint_for
 from ctl.importing.execute.cutover import SourceWrites
 from ctl.importing.execute.journal import ImportJournal
-from ctl.importing.execute.leftovers import check_leftovers, imported_keys
+from ctl.importing.execute.leftovers import check_leftovers, imported_keys, leftover_definitions
 from ctl.importing.execute.notifications import check_notifications
 from ctl.importing.execute.optional_types import count_rare
 from ctl.importing.execute.run import ImportOptions
@@ -92,6 +92,7 @@ async def inspect_target(order: ImportOptions, origin: DataSource) -> RestorePla
                     "Resume on the same machine, with the same address and filters. Or empty the cluster.",
                 )
             resumes = bool(await imported_keys(order, journal)) if journal.is_finished else journal.exists
+            resumes |= order.into.existing == "replace" and bool(journal.definitions)
         if order.follows and not order.scans:
             await check_defaults(order.credentials, origin.nodes, fleet, primaries)
             modes = await call_each(fleet, primaries, ("CONFIG", "GET", "import-mode"))
@@ -104,6 +105,8 @@ async def inspect_target(order: ImportOptions, origin: DataSource) -> RestorePla
             await require_commands(fleet, node, _NEEDED_AT_TARGET[order.mode], "import", _HINTS)
         await require_writes(fleet, snapshot)
         risks = await _check_source(source, order, origin)
+        if resumes and order.leftovers != "keep":  # the run must be able to list them
+            await leftover_definitions(order, origin, journal.definitions - journal.libraries)
         if resumes and order.leftovers is None:
             await check_leftovers(order, LiveSource(source, order, origin, lambda _: None), journal)
         risks += (await read_clocks(source, origin.nodes, fleet, primaries)).notes(origin.nodes)
@@ -118,12 +121,15 @@ async def _check_source(fleet: Fleet, order: ImportOptions, origin: DataSource) 
         await source_users(fleet, origin, are_wanted=True)
     if order.cuts_over:
         await SourceWrites(fleet, origin.nodes, origin.replicas).prepare()
-    if order.cuts_over or (order.scans and order.follows):
+    compares_keys = order.cuts_over or order.scans
+    if order.follows and (compares_keys or origin.is_shoal_cluster):
         job = VerifyOptions(
             order.into.seeds, order.into.credentials, order.selection, timeout_s=order.timeout_s
         )
         async with comparing(job, origin.nodes[0], order.credentials, checkpoint) as comparison:
-            await comparison.require_access()
+            if compares_keys:
+                await comparison.require_access()
+            await comparison.different_definitions()
     return await check_notifications(fleet, origin.nodes) if order.scans and order.follows else []
 
 

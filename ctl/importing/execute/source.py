@@ -15,6 +15,7 @@ import trio
 
 from ctl.backup.plan.backup import changed, opened
 from ctl.errors import CtlError, UnreachableError
+from ctl.execute.call import call_each
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.gather import gather
 from ctl.importing.execute.cutover import replicas_of
@@ -41,7 +42,7 @@ class LiveSource:
         self.origin = origin
         self.is_patient = True
         self._order = order
-        self._on_notice = on_notice
+        self.on_notice = on_notice
         self._running: set[str] = set()
         self._looking = trio.Lock()
 
@@ -61,7 +62,7 @@ class LiveSource:
                         raise
                     if deadline is None:
                         deadline = trio.current_time() + self._order.timeout_s
-                        self._on_notice(f"{error.text}; looking for the source's primary")
+                        self.on_notice(f"{error.text}; looking for the source's primary")
                 await trio.sleep(RETRY_S)
                 if found := await find_source(self._order, self.origin):
                     self._adopt(found)
@@ -76,6 +77,12 @@ class LiveSource:
     async def doubt_since(self, before: Sequence[History]) -> str | None:
         """Why it may have lost data; None if it cannot have. Raises UnreachableError."""
         return await self.loss_since(before) or possible_loss(before, await self.look())
+
+    async def has_demoted(self, node: Address, before: History) -> bool:
+        """Whether the process that was a primary `before` is known to be a replica now."""
+        [answer] = await call_each(self.fleet, [node], ("INFO",))
+        info = parse_info(answer.reply.decode(errors="replace")) if isinstance(answer.reply, bytes) else {}
+        return not before.is_replica and (info.get("run_id"), info.get("role")) == (before.run_id, "slave")
 
     async def run_ids(self) -> list[str]:
         """Those of the primaries' processes. Raises UnreachableError."""
@@ -152,7 +159,7 @@ class LiveSource:
             found = replace(found, nodes=_successors(before.nodes, before.snapshot, found.snapshot))
         for old, new in zip(before.nodes, found.nodes, strict=True):
             if old != new:
-                self._on_notice(f"{new} has taken over from {old}")
+                self.on_notice(f"{new} has taken over from {old}")
         self.origin = found
 
 

@@ -25,6 +25,7 @@ from ctl.execute.announcements import Announcer
 from ctl.execute.call import call_each
 from ctl.execute.databases import filled_databases
 from ctl.execute.fleet import PASSING_ERRORS, Fleet, concurrently
+from ctl.execute.gather import refused
 from ctl.execute.large_requests import pipeline_of_any_size
 from ctl.execute.lock import KEY
 from ctl.execute.rdb import Entry
@@ -33,10 +34,11 @@ from ctl.execute.routes import CALL_TIMEOUT_S, RoutedReply, SlotRouter
 from ctl.execute.scan import Scan
 from ctl.execute.slots.slot_move import Command
 from ctl.importing.execute.import_mode import end_import_mode
-from ctl.importing.execute.journal import ImportJournal
+from ctl.importing.execute.journal import ImportJournal, Removal
 from ctl.importing.plan import DECIDE, FLUSHES, calls_in
 from ctl.plan.optional_types import EXPIRING_FIELDS
 from ctl.snapshot import Address, ClusterSnapshot, parse_info
+from node.formats.rdb.search_commands import was_done_before
 from node.resp.client import Client, LinkError, Reply, ReplyError
 
 CLIENT_NAME = "shoal-ctl-import"
@@ -77,6 +79,7 @@ class LiveTarget(SlotRouter):
         super().__init__(fleet, snapshot, lambda: None, may_evict=may_evict)
         self.own_keys: dict[int, set[bytes]] = defaultdict(set)
         self.keeps_expired = False
+        self.has_used_defaults = False  # of filters or time series, in a repeated command
         self.with_field_ttls: set[tuple[int, bytes]] = set()
         self.clock_offset_ms = 0
         self._selection = selection
@@ -190,10 +193,15 @@ class LiveTarget(SlotRouter):
     ) -> list[RoutedReply]:
         return [RoutedReply(reply, again=False) for reply in await self.run(db, slots, commands)]
 
-    async def remove_definition(self, command: Sequence[bytes]) -> None:
-        """Runs a journal's command that removes a library or a search definition, which may be gone."""
-        for node in self.primaries if command[0] == b"FUNCTION" else (self.owner(0),):
-            await self.pipeline(node, 0, [tuple(command)])
+    async def remove_definitions(self, removals: Iterable[Removal]) -> None:
+        """They may be gone already. Raises CtlError."""
+        for command in sorted(removals):
+            for node in self.primaries if command[0] == b"FUNCTION" else (self.owner(0),):
+                [reply] = await self.pipeline(node, 0, [command])
+                if isinstance(reply, ReplyError) and not (
+                    was_done_before(reply.text) or "not found" in reply.text
+                ):
+                    raise refused(node, command[0].decode(), reply)
 
     async def find_own_keys(self) -> None:
         selection = self._selection

@@ -14,19 +14,21 @@ from ctl.snapshot import Address
 
 async def check_defaults(
     credentials: Credentials, sources: Sequence[Address], fleet: Fleet, targets: Sequence[Address]
-) -> None:
-    """Compares the defaults of both sides.
+) -> bool:
+    """Compares the defaults of both sides, and returns whether both have reported some.
 
     Raises CtlError if they differ. A node that does not report a directive is not compared.
     """
     async with Fleet(credentials) as source_fleet:
         theirs = await _settings(source_fleet, sources)
-    for name, value in sorted(await _settings(fleet, targets)):
+    ours = await _settings(fleet, targets)
+    for name, value in sorted(ours):
         for other in (each for its_name, each in theirs if its_name == name and each != value):
             raise CtlError(
                 f"{name} is '{other}' on the source and '{value}' in the cluster, so new keys would differ",
                 "Give it the same value on both sides with CONFIG SET.",
             )
+    return bool(theirs and ours)
 
 
 async def defaults_of(seeds: Sequence[Address], credentials: Credentials) -> dict[str, str]:

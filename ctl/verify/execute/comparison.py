@@ -123,14 +123,14 @@ class Comparison:
             meter = TransferMeter(on_progress, f"{title}: extra keys")
             await self._scan(self.copy, self.selection.source_db, self._on_copy_keys, meter)
         await self._recheck()
-        await self._compare_definitions()
+        await self.compare_definitions()
         if self.is_whole:
             await self.compare_indexes(partial(read_documents, self.source))
         self.report.undecided += self._undecided.values()
         return self.report
 
     async def require_access(self) -> None:
-        """Reads the definitions and the TTLs of a few keys, so that a missing permission shows at once."""
+        """Reads the TTLs of a few keys, so that a missing permission shows at once."""
         for node, info in (await self.source.infos("keyspace")).items():
             for db in keys_by_database(info):
                 if (goal := self.selection.target_db(db)) is not None:
@@ -138,7 +138,6 @@ class Comparison:
                     if keys := self._selected(db, names):
                         await ask_keys(self.source, db, ["EXISTS", self.source.expiry_command], keys)
                         await ask_keys(self.copy, goal, [self.copy.expiry_command], keys)
-        await self.different_definitions()
 
     @property
     def is_settled(self) -> bool:
@@ -313,7 +312,7 @@ class Comparison:
 
     # --- functions and indexes
 
-    async def _compare_definitions(self) -> None:
+    async def compare_definitions(self) -> None:
         """Reports the definitions that differ in every round."""
         differences = await self.different_definitions()
         for _ in range(ROUNDS):

@@ -682,6 +682,35 @@ def test_messages_that_the_new_primary_lacks_need_no_new_copy(target: Side) -> N
         compare_sides(new, target)
 
 
+@pytest.mark.parametrize("is_recopying", [False, True])
+def test_writes_that_a_demoted_primary_discards_are_saved_and_undone(
+    is_recopying: bool, target: Side, ctl: Any, tmp_path: Path
+) -> None:
+    with (
+        started(testing.Node(config=SYNC_AT_ONCE)) as old,
+        replica_of(old) as new,
+        Import(old.address, target, "--live") as running,
+    ):
+        running.catch_up(old)
+        run(old, "MSET count 1 deleted 1", "WAIT 1 0")
+        run(new, "REPLICAOF NO ONE", "INCRBY count 10", "SET later 1")
+        run(old, "INCR count", "DEL deleted", "COPY count copied DB 1")
+        running.catch_up(old)
+        with stalled(running):
+            run(old, "COPY count unread" if is_recopying else "PING")
+            old.nodes[0].call("REPLICAOF", *new.nodes[0].address)
+            wait_until(lambda: old.nodes[0].info("replication")["master_link_status"] == "up")
+        wait_until(lambda: target.call("GET", "later") or not running.is_running)
+        result = running.stop()
+        assert result["resyncs"] == 0
+        compare_sides(new, target)
+    [saved] = tmp_path.glob("shoal/*.resp")
+    assert str(saved) in str(result["notes"])
+    ctl("import", str(saved), "--addr", target.address, "--replace", "--yes")
+    assert target.call("GET", "count") == b"2"
+    assert (1, b"copied") in target.data()
+
+
 def has_sent_all(source: Side) -> bool:
     info = source.nodes[0].info("replication")
     return f"offset={info['master_repl_offset']}," in str(info)

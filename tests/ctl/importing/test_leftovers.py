@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import signal
 from collections.abc import Iterator
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
@@ -30,6 +32,9 @@ def target(shared: Side, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Sid
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
     shared.clear()
     shared.nodes[0].call("ACL", "DELUSER", "app")
+    shared.nodes[0].call("FT.DICTDEL", "words", "gone", "kept")
+    for name in shared.nodes[0].call("FT._LIST"):
+        shared.nodes[0].call("FT.DROPINDEX", name)
     return shared
 
 
@@ -161,3 +166,73 @@ def test_a_user_that_a_restart_has_lost_stays(
     said = ctl("import", source.address, "--addr", target.address, "--cutover", "--users", "--yes", status=1)
     assert "ACL user app" in said
     assert target.nodes[0].call("ACL", "GETUSER", "app")
+
+
+# --- libraries and search definitions
+
+DELETIONS = ("FUNCTION DELETE lib", "FT.DROPINDEX gone", "FT.ALIASDEL alias", "FT.DICTDEL words gone")
+
+
+def define(side: Side) -> None:
+    side.nodes[0].call("FUNCTION", "LOAD", "#!lua name=lib\nredis.register_function('f', function() end)")
+    run(side, "FT.CREATE gone SCHEMA t TEXT", "FT.CREATE kept SCHEMA t TEXT", "FT.ALIASADD alias kept")
+    run(side, "FT.DICTADD words gone kept")
+
+
+def test_definitions_can_be_leftovers(source: Side, target: Side, ctl: Any) -> None:
+    define(source)
+    rehearse(source, target)
+    run(source, *DELETIONS, "CONFIG RESETSTAT")
+    for options in ((), ("--dry-run",)):
+        assert "4 imported definitions" in imported(source, target, *CUTOVER, *options, status=1)["error"]
+    assert "4 extra" in ctl("verify", source.address, "--addr", target.address, status=1)
+    imported(source, target, *CUTOVER, "--leftovers", "remove")
+    ctl("verify", source.address, "--addr", target.address)
+
+
+def test_a_new_copy_keeps_the_clusters_own_alias(source: Side, target: Side) -> None:
+    define(source)
+    with Import(source.address, target, "--live") as running:
+        running.catch_up(source)
+        run(target, "FT.ALIASADD own kept")
+        run(source, "SWAPDB 0 0")
+        running.catch_up(source)
+        assert running.stop()["resyncs"]
+    assert [b"own", b"kept"] in target.nodes[0].call("FT._NAMES")[0]
+
+
+def test_a_refused_removal_is_reported_and_remembered(source: Side, target: Side, ctl: Any) -> None:
+    define(source)
+    rehearse(source, target)
+    run(source, *DELETIONS)
+    run(target, "ACL SETUSER app on >secret ~* &* +@all -function|delete")
+    refusal = imported(source, target, *CUTOVER, "--user", "app", "--password", "secret", status=1)
+    assert "function|delete" in refusal["error"]
+    imported(source, target, *CUTOVER)
+    ctl("verify", source.address, "--addr", target.address)
+
+
+@pytest.mark.parametrize("way", ["scan", "cluster"])
+def test_deletions_that_are_not_streamed_are_followed(way: str, source: Side, target: Side, ctl: Any) -> None:
+    with ExitStack() as stack:
+        if way == "cluster":
+            source = stack.enter_context(started(testing.Cluster(shards=1, replicas=0)))
+        define(source)
+        run(source, "CONFIG SET notify-keyspace-events EA")
+        rehearse(source, target)
+        with Import(source.address, target, "--live", "--replace", *["--scan"] * (way == "scan")) as running:
+            running.catch_up(source)
+            run(source, *DELETIONS)
+            running.stop()
+        ctl("verify", source.address, "--addr", target.address)
+
+
+def test_an_index_that_was_not_streamed_is_reported(target: Side) -> None:
+    with (
+        started(testing.Cluster(shards=1, replicas=0)) as source,
+        Import(source.address, target, "--live") as running,
+    ):
+        running.catch_up(source)
+        run(source, "FT.CREATE late SCHEMA t TEXT")
+        running.process.send_signal(signal.SIGINT)
+        assert "index 'late': missing" in running.result(1)["error"]

@@ -1,0 +1,142 @@
+"""A command that is denied or disabled says nothing about the data, so it never leads to a success."""
+
+from __future__ import annotations
+
+import signal
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from live_imports import SYNC_AT_ONCE, Import, Side, started
+from shoal import testing
+from waiting import wait_until
+
+pytestmark = pytest.mark.extended
+
+LIBRARY = "#!lua name=lib\nredis.register_function('f', function() end)"
+AT_SOURCE = ("--source-user", "limited", "--source-password", "secret")
+AT_TARGET = ("--user", "limited", "--password", "secret")
+
+
+@pytest.fixture(scope="module")
+def sides() -> Iterator[tuple[Side, Side]]:
+    node, cluster = testing.Node(config=SYNC_AT_ONCE), testing.Cluster(shards=1, replicas=0)
+    with started(node) as source, started(cluster) as target:
+        yield source, target
+
+
+@pytest.fixture
+def source(sides: tuple[Side, Side]) -> Side:
+    sides[0].clear()
+    return sides[0]
+
+
+@pytest.fixture
+def target(sides: tuple[Side, Side], tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Side:
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    sides[1].clear()
+    for name in sides[1].nodes[0].call("FT._LIST"):
+        sides[1].nodes[0].call("FT.DROPINDEX", name)
+    return sides[1]
+
+
+def run(side: Side, *lines: str) -> None:
+    side.nodes[0].ask([line.split() for line in lines])
+
+
+def deny(side: Side, command: str) -> None:
+    run(side, f"ACL SETUSER limited reset on >secret ~* &* +@all -{command}")
+
+
+def test_a_denied_query_hides_no_phonetic_field(source: Side, target: Side, ctl: Any) -> None:
+    run(source, "FT.CREATE i SCHEMA t TEXT PHONETIC dm:en")
+    run(target, "FT.CREATE i SCHEMA t TEXT")
+    deny(source, "ft.search")
+    said = ctl("verify", source.address, "--addr", target.address, *AT_SOURCE, status=1)
+    assert "refused FT.SEARCH" in said
+
+
+@pytest.mark.parametrize("command", ["FT._LIST", "FT.INFO", "FT.SYNDUMP"])
+def test_a_disabled_command_hides_no_index(command: str, start: Any, target: Side, ctl: Any) -> None:
+    server = start("shoal", "--rename-command", command, "other")
+    server.execute_command("FT.CREATE", "i", "SCHEMA", "t", "TEXT")
+    assert f"refused {command}" in ctl("verify", server.address, "--addr", target.address, status=1)
+
+
+@pytest.mark.parametrize("name", ["shoal", "redis-8/redis-server"])
+@pytest.mark.parametrize("verb", [("verify",), ("import", "--scan", "--yes")], ids=["verify", "scan"])
+def test_a_disabled_command_hides_no_library(
+    name: str, verb: tuple[str], start: Any, target: Side, ctl: Any
+) -> None:
+    server = start(name, "--rename-command", "FUNCTION", "other")
+    ctl(*verb, server.address, "--addr", target.address)
+    server.execute_command("other", "LOAD", LIBRARY)
+    assert "refused FUNCTION" in ctl(*verb, server.address, "--addr", target.address, status=1)
+
+
+def test_a_scan_that_may_not_list_indexes_says_so(source: Side, target: Side, ctl: Any) -> None:
+    run(source, "FT.CREATE i SCHEMA t TEXT")
+    deny(source, "ft._list")
+    for option in ("--dry-run", "--yes"):
+        said = ctl("import", source.address, "--addr", target.address, "--scan", option, *AT_SOURCE, status=1)
+        assert "ft._list" in said.lower()
+
+
+def test_a_series_is_not_recopied_without_a_look_at_its_rules(source: Side, target: Side) -> None:
+    run(source, "TS.CREATE a")
+    deny(source, "ts.info")
+    with Import(source.address, target, "--live", *AT_SOURCE) as running:
+        running.catch_up(source)
+        run(source, "RENAME a b")
+        wait_until(lambda: not running.is_running or target.call("EXISTS", "b"))
+        assert not target.call("EXISTS", "b")
+        assert "refused TS.INFO" in running.result(1)["error"]
+
+
+def test_an_index_is_not_replaced_without_a_look_at_its_aliases(source: Side, target: Side, ctl: Any) -> None:
+    run(source, "FT.CREATE i SCHEMA t TEXT")
+    run(target, "FT.CREATE i SCHEMA t TEXT", "FT.ALIASADD own i")
+    deny(target, "ft._names")
+    for option in ("--yes", "--dry-run"):
+        ctl("import", source.address, "--addr", target.address, "--replace", option, *AT_TARGET, status=1)
+    assert target.nodes[0].call("FT._NAMES")[0] == [[b"own", b"i"]]
+
+
+def test_a_user_that_ctl_cannot_see_is_not_replaced(start: Any, target: Side, ctl: Any) -> None:
+    server = start("shoal", "--user", "app", "on", ">theirs")
+    run(target, "ACL SETUSER app on >ours")
+    deny(target, "acl|list")
+    before = target.nodes[0].call("ACL", "LIST")
+    for option in ("--yes", "--dry-run"):
+        ctl("import", server.address, "--addr", target.address, "--users", option, *AT_TARGET, status=1)
+    assert target.nodes[0].call("ACL", "LIST") == before
+
+
+def test_sentinels_that_ctl_cannot_see_may_have_promoted_a_replica(source: Side, target: Side) -> None:
+    with started(testing.Node(config=SYNC_AT_ONCE)) as replica, closing(Side(source.setup)) as sentinel:
+        replica.nodes[0].call("REPLICAOF", *source.nodes[0].address)
+        wait_until(lambda: replica.nodes[0].info("replication")["master_link_status"] == "up")
+        run(sentinel, "SUBSCRIBE __sentinel__:hello")
+        for side in (source, replica):
+            deny(side, "pubsub")
+        with Import(source.address, target, "--live", *AT_SOURCE) as running:
+            running.catch_up(source)
+            run(replica, "REPLICAOF NO ONE", "SET only-here 1")
+            running.process.send_signal(signal.SIGINT)
+            assert "has become a primary" in running.result(1)["error"]
+
+
+def test_keys_are_compared_if_defaults_cannot_be(target: Side) -> None:
+    """Only Redis leaves the defaults out of its stream, so TS.ALTER stands in for another one."""
+    with started(testing.Node(config=SYNC_AT_ONCE)) as source:
+        deny(source, "config")
+        with Import(source.address, target, "--live", *AT_SOURCE) as running:
+            running.catch_up(source)
+            run(source, "TS.ADD series 1 1")
+            running.catch_up(source)
+            run(target, "TS.ALTER series RETENTION 5000")
+            running.process.send_signal(signal.SIGINT)
+            assert "differs from the source" in running.result(1)["error"]
