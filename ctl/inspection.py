@@ -76,7 +76,7 @@ class NodeFacts:
 
     `functions` and `users` are digests by name. `slot_keys` counts the keys of all databases in each
     non-empty slot, whether or not the node owns the slot. `now_ms` is the node's clock.
-    Only `fix` counts the `hidden_keys`, which `slot_keys` lacks.
+    `slot_keys` lacks the `hidden_keys`, which Redis has in other nodes' slots.
     """
 
     config: Mapping[str, str] | None = None

@@ -18,6 +18,7 @@ from ctl.errors import CtlError
 from ctl.execute.databases import filled_databases
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.gather import gather
+from ctl.execute.hidden_keys import count_hidden
 from ctl.execute.slots import estimate
 from ctl.inspection import (
     NO_FACTS,
@@ -86,6 +87,7 @@ async def _facts(
     questions = [*QUESTIONS, LINKS] if links else QUESTIONS
     config, functions, users, migrations, now, *listed = await fleet.pipeline(view.address, questions)
     counted = await _count(fleet, view, suspect) if view.myself.is_primary and count_keys else None
+    is_short = counted is not None and sum(counted.values()) != view.key_count
     return NodeFacts(
         config=parse_config(config),
         functions=parse_functions(functions),
@@ -95,6 +97,7 @@ async def _facts(
         slot_keys=counted,
         now_ms=parse_time_ms(now),
         accounts=parse_accounts(users),
+        hidden_keys=await count_hidden(fleet, view) if is_short else 0,
     )
 
 

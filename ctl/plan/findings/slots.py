@@ -180,6 +180,11 @@ def undecided_handovers(inspection: Inspection) -> Iterator[Finding]:
 
 def foreign_keys(inspection: Inspection) -> Iterator[Finding]:
     """Keys in a slot that another node owns, with no open move to explain them."""
+    why = "Clients cannot reach them here. They take memory, and may be older or newer than the owner's."
+    for member in inspection.snapshot.primaries:
+        if hidden := inspection.facts_of(member).hidden_keys:
+            text = f"{member.name} hides {count(hidden, 'key')} in slots that it does not own"
+            yield Finding("warning", "foreign-keys", text, why, (member.node_id,), FIX)
     for member, by_slot in strays(inspection).items():
         slots = SlotSet(by_slot)
         owners = dict.fromkeys(owner for slot in slots if (owner := inspection.owner(slot)))
@@ -188,7 +193,7 @@ def foreign_keys(inspection: Inspection) -> Iterator[Finding]:
             "foreign-keys",
             f"{member.name} holds {count(sum(by_slot.values()), 'key')} in {count(len(slots), 'slot')} that"
             f" {names(owners)} {'owns' if len(owners) == 1 else 'own'}: {shortened(slots)}",
-            "Clients cannot reach them here. They take memory, and may be older or newer than the owner's.",
+            why,
             (member.node_id, *(owner.node_id for owner in owners)),
             FIX,
             slots,
