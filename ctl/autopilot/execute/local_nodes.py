@@ -14,6 +14,7 @@ from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster
 from ctl.execute.local.node_conf import quoted
+from ctl.execute.local.old_files import require_current_files
 from ctl.execute.local.ports import require_free
 from ctl.execute.local.prefork import OWN_SERVER
 from ctl.execute.local.proxy_port import require_for_start
@@ -90,6 +91,7 @@ async def restart(cluster: LocalCluster, nodes: Collection[Address], fleet: Flee
         down = [n for n in cluster.nodes if n.port in ports and not (n.running or n.is_stopped)]
         require_for_start(cluster)
         require_free(cluster.host, [node.port for node in down])
+        await require_current_files(cluster, down, fleet, unattended=True)
         cluster = local.launch(cluster, down)
         started = [node for node in cluster.nodes if node.port in ports]
         await local.wait_ready(cluster, started, fleet, timeout_s=timeout_s)

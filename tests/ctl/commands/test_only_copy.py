@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 import signal
 from collections.abc import Callable
 from dataclasses import replace
@@ -229,6 +230,7 @@ def test_keys_that_redis_hides_are_not_removed_with_their_node(ctl: Any, create:
     port = create(2, 0, "--server", program("redis-8/redis-server"))
     half_move(port + 1, port)
     ctl("call", *SETSLOT.split(), "STABLE")
+    assert "foreign-keys" in ctl("check", "--json", status=1)
     assert "fix`" in ctl("remove-node", str(port), "--yes", status=1)
     ctl("fix", "--yes")
     assert send(port + 1, "GET a") == "kept"
@@ -236,18 +238,19 @@ def test_keys_that_redis_hides_are_not_removed_with_their_node(ctl: Any, create:
 
 
 @pytest.mark.parametrize("group", ["cluster", "sentinel"])
-def test_a_crashed_redis_does_not_start_and_empty_its_replica(
-    ctl: Any, create: Create, watched: Any, free_run: Callable[[int], int], group: str
+@pytest.mark.parametrize("server", ["shoal", "redis-server"])
+def test_a_crashed_primary_does_not_start_and_empty_its_replica(
+    ctl: Any, create: Create, watched: Any, free_run: Callable[[int], int], group: str, server: str
 ) -> None:
-    server = f"--server={program('redis-server')}"
+    server = f"--server={server if server == 'shoal' else program(server)}"
     if group == "cluster":
         port = create(2, 1, server)
     else:
         ctl, port = watched, free_run(3)
         shape = f"--replicas 1 --sentinels 1 --quorum 1 --base-port {port} --sentinel-port {port + 2}"
-        ctl("create", server, *shape.split(), "--down-after=120000")
+        ctl("create", server, *shape.split(), "--down-after=120000", "--node-option=replica-priority=0")
     send(port, "SET a saved", "WAIT 1 0")
-    ctl("stop", str(port))
+    ctl("stop", *([] if server == "--server=shoal" else [str(port)]))  # alone, Shoal would hand over
     ctl("start")
     send(port, "SET b unsaved", "WAIT 1 0")
     os.kill(ctl.cluster.nodes[0].process.pid, signal.SIGKILL)
@@ -255,6 +258,33 @@ def test_a_crashed_redis_does_not_start_and_empty_its_replica(
     said = ctl("start", status=None)
     assert send(port + 1, "KEYS b") == ["b"]
     assert "may have the only copy" in said
+    ctl("stop")
+    assert "may have the only copy" in ctl("start", status=1)
+    (ctl.directory / str(port + 1) / "dump.rdb").unlink()
+    ctl("start")
+
+
+@pytest.mark.parametrize("loss", ["snapshot", "AOF", "restarted"])
+def test_a_stopped_replica_does_not_start_and_copy_an_emptied_primary(
+    ctl: Any, create: Create, loss: str
+) -> None:
+    aof = f"--node-option=appendonly={'yes' if loss == 'AOF' else 'no'}"
+    port = create(2, 1, "--server", program("redis-server"), aof)
+    send(port, "SET a kept", "WAIT 1 0")
+    wait_until(lambda: not send(port + 1, "INFO")["aof_rewrite_in_progress"], "it can stop")
+    ctl("stop")
+    (ctl.directory / str(port) / "dump.rdb").unlink()
+    shutil.rmtree(ctl.directory / str(port) / "appendonlydir", ignore_errors=True)
+    if loss == "restarted":
+        local.launch(ctl.cluster, ctl.cluster.nodes[:1])
+        wait_until(lambda: "PONG" in ctl("call", "--node", str(port), "PING", status=None), "it has started")
+        assert "may have the only copy" in ctl("start", status=1)
+        ctl("stop")
+    assert "may have the only copy" in ctl("start", status=1)
+    ctl("start", str(port + 1))
+    ctl("failover", str(port + 1), "--takeover", "--yes")
+    ctl("start")
+    assert send(port + 1, "GET a") == "kept"
 
 
 def test_a_drill_that_ends_before_the_election_keeps_earlier_keys(ctl: Any, create: Create) -> None:
@@ -275,3 +305,16 @@ def test_a_drill_spares_a_primary_whose_replica_was_lost_during_the_question(
     said = replace(ctl, group="drill")("kill", "--duration=0.1", "--timeout=1", *BRIEFLY, status=1)
     assert send(port, "KEYS a") == ["a"]
     assert "No fault was injected" in said
+
+
+def test_a_replaced_primary_starts_although_a_stopped_replica_still_names_it(
+    ctl: Any, create: Create
+) -> None:
+    port = create(3, 2, "--server", program("redis-server"))
+    send(port, "SET a kept", "WAIT 2 0")
+    ctl("stop", str(port + 2))
+    os.kill(ctl.cluster.nodes[0].process.pid, signal.SIGKILL)
+    wait_until(lambda: not ctl.cluster.nodes[0].running, "it has ended")
+    ctl("failover", str(port + 1), "--takeover", "--yes")
+    ctl("start")
+    assert send(port + 1, "GET a") == "kept"
