@@ -17,13 +17,13 @@ def is_forgotten(conf: NodesConf, members: Collection[str]) -> bool:
 def is_overridden(conf: NodesConf, everyone: Collection[NodesConf]) -> bool:
     """Whether the node is one of a majority of voters that was replaced without a vote.
 
-    A regular change ends only after a majority of the old voters has saved it.
+    A regular change ends only after a majority of the old voters has saved it. If they were lost during a
+    change, that one may have ended without them, but no later one.
     """
     old = conf.voter_set
-    unaware = old.current & {each.myself.node for each in everyone if each.voter_set == old}
+    unaware = old.named & {each.myself.node for each in everyone if each.voter_set == old}
     return (
-        old.next is None
-        and conf.myself.node in unaware
-        and len(unaware) >= majority_of(old.current)
-        and any(each.voter_set.version > old.version for each in everyone)
+        conf.myself.node in unaware
+        and all(len(unaware & ids) >= majority_of(ids) for ids in old.sets if ids)
+        and any(each.voter_set.version > old.version + (old.next is not None) for each in everyone)
     )

@@ -10,6 +10,7 @@ from gossip.messages import NodeFlag
 from gossip.nodes_conf import NodeRecord, NodesConf, render
 from gossip.slots import SlotSet
 from gossip.voters import NEVER_NAMED, PRIMARIES, VoterSet
+from gossip.voting.voter_change import FORCE_STEPS
 
 IDS = [letter * 40 for letter in "abc"]
 OLD = VoterSet("f" * 40, 1, frozenset(IDS))
@@ -39,6 +40,7 @@ def stopped_cluster(directory, voter_sets):
         ((OLD, NEW, NEW), set()),
         ((OLD, OLD, JOINT), set()),
         ((JOINT, JOINT, NEW), set()),
+        ((JOINT, JOINT, NEW._replace(version=OLD.version + FORCE_STEPS)), {1, 2}),
     ],
 )
 def test_only_an_overridden_majority_is_retired(tmp_path, voter_sets, ports):
