@@ -51,6 +51,7 @@ WARM_UP_TIMEOUT_S = 20.0
 FINAL_READ_TIMEOUT_S = 20.0
 CLEAN_UP_TIMEOUT_S = 10.0
 HEAL_TIMEOUT_S = 90.0
+SILENT_FOR_S = 0.5
 POLL_EVERY_S = 0.1
 LOOK_EVERY_S = 0.02
 READ_LOGS_EVERY_S = 0.25
@@ -205,9 +206,9 @@ class DrillRunner:
             raise CtlError(error.text, "No fault was injected.") from None
 
     async def _require_stopped(self, victim: Member) -> None:
-        """Raises CtlError if the victim's process has survived the operator's command."""
+        """Raises CtlError if the victim's process still answers after the operator's command."""
         assert victim.view is not None, "it answered"
-        with trio.move_on_after(self._opts.client_timeout_ms / 1000):
+        with trio.move_on_after(max(SILENT_FOR_S, self._opts.client_timeout_ms / 1000)):
             if await run_id_of(self._fleet, victim) == victim.view.info.get("run_id"):
                 raise CtlError(f"--fault-command did not stop {victim.name}", "It must stop $DRILL_NODE.")
 
@@ -220,15 +221,14 @@ class DrillRunner:
                 near = {member.address for member in side}
                 group.cut = frozenset(address for address in self._addresses if address not in near)
         end_s = self._records.reached_ms["fault"] / 1000 + drill.duration_s
+        if self._opts.commands[0] and not self._replacement:
+            # Asking a paused node takes time, which should not prolong the fault.
+            with trio.move_on_at(end_s - (SILENT_FOR_S if drill.kind == "pause" else 0)):
+                await self._interrupted.wait()
+            for victim in () if self._interrupted.is_set() else drill.victims:
+                await self._require_stopped(victim)
         with trio.move_on_at(end_s):
             await self._interrupted.wait()
-        if (
-            drill.kind in ("kill", "restart-rolling")
-            and self._opts.commands[0]
-            and not self._interrupted.is_set()
-        ):
-            for victim in drill.victims:
-                await self._require_stopped(victim)
 
     async def _heal(self) -> None:
         if not self._drill.outline.is_rolling:
