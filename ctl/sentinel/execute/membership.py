@@ -5,12 +5,13 @@ from __future__ import annotations
 import trio
 
 from ctl.errors import CtlError, UnreachableError, UsageError
-from ctl.execute.fleet import Fleet
+from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.gather import refused
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.membership import common_directives, copy_users, end_node, next_port, pattern
 from ctl.execute.local.node_conf import MonitorConfig, quoted, render_sentinel, render_server
+from ctl.execute.local.node_files import read_directives
 from ctl.execute.local.save_state import save_state
 from ctl.execute.settings import CONFIG, settings_of
 from ctl.execute.users import give_users, save, shared_users
@@ -28,6 +29,8 @@ from node.resp.client import LinkError, ReplyError
 
 LOOK_EVERY_S = 0.1
 TAKEN = "Duplicate master name"
+OF_ALL = ("sentinel-user", "sentinel-pass", "resolve-hostnames", "announce-hostnames")
+OF_PRIMARY = ("auth-user", "auth-pass", "rename-command", "notification-script", "client-reconfig-script")
 
 
 def watching_of(snapshot: SentinelSnapshot) -> MonitorConfig:
@@ -56,7 +59,7 @@ async def start_one_more(
     watching = watching_of(snapshot)
     if is_sentinel:
         own = cluster.sentinel_credentials.password
-        text = render_sentinel(cluster.host, node.port, home, watching, given, own)
+        text = render_sentinel(cluster.host, node.port, home, watching, given, own) + _shared_lines(cluster)
     else:
         directives = list(common_directives(cluster))
         if given.password and "requirepass" not in dict(directives):
@@ -72,6 +75,16 @@ async def start_one_more(
     return cluster, cluster.address(node)
 
 
+def _shared_lines(cluster: LocalCluster) -> str:
+    """The logins and other settings of a local sentinel that SENTINEL MASTER does not report."""
+    wanted = (*OF_ALL, *(f"{option} {cluster.watched} " for option in OF_PRIMARY))
+    model = max(filter(cluster.has_files, cluster.sentinels), key=lambda node: node.running, default=None)
+    lines = read_directives(cluster.conf_path(model)) if model else ()
+    return "".join(
+        f"{name} {value}\n" for name, value in lines if name == "sentinel" and value.startswith(wanted)
+    )
+
+
 async def take_in(
     party: SentinelConnections,
     snapshot: SentinelSnapshot,
@@ -83,7 +96,7 @@ async def take_in(
     """Adds a replica or sentinel that is already running. Raises CtlError if it refuses or has data."""
     watching = watching_of(snapshot)
     if is_sentinel:
-        fleet, commands = party.sentinels, _watch_commands(watching, party.watch.server_credentials.password)
+        fleet, commands = party.sentinels, _watch_commands(watching, party.watch.server_credentials)
     else:
         fleet = party.servers
         require_unused(snapshot, address, await _info(fleet, address))
@@ -178,13 +191,14 @@ async def _info(fleet: Fleet, address: Address) -> str:
     return reply.decode(errors="replace") if isinstance(reply, bytes) else ""
 
 
-def _watch_commands(watching: MonitorConfig, password: str | None) -> list[tuple[str, ...]]:
+def _watch_commands(watching: MonitorConfig, login: Credentials) -> list[tuple[str, ...]]:
     name, primary = watching.name, watching.primary
     settings = {
         "down-after-milliseconds": str(watching.down_after_ms),
         "failover-timeout": str(watching.failover_timeout_ms),
         "parallel-syncs": str(watching.parallel_syncs),
-        **({"auth-pass": password} if password else {}),
+        **({"auth-user": login.user} if login.password and login.user else {}),
+        **({"auth-pass": login.password} if login.password else {}),
     }
     monitor = ("SENTINEL", "MONITOR", name, primary.host, str(primary.port), str(watching.quorum))
     return [monitor, *(("SENTINEL", "SET", name, option, value) for option, value in settings.items())]

@@ -54,6 +54,8 @@ def _view(snapshot: SentinelSnapshot, view: SentinelView, servers: int, sentinel
         return
     if address_of(view.primary) != snapshot.primary.address:
         yield f"{who} does not know the current primary yet"
+    if view.primary.get("runid") == "":
+        yield f"{who} has not reached the primary, or cannot log in there"
     if view.fails_over:
         yield f"{who} has not finished the failover"
     if len(view.peers) < sentinels - 1:
