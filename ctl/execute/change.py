@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 import trio
@@ -23,9 +23,10 @@ import trio
 from ctl.errors import CtlError, RevertedError, StoppedByUserError
 from ctl.execute import steps
 from ctl.execute.context import ChangeContext, addresses
+from ctl.execute.default_user import password_rules
 from ctl.execute.deployment import Deployment
 from ctl.execute.fleet import Credentials, Fleet, as_ctl_errors
-from ctl.execute.journal import AUTOPILOT, Journal, UnfinishedChange, journals_of, unfinished
+from ctl.execute.journal import AUTOPILOT, Journal, UnfinishedChange, journals_of, read, unfinished
 from ctl.execute.local.cluster import LocalCluster
 from ctl.execute.lock import locked, require_unlocked
 from ctl.execute.only_copy import require_other_copies
@@ -159,9 +160,18 @@ async def run_change(where: ChangeTarget, change: Change, on_event: OnChangeEven
         snapshot = await context.look()
         check_may_begin(change, snapshot, unfinished(where.journals, snapshot))
         await _require_planned_settings(context.fleet, snapshot, change)
+        undoable = [await _with_passwords(context.fleet, snapshot, step) for step in change.steps]
+        change = replace(change, steps=tuple(undoable))
         journal = Journal.create(where.journals[0], change)
         run = ChangeRunner(context, journal, change, on_event)
         return await run.execute(run.forward)
+
+
+async def _with_passwords(fleet: Fleet, snapshot: ClusterSnapshot, step: Step) -> Step:
+    if not (isinstance(step, Configure) and "requirepass" in step.values):
+        return step
+    found = {view.myself.node_id: await password_rules(fleet, view.address) for view in snapshot.views}
+    return replace(step, passwords=found)
 
 
 async def _require_planned_settings(fleet: Fleet, snapshot: ClusterSnapshot, change: Change) -> None:
@@ -206,6 +216,8 @@ async def _go_on(
     else:
         journal = Journal.reopen(found)
     try:
+        if found.path and (now := read(found.path)) and (now.begun, now.done) != (found.begun, found.done):
+            raise CtlError("another ctl has continued this change meanwhile", "Run the command again.")
         if where.local is not None:
             await revive(where.local, found.change, found.begun - found.done, where.credentials)
         async with locked_context(where, found.change, on_event) as context:

@@ -9,6 +9,7 @@ import trio
 
 from ctl.errors import CtlError, PausedError, RevertedError, UnreachableError
 from ctl.execute.context import ChangeContext, addresses
+from ctl.execute.default_user import restore_passwords
 from ctl.execute.durable import directives_for, write_alone
 from ctl.execute.gather import gather_only, refused, view_of
 from ctl.execute.local import membership as local_growth
@@ -48,7 +49,7 @@ from ctl.plan.durable import CONFIRMED, POLICY
 from ctl.plan.failover import find_one
 from ctl.plan.membership import plan_attach, plan_join, plan_leave
 from ctl.plan.only_copy import require_other_copy, require_outsider
-from ctl.plan.passwords import SENTINELS, AddPassword, AwaitLogins, DropPasswords, is_among
+from ctl.plan.passwords import DEFAULT, SENTINELS, AddPassword, AwaitLogins, DropPasswords, hash_of, is_among
 from ctl.plan.records import lacking_records
 from ctl.plan.repairs import AssignSlots, BumpEpoch, Meet
 from ctl.plan.steps import Event, Plan, Waiting
@@ -350,11 +351,11 @@ async def _await_missing_records(context: ChangeContext, snapshot: ClusterSnapsh
 def _with_newcomers(step: Configure, roster: Roster, snapshot: ClusterSnapshot) -> Configure:
     """Treats the nodes that have joined since the plan was made like the others of their kind."""
     sentinels = {member.node_id for member in snapshot.members if is_among(member, (SENTINELS,))}
-    before = dict(step.before)
+    before, passwords = dict(step.before), dict(step.passwords)
     for new in (member.node_id for member in snapshot.members if roster.seat(member.node_id) is None):
         if kin := [node for node in step.before if (node in sentinels) == (new in sentinels)]:
-            before[new] = step.before[kin[0]]
-    return replace(step, before=before)
+            before[new], passwords[new] = before[kin[0]], passwords.get(kin[0], "")
+    return replace(step, before=before, passwords=passwords)
 
 
 async def _configure(context: ChangeContext, step: Configure, *, backward: bool) -> None:
@@ -365,29 +366,57 @@ async def _configure(context: ChangeContext, step: Configure, *, backward: bool)
     nodes = [member for member in snapshot.members if member.node_id in wanted]
     if silent := [member.name for member in nodes if not member.reachable]:
         raise UnreachableError(f"{listed(silent, 'does')} not answer")
-    changed: list[Member] = []
-    for member in nodes:
-        try:
-            await _set(context, member, wanted[member.node_id])
-        except CtlError as error:
-            for done in changed:
-                await _set(context, done, step.before[done.node_id])
-            raise RevertedError(error.text, "Nothing was changed.", status=error.status) from error
-        changed.append(member)
+    await (_set_back if backward else _set_all)(context, step, nodes)
     if step.rewrite:
         for member in nodes:
             await _rewrite(context, member, step.values)
     if snapshot.named_voters and step.values.keys() & {CONFIRMED, POLICY}:
         await await_records(context.fleet, addresses(snapshot), context.say, timeout_s=context.timeout_s)
-    password = step.values.get("requirepass")
-    if password is not None and context.local is not None:
-        context.local = local_growth.with_password(context.local, next(iter(wanted.values()))["requirepass"])
+    if "requirepass" in step.values:
+        first = next(iter(wanted))
+        _record_password(
+            context, wanted[first]["requirepass"], step.passwords.get(first) if backward else None
+        )
     if context.local is not None and context.local.credentials.tls is not None:
         renamed: dict[str, str] = {}
         for node, values in wanted.items():
             former = step.values if backward else step.before[node]
             renamed |= {former[name]: value for name, value in values.items() if name.startswith("tls-")}
         context.local = local_growth.with_files(context.local, renamed)
+
+
+def _record_password(context: ChangeContext, password: str, restored: str | None) -> None:
+    """Updates a local cluster's login, unless it is another user's or among the `restored` passwords."""
+    if context.local is None or (own := context.local.credentials).user not in (None, DEFAULT):
+        return
+    if not (own.password and restored and hash_of(own.password) in restored):
+        context.local = local_growth.with_password(context.local, password)
+
+
+async def _set_all(context: ChangeContext, step: Configure, nodes: list[Member]) -> None:
+    for at, member in enumerate(nodes):
+        try:
+            await _set(context, member, step.values)
+        except CtlError as error:
+            await _set_back(context, step, nodes[:at])
+            if isinstance(error.__cause__, LinkError):  # the node may have the new values
+                raise
+            # A node that refuses one value applies the old ones again.
+            await restore_passwords(
+                context.fleet, _address_of(member), step.passwords.get(member.node_id, "")
+            )
+            raise RevertedError(error.text, "Nothing was changed.", status=error.status) from error
+
+
+async def _set_back(context: ChangeContext, step: Configure, nodes: list[Member]) -> None:
+    for member in nodes:
+        with trio.CancelScope(shield=True):  # in between, the default user may need no password
+            await _set(context, member, step.before[member.node_id])
+            await restore_passwords(
+                context.fleet, _address_of(member), step.passwords.get(member.node_id, "")
+            )
+        if "requirepass" in step.values and not step.passwords.get(member.node_id):
+            context.note_once("Passwords that ACL SETUSER gave the default user could not be restored.")
 
 
 async def _set(context: ChangeContext, member: Member, values: Mapping[str, str]) -> None:

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import ClassVar, TypeAlias
 
 from ctl.plan.passwords import AddPassword, AwaitLogins, DropPasswords, PasswordStep
@@ -135,13 +135,15 @@ class SetVoters:
 class Configure:
     """Sets directives to `values` on all nodes in `before`, which holds the previous values by node id.
 
-    With `rewrite`, CONFIG REWRITE follows.
+    With `rewrite`, CONFIG REWRITE follows. For requirepass, a journal also has the `passwords` that each
+    node's default user had, as ACL rules.
     """
 
     kind: ClassVar[str] = "configure"
     values: Mapping[str, str]
     before: Mapping[str, Mapping[str, str]]
     rewrite: bool
+    passwords: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)

@@ -75,9 +75,9 @@ def _ranges(slots: SlotSet) -> list[Json]:
 def step_to_json(step: Step) -> dict[str, Json]:
     document: dict[str, Json] = {"kind": step.kind}
     for name in step.__dataclass_fields__:
-        if name == "kind":
-            continue
         value = getattr(step, name)
+        if name == "kind" or (name == "passwords" and not value):
+            continue
         if isinstance(value, SlotSet):
             value = _ranges(value)
         elif isinstance(value, Address):
