@@ -74,6 +74,7 @@ class ChangeOptions:
     secrets: tuple[str, ...] = ()
     connect: Callable[[], Deployment] | None = None
     ignore_maxmemory: bool = False
+    journal: str | None = None
 
     @classmethod
     def of(cls, options: dict[str, Any]) -> ChangeOptions:
@@ -97,6 +98,7 @@ class ChangeOptions:
             tuple(filter(None, [os.environ.get(NEW_PASSWORD)])),
             connect,
             options.get("ignore_maxmemory", False),
+            options.get("journal"),
         )
 
     def document(self, snapshot: ClusterSnapshot) -> dict[str, json_output.Json]:
@@ -128,6 +130,11 @@ def plan_options(function: Decorated) -> Decorated:
     path = click.Path(path_type=Path, dir_okay=False)
     out = click.option("--out", type=path, help="Write the plan to a file for `apply`; run nothing.")
     return dry(out(function))
+
+
+def journal_option(function: Decorated) -> Decorated:
+    text = "File name of the change's journal, if several are unfinished."
+    return click.option("--journal", metavar="NAME", help=text)(function)
 
 
 def timeout_option(help_text: str) -> Callable[[Decorated], Decorated]:

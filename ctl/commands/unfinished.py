@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from ctl.commands.common import run
+from ctl.errors import CtlError
 from ctl.execute.journal import UnfinishedChange, at_work, journals_of, unfinished
 from ctl.execute.local.cluster import LocalCluster
 from ctl.plan.findings.finding import Finding
@@ -25,6 +26,10 @@ def find_unfinished(opts: ChangeOptions) -> UnfinishedChange | None:
 
     snapshot = run(opts.location.look)
     found = sorted(unfinished(opts.location.journals, snapshot), key=lambda each: each.rests)
+    if opts.journal is not None:
+        found = [each for each in found if each.path and each.path.name == opts.journal]
+        if not found:
+            raise CtlError(f"this cluster has no journal {opts.journal}", "Its change may be finished.")
     return found[0] if found else leftover(snapshot)
 
 

@@ -195,6 +195,7 @@ def _happening(at_s: float, each: ClusterEvent) -> dict[str, Json]:
 
 def _under_way(each: ChangeProgress) -> dict[str, Json]:
     return {
+        "journal": each.journal,
         "verb": each.change.verb,
         "title": each.change.title,
         "working": each.working,

@@ -36,6 +36,7 @@ from ctl.dashboard.execute.observer import ClusterObserver
 from ctl.errors import CtlError, UsageError
 from ctl.execute.autopilot_status import read_status
 from ctl.execute.tls import tls_server
+from ctl.plan.clusters import clusters_in
 from ctl.render.console import say
 from ctl.snapshot import Address
 from ctl.text import json_text
@@ -162,7 +163,7 @@ class Dashboard:
                 )
                 await observer.first()
                 access = AccessControl(self.password, self.tls is not None)
-                environment = environment_of(where.credentials, where.seeds, where.local)
+                environment = partial(self._environment, observer)
                 changer = (
                     ChangeLauncher(environment, nursery, Path(directory)) if self.allow_changes else None
                 )
@@ -179,6 +180,12 @@ class Dashboard:
                 self._print_url(f"{root}/{access.token}/")
                 if self.browser and has_screen():
                     await trio.to_thread.run_sync(webbrowser.open, f"{root}/{access.once}")
+
+    def _environment(self, observer: ClusterObserver) -> dict[str, str]:
+        """Names the members that the page shows: the nodes of --addr may have left the cluster."""
+        shown = observer.look.now.snapshot
+        views = [view for each in clusters_in(shown) for view in each.views] or shown.views
+        return environment_of(self.where.credentials, [view.address for view in views], self.where.local)
 
     def _root(self, port: int) -> str:
         host = socket.gethostname() if self.host in ("0.0.0.0", "::") else self.host

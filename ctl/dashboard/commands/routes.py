@@ -128,16 +128,20 @@ class DashboardRoutes:
             match what:
                 case "plan":
                     verb, values = _wish(body)
+                    shown = self._observer.look.now.snapshot.identities
                     number, planned = await changer.plan(verb, values)
+                    seats = planned.document.get("roster")
+                    if seats and shown.isdisjoint(seat["node"] for seat in seats):
+                        raise CtlError("another cluster answers than the one that this page shows")
                     return _json_reply(
                         200, {"number": number, "command": planned.command, **planned.document}
                     )
                 case "run":
                     changer.run(_number(body))
                 case "resume":
-                    changer.resume()
+                    changer.resume(_journal(body))
                 case "rollback":
-                    changer.rollback()
+                    changer.rollback(_journal(body))
                 case "stop":
                     changer.stop()
                 case _:
@@ -180,6 +184,14 @@ def _number(body: bytes) -> int:
         case {"number": int(number)}:
             return number
     raise UsageError("the request names no plan")
+
+
+def _journal(body: bytes) -> str:
+    """Parses `{"journal": …}`. Raises UsageError for anything else."""
+    match _parsed(body):
+        case {"journal": str(name)} if name.isprintable():
+            return name
+    raise UsageError("the request names no change")
 
 
 def _parsed(body: bytes) -> object:

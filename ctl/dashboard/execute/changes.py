@@ -11,7 +11,7 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -99,7 +99,9 @@ class ChangeLauncher:
     stop, and `outcome` is how the last one ended.
     """
 
-    def __init__(self, environment: Mapping[str, str], nursery: trio.Nursery, directory: Path) -> None:
+    def __init__(
+        self, environment: Callable[[], Mapping[str, str]], nursery: trio.Nursery, directory: Path
+    ) -> None:
         """`directory` is a private directory for the plan file."""
         self._environment = environment
         self._nursery = nursery
@@ -128,13 +130,13 @@ class ChangeLauncher:
             raise CtlError("this plan is not the latest", "Make the plan again.")
         self._begin(["apply", "--yes", "--json", str(self._plan)], "apply")
 
-    def resume(self) -> None:
+    def resume(self, journal: str) -> None:
         """Starts to resume the stopped change. Raises CtlError."""
-        self._begin(["resume", "--json"], "resume")
+        self._begin(["resume", "--json", f"--journal={journal}"], "resume")
 
-    def rollback(self) -> None:
+    def rollback(self, journal: str) -> None:
         """Starts to roll back the stopped change. Raises CtlError."""
-        self._begin(["rollback", "--yes", "--json"], "rollback")
+        self._begin(["rollback", "--yes", "--json", f"--journal={journal}"], "rollback")
 
     def stop(self) -> None:
         """Acts like Ctrl-C: the work in progress ends cleanly first. Raises CtlError."""
@@ -168,7 +170,7 @@ class ChangeLauncher:
             [*CTL, *args],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
-            env=self._environment,
+            env=self._environment(),
             start_new_session=True,  # so it gets our terminal's Ctrl-C only once, from us
         )
         self._process = process

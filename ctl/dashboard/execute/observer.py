@@ -167,7 +167,7 @@ class ClusterObserver:
             return [], error.text
         return [
             self._progress.of(
-                str(each.path),
+                each.path.name if each.path else "",
                 each.change,
                 now.snapshot,
                 now.clock_s,

@@ -123,5 +123,6 @@ function ended(outcome) {
   if (!outcome.done) return [make("p", {}, outcome.title)];
   const moved = outcome.slots ? ` ${plural(outcome.slots, "slot")} and ${plural(outcome.keys, "key")} moved.` : "";
   const word = outcome.direction === "rolled back" ? "Undone" : "Done";
-  return [make("p", { class: "good" }, `${word}: ${outcome.title}, in ${millis(outcome.took_ms)}.${moved}`)];
+  const notes = outcome.notes.map((note) => make("p", { class: "warn" }, note));
+  return [make("p", { class: "good" }, `${word}: ${outcome.title}, in ${millis(outcome.took_ms)}.${moved}`), ...notes];
 }

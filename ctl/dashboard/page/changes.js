@@ -13,13 +13,14 @@ export function showChanges(list, look, order) {
     const bar = change.slots ? make("progress", { max: change.slots, value: change.slots_done, "aria-label": change.title }) : null;
     const item = make("li", { class: change.working ? "" : "warn" }, text.join(" · "), bar);
     if (order && !change.working) {
-      item.append(button("Finish it", () => order("resume")), " ", button("Undo it", () => order("rollback")));
+      const which = { journal: change.journal };
+      item.append(button("Finish it", () => order("resume", which)), " ", button("Undo it", () => order("rollback", which)));
     }
     return item;
   });
   if (look.trouble) items.push(make("li", { class: "bad" }, look.trouble));
   // Buttons keep the focus while nothing changes.
-  const signature = items.map((item) => item.textContent + item.querySelector("progress")?.value).join();
+  const signature = items.map((item, at) => look.changes[at]?.journal + item.textContent + item.querySelector("progress")?.value).join();
   if (list.dataset.signature !== signature) list.replaceChildren(...items);
   list.dataset.signature = signature;
 }

@@ -102,7 +102,7 @@ on("look", (look) => {
   showAddress(look.connect);
   band.show(look);
   showMoving(look);
-  showChanges(byId("changes"), look, form.allowed ? (what) => form.order(what) : null);
+  showChanges(byId("changes"), look, form.allowed ? (what, body) => form.order(what, body) : null);
   showAutopilot(byId("autopilot"), look.autopilot);
   form.show(look);
   table.show(look);

@@ -16,6 +16,7 @@ class ChangeProgress:
     estimated from the pace since the change was first seen.
     """
 
+    journal: str
     change: Change
     working: bool
     rolling_back: bool
@@ -35,14 +36,14 @@ class ProgressTracker:
     ) -> ChangeProgress:
         """Computes the progress of a change.
 
-        `name` identifies this run of `change`; `back` is set during a rollback.
+        `name` is that of its journal; `back` is set during a rollback.
         """
         total, moved = change.slot_count, slots_at_target(change, snapshot)
         since_s, had = self._first.setdefault(f"{name} {back}", (at_s, moved))
         if back:
             total, had, moved = had, 0, had - moved
         left_s = (at_s - since_s) * (total - moved) / (moved - had) if working and moved > had else None
-        return ChangeProgress(change, working, back, total, moved, left_s)
+        return ChangeProgress(name, change, working, back, total, moved, left_s)
 
 
 def slots_at_target(change: Change, snapshot: ClusterSnapshot) -> int:

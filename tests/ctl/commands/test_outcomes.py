@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import json
 import shutil
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
+from urllib.request import Request, urlopen
 
 import pytest
 import trio
@@ -14,10 +16,13 @@ from click.testing import CliRunner
 from redis import Redis, RedisError
 
 from ctl.cli import cli
+from ctl.commands.apply import read_plan
 from ctl.dashboard.commands.key_routes import KeyRoutes
 from ctl.errors import CtlError
+from ctl.execute.change import ChangeRunner
 from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.gather import gather
+from ctl.execute.journal import Journal, journals_of
 from ctl.execute.local import cluster as local
 from ctl.snapshot import Address, ClusterSnapshot
 from programs import program
@@ -168,9 +173,9 @@ def test_linked_directories_do_not_pass_for_removed(ctl: Any, create: Create, tm
     assert str(tmp_path / str(port)) in note
 
 
-@pytest.mark.parametrize("kind", ["kill --duration=0.1", "restart-rolling"])
+@pytest.mark.parametrize("kind", ["kill --duration=0.1", "pause --duration=0.6", "restart-rolling"])
 def test_a_drill_fails_if_its_command_has_stopped_nothing(ctl: Any, create: Create, kind: str) -> None:
-    create(1, 0)
+    send(create(1, 0), "CONFIG SET cluster-node-timeout 500")
     line = f"{kind} --fault-command=true --heal-command=true --warm-up=0 --keys=1 --client-timeout-ms=30000"
     assert "did not stop" in replace(ctl, group="drill")(*line.split(), "--yes", status=1)
 
@@ -184,8 +189,12 @@ def test_a_new_sentinel_gets_the_users_of_the_others(watched: Any, free_run: Cal
     shape = f"--replicas 1 --sentinels 1 --quorum 1 --base-port {port} --sentinel-port {port + 2}"
     watched("create", *shape.split(), "--down-after=120000")
     send(port + 2, "ACL SETUSER app on >secret +@all")
+    for server in (port, port + 1):
+        send(server, "ACL SETUSER watcher on >other &* +@all")
+    send(port + 2, f"SENTINEL SET {watched.cluster.watched} auth-user watcher auth-pass other")
     watched("add", "--sentinel")
     added = watched.cluster.sentinels[-1]
+    assert "auth-user" in watched.cluster.conf_path(added).read_text()
     assert "app" in send(added.port, "ACL USERS")
     assert "user app" in watched.cluster.conf_path(added).read_text()
     assert "PONG" in CliRunner().invoke(cli, ["shell", "--sentinel", "PING"], env=watched.environment).output
@@ -238,3 +247,98 @@ def test_the_dashboard_edits_only_the_cluster_of_its_plan(ctl: Any, create: Crea
     with pytest.raises(CtlError, match="another cluster"):
         trio.run(routes.answer, "run", {"number": "1"})
     assert send(port, "GET a") == "kept"
+
+
+def test_a_running_sentinel_joins_with_the_user_of_ctl(
+    watched: Any, free_run: Callable[[int], int], tmp_path: Path
+) -> None:
+    port, conf = free_run(4), tmp_path / "sentinel.conf"
+    shape = f"--replicas 1 --sentinels 1 --quorum 1 --base-port {port} --sentinel-port {port + 2}"
+    watched("create", *shape.split(), "--down-after=120000", "--node-option=user=admin on >x ~* &* +@all")
+    conf.write_text(f"port {port + 3}\nbind 127.0.0.1\ndir {tmp_path}\n")
+    with begun(replace(watched, group="node"), "start", str(conf), "--sentinel"):
+        wait_until(lambda: send(port + 3, "PING"), "it has started", not_yet=(RedisError,))
+        login = ("--user=admin", "--password=x", "--sentinel-password=")
+        watched("add", f"127.0.0.1:{port + 3}", "--sentinel", *login, "--yes")
+        assert "auth-user" in conf.read_text()
+
+
+@pytest.mark.parametrize("server", ["shoal", "redis-8/redis-server"])
+def test_an_undone_requirepass_leaves_the_passwords_as_they_were(
+    ctl: Any, create: Create, server: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def fail(*_arguments: object, **_options: object) -> None:
+        raise CtlError("stopped by the test")
+
+    port = create(1, 0, "--server", server if server == "shoal" else program(server))
+    with Redis(port=port) as client:
+        client.execute_command("ACL SETUSER default >one >two")
+        before = client.acl_list()
+        change = ("set-config", "--password=one", "--yes", "requirepass", "other")
+        ctl(*change, "port", str(port + 10_000), status=1)  # its bus has that port
+        assert client.acl_list() == before
+        with monkeypatch.context() as patch:
+            patch.setattr(ChangeRunner, "_verify", fail)
+            ctl(*change, status=1)
+        ctl("rollback", "--yes")
+        assert client.acl_list() == before
+        assert before[0] in (ctl.directory / str(port) / "node.conf").read_text()
+
+
+def test_requirepass_leaves_the_login_of_another_user_alone(ctl: Any, create: Create) -> None:
+    create(1, 0, "--user=admin", "--password=x", "--node-option=user=admin on >x ~* &* +@all")
+    ctl("set-config", "requirepass", "other", "--yes")
+    assert "kept" in ctl("call", "GET", "a")
+
+
+def journal_of(ctl: Any, line: str) -> Journal:
+    plan = ctl.directory.parent / "plan"
+    ctl(*line.split(), "--out", str(plan))
+    return Journal.create(journals_of(ctl.cluster)[0], read_plan(plan))
+
+
+def test_a_rollback_notices_steps_that_ran_during_its_question(
+    ctl: Any, create: Create, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    create(1, 0)
+    journal = journal_of(ctl, "set-config timeout 500")
+    monkeypatch.setattr("ctl.commands.rollback.confirm", lambda *_, **__: (journal.begin(0), journal.close()))
+    assert "meanwhile" in ctl("rollback", status=1)
+
+
+def post(url: str, **body: object) -> Any:
+    headers = {"Content-Type": "application/json", "Origin": "/".join(url.split("/")[:3])}
+    with urlopen(Request(url, json.dumps(body).encode(), headers)) as reply:
+        return json.load(reply)
+
+
+def test_the_dashboard_finishes_the_change_that_was_chosen(ctl: Any, create: Create) -> None:
+    create(1, 0)
+    journals = [journal_of(ctl, f"set-config timeout {seconds}") for seconds in (500, 600)]
+    for journal in journals:
+        journal.close()
+    other, chosen = sorted(journal.path for journal in journals)
+    with begun(ctl, "dashboard", "--allow-changes", "--no-browser", TMPDIR=str(ctl.directory)) as page:
+        post(page.stdout.readline().strip() + "changes/resume", journal=chosen.name)
+        wait_until(lambda: not (other.exists() and chosen.exists()), "one is finished")
+        page.terminate()
+        page.communicate()
+    assert other.exists()
+
+
+def test_the_dashboard_changes_the_cluster_that_it_shows(ctl: Any, create: Create) -> None:
+    port = create(2, 1)
+    options = (f"--addr={port + 1}", "--allow-changes", "--no-browser", "--interval=0.5")
+    with begun(ctl, "dashboard", *options, TMPDIR=str(ctl.directory)) as page:
+        url = page.stdout.readline().strip()
+        ctl("remove-node", str(port + 1), "--yes")
+        other = replace(ctl, directory=ctl.directory.parent / "other")
+        other("create", "--nodes=1", "--replicas=0", f"--base-port={port + 1}")
+        try:
+            with urlopen(url + "events") as events:
+                looks = (json.loads(line[5:]) for line in events if line.startswith(b"data:"))
+                shown = next(look["nodes"] for look in looks if "doing" in look and len(look["nodes"]) == 1)
+            plan = post(url + "changes/plan", verb="set-config", values={"name": "timeout", "value": "500"})
+            assert plan["roster"][0]["node"] == shown[0]["id"] == send(port, "CLUSTER MYID")
+        finally:
+            other("destroy", "--yes")

@@ -93,7 +93,7 @@ def test_credentials_are_hidden_from_other_users(monkeypatch: pytest.MonkeyPatch
 
 @pytest.mark.usefixtures("stand_in")
 async def test_a_plan_is_run_by_its_number_and_stopped(nursery: trio.Nursery, tmp_path: Path) -> None:
-    changer = ChangeLauncher({}, nursery, tmp_path)
+    changer = ChangeLauncher(dict, nursery, tmp_path)
     first, _ = await changer.plan("reshard", {"slots": "1", "to": "a:1"})
     number, planned = await changer.plan("remove-node", {"node": "a b"})
     assert planned.document == {"args": ["remove-node", "--dry-run", "--json", "--", "a b"], "typed": ""}
@@ -102,7 +102,7 @@ async def test_a_plan_is_run_by_its_number_and_stopped(nursery: trio.Nursery, tm
         changer.run(first)
     changer.run(number)
     with pytest.raises(CtlError, match="still running"):
-        changer.resume()
+        changer.resume("a.journal")
     with trio.fail_after(60):
         while not (tmp_path / "plan.json.begun").exists():
             await trio.sleep(0.01)
@@ -118,8 +118,8 @@ async def test_a_plan_is_run_by_its_number_and_stopped(nursery: trio.Nursery, tm
 
 @pytest.mark.usefixtures("stand_in")
 async def test_a_change_that_exits_without_output_is_reported(nursery: trio.Nursery, tmp_path: Path) -> None:
-    changer = ChangeLauncher({}, nursery, tmp_path)
-    changer.rollback()
+    changer = ChangeLauncher(dict, nursery, tmp_path)
+    changer.rollback("a.journal")
     with trio.fail_after(60):
         while changer.running:
             await trio.sleep(0.01)
@@ -130,7 +130,7 @@ async def test_a_change_that_exits_without_output_is_reported(nursery: trio.Nurs
 @pytest.mark.usefixtures("stand_in")
 async def test_the_end_of_the_dashboard_stops_a_change_and_waits_for_it(tmp_path: Path) -> None:
     async with trio.open_nursery() as nursery:
-        changer = ChangeLauncher({}, nursery, tmp_path)
+        changer = ChangeLauncher(dict, nursery, tmp_path)
         number, _ = await changer.plan("rebalance", {})
         changer.run(number)
         with trio.fail_after(60):
