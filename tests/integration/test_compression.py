@@ -51,10 +51,18 @@ def fill_two_kinds(client: redis.Redis, unique_bytes: int = 0) -> None:
 
 
 def at_rest(client: redis.Redis) -> dict:
-    return wait_until(
-        lambda: not (info := client.info())["compression_running"] and not info["loading"] and info,
-        "compression has caught up",
-    )
+    """The work takes seconds of CPU, so the timeout applies to each saved megabyte."""
+
+    def is_busy(info: dict) -> bool:
+        return info["compression_running"] or info["loading"]
+
+    def has_advanced() -> bool:
+        now = client.info()
+        return not is_busy(now) or now["compression_saved_bytes"] > info["compression_saved_bytes"] + 2**20
+
+    while is_busy(info := client.info()):
+        wait_until(has_advanced, "compression advances")
+    return info
 
 
 def limit_to_95_percent(client: redis.Redis) -> int:
