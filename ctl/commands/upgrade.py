@@ -10,12 +10,13 @@ from ctl.commands.addresses import node_name
 from ctl.commands.change import ChangeOptions, build, change_options, make_change
 from ctl.commands.common import ClusterTarget, Verb
 from ctl.errors import UsageError
-from ctl.execute.changelog import changelog_notices
+from ctl.execute.changelog import changelog_notices, used_features
 from ctl.execute.fleet import Fleet
 from ctl.execute.local.versions import version_of
 from ctl.execute.settings import current_settings
 from ctl.execute.upgrade import next_server
 from ctl.plan.change import Change
+from ctl.plan.changelog import SEARCH
 from ctl.plan.records import after_upgrade
 from ctl.plan.rolling import (
     PERSISTENCE,
@@ -33,6 +34,10 @@ from node.base.version import SHOAL_VERSION
 FORGOTTEN = (
     "Settings made with CONFIG SET are lost unless they are in the nodes' files. "
     "`ctl cluster call CONFIG REWRITE` saves them first."
+)
+LOST_INDEXES = (
+    "Redis and Valkey nodes get no search indexes from Shoal. If they replace all Shoal nodes, the keys stay "
+    "but the indexes are lost, even after a rollback. Keep your FT.CREATE commands."
 )
 UNKNOWN_SUPPORT = (
     "The cluster has named voters. If the command starts Redis, Valkey or a Shoal without them, run "
@@ -81,6 +86,9 @@ def command(
         title = f"upgrade {plural(count, 'node')} to {to}" + (", one after the other" if count > 1 else "")
         risks = (*upgrade.risks, *already_running(upgrade, program), *([] if chosen else [FORGOTTEN]))
         risks += (UNKNOWN_SUPPORT,) if snapshot.named_voters and not chosen else ()
+        has_shoal = any(member.server.startswith("shoal ") for member in upgrade.members)
+        if has_shoal and not program.name.startswith("shoal "):
+            risks += (LOST_INDEXES,) if SEARCH in await used_features(fleet, snapshot) else ()
         target = program.name or f"shoal {SHOAL_VERSION}"
         risks += await changelog_notices(fleet, snapshot, target, is_local=opts.where.local is not None)
         steps = upgrade_steps(upgrade, program, before_upgrade(snapshot, program))

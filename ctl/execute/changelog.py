@@ -27,12 +27,19 @@ async def changelog_notices(
     directives = {name for entry in entries for name in entry.conditions} - {*FEATURES}
     settings = await current_settings(fleet, snapshot, sorted(directives))
     holding = {name for each in settings.values() for name in each if each[name] not in ("", "0", "no")}
+    holding |= await used_features(fleet, snapshot)
+    return notices(entries, holding if is_local else holding | {REMOTE})
+
+
+async def used_features(fleet: Fleet, snapshot: ClusterSnapshot) -> set[str]:
+    """Those of SEARCH and MODULES that some node uses; both if one does not say."""
+    used: set[str] = set()
     # Not FT._LIST: for that, an old node would import files that may have been replaced.
     for answer in await call_each(
         fleet, [view.address for view in snapshot.views], ["INFO", SEARCH, MODULES]
     ):
-        holding |= _features(answer.reply) if isinstance(answer.reply, bytes) else {SEARCH, MODULES}
-    return notices(entries, holding if is_local else holding | {REMOTE})
+        used |= _features(answer.reply) if isinstance(answer.reply, bytes) else {SEARCH, MODULES}
+    return used
 
 
 def _features(info: bytes) -> set[str]:

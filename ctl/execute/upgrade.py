@@ -43,7 +43,7 @@ from ctl.execute.users import give_users, save, users_of
 from ctl.plan.bus_contact import STEADY_S, BusContact
 from ctl.plan.change import Change, Restart
 from ctl.plan.findings.stopped import NOT_RUNNING
-from ctl.plan.rolling import PERSISTENCE, outage, require_persistence, without_replica
+from ctl.plan.rolling import PERSISTENCE, outage, require_persistence, require_settled_slots, without_replica
 from ctl.plan.steps import PlanError
 from ctl.plan.users import Users, is_changed
 from ctl.plan.voters import SWITCH_BACK
@@ -118,6 +118,10 @@ class _NodeUpgrade:
                 return
             if self._unwell(snapshot):
                 snapshot = await self._until(self._unwell, 0)
+            try:
+                require_settled_slots(snapshot)
+            except PlanError as error:
+                raise RevertedError(error.text, error.hint) from error
             users = await users_of(self._context.fleet, member.view.address) or {}
             if self._step.server:
                 await self._keep()

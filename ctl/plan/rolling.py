@@ -31,11 +31,27 @@ def require_health(snapshot: ClusterSnapshot, why: str) -> None:
         raise PlanError(f"{names(behind, 'is')} not in sync with {whose}", "Wait until the link is up.")
 
 
+def require_settled_slots(snapshot: ClusterSnapshot) -> None:
+    """Raises PlanError if a slot is half moved.
+
+    A replica of Redis does not know of the move, and a target without slots cannot hand its keys over.
+    """
+    moving = [
+        each for each in snapshot.members if each.is_primary and (each.line.migrating or each.line.importing)
+    ]
+    if moving:
+        raise PlanError(
+            f"{names(moving, 'has')} a half-moved slot: a restart could lose its keys",
+            "Let the move finish, or settle it with `ctl cluster fix`.",
+        )
+
+
 def restart_order(snapshot: ClusterSnapshot, named: Sequence[Member]) -> list[Member]:
     """The named nodes, or all. Replicas come first, so a new version is tried where no client writes.
 
-    Raises PlanError if the named voters have no majority without one of these nodes.
+    Raises PlanError if a slot is half moved, or the named voters have no majority without one of these nodes.
     """
+    require_settled_slots(snapshot)
     chosen = named or snapshot.members
     for member in snapshot.voters if snapshot.named_voters else ():
         if member in chosen and not snapshot.is_majority(snapshot.identities - {member.node_id}):

@@ -313,6 +313,37 @@ def test_redis_8_and_valkey_are_never_mixed(ctl: Any, free_run: Callable[[int], 
     assert "`ctl cluster upgrade --server shoal`" in said
 
 
+def test_a_half_moved_slot_must_be_settled_first(
+    ctl: Any, free_run: Callable[[int], int], tmp_path: Path
+) -> None:
+    """Its target may own no slot, and yet hold the only copy of some keys."""
+    port, plan = free_run(2), str(tmp_path / "plan.json")
+    ctl("create", "--nodes", "1", "--replicas", "0", "--base-port", str(port), "--", "--save", '""')
+    ctl("add-node", "--yes")
+    [added] = [node.port for node in ctl.cluster.nodes if node.port != port]
+    ctl("upgrade", str(added), "--out", plan)
+    with Redis(port=port) as source, Redis(port=added) as target:
+        source.set("key", "value")
+        slot = source.cluster("KEYSLOT", "key")
+        target.cluster("SETSLOT", slot, "IMPORTING", source.cluster("MYID"))
+        source.cluster("SETSLOT", slot, "MIGRATING", target.cluster("MYID"))
+        source.migrate("127.0.0.1", added, "key", 0, 60_000)
+        for words in (("apply", plan, "--yes"), ("upgrade", str(added), "--dry-run")):
+            assert "`ctl cluster fix`" in ctl(*words, status=1)
+        assert target.dbsize() == 1
+
+
+def test_the_plan_warns_that_redis_gets_no_indexes(
+    ctl: Any, free_run: Callable[[int], int], redis_server_path: str
+) -> None:
+    port = free_run(1)
+    ctl("create", "--nodes", "1", "--replicas", "0", "--base-port", str(port))
+    plan = ("upgrade", "--allow-outage", "--dry-run", "--server", redis_server_path)
+    assert "FT.CREATE" not in ctl(*plan)
+    ctl("call", "FT.CREATE", "docs", "SCHEMA", "title", "TEXT")
+    assert "FT.CREATE" in ctl(*plan)
+
+
 def test_unmanaged_nodes_need_a_restart_command(ctl: Any) -> None:
     said = ctl("upgrade", "--addr", "127.0.0.1:1", "--yes", status=2)
     assert "--restart-command" in said
