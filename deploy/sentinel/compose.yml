@@ -33,6 +33,7 @@ x-environment: &environment
   SHOAL_ANNOUNCE: ${SHOAL_ANNOUNCE:-127.0.0.1}
   SHOAL_BIND: ${SHOAL_BIND:-127.0.0.1}
   SHOAL_PASSWORD: ${SHOAL_PASSWORD:-}
+  SHOAL_REPLICAS: "${SHOAL_ANNOUNCE:-127.0.0.1}:6380 ${SHOAL_ANNOUNCE:-127.0.0.1}:6381"
   SHOAL_DOWN_AFTER: "5000"
   # Longer than SHOAL_DOWN_AFTER plus a failover: see deploy/bin/start-node.
   SHOAL_RESTART_DELAY: "10"
@@ -43,10 +44,7 @@ services:
     # For all services. Several builds of one tag would collide.
     build: {context: ../.., dockerfile: deploy/Dockerfile}
     command: [server, "6379"]
-    environment:
-      <<: *environment
-      SHOAL_PORT: "6379"
-      SHOAL_REPLICAS: "${SHOAL_ANNOUNCE:-127.0.0.1}:6380 ${SHOAL_ANNOUNCE:-127.0.0.1}:6381"
+    environment: {<<: *environment, SHOAL_PORT: "6379"}
     volumes: ["server-1:/data"]
 
   server-2:

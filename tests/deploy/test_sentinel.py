@@ -52,14 +52,14 @@ class Containers:
         self.services, self.root, self.directory, self.ports = services, root, directory, ports
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
 
-    def start(self, name: str, *, asks_replicas: bool = False) -> None:
+    def start(self, name: str, *, asks_replicas: bool = False, delay_s: int = 0) -> None:
         service, home = self.services[name], self.directory / name
         home.mkdir(exist_ok=True)
         words = [self.ports.get(word, word) for word in service["command"]]
         path = f"{self.root / 'deploy/bin'}:{self.directory}:{os.environ['PATH']}"
         replicas = service["environment"].get("SHOAL_REPLICAS", "") if asks_replicas else ""
         replicas = re.sub(r"(?<=:)\d+", lambda port: self.ports[port[0]], replicas)
-        own = {"PATH": path, "SHOAL_RESTART_DELAY": "0", "SHOAL_REPLICAS": replicas}
+        own = {"PATH": path, "SHOAL_RESTART_DELAY": str(delay_s), "SHOAL_REPLICAS": replicas}
         self.processes[name] = subprocess.Popen(
             [*service["entrypoint"], *words],
             cwd=home,
@@ -199,6 +199,22 @@ def test_a_primary_without_its_volume_starts_as_a_replica(containers: Containers
 
 
 @pytest.mark.extended
+def test_a_promoted_server_without_its_volume_does_not_copy_the_old_primary(containers: Containers) -> None:
+    """It would pass that old data on to its own replica."""
+    containers.start("server-3")
+    with containers.client("server-2") as emptied, containers.client("server-3") as replica:
+        wait_until(lambda: replica.replicaof("NO", "ONE"), not_yet=NotThere)
+        replica.set("key", "value")
+        for followed, expected in (("6380", "6381"), ("6379", "6379")):
+            replica.replicaof("127.0.0.1", containers.ports[followed])
+            containers.start("server-2", asks_replicas=True, delay_s=600)
+            containers.wait({"server-2": "slave down"})
+            assert emptied.info()["master_port"] == int(containers.ports[expected])
+            containers.stop("server-2")
+            shutil.rmtree(containers.directory / "server-2")
+
+
+@pytest.mark.extended
 def test_a_planned_failover_does_not_promote_a_replica_without_a_link(containers: Containers) -> None:
     """As when servers are restarted in turn, and the replica is not in sync yet."""
     for name in ("server-1", "server-2"):
@@ -283,6 +299,26 @@ def test_a_unit_keeps_the_file_that_is_written_to(root: Path, tmp_path: Path, ki
     (home / f"{kind}.conf").write_text("port 1\n")
     config = load(parse_arguments([*arguments, *(["--sentinel"] if kind == "sentinel" else [])])).config
     assert (config[directives.PORT], config[directives.SUPERVISED]) == (7000, "systemd")
+
+
+@pytest.mark.extended
+def test_a_unit_without_its_state_starts_as_a_replica(
+    containers: Containers, root: Path, tmp_path: Path
+) -> None:
+    containers.start("server-1")
+    with containers.client("server-1") as other:
+        wait_until(lambda: other.set("key", "value"), not_yet=NotThere)
+    port = containers.ports["6379"]
+    (tmp_path / "server.conf").write_text("hz 20")
+    (home := tmp_path / "home").mkdir()
+    start = value(lines(root, "shoal-server"), "ExecStart").replace("exec /opt", "echo /opt")
+    start = start.replace("/opt/shoal/bin/python", sys.executable).replace("/opt/shoal", f"{root}/deploy")
+    variables = os.environ | containers.services["server-1"]["environment"]
+    variables |= {"CREDENTIALS_DIRECTORY": str(tmp_path), "SHOAL_REPLICAS": "no-port"}
+    assert subprocess.call(["sh", "-c", start], cwd=home, env=variables) != 0
+    variables["SHOAL_REPLICAS"] = f"127.0.0.1:{port}"
+    subprocess.check_call(["sh", "-c", start], cwd=home, env=variables)
+    assert (home / "server.conf").read_text() == f"hz 20\nreplicaof 127.0.0.1 {port}\n"
 
 
 @pytest.mark.parametrize("name", ["shoal-server", "shoal-sentinel"])
