@@ -13,6 +13,8 @@ services:
       SHOAL_PASSWORD: ${SHOAL_PASSWORD:-}
     # The object store's commands and credentials. The path is relative to docker-compose.yml.
     env_file: [{path: "${SHOAL_BACKUP_ENV:-backup.env}", required: false}]
+    # Reaps the nodes of restore tests.
+    init: true
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
     read_only: true

@@ -37,6 +37,8 @@ spec:
         runAsGroup: 999
         fsGroup: 999
         seccompProfile: {type: RuntimeDefault}
+      # The pod's pause process then reaps the nodes of restore tests.
+      shareProcessNamespace: true
       containers:
         - name: archive
           image: "shoal:latest"

@@ -132,6 +132,13 @@ def test_compose_runs_the_same_archiver(root: Path) -> None:
     assert line.split() == ["ctl", "cluster", "backup", *archiver_options(root)]
 
 
+def test_an_init_process_reaps_the_nodes_of_restore_tests(root: Path) -> None:
+    """They are orphans, and ctl as process 1 would leave them as zombies."""
+    assert yaml.safe_load((root / "deploy" / "backup.yml").read_text())["services"]["backup"]["init"]
+    _, archiver = yaml.safe_load_all((root / "deploy" / "kubernetes" / "archive.yaml").read_text())
+    assert archiver["spec"]["template"]["spec"]["shareProcessNamespace"]
+
+
 def test_systemd_finds_no_fault(root: Path, tmp_path: Path) -> None:
     for name in ("shoal-backup.service", "shoal-backup.timer", "shoal-archive.service"):
         (tmp_path / name).write_text(unit(root, name).replace("/opt/shoal/bin/ctl", "/bin/true"))

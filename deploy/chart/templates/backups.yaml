@@ -7,6 +7,8 @@
   {{- $seeds = append $seeds (printf "%s-%d.%s-nodes:6379" $name . $name) }}
 {{- end }}
 {{- include "shoal.pod" . }}
+# The pod's pause process then reaps the nodes of restore tests.
+shareProcessNamespace: true
 containers:
   - name: {{ ternary "archive" "backup" $isArchive }}
     {{- include "shoal.container" . | nindent 4 }}
