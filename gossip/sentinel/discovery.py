@@ -41,6 +41,8 @@ class Discovery:
         elif report.role is Role.MASTER:
             for address in report.replicas:
                 self.add_replica(master, address)
+        else:
+            master.follows = report.master
 
     def _role_changed(self, user: Instance, report: InfoReport) -> None:
         ctx = self._ctx

@@ -183,6 +183,7 @@ class Master(Instance):
     replicas: dict[Address, Replica] = field(default_factory=dict)
     peers: dict[RunId, Peer] = field(default_factory=dict)
     config_epoch: int = 0
+    follows: Address | None = None  # its own primary, while it reports itself a replica
     leader: RunId = NOBODY  # whom we voted for
     leader_epoch: int = 0
     led_epoch: int = 0  # the last epoch in which we led a failover

@@ -24,13 +24,16 @@ def choose(state: SentinelState, master: Master, now_ms: int, *, ordered: bool =
     awaits_primary = not ordered and master.role_reported is Role.MASTER
     if awaits_primary or (ordered and master.is_down and synced):
         suitable = synced
-    return min(suitable, key=_rank, default=None)
+    return min(suitable, key=lambda each: _rank(master, each), default=None)
 
 
-def _rank(replica: Replica) -> tuple[int, int, bool, bool, str]:
-    """Among equals, prefers a replica that is already a primary, to complete an unfinished failover."""
+def _rank(master: Master, replica: Replica) -> tuple[int, int, bool, bool, bool, str]:
+    """Among equals, prefers the replica that a demoted primary follows: one that has loaded an AOF reports
+    the same offset as an empty one. Then one that is already a primary, to complete an unfinished failover.
+    """
+    followed = master.role_reported is Role.REPLICA and master.follows == replica.address
     promoted = replica.role_reported is Role.MASTER
-    return replica.priority, -replica.offset, not promoted, not replica.run_id, replica.run_id
+    return replica.priority, -replica.offset, not followed, not promoted, not replica.run_id, replica.run_id
 
 
 def is_suitable(state: SentinelState, master: Master, replica: Replica, now_ms: int) -> bool:

@@ -106,6 +106,14 @@ class TestChoice:
         watch.advance(3_000)
         assert watch.master.address == THIRD
 
+    def test_among_equals_the_one_that_a_demoted_primary_follows_wins(self, watch):
+        for address in (SECOND, THIRD):
+            watch.reports[address] = replace(watch.reports[address], offset=0)
+        watch.reports[PRIMARY] = InfoReport("a" * 40, Role.REPLICA, (), THIRD)
+        watch.agree()
+        watch.advance(35_000)
+        assert orders(watch)[0] == ("10.0.0.3", None)
+
     def test_one_that_does_not_answer_is_passed_over(self, watch):
         watch.agree()
         watch.silent.add(SECOND)
