@@ -186,12 +186,14 @@ def _number(body: bytes) -> int:
     raise UsageError("the request names no plan")
 
 
-def _journal(body: bytes) -> str:
-    """Parses `{"journal": …}`. Raises UsageError for anything else."""
+def _journal(body: bytes) -> str | None:
+    """Parses `{"journal": …}`; None without that field. Raises UsageError if it is no name."""
     match _parsed(body):
         case {"journal": str(name)} if name.isprintable():
             return name
-    raise UsageError("the request names no change")
+        case {"journal": _}:
+            raise UsageError("the request names no change")
+    return None
 
 
 def _parsed(body: bytes) -> object:

@@ -94,6 +94,10 @@ def environment_of(
     return {**others, **{name: value for name, value in ours.items() if value}}
 
 
+def _journal_option(name: str | None) -> list[str]:
+    return [] if name is None else [f"--journal={name}"]
+
+
 class ChangeLauncher:
     """Runs one command at a time. `running` is the verb in progress, `stopping` says that it was asked to
     stop, and `outcome` is how the last one ended.
@@ -130,13 +134,13 @@ class ChangeLauncher:
             raise CtlError("this plan is not the latest", "Make the plan again.")
         self._begin(["apply", "--yes", "--json", str(self._plan)], "apply")
 
-    def resume(self, journal: str) -> None:
+    def resume(self, journal: str | None) -> None:
         """Starts to resume the stopped change. Raises CtlError."""
-        self._begin(["resume", "--json", f"--journal={journal}"], "resume")
+        self._begin(["resume", "--json", *_journal_option(journal)], "resume")
 
-    def rollback(self, journal: str) -> None:
+    def rollback(self, journal: str | None) -> None:
         """Starts to roll back the stopped change. Raises CtlError."""
-        self._begin(["rollback", "--yes", "--json", f"--journal={journal}"], "rollback")
+        self._begin(["rollback", "--yes", "--json", *_journal_option(journal)], "rollback")
 
     def stop(self) -> None:
         """Acts like Ctrl-C: the work in progress ends cleanly first. Raises CtlError."""
