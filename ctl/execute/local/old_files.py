@@ -4,6 +4,9 @@ Either node may be running or stopped, so its data is judged by INFO or by the f
 Replication offsets continue across restarts and failovers, unless a primary has had no backlog. A lower one
 therefore counts only if the data is also older, or has fewer keys. An AOF records no offset, and a primary's
 counts as complete.
+
+A primary that has keys and has lost none since its last start is not compared at all. Its final snapshot may
+have no offset, or be followed by a request for a failover.
 """
 
 from __future__ import annotations
@@ -19,15 +22,20 @@ from typing import NamedTuple
 from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.local.cluster import LocalCluster, LocalNode, is_own
+from ctl.execute.local.log_files import tail
 from ctl.execute.local.node_conf import directory_of
 from ctl.execute.local.node_files import data_files, loaded_file, read_directives, read_text
+from ctl.execute.local.save_state import LOG_PRECISION_S
 from ctl.plan.durable import CONFIRMED
+from ctl.plan.log_lines import parse_line
 from ctl.snapshot import keys_by_database, parse_info
 from node.formats.rdb.errors import RdbError
 from node.formats.rdb.file import Aux, End, RdbReader, ResizeDb
 from node.resp.client import LinkError, ReplyError
 
 READ_BYTES = 4096
+EXIT_LOG_LINES = 100
+FILE_CLOCK_LAG_S = 0.1
 
 
 class _Data(NamedTuple):
@@ -36,6 +44,11 @@ class _Data(NamedTuple):
     offset: float
     at_s: float
     keys: int | None
+
+    @property
+    def rank(self) -> tuple[float, float]:
+        """Orders the replicas of one primary. A known offset comes above an unknown one."""
+        return self.offset if math.isfinite(self.offset) else -1, self.at_s
 
     def is_ahead_of(self, other: _Data) -> bool:
         has_more = (self.keys or 0) > (other.keys or 0)
@@ -57,20 +70,28 @@ async def require_current_files(
         n for n in cluster.servers if cluster.has_files(n) and not (unattended and _is_shoal(cluster, n))
     ]
     named = {str(n.port) if cluster.watched else cluster.node_id(n): n for n in cluster.servers}
-    behind: dict[LocalNode, LocalNode] = {}
+    ahead: list[tuple[_Data, LocalNode, LocalNode]] = []
 
     async def check(replica: LocalNode) -> None:
-        name = await _primary_name(cluster, replica, fleet)
+        name = (
+            await _primary_name(cluster, replica, fleet)
+            if cluster.watched
+            else _saved_primary(cluster, replica)
+        )
         if not name or (primary := named.get(name)) is None:
             return
         if primary.port not in starting and not (primary.running and replica.port in starting):
             return
         old = await _data(cluster, primary, fleet)
-        if not _is_protected(cluster, replica, old):
+        if old.keys and _has_lost_nothing(cluster, primary):
+            return
+        if not _is_protected(cluster, replica, old, will_run=replica.running or replica.port in starting):
             return
         own = await _data(cluster, replica, fleet)
-        if own.is_ahead_of(old) and not await is_replaced(name, replica, own):
-            behind[primary] = replica
+        if not own.is_ahead_of(old) or await is_replaced(name, replica, own):
+            return
+        if await _primary_name(cluster, replica, fleet) == name:  # else a failover has ended meanwhile
+            ahead.append((own, primary, replica))
 
     async def is_replaced(name: str, replica: LocalNode, own: _Data) -> bool:
         """Whether another replica has taken over, which this one has not learned yet."""
@@ -86,22 +107,38 @@ async def require_current_files(
         return False
 
     await concurrently(partial(check, node) for node in servers if starting)
-    if behind:
-        raise _refusal(cluster, behind)
+    if ahead:
+        # The hint names each primary's last replica here, which must have the latest data.
+        ahead.sort(key=lambda each: each[0].rank)
+        raise _refusal(cluster, {primary: replica for _, primary, replica in ahead})
 
 
 def _is_shoal(cluster: LocalCluster, node: LocalNode) -> bool:
     return is_own(cluster.server_of(node)) or node.ran.startswith("shoal")
 
 
-def _is_protected(cluster: LocalCluster, replica: LocalNode, primary: _Data) -> bool:
+def _has_lost_nothing(cluster: LocalCluster, node: LocalNode) -> bool:
+    """Whether the node is a new copy, still runs, or would load the snapshot that it saved as it exited."""
+    if node.process is None or node.running:
+        return True
+    with suppress(OSError):
+        saved_s = _loaded_path(cluster, node)[1].stat().st_mtime
+        parsed = map(parse_line, tail(cluster.log_path(node), EXIT_LOG_LINES)[0])
+        lines = [line for line in parsed if line and line.pid == node.process.pid]
+        saves = [line.at_s for line in lines if "Saving the final RDB snapshot" in line.message]
+        if saves and any("ready to exit" in line.message for line in lines):
+            return saves[-1] - FILE_CLOCK_LAG_S <= saved_s <= lines[-1].at_s + LOG_PRECISION_S
+    return False
+
+
+def _is_protected(cluster: LocalCluster, replica: LocalNode, primary: _Data, *, will_run: bool) -> bool:
     """Whether ctl guards this replica's data."""
     settings = {name: value.strip("\"'") for name, value in read_directives(cluster.conf_path(replica))}
     if not replica.running and settings.get("save") == "" and settings.get("appendonly") != "yes":
         return False  # its snapshot is left over from a full sync
     if cluster.watched or not _is_shoal(cluster, replica):
         return True
-    takes_over = primary == _NO_FILE or settings.get(CONFIRMED, "0") != "0"
+    takes_over = (primary == _NO_FILE and will_run) or settings.get(CONFIRMED, "0") != "0"
     # After a power failure, either node's periodic snapshot may be the later one.
     return not takes_over and (replica.running or replica.is_stopped)
 
@@ -126,10 +163,17 @@ def _refusal(cluster: LocalCluster, behind: dict[LocalNode, LocalNode]) -> CtlEr
 
 async def _primary_name(cluster: LocalCluster, node: LocalNode, fleet: Fleet) -> str:
     """The id of the node's primary, or its port outside a cluster; empty if it has none."""
+    info = await _info(cluster, node, fleet)
+    if info.get("role") == "master" and info.get("loading") == "0":  # its file may not say so yet
+        return ""
     if cluster.watched:
-        if info := await _info(cluster, node, fleet):
+        if info:
             return info.get("master_port", "")
         return dict(read_directives(cluster.conf_path(node))).get("replicaof", "").rpartition(" ")[2]
+    return _saved_primary(cluster, node)
+
+
+def _saved_primary(cluster: LocalCluster, node: LocalNode) -> str:
     found = re.search(r" myself,\S+ (\w+)", _members(cluster, node))
     return found[1] if found else ""
 

@@ -14,6 +14,7 @@ import pytest
 from redis import Redis
 
 from ctl.execute.local import cluster as local
+from ctl.execute.local import old_files
 from gossip.slots import key_slot
 from programs import program
 from small_clusters import SETSLOT, Create, half_move, send
@@ -318,3 +319,80 @@ def test_a_replaced_primary_starts_although_a_stopped_replica_still_names_it(
     ctl("failover", str(port + 1), "--takeover", "--yes")
     ctl("start")
     assert send(port + 1, "GET a") == "kept"
+
+
+def test_a_primary_starts_again_after_a_handover_that_did_not_happen(ctl: Any, create: Create) -> None:
+    port = create(2, 1, "--node-option=shutdown-on-sigterm=failover")
+    send(port, "SET a kept", "WAIT 1 0")
+    ctl("stop", str(port))  # its request follows its last save in the stream
+    ctl("stop")
+    ctl("start")
+    assert send(port, "KEYS a") == ["a"]
+
+
+@pytest.mark.parametrize("server", ["shoal", "redis-server"])
+def test_a_replica_that_was_stopped_long_ago_is_not_ahead(ctl: Any, create: Create, server: str) -> None:
+    port = create(2, 1, "--server", server if server == "shoal" else program(server))
+    send(port, "CONFIG SET repl-backlog-ttl 1", "SET b deleted", "WAIT 1 0")
+    ctl("stop", str(port + 1))
+    send(port, "DEL b")
+    wait_until(lambda: not send(port, "INFO")["repl_backlog_active"], "its files get no offset")
+    ctl("stop")
+    ctl("start", str(port))
+    ctl("start")
+    assert send(port + 1, "KEYS *") == ["a"]
+
+
+def test_a_primary_without_files_does_not_start_without_its_replica(ctl: Any, create: Create) -> None:
+    port = create(2, 1)
+    send(port, "SET a kept", "WAIT 1 0")
+    ctl("stop")
+    (ctl.directory / str(port) / "dump.rdb").unlink()
+    assert "may have the only copy" in ctl("start", str(port), status=1)
+
+
+def test_a_copy_starts_although_its_replica_has_saved_last(ctl: Any, create: Create, tmp_path: Path) -> None:
+    port = create(2, 1, "--server", program("redis-server"))
+    send(port, "SAVE", "SET b later", "WAIT 1 0")
+    send(port + 1, "SAVE")
+    files = shutil.copytree(
+        ctl.directory, tmp_path / "copy", ignore=shutil.ignore_patterns("*tmp*", "temp-*")
+    )
+    copy = replace(ctl, directory=files)
+    copy("adopt-copy", f"--base-port={port + 2}", "--yes")
+    try:
+        copy("start")
+    finally:
+        copy("destroy", "--yes")
+
+
+def test_a_failover_during_the_check_does_not_refuse_a_start(
+    ctl: Any, create: Create, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    port, data = create(2, 1, "--server", program("redis-server")), old_files._data
+    send(port, "SET a kept", "WAIT 1 0")
+    os.kill(ctl.cluster.nodes[0].process.pid, signal.SIGKILL)
+    wait_until(lambda: not ctl.cluster.nodes[0].running, "it has ended")
+
+    def promote(*arguments: Any) -> Any:
+        monkeypatch.setattr(old_files, "_data", data)
+        send(port + 1, "CLUSTER FAILOVER TAKEOVER")
+        return data(*arguments)
+
+    monkeypatch.setattr(old_files, "_data", promote)
+    ctl("start")
+    assert send(port + 1, "KEYS a") == ["a"]
+
+
+@pytest.mark.parametrize(("early", "late"), [(1, 2), (2, 1)])
+def test_a_refused_start_names_the_replica_with_the_latest_data(
+    ctl: Any, create: Create, early: int, late: int
+) -> None:
+    port = create(3, 2, "--server", program("redis-server"))
+    send(port, "SET a kept", "WAIT 2 0")
+    ctl("stop", str(port + early))
+    send(port, "SET b later", "WAIT 1 0")
+    os.kill(ctl.cluster.nodes[0].process.pid, signal.SIGKILL)
+    ctl("stop")
+    for _ in range(5):  # the replicas are checked in any order
+        assert f"failover {port + late} " in ctl("start", status=1)
