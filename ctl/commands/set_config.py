@@ -10,6 +10,7 @@ import click
 from ctl.commands.change import ChangeOptions, build, change_options, make_change
 from ctl.commands.passthrough import PassthroughVerb
 from ctl.errors import UsageError
+from ctl.execute.default_user import replaced_rules
 from ctl.execute.fleet import Fleet
 from ctl.execute.settings import current_settings, require_accepted
 from ctl.plan.change import Change, Step
@@ -42,10 +43,13 @@ def command(args: tuple[str, ...], reads: bool, no_rewrite: bool, **options: Any
         users = await current_settings(fleet, snapshot, ["masteruser"]) if "requirepass" in given else {}
         values = with_masterauth(given, users)
         current = await current_settings(fleet, snapshot, list(values))
-        steps: tuple[Step, ...] = plan_set_config(snapshot, values, current, rewrite=not no_rewrite)
+        replaced = await replaced_rules(fleet, snapshot, current, values)
+        steps: tuple[Step, ...] = plan_set_config(
+            snapshot, values, current, rewrite=not no_rewrite, replaces_passwords=bool(replaced)
+        )
         if steps:
             await require_accepted(fleet, snapshot, values)
-        risks = risks_of(current, values)
+        risks = risks_of(replaced, values.get("requirepass", ""))
         if values.keys() & {CONFIRMED, POLICY}:
             before, *_ = (await current_settings(fleet, snapshot, [CONFIRMED, POLICY])).values()
             naming = after_setting(snapshot, before | values)

@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
-from ctl.errors import CtlError
+from collections.abc import Mapping
+
 from ctl.execute.fleet import Fleet, as_ctl_errors
+from ctl.execute.gather import refused
 from ctl.execute.users import users_of
+from ctl.inspection import parse_config
 from ctl.plan.passwords import DEFAULT
-from ctl.snapshot import Address
+from ctl.plan.set_config import rules_for
+from ctl.snapshot import Address, ClusterSnapshot
+from node.resp.client import ReplyError
 
 
 async def password_rules(fleet: Fleet, node: Address) -> str:
@@ -17,11 +22,45 @@ async def password_rules(fleet: Fleet, node: Address) -> str:
     return " ".join(["resetpass", *rules])
 
 
-async def restore_passwords(fleet: Fleet, node: Address, rules: str) -> None:
-    """Applies the result of `password_rules`. Raises CtlError."""
-    if not rules:
-        return
-    with as_ctl_errors():  # a refusal does not matter if nothing has changed
-        await fleet.pipeline(node, [("ACL", "SETUSER", DEFAULT, *rules.split())])
-    if await password_rules(fleet, node) != rules:
-        raise CtlError(f"the default user of {node} has lost its passwords", "ctl's user needs ACL SETUSER.")
+async def replaced_rules(
+    fleet: Fleet,
+    snapshot: ClusterSnapshot,
+    current: Mapping[str, Mapping[str, str]],
+    values: Mapping[str, str],
+) -> set[str]:
+    """The `password_rules` that setting `values` would end. `current` is CONFIG GET by node id."""
+    if "requirepass" not in values:
+        return set()
+    found = {
+        await password_rules(fleet, view.address)
+        or rules_for(current[view.myself.node_id].get("requirepass", ""))
+        for view in snapshot.views
+    }
+    return found - {rules_for(values["requirepass"])}
+
+
+async def set_password(fleet: Fleet, node: Address, requirepass: str, rules: str = "") -> None:
+    """Sets requirepass, and at the same moment the `rules` of `password_rules`, if any. Raises CtlError."""
+    rules = rules or rules_for(requirepass)
+    directive, user = (
+        ("CONFIG", "SET", "requirepass", requirepass),
+        ("ACL", "SETUSER", DEFAULT, *rules.split()),
+    )
+    with as_ctl_errors():
+        try:
+            if rules == rules_for(requirepass):
+                await fleet.call(node, *directive)
+                if await password_rules(fleet, node) not in ("", rules):  # an unchanged value has no effect
+                    await fleet.call(node, *user)
+                return
+            setting = parse_config(await fleet.call(node, "CONFIG", "GET", "requirepass"))
+            if setting == {"requirepass": requirepass} and await password_rules(fleet, node) == rules:
+                return  # ACL SETUSER may be denied
+            client = await fleet.client(node)
+            await client.call("MULTI")  # if this is refused, the rest must not run
+            *queued, results = await client.pipeline([directive, user, ("EXEC",)])
+            for reply in (*queued, *(results if isinstance(results, list) else [results])):
+                if isinstance(reply, ReplyError):
+                    raise reply
+        except ReplyError as error:
+            raise refused(node, "the default user's password", error) from error

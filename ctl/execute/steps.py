@@ -9,7 +9,7 @@ import trio
 
 from ctl.errors import CtlError, PausedError, RevertedError, UnreachableError
 from ctl.execute.context import ChangeContext, addresses
-from ctl.execute.default_user import restore_passwords
+from ctl.execute.default_user import set_password
 from ctl.execute.durable import directives_for, write_alone
 from ctl.execute.gather import gather_only, refused, view_of
 from ctl.execute.local import membership as local_growth
@@ -53,7 +53,7 @@ from ctl.plan.passwords import DEFAULT, SENTINELS, AddPassword, AwaitLogins, Dro
 from ctl.plan.records import lacking_records
 from ctl.plan.repairs import AssignSlots, BumpEpoch, Meet
 from ctl.plan.steps import Event, Plan, Waiting
-from ctl.plan.voters import SWITCH_BACK, before_leaving, voter_steps
+from ctl.plan.voters import SWITCH_BACK, before_leaving, is_superseded, voter_steps
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView, server_name
 from ctl.text import listed
 from node.resp.client import LinkError, ReplyError
@@ -113,6 +113,8 @@ async def undo(context: ChangeContext, step: Step, undone: Step) -> None:
         await PasswordRotator(context, step).take_back_drop()
     elif isinstance(step, CopyUsers):
         await take_users(context.fleet, step.address, step.added)
+    elif isinstance(step, SetVoters) and is_superseded(await context.look(), step):
+        context.note("The voters stay as they are: they have been replaced since.")
     elif isinstance(undone, Leave) and not undone.node:
         found = next((m for m in (await context.look()).members if m.address == undone.address), None)
         if found is not None:
@@ -367,16 +369,14 @@ async def _configure(context: ChangeContext, step: Configure, *, backward: bool)
     if silent := [member.name for member in nodes if not member.reachable]:
         raise UnreachableError(f"{listed(silent, 'does')} not answer")
     await (_set_back if backward else _set_all)(context, step, nodes)
+    if "requirepass" in step.values:
+        with trio.CancelScope(shield=True):  # or no password would work on all nodes
+            await _set_passwords(context, step, nodes, backward=backward)
     if step.rewrite:
         for member in nodes:
             await _rewrite(context, member, step.values)
     if snapshot.named_voters and step.values.keys() & {CONFIRMED, POLICY}:
         await await_records(context.fleet, addresses(snapshot), context.say, timeout_s=context.timeout_s)
-    if "requirepass" in step.values:
-        first = next(iter(wanted))
-        _record_password(
-            context, wanted[first]["requirepass"], step.passwords.get(first) if backward else None
-        )
     if context.local is not None and context.local.credentials.tls is not None:
         renamed: dict[str, str] = {}
         for node, values in wanted.items():
@@ -385,7 +385,7 @@ async def _configure(context: ChangeContext, step: Configure, *, backward: bool)
         context.local = local_growth.with_files(context.local, renamed)
 
 
-def _record_password(context: ChangeContext, password: str, restored: str | None) -> None:
+def _record_password(context: ChangeContext, password: str, restored: str) -> None:
     """Updates a local cluster's login, unless it is another user's or among the `restored` passwords."""
     if context.local is None or (own := context.local.credentials).user not in (None, DEFAULT):
         return
@@ -401,25 +401,40 @@ async def _set_all(context: ChangeContext, step: Configure, nodes: list[Member])
             await _set_back(context, step, nodes[:at])
             if isinstance(error.__cause__, LinkError):  # the node may have the new values
                 raise
-            # A node that refuses one value applies the old ones again.
-            await restore_passwords(
-                context.fleet, _address_of(member), step.passwords.get(member.node_id, "")
-            )
             raise RevertedError(error.text, "Nothing was changed.", status=error.status) from error
 
 
 async def _set_back(context: ChangeContext, step: Configure, nodes: list[Member]) -> None:
     for member in nodes:
-        with trio.CancelScope(shield=True):  # in between, the default user may need no password
-            await _set(context, member, step.before[member.node_id])
-            await restore_passwords(
-                context.fleet, _address_of(member), step.passwords.get(member.node_id, "")
-            )
-        if "requirepass" in step.values and not step.passwords.get(member.node_id):
-            context.note_once("Passwords that ACL SETUSER gave the default user could not be restored.")
+        await _set(context, member, step.before[member.node_id])
+
+
+async def _set_passwords(
+    context: ChangeContext, step: Configure, nodes: list[Member], *, backward: bool
+) -> None:
+    """Sets requirepass last and alone: a node that refuses another value would apply the old one again."""
+    for at, member in enumerate(nodes):
+        password = (step.before[member.node_id] if backward else step.values)["requirepass"]
+        rules = step.passwords.get(member.node_id, "") if backward else ""
+        try:
+            context.check_lock()
+            await set_password(context.fleet, _address_of(member), password, rules)
+        except CtlError:
+            if not backward:
+                await _set_passwords(context, step, nodes[:at], backward=True)
+                await _set_back(context, step, [other for other in nodes if other is not member])
+            raise
+        if not step.passwords.get(member.node_id):
+            context.note_once("Check the default user's passwords: ctl could not read them with ACL LIST.")
+        if member is nodes[-1]:
+            _record_password(context, password, rules)
 
 
 async def _set(context: ChangeContext, member: Member, values: Mapping[str, str]) -> None:
+    """Leaves requirepass to `_set_passwords`."""
+    values = {name: value for name, value in values.items() if name != "requirepass"}
+    if not values:
+        return
     args = [arg for pair in values.items() for arg in pair]
     command = (*context.deployment.config_command(_address_of(member)), "SET")
     await _call(context, member, " ".join((*command, *values)), *command, *args)

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from ctl.plan.change import Configure
+from ctl.plan.passwords import hash_of
 from ctl.plan.steps import ArgumentError, NoAnswerError, PlanError
 from ctl.snapshot import ClusterSnapshot
 from ctl.text import listed
@@ -46,10 +47,14 @@ def with_masterauth(values: Mapping[str, str], users: Mapping[str, Mapping[str, 
     return {**values, "masterauth": values["requirepass"]}
 
 
-def risks_of(current: Mapping[str, Mapping[str, str]], values: Mapping[str, str]) -> tuple[str, ...]:
-    """The risks of setting `values`, as sentences."""
-    password = values.get("requirepass")
-    if password is None or all(before.get("requirepass") in ("", password) for before in current.values()):
+def rules_for(requirepass: str) -> str:
+    """The ACL rules that have the effect of setting this requirepass."""
+    return f"resetpass #{hash_of(requirepass)}" if requirepass else "resetpass nopass"
+
+
+def risks_of(replaced: Collection[str], password: str) -> tuple[str, ...]:
+    """The risks of setting requirepass, as sentences. `replaced` are the ACL rules that it overrides."""
+    if all(rules == rules_for("") for rules in replaced):
         return ()
     if not password:
         return ("The default user needs no password from then on, and clients that send one get an error.",)
@@ -65,6 +70,7 @@ def plan_set_config(
     current: Mapping[str, Mapping[str, str]],
     *,
     rewrite: bool,
+    replaces_passwords: bool = False,
 ) -> tuple[Configure, ...]:
     """Plans setting directives.
 
@@ -86,6 +92,8 @@ def plan_set_config(
                 f"{member.name} was started without a config file, so a restart would lose the setting",
                 "--no-rewrite sets it until the nodes restart.",
             )
-    if not rewrite and all(dict(before) == dict(values) for before in current.values()):
+    if not (rewrite or replaces_passwords) and all(
+        dict(before) == dict(values) for before in current.values()
+    ):
         return ()
     return (Configure(dict(values), {node: dict(before) for node, before in current.items()}, rewrite),)

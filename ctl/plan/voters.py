@@ -149,6 +149,13 @@ def plan_override(snapshot: ClusterSnapshot, voters: Collection[str]) -> SetVote
     return SetVoters(tuple(voters), tuple(sorted(snapshot.named_voters)))
 
 
+def is_superseded(snapshot: ClusterSnapshot, step: SetVoters) -> bool:
+    """Whether the voters are neither those before `step` nor those after it, as after an override."""
+    joined = [m.node_id for m in snapshot.members if step.address and m.address == step.address]
+    own = (frozenset(step.former), frozenset((*step.voters, *joined)))
+    return snapshot.voter_set.next is None and snapshot.named_voters not in own
+
+
 def plan_recovery(nodes: Sequence[Address]) -> Plan:
     """Waits for the nodes to serve after an override. A primary that regains its majority first pauses."""
 

@@ -274,6 +274,7 @@ def test_an_undone_requirepass_leaves_the_passwords_as_they_were(
     with Redis(port=port) as client:
         client.execute_command("ACL SETUSER default >one >two")
         before = client.acl_list()
+        seen = users_between_requests(client, monkeypatch)
         change = ("set-config", "--password=one", "--yes", "requirepass", "other")
         ctl(*change, "port", str(port + 10_000), status=1)  # its bus has that port
         assert client.acl_list() == before
@@ -283,6 +284,40 @@ def test_an_undone_requirepass_leaves_the_passwords_as_they_were(
         ctl("rollback", "--yes")
         assert client.acl_list() == before
         assert before[0] in (ctl.directory / str(port) / "node.conf").read_text()
+        monkeypatch.undo()
+        assert "nopass" not in " ".join(seen)
+
+
+def users_between_requests(client: Redis, monkeypatch: pytest.MonkeyPatch) -> set[str]:
+    seen: set[str] = set()
+    connection = Fleet._client
+
+    def look(*arguments: Any) -> Any:
+        seen.update(client.acl_list())
+        return connection(*arguments)
+
+    monkeypatch.setattr(Fleet, "_client", look)
+    return seen
+
+
+@pytest.mark.parametrize("options", [(), ("--no-rewrite",)])
+def test_an_unchanged_requirepass_replaces_other_passwords(
+    ctl: Any, create: Create, options: tuple[str, ...]
+) -> None:
+    with Redis(port=create(1, 0)) as client:
+        client.config_set("requirepass", "same")
+        before = client.acl_list()
+        client.execute_command("ACL SETUSER default resetpass >leaked")
+        said = ctl("set-config", "requirepass", "same", *options, "--password=leaked", "--yes")
+        assert client.acl_list() == before
+        assert "old password are refused" in said
+
+
+def test_ctl_keeps_its_login_if_a_new_password_cannot_be_saved(ctl: Any, create: Create) -> None:
+    send(create(1, 0), "ACL SETUSER default -config|rewrite")
+    assert "resume" in ctl("set-config", "requirepass", "new", "--yes", status=1)
+    ctl("call", "ACL", "SETUSER", "default", "+@all")
+    ctl("resume")
 
 
 def test_requirepass_leaves_the_login_of_another_user_alone(ctl: Any, create: Create) -> None:
@@ -306,6 +341,31 @@ def test_a_rollback_notices_steps_that_ran_during_its_question(
     assert "meanwhile" in ctl("rollback", status=1)
 
 
+def test_a_rollback_leaves_overridden_voters_alone(ctl: Any, create: Create) -> None:
+    port = create(4, 3)
+    ctl("voters", *map(str, (port, port + 2, port + 3)), "--yes")
+    journal = journal_of(ctl, f"voters {port + 1} {port + 2} {port + 3}")
+    journal.begin(0)
+    journal.close()
+    ctl("stop", str(port + 2), str(port + 3))
+    for survivor in (port, port + 1):
+        wait_until(lambda at=survivor: send(at, "CLUSTER NODES").count("disconnected") == 2, "both are lost")
+    ctl("voters", "--force", "--yes")
+    assert "stay as they are" in ctl("rollback", "--yes")
+    assert not journal.path.exists()
+
+
+def test_a_voter_that_blocks_its_own_removal_can_be_replaced(ctl: Any, create: Create) -> None:
+    port = create(3, 2)
+    journal = journal_of(ctl, f"remove-node {port + 2}")
+    journal.begin(0)
+    journal.done(0)  # as if an override had given it its vote back
+    journal.close()
+    assert "still a voter" in ctl("resume", status=1)
+    ctl("voters", "--primaries", "--yes")
+    ctl("resume")
+
+
 def post(url: str, **body: object) -> Any:
     headers = {"Content-Type": "application/json", "Origin": "/".join(url.split("/")[:3])}
     with urlopen(Request(url, json.dumps(body).encode(), headers)) as reply:
@@ -319,11 +379,17 @@ def test_the_dashboard_finishes_the_change_that_was_chosen(ctl: Any, create: Cre
         journal.close()
     other, chosen = sorted(journal.path for journal in journals)
     with begun(ctl, "dashboard", "--allow-changes", "--no-browser", TMPDIR=str(ctl.directory)) as page:
-        post(page.stdout.readline().strip() + "changes/resume", journal=chosen.name)
+        url = page.stdout.readline().strip()
+        post(url + "changes/resume", journal=chosen.name)
         wait_until(lambda: not (other.exists() and chosen.exists()), "one is finished")
+        assert other.exists()
+        with urlopen(url + "events") as events:
+            looks = (json.loads(line[5:]) for line in events if line.startswith(b"data:"))
+            next(look for look in looks if "doing" in look and look["doing"]["outcome"])
+        post(url + "changes/rollback")
+        wait_until(lambda: not other.exists(), "a request needs no journal")
         page.terminate()
         page.communicate()
-    assert other.exists()
 
 
 def test_the_dashboard_changes_the_cluster_that_it_shows(ctl: Any, create: Create) -> None:
