@@ -353,7 +353,7 @@ def test_a_primary_without_files_does_not_start_without_its_replica(ctl: Any, cr
 
 def test_a_copy_starts_although_its_replica_has_saved_last(ctl: Any, create: Create, tmp_path: Path) -> None:
     port = create(2, 1, "--server", program("redis-server"))
-    send(port, "SAVE", "SET b later", "WAIT 1 0")
+    send(port, "SET a kept", "WAIT 1 0", "SAVE", "SET b later", "WAIT 1 0")
     send(port + 1, "SAVE")
     files = shutil.copytree(
         ctl.directory, tmp_path / "copy", ignore=shutil.ignore_patterns("*tmp*", "temp-*")
