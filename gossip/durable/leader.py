@@ -24,6 +24,7 @@ from gossip.durable.moves import SlotMoves
 from gossip.durable.proposer import Proposer
 from gossip.durable.shard import OwnShard
 from gossip.effects import LogLevel, RequestAcks
+from gossip.elections.failover import ManualFailover
 from gossip.health import DownReason, Health
 from gossip.messages import NodeId
 from gossip.records import DataPosition, DurableHost, ShardRecord
@@ -35,6 +36,10 @@ EAGER_MS = 1_000
 """How long the leader looks more often after a change."""
 REJOIN_MS = 1_000
 REJOIN_MS_MAX = 16_000
+YIELD_PAUSE_MS = 1_500
+YIELD_PAUSE_PERIOD_MS = 30_000
+"""A pause may be in vain, as when the replicas' disks are bad too."""
+BAD_DISK = "this node's disk is slow or refuses writes"
 UNNAMED_COPY = 2
 """The copy id of a replica that keeps no records. Drawn ids are odd, so it never counts as intact."""
 
@@ -68,6 +73,7 @@ class Leader:
         shard: OwnShard,
         proposer: Proposer,
         health: Health,
+        manual: ManualFailover,
         moves: SlotMoves,
         leases_end_ms: int,
         old_history: int,
@@ -77,6 +83,7 @@ class Leader:
         self._shard = shard
         self._proposer = proposer
         self._health = health
+        self._manual = manual
         self.moves = moves
         self._leases_end_ms = leases_end_ms
         self._old_history = old_history
@@ -84,7 +91,7 @@ class Leader:
         self._linked: Mapping[NodeId, int] = {}
         self._proposed: frozenset[NodeId] = frozenset()
         self._is_retiring = False  # final, because a voter that has accepted it may vote by Redis's rule
-        self._looked_ms = self._changed_ms = self._due_ms = ctx.now_ms
+        self._looked_ms = self._changed_ms = self._due_ms = self._next_pause_ms = ctx.now_ms
         self._was_connected = False  # whether enough replicas have ever had a link
 
     def awaited(self, record: ShardRecord) -> frozenset[NodeId]:
@@ -138,6 +145,8 @@ class Leader:
         self._shard.is_yielding = bool(reason)
         if reason and not was_yielding:
             ctx.log(LogLevel.WARNING, f"Asking the replicas to take over, because {reason}.")
+            if reason == BAD_DISK:
+                self._pause_for_successor(record)
         self._shard.poll(
             each for each in peers if reason or was_yielding or not self._is_settled(record, each.node_id)
         )
@@ -199,7 +208,18 @@ class Leader:
             return "this node's stream does not reach them"
         keeping_up = sum(each.keeps_up for each in self._replicas.values())
         has_bad_disk = keeping_up >= record.minimum and self._host.has_bad_disk()
-        return "this node's disk is slow or refuses writes" if has_bad_disk else ""
+        return BAD_DISK if has_bad_disk else ""
+
+    def _pause_for_successor(self, record: ShardRecord) -> None:
+        """Stop the stream. A replica that got more of it than the winner would need a full sync."""
+        ctx = self._ctx
+        if ctx.manual.active or ctx.now_ms < self._next_pause_ms:
+            return
+        for node, report in self._shard.reports.items():
+            if report.status.is_willing and node in record.in_sync and node in ctx.state.members:
+                self._next_pause_ms = ctx.now_ms + YIELD_PAUSE_PERIOD_MS
+                self._manual.pause(ctx.state.members[node], YIELD_PAUSE_MS)
+                return
 
     # changing the record
 

@@ -78,7 +78,9 @@ class DurableProtocol:
             hand_back=self._hand_back,
             on_elected=lambda leases_end_ms: self._lead(leases_end_ms, ctx.host.history()),
         )
-        self._new_leader = partial(Leader, ctx, host=host, shard=shard, proposer=proposer, health=health)
+        self._new_leader = partial(
+            Leader, ctx, host=host, shard=shard, proposer=proposer, health=health, manual=manual
+        )
         self._leader: Leader | None = None
         self._is_reserving = False
         self._version = shard.version

@@ -200,14 +200,19 @@ class ManualFailover:
         ctx = self._ctx
         if not ctx.me.is_primary or replica.primary is not ctx.me:
             return
-        self.reset()
-        ctx.manual.end_ms = ctx.now_ms + ctx.settings.manual_failover_timeout_ms
-        ctx.manual.paused, ctx.manual.replica = True, replica
-        ctx.local.append(PauseWrites(ctx.now_ms + PAUSE_TIMEOUTS * ctx.settings.manual_failover_timeout_ms))
+        self.pause(replica, ctx.settings.manual_failover_timeout_ms)
         ctx.log(LogLevel.NOTICE, f"Manual failover requested by replica {replica.label}.")
         if header.message_flags & MessageFlag.TAKING_OVER:
             add_candidate(ctx, replica, header)
         self._outgoing.ping(link)
+
+    def pause(self, replica: Member, timeout_ms: int) -> None:
+        """Hold the clients and the stream, until we are replaced or the time is up."""
+        ctx = self._ctx
+        self.reset()
+        ctx.manual.end_ms = ctx.now_ms + timeout_ms
+        ctx.manual.paused, ctx.manual.replica = True, replica
+        ctx.local.append(PauseWrites(ctx.now_ms + PAUSE_TIMEOUTS * timeout_ms))
         ctx.timers.at(TimedTask.MANUAL_FAILOVER, self._next_ping_ms())
 
     def _next_ping_ms(self) -> int:

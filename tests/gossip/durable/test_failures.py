@@ -339,6 +339,22 @@ def test_writes_resume_if_the_primary_reaches_the_voters_but_no_replica(only_str
 
 
 @pytest.mark.extended
+@pytest.mark.parametrize("has_successor", [True, False])
+def test_writes_go_on_without_a_full_sync_if_a_disk_stalls_at_times(
+    has_successor: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster = formed()
+    cluster.client_pause_ms = 2
+    for machine in cluster.machines:
+        machine.full_sync_ms = 10 * LONG_MS
+    for number in (1,) if has_successor else (1, 2, 3):
+        monkeypatch.setattr(cluster.lives[number].host, "has_bad_disk", lambda: True)
+    assert cluster.advance_until(lambda: cluster.owner() != 1, LONG_MS) == has_successor
+    assert cluster.writes_within(500)
+    assert in_sync(cluster) == {1, 2, 3}
+
+
+@pytest.mark.extended
 def test_a_primary_with_synced_files_restarts_without_its_partner() -> None:
     cluster = formed(1, 1, may_shrink=True)
     cluster.power_off(1)
