@@ -243,7 +243,8 @@ class Eviction:
     def _lasting_bytes(self) -> int:
         """The part of `not_counted_bytes` that is not about to be sent. A read may last for minutes."""
         read_bytes = self._queries.held_bytes() + relayed_bytes() + self._deferred.size_bytes()
-        return read_bytes + overhead_bytes() + side_buffers.size_bytes()
+        reserve_bytes = self._replication.backlog_reserve.size_bytes()
+        return read_bytes + reserve_bytes + overhead_bytes() + side_buffers.size_bytes()
 
     def _over_bytes(self, not_counted_bytes: int) -> int:
         return self._watch.used_bytes() - not_counted_bytes - self._limit_bytes

@@ -9,7 +9,7 @@ Source: https://redis.io/docs/management/replication/, "How Redis replication wo
 
 from libc.string cimport memcpy
 
-from node.engine.core.memory cimport free, resized
+from node.engine.core.memory cimport allocated_bytes, free, resized
 
 
 cdef class Backlog:
@@ -66,8 +66,20 @@ cdef class Backlog:
 
     def resize(self, int64_t size_bytes):
         """Keeps as many of the latest bytes as the new size allows."""
-        held = self.since(self.first)
-        free(self._ring)
-        self._ring, self._held, self._capacity, self._at, self.size_bytes = NULL, 0, 0, 0, size_bytes
-        self.last -= len(held)
-        self.append(held)
+        cdef char* old = self._ring
+        cdef size_t held = self._held, kept = min(held, <size_t> size_bytes), start, portion
+        if size_bytes == self.size_bytes:
+            return
+        self.size_bytes = size_bytes
+        if not self._at and self._capacity <= <size_t> size_bytes:
+            return
+        start = (self._at + held - kept) % held
+        portion = min(kept, held - start)
+        self._ring, self._held, self._capacity, self._at = <char*> resized(NULL, kept), kept, kept, 0
+        memcpy(self._ring, old + start, portion)
+        memcpy(self._ring + portion, old, kept - portion)
+        free(old)
+
+    def memory_beyond(self, size_t size_bytes):
+        """How much memory a resize to that would free."""
+        return allocated_bytes(self._ring) - size_bytes if self._capacity > size_bytes else 0

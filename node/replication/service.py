@@ -31,6 +31,7 @@ from node.persistence.aof.service import Aof
 from node.persistence.loading import LoadProgress
 from node.persistence.rdb_loader import Losses, RdbLoader
 from node.persistence.snapshot import Snapshots, StreamPosition
+from node.replication.backlog_reserve import BacklogReserve
 from node.replication.confirmation import UNCERTAIN_READ
 from node.replication.failover import Failover
 from node.replication.follower import Follower
@@ -111,6 +112,7 @@ class Replication:
             used_bytes=used_bytes,
             hold_writes=hold_writes,
         )
+        self.backlog_reserve = BacklogReserve(context.config, stream, self.primary.confirmation)
         self.follower = Follower(
             context,
             stream=self.stream,
@@ -467,6 +469,7 @@ class Replication:
         self._clock.update()
         self.primary.every_second()
         self.follower.every_second()
+        self.backlog_reserve.every_second()
 
     def _spawn(self, task: Task) -> bool:
         if self._nursery is None:

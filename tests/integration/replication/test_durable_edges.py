@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from connections import raw_client
-from shoal.testing import Cluster, Error
+from shoal.testing import Cluster, Error, Server
 from waiting import TIMEOUT_S, wait_until
 from whole_cluster.connection import Connection
 
@@ -178,3 +178,48 @@ def test_a_primary_whose_save_has_failed_hands_over(new_cluster: NewCluster, is_
         wait_until(lambda: "Failover election won" in failing.log)
     nodes = cycle(cluster.nodes)
     assert eventually(lambda: next(nodes).call("SET", "b", 1, "GET") or b"lost") == b"1"
+
+
+@pytest.fixture
+def three_copies(new_cluster: NewCluster) -> NewCluster:
+    def start(config: dict[str, Any] | None = None) -> Cluster:
+        cluster = new_cluster(1, CONFIG | (config or {}), replicas=2, voters=True)
+        for node in cluster.nodes:
+            wait_until(lambda node=node: node.call("CLUSTER", "INFO").count(b",") == 2, "all are in sync")
+        return cluster
+
+    return start
+
+
+def figure(node: Server, name: str) -> int:
+    return int(node.call("INFO").partition(f"\n{name}:".encode())[2].split()[0])
+
+
+def test_a_successor_has_the_stream_that_its_sibling_lacks(three_copies: NewCluster) -> None:
+    """That is more than repl-backlog-size, and than maxmemory has room for."""
+    cluster = three_copies({"min-replicas-to-acknowledge": 2, "repl-backlog-size": 5_000_000})
+    primary, [ahead, behind] = cluster.primary_of("b"), cluster.replicas_of("b")
+    primary.call("SETRANGE", "large", 72_000_000, "x")
+    limit_bytes = figure(ahead, "used_memory") + 8_000_000
+    ahead.call("CONFIG", "SET", "maxmemory", limit_bytes, "maxmemory-policy", "allkeys-random")
+    writes = [("SET", "b", bytes(50_000))] * 180
+    with connect(primary.port) as client, connect(behind.port) as reader:
+        behind.call("CONFIG", "SET", "busy-reply-threshold", 1, "cluster-replica-no-failover", "yes")
+        reader.send(("EVAL_RO", "while true do end", 0))
+        wait_until(lambda: "Slow script" in behind.log)
+        client.send(("MULTI",), *writes, ("EXEC",))
+        wait_until(lambda: ahead.call("DBSIZE") == 2)
+        primary.kill()
+        wait_until(lambda: "election won" in ahead.log)
+        behind.call("SCRIPT", "KILL")
+    ahead.call("CONFIG", "SET", "min-replicas-to-acknowledge", 1)
+    eventually(lambda: ahead.call("SET", "b", 1))
+    wait_until(lambda: figure(ahead, "repl_backlog_histlen") == figure(ahead, "repl_backlog_size"))
+    assert (figure(ahead, "sync_full"), figure(ahead, "evicted_keys")) == (0, 0)
+
+
+def test_a_replica_frees_the_stream_that_its_sibling_has(three_copies: NewCluster) -> None:
+    cluster = three_copies({"min-replicas-to-acknowledge": 2, "repl-ping-replica-period": 1})
+    cluster.primary_of("b").call("SET", "b", bytes(5_000_000))
+    replica = cluster.replicas_of("b")[0]
+    wait_until(lambda: figure(replica, "repl_backlog_histlen") < 2 * figure(replica, "repl_backlog_size"))
