@@ -839,7 +839,8 @@ class Core:
             and not (record.history and record.primary == primary.node_id)
         ):
             return False
-        return self._copies.may_follow and not self._ctx.me.doubts
+        is_held = self._durable is not None and self._durable.shard.holds_position
+        return self._copies.may_follow and not (self._ctx.me.doubts or is_held)
 
     def knows_history(self, history: int) -> bool:
         """Whether this replica may take a new history of its primary. With a `record`, ask for every sync."""

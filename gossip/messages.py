@@ -312,6 +312,7 @@ class NodeStatus(NamedTuple):
     is_leader: bool = False
     is_yielding: bool = False
     has_lost_primary: bool = False
+    is_following: bool = False  # so its position may still grow
 
 
 class RecordMessage(NamedTuple):

@@ -37,6 +37,7 @@ from gossip.settings import StreamState
 PING_AFTER_MS = 300
 """The primary is pinged after this much silence, so that it is suspected soon after the node timeout."""
 POLL_MS = 100
+POSITIONS_WAIT_MS = 200
 RANK_DELAY_MS = 200
 HESITATION_MS = 200
 """A live leader may be about to recover, as when a partition has just healed."""
@@ -77,8 +78,13 @@ class RecordCandidate:
         self.hindrance: Hindrance | None = None
         self._logged: Hindrance | None = None
         self._vacancy: tuple[int, int] | None = None  # the record's epoch, and since when it lacks a leader
-        self._ready_since_ms = 0
+        self._step_back()
         self._voters: dict[NodeId, tuple[int, bool]] = {}  # when each answered, and if it lost the primary
+
+    def _step_back(self) -> None:
+        self._ready_since_ms = self._ranked_since_ms = 0
+        self._ctx.routes_changed |= self._shard.holds_position
+        self._shard.holds_position = False
 
     @property
     def has_vacancy(self) -> bool:
@@ -213,21 +219,40 @@ class RecordCandidate:
         ctx, before, self.hindrance = self._ctx, self.hindrance, self._hindrance(record)
         assert self._vacancy is not None
         if self.hindrance is not None:
-            self._ready_since_ms = 0
+            self._step_back()
             ctx.decisions[self.hindrance.name.lower().replace("_", " ")] += self.hindrance is not before
             if self.hindrance is not self._logged and ctx.now_ms >= self._vacancy[1] + QUIET_MS:
                 self._logged = self.hindrance
                 ctx.log(LogLevel.NOTICE, f"Currently unable to failover: {self.hindrance.value}")
             return
-        self._ready_since_ms = due_ms = self._ready_since_ms or ctx.now_ms
-        if not self._is_ordered:
-            statuses = self._statuses(record)
-            due_ms += rank(record, ctx.me.node_id, statuses) * max(RANK_DELAY_MS, self._proposer.patience_ms)
-            due_ms += HESITATION_MS * any(each.is_yielding for each in statuses.values())
+        self._ready_since_ms = self._ready_since_ms or ctx.now_ms
+        due_ms = ctx.now_ms if self._is_ordered else self._await_turn(record)
         if ctx.now_ms < due_ms:
             ctx.timers.by(TimedTask.RECORD, due_ms)
         else:
             self._proposer.propose(partial(self._elect, record), self._chosen)
+
+    def _await_turn(self, record: ShardRecord) -> int:
+        """Returns when to stand. Siblings stop their streams first, or a loser could get ahead of the winner.
+
+        A yielding leader stops its own: it yields only to replicas that keep up.
+        """
+        ctx, statuses = self._ctx, self._statuses(record)
+        is_yielding = any(each.is_yielding for each in statuses.values())
+        siblings = record.in_sync - {record.primary}
+        live = [each for each in self._shard.peers() if each.node_id in siblings and not each.unreachable]
+        if live and not (is_yielding or self._ranked_since_ms):
+            if not self._shard.holds_position:
+                self._shard.holds_position = ctx.routes_changed = True
+                self._shard.poll(live)
+            may_grow = any(
+                each.node_id not in statuses or statuses[each.node_id].is_following for each in live
+            )
+            if may_grow and ctx.now_ms < self._ready_since_ms + POSITIONS_WAIT_MS:
+                return self._ready_since_ms + POSITIONS_WAIT_MS
+        self._ranked_since_ms = self._ranked_since_ms or ctx.now_ms
+        delay_ms = rank(record, ctx.me.node_id, statuses) * max(RANK_DELAY_MS, self._proposer.patience_ms)
+        return self._ranked_since_ms + delay_ms + HESITATION_MS * is_yielding
 
     def _elect(self, judged: ShardRecord, found: ShardRecord) -> ShardRecord:
         ctx, me = self._ctx, self._ctx.me.node_id

@@ -18,6 +18,7 @@ from gossip.elections.presence import LivenessCheck
 from gossip.member import Link, Member
 from gossip.messages import NodeId, NodeStatus, RecordMessage, RecordStep
 from gossip.records import NO_DATA, DataPosition, DurableHost, ShardRecord
+from gossip.settings import StreamState
 
 FRESH_MS_MIN = 1_000
 
@@ -31,7 +32,10 @@ class Report(NamedTuple):
 
 
 class OwnShard:
-    """`to_self` holds our requests to ourselves as a voter. While `is_yielding`, we ask to be replaced."""
+    """`to_self` holds our requests to ourselves as a voter. While `is_yielding`, we ask to be replaced.
+
+    While a candidate `holds_position`, it takes no stream.
+    """
 
     def __init__(self, ctx: Context, host: DurableHost, outgoing: Sender, presence: LivenessCheck) -> None:
         self._ctx = ctx
@@ -39,7 +43,7 @@ class OwnShard:
         self._outgoing = outgoing
         self._presence = presence
         self.to_self: deque[RecordMessage] = deque()
-        self.is_yielding = False
+        self.is_yielding = self.holds_position = False
         self.enter()
 
     def enter(self) -> None:
@@ -118,6 +122,7 @@ class OwnShard:
             is_leader=ctx.is_leader,
             is_yielding=self.is_yielding,
             has_lost_primary=record is not None and self.has_lost_primary(record),
+            is_following=ctx.host.stream() is StreamState.UP and not self.holds_position,
         )
 
     # the other nodes

@@ -355,6 +355,21 @@ def test_writes_go_on_without_a_full_sync_if_a_disk_stalls_at_times(
 
 
 @pytest.mark.extended
+@pytest.mark.parametrize("lagging", [2, 3])
+def test_no_full_sync_follows_an_election_while_the_stream_still_arrives(lagging: int) -> None:
+    cluster = formed()
+    cluster.client_pause_ms = 2
+    for machine in cluster.machines:
+        machine.full_sync_ms = LONG_MS
+    cluster[1].settings = cluster.core(1).settings = cluster[1].settings.replace(refusals_are_evidence=False)
+    cluster.machine(lagging).lag_ms = 2
+    cluster.advance(300)
+    cluster.cut(1, [2, 3], (BUS_PORT,), rejects=True)
+    assert cluster.advance_until(lambda: cluster.owner() != 1, 1_000)
+    assert cluster.writes_within(1_000)
+
+
+@pytest.mark.extended
 def test_a_primary_with_synced_files_restarts_without_its_partner() -> None:
     cluster = formed(1, 1, may_shrink=True)
     cluster.power_off(1)
