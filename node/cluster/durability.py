@@ -78,7 +78,8 @@ class Durability:
         primary, follower = self._replication.primary, self._replication.follower
         self._replication.set_record(has_record=record is not None)
         follower.trusts_primary = record is not None and record.is_active
-        self._replication.backlog_reserve.set_copies(len(record.in_sync) if record else 0)
+        copies = sum(each.shard_id == record.shard for each in core.state.members.values()) if record else 0
+        self._replication.backlog_reserve.set_copies(copies)
         self._confirmation.lead(core.leads)
         follower.hold(held=not core.may_follow)
         before, self._history = self._history, record and record.history

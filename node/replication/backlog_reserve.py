@@ -34,7 +34,7 @@ class BacklogReserve:
         return backlog.memory_beyond(self._config[directives.REPL_BACKLOG_SIZE])
 
     def set_copies(self, count: int) -> None:
-        """Sets the number of the shard's in-sync nodes."""
+        """Sets the number of nodes in our shard, in sync or not; 0 if it has no record."""
         self._has_sibling = count > 2
         if not self._stream.is_produced:
             self._resize()

@@ -218,6 +218,18 @@ def test_a_successor_has_the_stream_that_its_sibling_lacks(three_copies: NewClus
     assert (figure(ahead, "sync_full"), figure(ahead, "evicted_keys")) == (0, 0)
 
 
+def test_a_successor_has_the_stream_that_its_sibling_was_dropped_for(three_copies: NewCluster) -> None:
+    cluster = three_copies({"repl-backlog-size": 1_000_000})
+    primary, [ahead, behind] = cluster.primary_of("b"), cluster.replicas_of("b")
+    behind.call("DEBUG", "FAULT", "CUT-OFF", 600_000, primary.address)
+    eventually(lambda: primary.call("SET", "b", 1))
+    wait_until(lambda: behind.node_id.encode() not in ahead.call("CLUSTER", "INFO"))
+    primary.call("SET", "b", bytes(1_500_000))
+    primary.kill()
+    eventually(lambda: ahead.call("SET", "b", 1))
+    assert figure(ahead, "sync_full") == 0
+
+
 def test_a_replica_frees_the_stream_that_its_sibling_has(three_copies: NewCluster) -> None:
     cluster = three_copies({"min-replicas-to-acknowledge": 2, "repl-ping-replica-period": 1})
     cluster.primary_of("b").call("SET", "b", bytes(5_000_000))
