@@ -31,6 +31,7 @@ cdef class CallStack:
         call.source, call.may_share = NULL, False
         clear(&call._keys)
         call.drop_reply(0)
+        call.forget_reply()
         if call.has_lists():
             with gil:
                 call.drop_lists()

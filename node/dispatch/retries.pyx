@@ -97,7 +97,6 @@ cdef class Retries:
             elif (<Call> call).out_bytes and waiter.keys.count:
                 self._clients.finish_block(<Client> waiter.client, (<Call> call).out, (<Call> call).out_bytes)
         finally:
-            (<Call> call).forget_reply()
             self._stack.leave(<Call> call)
         if not waiter.keys.count:
             clear(&waiter.requests)

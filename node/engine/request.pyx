@@ -25,7 +25,7 @@ from node.base.parallel cimport add_count
 from node.engine.core.buffer cimport append, close, reserve as reserve_in
 from node.engine.core.doubles cimport DOUBLE_BYTES_MAX, parse_bound, parse_double, write_double
 from node.engine.core.lazyfree cimport EXPIRED
-from node.engine.core.memory cimport allocate, count_heap, free, prefetch, resized
+from node.engine.core.memory cimport allocated_bytes, count_heap, free, prefetch, resized
 from node.engine.core.numbers cimport parse_integer, write_integer
 from node.engine.core.records cimport HAS_LRU, TIMED, expiry_of, free_record, new_record, timed_record
 from node.engine.core.spliced cimport append_run, clear_spliced, close_spliced
@@ -65,24 +65,23 @@ cdef class Request:
     """The current request. The same object is reused for one request after another."""
 
     def __cinit__(self):
-        _set_out_capacity(self, FIRST_OUT_BYTES)
-        self.out = <char*> allocate(self._out_capacity)
+        self._out_capacity = FIRST_OUT_BYTES
+        self.out = <char*> _resized_array(NULL, self._out_capacity)
         self.reserve_args(FIRST_ARGS)
         self._changes_capacity = FIRST_CHANGES
-        self.changes = <Change*> allocate(FIRST_CHANGES * sizeof(Change))
+        self.changes = <Change*> _resized_array(NULL, FIRST_CHANGES * sizeof(Change))
         self.random = getrandbits(64)
         self.version = 2
 
     def __dealloc__(self):
         borrow_db(self, None)
         borrow_permissions(self, None)
-        free(self.out)
-        _set_out_capacity(self, 0)
-        free(self.argv)
-        free(self.sizes)
-        free(self._located)
-        free(self.changes)
-        free(self.parts)
+        _free_array(self.out)
+        _free_array(self.argv)
+        _free_array(self.sizes)
+        _free_array(self._located)
+        _free_array(self.changes)
+        _free_array(self.parts)
         close_spliced(&self.rewritten)
         close(&self.error)
 
@@ -111,9 +110,9 @@ cdef class Request:
     cdef void reserve_args(self, int count) noexcept nogil:
         """Ensures capacity for `count` arguments."""
         if count > self.argv_capacity:
-            self.argv = <const char**> resized(self.argv, count * sizeof(char*))
-            self.sizes = <size_t*> resized(self.sizes, count * sizeof(size_t))
-            self._located = <Located*> resized(self._located, count * sizeof(Located))
+            self.argv = <const char**> _resized_array(self.argv, count * sizeof(char*))
+            self.sizes = <size_t*> _resized_array(self.sizes, count * sizeof(size_t))
+            self._located = <Located*> _resized_array(self._located, count * sizeof(Located))
             memset(self._located + self.argv_capacity, 0, (count - self.argv_capacity) * sizeof(Located))
             self.argv_capacity = count
 
@@ -148,8 +147,8 @@ cdef class Request:
             self.argv_capacity = 0
             self.reserve_args(FIRST_ARGS)
             self._changes_capacity = max(self.change_count, <int> FIRST_CHANGES)
-            self.changes = <Change*> resized(self.changes, self._changes_capacity * sizeof(Change))
-            free(self.parts)
+            self.changes = <Change*> _resized_array(self.changes, self._changes_capacity * sizeof(Change))
+            _free_array(self.parts)
             self.parts, self.part_count, self._parts_capacity = NULL, 0, 0
         clear_spliced(&self.rewritten)
 
@@ -284,7 +283,7 @@ cdef class Request:
             preserve_for(key.table, self.db.entry_of(key.name, key.size, key.slot, key.hashed), HAS_CHANGED)
         if self.change_count == self._changes_capacity:
             self._changes_capacity *= 2
-            self.changes = <Change*> resized(self.changes, self._changes_capacity * sizeof(Change))
+            self.changes = <Change*> _resized_array(self.changes, self._changes_capacity * sizeof(Change))
         change = &self.changes[self.change_count]
         change.kind, change.event, change.db = kind, event, self.db.index
         change.key, change.size, change.hashed = key.name, key.size, key.hashed
@@ -294,7 +293,7 @@ cdef class Request:
         """Records that the next change affects the part named in argument `arg`. Only with `records_parts`."""
         if self.part_count == self._parts_capacity:
             self._parts_capacity = max(FIRST_PARTS, self._parts_capacity * 2)
-            self.parts = <Part*> resized(self.parts, self._parts_capacity * sizeof(Part))
+            self.parts = <Part*> _resized_array(self.parts, self._parts_capacity * sizeof(Part))
         self.parts[self.part_count] = Part(self.argv[arg], self.sizes[arg], self.change_count)
         self.part_count += 1
 
@@ -439,9 +438,9 @@ cdef class Request:
         """Discards the reply, and shrinks the buffer if it has grown very large."""
         self.out_bytes = 0
         if self._out_capacity > LARGE_BYTES:
-            free(self.out)
-            _set_out_capacity(self, FIRST_OUT_BYTES)
-            self.out = <char*> allocate(self._out_capacity)
+            _free_array(self.out)
+            self._out_capacity = FIRST_OUT_BYTES
+            self.out = <char*> _resized_array(NULL, self._out_capacity)
 
     cdef void drop_reply(self, size_t start) noexcept nogil:
         """Discards the reply that begins at offset `start`."""
@@ -455,8 +454,8 @@ cdef class Request:
         if self.is_cut or (self.may_cut and size > LARGE_BYTES and not self._may_grow(size)):
             self.is_cut = True
             return False
-        _set_out_capacity(self, size + size // 4 if size > LARGE_BYTES else min(2 * size, <size_t> LARGE_BYTES))
-        self.out = <char*> resized(self.out, self._out_capacity)
+        self._out_capacity = size + size // 4 if size > LARGE_BYTES else min(2 * size, <size_t> LARGE_BYTES)
+        self.out = <char*> _resized_array(self.out, self._out_capacity)
         return True
 
     cdef bint _may_grow(self, size_t size) noexcept nogil:
@@ -540,11 +539,19 @@ cdef class Request:
         memcpy(self.out + position, few, size)
 
 
-cdef void _set_out_capacity(Request request, size_t capacity) noexcept nogil:
-    """The part of the buffer that may be kept belongs to the program, like the buffer for input. Otherwise one read would evict."""
-    cdef Py_ssize_t most = LARGE_BYTES
-    count_heap(min(<Py_ssize_t> request._out_capacity, most) - min(<Py_ssize_t> capacity, most))
-    request._out_capacity = capacity
+cdef void* _resized_array(void* array, size_t size) noexcept nogil:
+    """A request's arrays belong to the program, like the buffer for input, and shrink after use. Otherwise one read would evict."""
+    cdef Py_ssize_t before = allocated_bytes(array)
+    count_heap(-<Py_ssize_t> size)  # first, so that no other thread sees it count
+    array = resized(array, size)
+    count_heap(<Py_ssize_t> size + before - <Py_ssize_t> allocated_bytes(array))
+    return array
+
+
+cdef void _free_array(void* array) noexcept nogil:
+    cdef size_t size = allocated_bytes(array)
+    free(array)
+    count_heap(size)
 
 
 cdef void prefetch_records(Slots slots, const int* slot_numbers, const uint64_t* hashes, int count) noexcept nogil:

@@ -96,6 +96,7 @@ cdef class Command:
                     found.append((first, flags))
                     first += self.ranges[number].step
         finally:
+            _examined.end_args()
             _examined.drop_lists()
         return found
 

@@ -10,7 +10,7 @@ DELIFEQ, BYPOLYGON, NOSCORES, HSETEX's conditions on the key, and most filters o
 
 from __future__ import annotations
 
-from functools import cache
+from functools import lru_cache
 
 from node.registry.syntax import Argument, parse
 
@@ -603,7 +603,7 @@ _SYNTAX = {
 }
 
 
-@cache
+@lru_cache(16)  # all of them would take most of a megabyte from maxmemory
 def arguments_of(title: str) -> tuple[Argument, ...]:
     """The arguments of the command `title` (`container|sub`); empty if it takes none or is unknown."""
     return parse(_SYNTAX.get(title, ""))

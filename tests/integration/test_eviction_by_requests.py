@@ -1,0 +1,61 @@
+"""The memory that serves a read or a deletion evicts no keys, during the request or after it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from redis import Redis
+
+from shoal.testing import Node
+
+pytestmark = pytest.mark.extended
+
+
+@pytest.fixture
+def client() -> Iterator[Redis]:
+    config = {"maxmemory-policy": "allkeys-random", "worker-threads": 2}
+    with Node(config=config) as node, Redis(port=node.port, socket_timeout=60) as client:
+        client.eval("for _ = 1, 50 do redis.call('RPUSH', KEYS[1], ARGV[1]) end", 1, "pages", bytes(100_000))
+        yield client
+
+
+def measured_bytes(client: Redis) -> int:
+    client.config_set("maxmemory", 0)
+    client.config_set("maxmemory", "1gb")
+    return client.info()["used_memory"]
+
+
+def nearly_fill(client: Redis) -> None:
+    client.config_set("maxmemory", measured_bytes(client) + (1 << 20))
+
+
+def test_the_last_reply_that_a_script_has_read(client: Redis) -> None:
+    nearly_fill(client)
+    assert client.eval_ro("return #redis.call('LRANGE', KEYS[1], 0, -1)", 1, "pages") == 50
+    assert client.info()["evicted_keys"] == 0
+
+
+def test_many_arguments(client: Redis) -> None:
+    nearly_fill(client)
+    assert client.delete(*"k" * 40_000) == 0
+    assert client.info()["evicted_keys"] == 0
+
+
+def test_a_reply_that_another_worker_holds(client: Redis) -> None:
+    script = "redis.call('LRANGE', KEYS[1], 0, -1) for _ = 1, 3e6 do end"
+    with client.client() as reader, ThreadPoolExecutor() as pool:
+        nearly_fill(client)
+        running = pool.submit(lambda: [reader.eval_ro(script, 1, "pages") for _ in range(3)])
+        while not running.done():
+            client.exists("other")
+        running.result()
+    assert client.info()["evicted_keys"] == 0
+
+
+def test_the_documentation_that_redis_cli_asks_for(client: Redis) -> None:
+    client.set_response_callback("COMMAND DOCS", len)
+    before = measured_bytes(client)
+    client.execute_command("COMMAND DOCS")
+    assert measured_bytes(client) < before + 700_000
