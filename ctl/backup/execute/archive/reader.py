@@ -11,7 +11,7 @@ from collections import defaultdict
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import ExitStack, asynccontextmanager, suppress
 from dataclasses import replace
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
 
 import trio
@@ -27,9 +27,9 @@ from ctl.backup.execute.segments.folder import (
     usable_points,
     writing,
 )
-from ctl.backup.execute.segments.stored_index import latest_catalog, require_latest
+from ctl.backup.execute.segments.stored_index import latest_catalog, require_latest, unless_absent
 from ctl.backup.execute.series import read_record
-from ctl.backup.execute.store import HINTS, ObjectStore
+from ctl.backup.execute.store import HINTS, FetchError, ObjectStore
 from ctl.backup.plan.archive.catalog import ArchiveCatalog, is_archive_name, is_file_name
 from ctl.backup.plan.archive.index import CHANGES, ArchiveIndex, Damage, StartingPoint
 from ctl.backup.plan.archive.records import Checkpoint, Record
@@ -246,10 +246,18 @@ class Archive:
         """
         number = self.catalog.open_segment
         codec = SegmentCodec(self.catalog.name, number)
+        read = partial(self._copies.fetch, self.catalog.name, codec.name)
         try:
-            data = read_file(await self._copies.fetch(self.catalog.name, codec.name)) or b""
-        except CtlError:
+            path = await unless_absent(read, self._copies.fetch_again, self.catalog.name)
+        except NotFetchedError:
             return False
+        except FetchError as error:
+            if not (self.is_store_only or self.catalog.stored_backup):  # it has no index to return
+                return False
+            raise CtlError(
+                f"the store may have later changes: {error.text}", "Try again, or name a time with --at."
+            ) from error
+        data = (read_file(path) if path else None) or b""
         was_sealed_since = (read_catalog(self._folder) or self.catalog).open_segment > number
         return data.startswith(codec.header()) and not was_sealed_since
 

@@ -9,6 +9,7 @@ and before the removal of those that it drops.
 
 from __future__ import annotations
 
+import secrets
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -220,12 +221,27 @@ class SealedSegments:
         """A folder that was restored from a disk snapshot would overwrite the later segments in the store."""
         if self._stored_index is None and self.catalog.stored_backup and not self._is_old_copy:
             stored = await self._fetch_catalog(self.catalog.name)
+            if stored is None and self._store.fetch:
+                with suppress(DiskFullError):  # only uploads can make room
+                    await self._require_store()
+                stored = await self._fetch_catalog(self.catalog.name)
             self._is_old_copy = stored is not None and (
                 stored.open_segment > self.catalog.first_local
                 or stored.index_number > self.catalog.index_number + 1
             )
         if self._is_old_copy:
             raise CtlError(f"{self._folder} is an old copy of the archive in the store; use an empty folder")
+
+    async def _require_store(self) -> None:
+        """Tells an outage from an emptied store, by a file whose upload overwrites nothing."""
+        path = self._directory / f"probe-{secrets.token_hex(4)}"
+        try:
+            with writing(self._directory):
+                await trio.to_thread.run_sync(write_atomically, path, path.name.encode())
+            await self._store.put_file(self.catalog.name, path.name, path)
+            await self._store.require_copy(self.catalog.name, path)
+        finally:
+            path.unlink(missing_ok=True)
 
     async def _usable_points(self, index: ArchiveIndex) -> list[StartingPoint]:
         return await trio.to_thread.run_sync(

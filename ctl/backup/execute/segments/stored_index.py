@@ -17,9 +17,12 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
+from typing import TypeVar
 
 from ctl.backup.execute.segments.folder import read_file
+from ctl.backup.execute.store import FetchError
 from ctl.backup.plan.archive.catalog import (
     FIRST_INDEX,
     INDEX,
@@ -34,6 +37,7 @@ from ctl.backup.plan.archive.segment import NewerFormatError
 from ctl.backup.plan.backup import BackupError
 from ctl.errors import CtlError
 
+T = TypeVar("T")
 Fetch = Callable[[str, str], Awaitable[Path]]
 """Gets a file from a directory of the store, and never from a cache. Raises CtlError."""
 DAMAGED_INDEXES_MAX = 3
@@ -48,18 +52,29 @@ async def latest_catalog(fetch: Fetch, name: str) -> ArchiveCatalog:
     return await search.continue_from(catalog)
 
 
+async def unless_absent(read: Callable[[], Awaitable[T]], fetch: Fetch, known: str) -> T | None:
+    """None if `read` fails before and after the store returns an index of `known`. Raises CtlError."""
+    with suppress(FetchError):
+        return await read()
+    await _Search(fetch, known).start()
+    with suppress(FetchError):
+        return await read()
+    return None
+
+
 async def require_latest(fetch: Fetch, last: ArchiveCatalog) -> None:
     """Raises BackupError if an archive that began before `last` ends after it.
 
     Its archiver has then returned, or had a wrong clock, and only the operator knows which.
+    Raises CtlError if it cannot tell.
     """
     catalog, seen = last, {"", last.name}
     while catalog.previous not in seen:
         seen.add(catalog.previous)
-        try:
-            catalog = await latest_catalog(fetch, catalog.previous)
-        except CtlError:  # it has expired
+        earlier = await unless_absent(partial(latest_catalog, fetch, catalog.previous), fetch, CHANGES)
+        if earlier is None:  # it has expired
             return
+        catalog = earlier
         if catalog.index.periods[-1].last_ms > last.index.periods[-1].last_ms:
             raise BackupError(
                 f"the store has two recent archives: {last.name} began later, but {catalog.name} ends later",

@@ -77,17 +77,14 @@ async def test_a_new_archive_leaves_the_old_one_in_the_store(tmp_path: Path, fet
     assert [old.name in each for each in warnings] == ([True] if fetch else [])
 
 
-async def test_an_old_copy_of_the_folder_does_not_overwrite_the_store(tmp_path: Path) -> None:
-    folder, store, warnings = tmp_path / "folder", DirectoryStore(root=tmp_path / "store"), list[str]()
-    async with open_writer(folder, store, pytest.fail) as writer:
-        await back_up(writer, folder, store)
-        await writer.upload()
-        copy = shutil.copytree(folder, tmp_path / "copy")
-        await advance(writer, 3)
-    async with open_writer(copy, store, warnings.append) as writer:
+@pytest.mark.parametrize("failures", [0, 2])
+async def test_an_old_copy_of_the_folder_does_not_overwrite_the_store(tmp_path: Path, failures: int) -> None:
+    store, warnings = DirectoryStore(root=tmp_path / "store"), list[str]()
+    copy = await old_copy(tmp_path, store)
+    async with open_writer(copy, with_outage(store, 0, failures), warnings.append) as writer:
         await resync(writer)
-    assert "is an old copy" in warnings[0]
     assert await restorable(tmp_path / "lost", store) == [1, 2, 3, 4]
+    assert "is an old copy" in warnings[0]
 
 
 async def test_the_store_does_not_rely_on_a_backup_that_it_lacks(tmp_path: Path) -> None:
@@ -209,19 +206,25 @@ async def test_a_torn_index_hides_no_other(tmp_path: Path, torn: int, last: int)
     assert (await restorable(tmp_path / "lost", store))[-1] == last
 
 
-@pytest.mark.parametrize("length", [1, 3, 99])
-async def test_an_outage_does_not_pass_for_the_end_of_the_archive(tmp_path: Path, length: int) -> None:
+def with_outage(store: DirectoryStore, start: int, length: int) -> DirectoryStore:
+    """Both numbers count requests."""
+    requests = itertools.count(-start)
+
     def fail(_verb: str) -> None:
         if 0 <= next(requests) < length:
             raise CtlError("service unavailable")
 
+    return replace(store, before=fail)
+
+
+@pytest.mark.parametrize("length", [1, 3, 99])
+async def test_an_outage_does_not_pass_for_the_end_of_the_archive(tmp_path: Path, length: int) -> None:
     store = DirectoryStore(root=tmp_path / "store", on_existing="skip")
     await fill(tmp_path / "old", store, 1, 2)
     await fill(tmp_path / "new", store, 5, 7)
     for start in range(15):
-        requests = itertools.count(-start)
         with suppress(CtlError):
-            async with open_archive(tmp_path / "lost", replace(store, before=fail)) as archive:
+            async with open_archive(tmp_path / "lost", with_outage(store, start, length)) as archive:
                 assert archive.index.periods[-1].last_ms == 7000
 
 
@@ -276,3 +279,36 @@ async def test_an_archive_that_went_on_is_not_hidden_by_its_successor(
     with pytest.raises(CtlError, match=first.name):
         await restorable(tmp_path / "lost", store)
     assert (await restorable(tmp_path / first.name, store))[-1] == 7
+    for start in range(20):
+        with pytest.raises(CtlError):
+            await restorable(tmp_path / "lost", with_outage(store, start, 2))
+    for path in first.glob("index*"):  # it expires
+        path.unlink()
+    assert await restorable(tmp_path / "lost", store) == [3, 4]
+
+
+async def old_copy(tmp_path: Path, store: DirectoryStore) -> Path:
+    async with open_writer(tmp_path / "folder", store, pytest.fail) as writer:
+        await back_up(writer, tmp_path / "folder", store)
+        await writer.upload()
+        copy = shutil.copytree(tmp_path / "folder", tmp_path / "copy")
+        await advance(writer, 3)
+    return copy
+
+
+@pytest.mark.parametrize("length", [1, 3])
+async def test_an_outage_does_not_make_an_old_copy_the_latest(tmp_path: Path, length: int) -> None:
+    store = DirectoryStore(root=tmp_path / "store")
+    async with open_archive(await old_copy(tmp_path, store), with_outage(store, 0, length)) as archive:
+        with suppress(CtlError):
+            assert await archive.has_unindexed_changes()
+
+
+async def test_an_archive_goes_on_in_an_emptied_store(tmp_path: Path) -> None:
+    folder, store = tmp_path / "folder", DirectoryStore(root=tmp_path / "store")
+    await fill(folder, store, 1, 2)
+    shutil.rmtree(store.root)
+    async with open_writer(folder, store, pytest.fail) as writer:
+        await back_up(writer, folder, store)
+    async with open_archive(tmp_path / "lost", store) as archive:
+        assert archive.index.periods[-1].last_ms == 3000
