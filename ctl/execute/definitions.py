@@ -6,7 +6,8 @@ import re
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
-from ctl.snapshot import parse_info
+from ctl.plan.engines import LISTS_ALIASES, is_since
+from ctl.snapshot import parse_info, server_name
 from node.resp.client import Reply, ReplyError
 
 Ask = Callable[[Sequence[tuple[bytes | str | int, ...]]], Awaitable[list[Reply]]]
@@ -17,7 +18,7 @@ _PUNCTUATION = re.compile(rb"[^\w\x80-\xff]")
 _ABSENT = ("unknown index", "no such index", "not found", "could not open dict")
 
 
-def is_unknown_command(reply: Reply) -> bool:
+def _is_unknown_command(reply: Reply) -> bool:
     return isinstance(reply, ReplyError) and reply.text.lower().startswith("err unknown command")
 
 
@@ -29,13 +30,31 @@ async def means_none(ask: Ask, command: str, error: ReplyError) -> bool:
     if command == "FUNCTION" and error.code == "ERR":
         [info] = await ask([("INFO", "memory")])
         return isinstance(info, bytes) and parse_info(info.decode()).get("number_of_libraries", "0") == "0"
-    if is_unknown_command(error):  # without arguments, the other command changes nothing
-        return command in _CREATED_BY and is_unknown_command((await ask([(_CREATED_BY[command],)]))[0])
+    if _is_unknown_command(error):  # without arguments, the other command changes nothing
+        return command in _CREATED_BY and _is_unknown_command((await ask([(_CREATED_BY[command],)]))[0])
     return any(sign in error.text.lower() for sign in _ABSENT)
+
+
+async def hides_aliases(ask: Ask) -> bool:
+    """Whether a server that has refused FT._NAMES has that command. Raises what `ask` does."""
+    [info] = await ask([("INFO", "server")])
+    if not isinstance(info, bytes):
+        return True
+    return is_since(server_name(parse_info(info.decode(errors="replace"))), LISTS_ALIASES)
 
 
 def pairs_of(reply: list[Any]) -> dict[bytes, Any]:
     return {name: value for name, value in zip(reply[::2], reply[1::2], strict=False) if type(name) is bytes}
+
+
+def index_options(info: dict[bytes, Any]) -> list[Any]:
+    """The details of a definition, which servers and their versions report differently."""
+    return [pairs_of(info[b"index_definition"]), info[b"attributes"], info.get(b"index_options")]
+
+
+def synonyms_in(dump: list[Any]) -> set[tuple[bytes, ...]]:
+    """The pairs of a group and a term in a reply to FT.SYNDUMP."""
+    return {(group, term) for term, groups in pairs_of(dump).items() for group in groups}
 
 
 async def index_outline(ask: Ask, info: dict[bytes, Any]) -> tuple[object, ...]:

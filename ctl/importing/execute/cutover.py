@@ -15,6 +15,7 @@ the source, and which value to restore. The source's replicas refuse writes too,
 
 from __future__ import annotations
 
+import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
@@ -33,6 +34,7 @@ REFUSING = 2_000_000_000
 """More replicas than any server has, and below the directives' maximum (2^31 - 1)."""
 COUNT, LAG = DIRECTIVES = ("min-replicas-to-write", "min-replicas-max-lag")
 RESTORE_S = 10.0
+_HAS_JUST_ANSWERED = re.compile(r",lag=[0-4]\b").search
 _REOPENING = (f"CONFIG GET {COUNT}", f"CONFIG SET {COUNT} 0", "CLIENT UNPAUSE")
 
 
@@ -196,11 +198,25 @@ async def _is_primary(fleet: Fleet, node: Address) -> bool:
     return (await _info(fleet, node, "replication"))["role"] == "master"
 
 
-async def require_replica(fleet: Fleet, node: Address) -> None:
-    """Raises CtlError if a replica of the source answers as a primary."""
-    with suppress(ReplyError, LinkError):
+async def require_replica(fleet: Fleet, primary: Address, node: Address) -> None:
+    """Raises CtlError unless `node` is still a replica. If it cannot be asked, its primary must have heard
+    from it just now. Also raises the primary's ReplyError and LinkError.
+    """
+    try:
         if await _is_primary(fleet, node):
             raise _promoted(node)
+    except (ReplyError, LinkError):
+        await require_attached(fleet, primary, [node])
+
+
+async def require_attached(fleet: Fleet, primary: Address, replicas: Sequence[Address]) -> None:
+    info = await _info(fleet, primary, "replication")
+    attached = replicas_of({name: text for name, text in info.items() if _HAS_JUST_ANSWERED(text)})
+    if lost := [node for node in replicas if node not in attached]:
+        raise CtlError(
+            f"the source's replica {lost[0]} has left and cannot be asked, so it may have become a primary",
+            "Import from the node that the clients use.",
+        )
 
 
 def _promoted(node: Address) -> CtlError:

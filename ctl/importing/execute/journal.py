@@ -81,10 +81,6 @@ class ImportJournal:
             self._definitions = set(self._earlier_definitions())
         return self._definitions
 
-    @property
-    def libraries(self) -> set[Removal]:
-        return {each for each in self.definitions if each[0] == b"FUNCTION"}
-
     def key_batches(self) -> Iterator[tuple[int, set[bytes]]]:
         """The keys with their databases. It joins records, most of which have few."""
         batches: dict[int, set[bytes]] = defaultdict(set)

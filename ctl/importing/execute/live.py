@@ -38,7 +38,7 @@ from ctl.execute.lock import Lock, LockLostError, locked
 from ctl.execute.routes import SlotRouter
 from ctl.execute.users import users_of
 from ctl.importing.execute.apply import ApplyContext
-from ctl.importing.execute.cutover import SourceWrites, require_replica
+from ctl.importing.execute.cutover import SourceWrites, require_attached, require_replica
 from ctl.importing.execute.follower import POLL_S, FollowedShard, Follower, SourceFollower
 from ctl.importing.execute.import_mode import guarding
 from ctl.importing.execute.journal import ImportJournal, Removal
@@ -368,7 +368,7 @@ class SyncSession:
         if not self._job.has_copied:
             await self._source.require_keys_of(self._job.first_histories)
         old, definitions = await self._old_copy()
-        self._into.functions.indexes.imported = definitions
+        self._into.functions.take_over(definitions)
         self._journal.begin(old, definitions)
         self._record_histories()
         self._job.record_users()
@@ -388,10 +388,9 @@ class SyncSession:
             )
 
     async def _old_copy(self) -> tuple[dict[int, set[bytes]], set[Removal]]:
-        """The keys and search definitions that the new copy replaces. All others are the cluster's own.
+        """The keys and definitions that the new copy replaces. All others are the cluster's own.
 
-        What could be in its way is removed: leftover search definitions, and all imported libraries, since
-        a function may have moved to another one.
+        Leftover definitions are removed, since their names could be in its way.
         """
         target, job, definitions = self._target, self._job, self._journal.definitions
         await target.find_own_keys()
@@ -403,8 +402,7 @@ class SyncSession:
             choice = "keep"  # since the cut-over they are the cluster's
         if choice == "keep" or not (definitions or any(old.values())):
             return {}, set()
-        libraries = self._journal.libraries
-        going = libraries | await leftover_definitions(job.order, self.origin, definitions - libraries)
+        going = await leftover_definitions(job.order, self.origin, definitions)
         if job.has_copied and (loss := await self._source.loss_since(self._journal.histories())):
             raise SourceLostDataError(loss)
         if choice != "remove":
@@ -507,8 +505,8 @@ class SyncSession:
                     await self._require_unchanged()
                     # Sentinels send clients away before they demote a primary.
                     if self._job.origin.watched is not False:
-                        replicas = self.origin.replicas
-                        await concurrently(partial(require_replica, self._control, each) for each in replicas)
+                        require = partial(require_replica, self._control, self.origin.nodes[0])
+                        await concurrently(partial(require, each) for each in self.origin.replicas)
                         await self._catch_up()  # they may have done so just now
                     await concurrently(follower.finish for follower in self._followers)
                     self._job.origin, self._job.is_stopped = self.origin, True
@@ -648,6 +646,8 @@ class SyncSession:
                     self._set_ending(False)
                     return differences
                 await writes.refuse()
+                if writes.open_replicas and self._job.origin.watched is not False:
+                    await require_attached(self._control, self.origin.nodes[0], writes.open_replicas)
                 await self._reach(await writes.offsets())  # another client may have ended the pause
                 await self._require_unchanged()
             await trio.lowlevel.checkpoint()

@@ -106,7 +106,7 @@ async def inspect_target(order: ImportOptions, origin: DataSource) -> RestorePla
         await require_writes(fleet, snapshot)
         risks = await _check_source(source, order, origin)
         if resumes and order.leftovers != "keep":  # the run must be able to list them
-            await leftover_definitions(order, origin, journal.definitions - journal.libraries)
+            await leftover_definitions(order, origin, journal.definitions)
         if resumes and order.leftovers is None:
             await check_leftovers(order, LiveSource(source, order, origin, lambda _: None), journal)
         risks += (await read_clocks(source, origin.nodes, fleet, primaries)).notes(origin.nodes)

@@ -35,6 +35,7 @@ from ctl.execute.gather import gather, hint_for, past_proxy, refused
 from ctl.execute.rdb import Cutter, Entry, Item, Library, kind_in
 from ctl.execute.redirects import REDIRECTS
 from ctl.execute.replication_link import link_errors, open_link
+from ctl.execute.routes import SlotRouter
 from ctl.execute.scan import Scan
 from ctl.execute.slots.slot_move import Command
 from ctl.importing.execute.cutover import refusing, replicas_of
@@ -47,6 +48,9 @@ from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info
 from ctl.sources.execute.clocks import Shift, read_clocks
 from ctl.sources.plan.origin import DataSource, is_keydb, is_stale
 from ctl.text import count, name_of
+from ctl.verify.execute.reading import read_index
+from ctl.verify.execute.side import open_server
+from ctl.verify.plan import compare
 from node.resp.client import Client, LinkError, Reply, ReplyError
 
 SCAN_KEYS = 500
@@ -272,10 +276,10 @@ async def copy_by_scan(
             else:
                 loader.outcome.others[db, "key"] += keys
         if databases.goal(0) == 0:
-            await _report_indexes(fleet, node, loader)
+            await _report_indexes(fleet, node, loader, order)
 
 
-async def _report_indexes(fleet: Fleet, node: Address, loader: KeyLoader) -> None:
+async def _report_indexes(fleet: Fleet, node: Address, loader: KeyLoader, order: ImportOptions) -> None:
     outcome = loader.outcome
     [names] = await fleet.pipeline(node, [("FT._LIST",)])
     if isinstance(names, ReplyError) and not await means_none(
@@ -286,8 +290,27 @@ async def _report_indexes(fleet: Fleet, node: Address, loader: KeyLoader) -> Non
         [info] = await loader.routes.fleet.pipeline(loader.routes.owner(0), [("FT.INFO", name)])
         if isinstance(info, ReplyError):
             outcome.definitions[f"search index {name_of(name)!r}"] = NO_INDEXES
+        elif order.into.existing != "skip" and await _index_differs(
+            fleet, node, loader.routes, name, order.timeout_s
+        ):
+            outcome.definitions[f"search index {name_of(name)!r}"] = (
+                f"the cluster has another definition; {NO_INDEXES}"
+            )
         elif f"{NO_INDEXES}." not in outcome.notes:
             outcome.notes.append(f"{NO_INDEXES}.")
+
+
+async def _index_differs(
+    fleet: Fleet, node: Address, routes: SlotRouter, name: bytes, timeout_s: float
+) -> bool:
+    """It compares as `verify` does, on connections of its own."""
+    async with Fleet(fleet.credentials) as theirs, Fleet(routes.fleet.credentials) as ours:
+        sides = (
+            await open_server(theirs, node, timeout_s),
+            await open_server(ours, routes.owner(0), timeout_s),
+        )
+        source, copy = [await read_index(side, side.nodes[0], name) for side in sides]
+    return compare(source, copy, exact=all(side.is_shoal for side in sides)) is not None
 
 
 async def _scan_database(

@@ -191,5 +191,7 @@ async def find_source(order: ImportOptions, origin: DataSource) -> DataSource | 
             found = await inspect_server(order, node)
             is_alike = (found.snapshot is None) == (origin.snapshot is None)
             if is_alike and (origin.is_replica or not found.is_replica):
+                if found.snapshot is None and found.nodes == origin.nodes:  # one may be taking over
+                    found = replace(found, replicas=tuple(dict.fromkeys((*found.replicas, *origin.replicas))))
                 return found
     return None

@@ -332,20 +332,23 @@ class Comparison:
         sources = await self.source.on_each(partial(read, self.source))
         await self.caught_up()
         copies = await self.copy.on_each(partial(read, self.copy))
-        expected = {name: content for each in sources.values() for name, content in each.contents.items()}
+        expected = {name for each in sources.values() for name in each.contents}
         self.indexes = [name for subject, name in expected if subject == "index"]
         self.report.indexes = len(self.indexes)
         self.report.libraries = sum(subject == "library" for subject, _ in expected)
-        names = set(expected).union(*(each.contents for each in copies.values()))
+        names = expected.union(*(each.contents for each in copies.values()))
         if silent := [node for node, each in (sources | copies).items() if not each.is_complete]:
             self.report.unlisted = f"search aliases and dictionaries, which {silent[0]} does not list"
             names = {name for name in names if name[0] not in ("alias", "dictionary")}
         differences = []
         for name in sorted(names):
-            by_node = {
-                str(node): compare(expected.get(name), found.contents.get(name), exact=self._is_exact)
-                for node, found in copies.items()
-            }
+            versions = [each.contents[name] for each in sources.values() if name in each.contents]
+            by_node: dict[str, Mismatch | None] = {}
+            for node, found in copies.items():
+                against = partial(compare, copy=found.contents.get(name), exact=self._is_exact)
+                by_node[str(node)] = (
+                    next(filter(None, map(against, versions)), None) if versions else against(None)
+                )
             if len(alike := set(by_node.values())) == 1:
                 by_node = {self.node: alike.pop()}
             for node, each in by_node.items():

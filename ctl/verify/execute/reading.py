@@ -10,7 +10,14 @@ from typing import Any
 import trio
 
 from ctl.errors import CtlError
-from ctl.execute.definitions import index_outline, means_none, pairs_of
+from ctl.execute.definitions import (
+    hides_aliases,
+    index_options,
+    index_outline,
+    means_none,
+    pairs_of,
+    synonyms_in,
+)
 from ctl.snapshot import Address
 from ctl.text import name_of
 from ctl.verify.execute.content import MODULE_HEAD_BYTES, digest
@@ -148,11 +155,11 @@ async def read_definitions(side: ServerReader, node: Address, *, indexes: bool) 
     if not indexes:
         return Definitions(found)
     for name in await listing("FT._LIST"):
-        if info := pairs_of(await listing("FT.INFO", name)):
-            found["index", name] = await _index(side, node, name, info)
+        if index := await read_index(side, node, name):
+            found["index", name] = index
     [names] = await side.ask(node, [("FT._NAMES",)])
     if isinstance(names, ReplyError):
-        if names.code not in ("ERR", "NOPERM"):
+        if names.code not in ("ERR", "NOPERM") or await hides_aliases(partial(side.ask, node)):
             raise refusal(node, "FT._NAMES", names)
         lacks_search = bool(errors_in(await side.ask(node, [("FT._LIST",)])))
         return Definitions(found, is_complete=lacks_search)
@@ -196,15 +203,16 @@ async def read_documents(side: ServerReader, index: bytes) -> int | None:
     return int(info[b"num_docs"] if isinstance(found, ReplyError) else found[0])
 
 
-async def _index(side: ServerReader, node: Address, name: bytes, info: dict[bytes, Any]) -> ValueSummary:
+async def read_index(side: ServerReader, node: Address, name: bytes) -> ValueSummary | None:
     """Servers and their versions list different options in FT.INFO, so the options are inexact."""
+    if not (info := pairs_of(await read_listing(side, node, "FT.INFO", name))):
+        return None
     if int(info.get(b"indexing", 0)):
         await _built_info(side, name)
     try:
         outline = await index_outline(partial(side.ask, node), info)
     except ReplyError as error:
         raise refusal(node, "FT.SEARCH", error) from error
-    synonyms = pairs_of(await read_listing(side, node, "FT.SYNDUMP", name))
-    parts = outline, digest((term, group) for term, groups in synonyms.items() for group in groups)
-    options = digest([pairs_of(info[b"index_definition"]), info[b"attributes"], info.get(b"index_options")])
+    parts = outline, digest(synonyms_in(await read_listing(side, node, "FT.SYNDUMP", name)))
+    options = digest(index_options(info))
     return ValueSummary("index", (("definition", digest([parts])),), inexact=("index options", options))

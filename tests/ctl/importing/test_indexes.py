@@ -77,9 +77,10 @@ def test_a_definition_that_stays_different_is_copied_only_twice(
     source = start("shoal")
     for send in (source.execute_command, call):
         send("FT.CREATE", "notes", "SCHEMA", "t", "TEXT")
-    call("FT.SYNUPDATE", "notes", 1, "own", "mine")
-    said = target("import", source.address, "--cutover", "--yes", status=1)
-    assert "index 'notes': the definition differs" in said
+    source.execute_command("FT.ALIASADD", "alias", "notes")
+    source.config_set("notify-keyspace-events", "EA")
+    said = target("import", source.address, "--scan", "--cutover", "--yes", status=1)
+    assert "alias 'alias': missing" in said
     assert said.count("starts over") == 1
 
 
@@ -169,3 +170,19 @@ def test_an_existing_index_must_be_the_sources(target: Any, call: Caller, start:
     for option in ("--dry-run", "--yes"):
         target("import", source.address, option)
     target("verify", source.address)
+
+
+@pytest.mark.parametrize("options", ["--yes", "--dry-run", "--scan --yes"])
+@pytest.mark.parametrize("field", ["TEXT NOSTEM", "TEXT"])
+def test_an_existing_index_has_no_other_options_or_synonyms(
+    field: str, options: str, target: Any, call: Caller, start: Any
+) -> None:
+    source = start("shoal")
+    source.execute_command("FT.CREATE", "notes", "SCHEMA", "t", "TEXT")
+    call("FT.CREATE", "notes", "SCHEMA", "t", *field.split())
+    if field == "TEXT":
+        call("FT.SYNUPDATE", "notes", 1, "Own", "mine")
+    assert "another definition" in target("import", source.address, *options.split(), status=1)
+    if field == "TEXT":
+        source.execute_command("FT.SYNUPDATE", "notes", 1, "Own", "mine")
+        target("import", source.address, *options.split())

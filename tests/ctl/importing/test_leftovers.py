@@ -236,3 +236,52 @@ def test_an_index_that_was_not_streamed_is_reported(target: Side) -> None:
         run(source, "FT.CREATE late SCHEMA t TEXT")
         running.process.send_signal(signal.SIGINT)
         assert "index 'late': missing" in running.result(1)["error"]
+
+
+def load(side: Side, header: str, function: str) -> None:
+    code = f"#!lua {header}\nredis.register_function('{function}', function() end)"
+    side.nodes[0].call("FUNCTION", "LOAD", "REPLACE", code)
+
+
+def test_a_new_copy_moves_functions_between_libraries(source: Side, target: Side, ctl: Any) -> None:
+    load(source, "name=a", "f")
+    load(source, "name=b", "g")
+    rehearse(source, target)
+    for name, function in ("ah", "bf", "ag"):
+        load(source, f"name={name}", function)
+    imported(source, target, *CUTOVER)
+    ctl("verify", source.address, "--addr", target.address)
+
+
+def test_a_library_that_differs_between_shards_is_reported(target: Side, ctl: Any) -> None:
+    with started(testing.Cluster(shards=2, replicas=0)) as source:
+        for node, function in zip(source.nodes, "fg", strict=True):
+            node.call(
+                "FUNCTION", "LOAD", f"#!lua name=lib\nredis.register_function('{function}', function() end)"
+            )
+        assert "differs between" in str(imported(source, target, status=1)["skipped"])
+        for function in "fg":
+            load(target, "name=lib", function)
+            assert "definition differs" in ctl("verify", source.address, "--addr", target.address, status=1)
+
+
+@pytest.mark.parametrize("header", ["NAME=lib", 'name="lib"'])
+def test_a_library_is_deleted_however_its_name_is_written(header: str, source: Side, target: Side) -> None:
+    load(source, header, "f")
+    with Import(source.address, target, "--live") as running:
+        running.catch_up(source)
+        run(source, "FUNCTION DELETE lib")
+        running.stop()
+    assert not target.nodes[0].call("FUNCTION", "LIST")
+
+
+@pytest.mark.parametrize("lines", [["FT.ALIASUPDATE own kept"], ["FT.ALIASADD own kept", "FT.ALIASDEL own"]])
+def test_the_stream_leaves_the_clusters_own_alias_alone(lines: list[str], source: Side, target: Side) -> None:
+    define(source)
+    run(target, "FT.CREATE mine SCHEMA t TEXT", "FT.ALIASADD own mine")
+    with Import(source.address, target, "--live") as running:
+        running.catch_up(source)
+        run(source, *lines)
+        running.process.send_signal(signal.SIGINT)
+        assert "uses it for another index" in str(running.result(1))
+    assert [b"own", b"mine"] in target.nodes[0].call("FT._NAMES")[0]

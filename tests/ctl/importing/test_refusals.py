@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from ctl.importing.execute import live
 from live_imports import SYNC_AT_ONCE, Import, Side, started
 from shoal import testing
 from waiting import wait_until
@@ -140,3 +141,82 @@ def test_keys_are_compared_if_defaults_cannot_be(target: Side) -> None:
             run(target, "TS.ALTER series RETENTION 5000")
             running.process.send_signal(signal.SIGINT)
             assert "differs from the source" in running.result(1)["error"]
+
+
+@pytest.fixture
+def replica(source: Side) -> Iterator[Side]:
+    """Of a source that a sentinel watches. It lacks the source's user."""
+    with started(testing.Node(config=SYNC_AT_ONCE)) as replica, closing(Side(source.setup)) as sentinel:
+        replica.nodes[0].call("REPLICAOF", *source.nodes[0].address)
+        wait_until(lambda: replica.nodes[0].info("replication")["master_link_status"] == "up")
+        run(sentinel, "SUBSCRIBE __sentinel__:hello")
+        deny(source, "debug")
+        yield replica
+
+
+def promote(replica: Side, source: Side) -> None:
+    run(replica, "REPLICAOF NO ONE", "SET only-here 1")
+    wait_until(lambda: f"port={replica.nodes[0].address[1]}," not in str(source.nodes[0].info("replication")))
+
+
+@pytest.mark.parametrize("is_promoted", [False, True])
+def test_a_replica_that_cannot_be_asked_must_be_attached(
+    is_promoted: bool, source: Side, replica: Side, target: Side
+) -> None:
+    with Import(source.address, target, "--live", *AT_SOURCE) as running:
+        running.catch_up(source)
+        if is_promoted:
+            promote(replica, source)
+        running.process.send_signal(signal.SIGINT)
+        assert ("may have become a primary" in str(running.result(int(is_promoted)))) == is_promoted
+
+
+def test_a_replica_that_has_vanished_prevents_a_cutover(
+    source: Side, replica: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cut_over = live.SyncSession.cut_over
+
+    async def after_promotion(session: live.SyncSession) -> None:
+        promote(replica, source)
+        await cut_over(session)
+
+    monkeypatch.setattr(live.SyncSession, "cut_over", after_promotion)
+    said = ctl("import", source.address, "--addr", target.address, "--cutover", "--yes", *AT_SOURCE, status=1)
+    assert "may have become a primary" in said
+    run(source, "SET still-open 1")
+
+
+def test_a_new_copy_forgets_no_promoted_replica(source: Side, replica: Side, target: Side) -> None:
+    with Import(source.address, target, "--live") as running:
+        running.catch_up(source)
+        promote(replica, source)
+        run(source, "SWAPDB 0 0")
+        running.catch_up(source)
+        running.process.send_signal(signal.SIGINT)
+        assert "has become a primary" in running.result(1)["error"]
+
+
+def test_a_library_stays_if_its_new_copy_is_refused(source: Side, target: Side) -> None:
+    source.nodes[0].call("FUNCTION", "LOAD", LIBRARY)
+    deny(target, "debug")
+    with Import(source.address, target, "--live", *AT_TARGET) as running:
+        running.catch_up(source)
+        run(target, "ACL SETUSER limited -function|restore")
+        run(source, "SWAPDB 0 0")
+        assert "refused a function library" in running.result(1)["error"]
+    assert target.nodes[0].call("FUNCTION", "LIST")
+
+
+@pytest.mark.parametrize("option", ["--dry-run", "--yes"])
+@pytest.mark.parametrize("command", ["ft.create", "ft.dropindex", "ft.aliasadd"])
+def test_a_denied_definition_fails_and_leaves_no_trial_index(
+    command: str, option: str, start: Any, target: Side, ctl: Any
+) -> None:
+    server = start("shoal")
+    for line in ("FT.CREATE i SCHEMA t TEXT", "FT.ALIASADD alias i"):
+        server.execute_command(*line.split())
+    run(target, "FT.CREATE i SCHEMA t TEXT")
+    deny(target, command)
+    said = ctl("import", server.address, "--addr", target.address, option, *AT_TARGET, status=1)
+    assert command in said.lower()
+    assert target.nodes[0].call("FT._LIST") == [b"i"]

@@ -249,19 +249,24 @@ class _DryRunIndexes(IndexLoader):
     def __init__(self, target: DryRunTarget, existing: Existing) -> None:
         super().__init__(target.routes, existing, target.prediction.outcome, lambda _command: None)
         self._target = target
+        self._permitted: set[bytes] = set()
 
     async def _send(self, argv: Argv) -> None:
         if self._target.lacks(argv[0].lower()):
             raise ReplyError(f"ERR unknown command '{argv[0].decode()}'")
+        if argv[0] not in self._permitted:
+            line = argv[0].decode() + " x" * (len(argv) - 1)
+            await require_commands(self._routes.fleet, self._routes.owner(0), [line], self._target.verb)
+            self._permitted.add(argv[0])
         if self._target.is_shoal:
             await super()._send(argv)
 
     async def _receiver(self) -> tuple[Fleet, Address]:
         return await self._target.stand_in.open()
 
-    async def _create(self, argv: Argv) -> None:
+    async def _create(self, argv: Argv, synonyms: set[tuple[bytes, ...]]) -> None:
         """If the cluster has an index of that name, the temporary node gets one first."""
         [names] = await self._routes.fleet.pipeline(self._routes.owner(0), [("FT._LIST",)])
         if isinstance(names, list) and argv[1] in names:
             await self._refusal(argv)
-        await super()._create(argv)
+        await super()._create(argv, synonyms)

@@ -15,7 +15,14 @@ import msgpack
 import trio
 
 from ctl.backup.plan.restore import Existing, RestoreResult
-from ctl.execute.definitions import index_outline, is_unknown_command, pairs_of
+from ctl.execute.definitions import (
+    hides_aliases,
+    index_options,
+    index_outline,
+    means_none,
+    pairs_of,
+    synonyms_in,
+)
 from ctl.execute.fleet import Fleet
 from ctl.execute.rdb import Catalog
 from ctl.execute.routes import CALL_TIMEOUT_S, SlotRouter
@@ -104,7 +111,8 @@ class IndexLoader:
         for argv in commands:
             command, index = argv[0], argv[-1 if argv[0] in (b"FT.ALIASADD", b"FT.ALIASUPDATE") else 1]
             if command == b"FT.CREATE":
-                await self._create(argv)
+                head = [b"FT.SYNUPDATE", index]
+                await self._create(argv, {tuple(each[2:]) for each in commands if each[:2] == head})
             elif index not in self._left_out or command in (b"FT.DICTADD", b"FT.DICTDEL", b"FT.ALIASDEL"):
                 if command.startswith(b"FT.DROP"):
                     self._created.pop(index, None)
@@ -112,7 +120,7 @@ class IndexLoader:
                         continue
                 await self._change(argv)
 
-    async def _create(self, argv: Argv) -> None:
+    async def _create(self, argv: Argv, synonyms: set[tuple[bytes, ...]]) -> None:
         name = argv[1]
         if name in self._left_out:
             return
@@ -127,7 +135,7 @@ class IndexLoader:
         elif (
             "already exists" in why
             and self._existing == "refuse"
-            and not (why := await self._difference(argv))
+            and not (why := await self._difference(argv, synonyms))
         ):
             self._created[name] = argv
             self._shared.add(name)
@@ -145,20 +153,31 @@ class IndexLoader:
             self._outcome.definitions[f"search index {shown(name)}"] = why
 
     async def _create_trial(self, argv: Argv) -> str:
-        await self._refusal(_DROP_TRIAL)  # a killed ctl may have left it
+        why = await self._refusal(_DROP_TRIAL)  # a killed ctl may have left it
+        if why.startswith(("NOPERM", "ERR unknown command")):
+            return why
         return await self._refusal([argv[0], _TRIAL_INDEX, b"SKIPINITIALSCAN", *argv[2:]])
 
-    async def _difference(self, argv: Argv) -> str:
+    async def _difference(self, argv: Argv, synonyms: set[tuple[bytes, ...]]) -> str:
         """Why the cluster's index cannot stand for this definition; empty if it can."""
         if why := await self._create_trial(argv):
             return why
         try:
             there = await _outline(self._routes.fleet, self._routes.owner(0), argv[1])
-            if there != await _outline(*await self._receiver(), _TRIAL_INDEX):
+            trial = await _outline(*await self._receiver(), _TRIAL_INDEX)
+            if there != trial or await self._synonyms_of(argv[1]) - synonyms:
                 why = "the cluster has another definition; --replace replaces it"
         except ReplyError as error:
             why = f"it cannot be compared with the cluster's: {error.text}"
         return await self._refusal(_DROP_TRIAL) or why
+
+    async def _synonyms_of(self, index: bytes) -> set[tuple[bytes, ...]]:
+        """Those in the cluster. Raises ReplyError."""
+        ask = partial(self._routes.fleet.pipeline, self._routes.owner(0))
+        [dump] = await ask([("FT.SYNDUMP", index)])
+        if isinstance(dump, ReplyError) and not await means_none(ask, "FT.SYNDUMP", dump):
+            raise dump
+        return synonyms_in(dump if isinstance(dump, list) else [])
 
     def _replaces(self, *removal: bytes) -> bool:
         return self._existing == "replace" or removal in self.imported
@@ -166,8 +185,9 @@ class IndexLoader:
     async def _replace(self, argv: Argv) -> str:
         """Drops the old index only if the cluster accepts the new definition, and keeps its aliases."""
         name = argv[1]
-        [names] = await self._routes.fleet.pipeline(self._routes.owner(0), [("FT._NAMES",)])
-        if isinstance(names, ReplyError) and not is_unknown_command(names):
+        ask = partial(self._routes.fleet.pipeline, self._routes.owner(0))
+        [names] = await ask([("FT._NAMES",)])
+        if isinstance(names, ReplyError) and await hides_aliases(ask):
             return f"the aliases of the cluster's index are unknown: {names.text}"
         if why := await self._create_trial(argv):
             return why
@@ -182,16 +202,19 @@ class IndexLoader:
         return why
 
     async def _change(self, argv: Argv) -> None:
-        if argv[0] == b"FT.ALIASADD" and self._replaces(b"FT.ALIASDEL", argv[1]):
+        if argv[0] == b"FT.ALIASDEL" and argv[1] not in self._aliases:
+            return
+        sets_alias = argv[0] in (b"FT.ALIASADD", b"FT.ALIASUPDATE")
+        if sets_alias and self._replaces(b"FT.ALIASDEL", argv[1]):
             argv = [b"FT.ALIASUPDATE", *argv[1:]]
-        if argv[0] == b"FT.ALIASADD" and await self._is_taken(argv[1], argv[-1]):
+        elif sets_alias and await self._is_taken(argv[1], argv[-1]):
             what, why = f"search alias {shown(argv[1])}", "the cluster uses it for another index"
             if self._existing == "skip":
                 self._note(f"The {what} was skipped: {why}.")
             else:
                 self._outcome.definitions[what] = f"{why}; --replace moves it"
             return
-        if argv[0] in (b"FT.ALIASADD", b"FT.ALIASUPDATE"):
+        if sets_alias:
             self._aliases.add(argv[1])
             self._on_created([b"FT.ALIASDEL", argv[1]])
         if argv[0] == b"FT.DICTADD":
@@ -226,7 +249,8 @@ class IndexLoader:
 async def _outline(fleet: Fleet, node: Address, index: bytes) -> object:
     info = await fleet.call(node, "FT.INFO", index, timeout_s=CALL_TIMEOUT_S)
     assert isinstance(info, list), info
-    return await index_outline(partial(fleet.pipeline, node, timeout_s=CALL_TIMEOUT_S), pairs_of(info))
+    ask = partial(fleet.pipeline, node, timeout_s=CALL_TIMEOUT_S)
+    return await index_outline(ask, pairs_of(info)), index_options(pairs_of(info))
 
 
 def _with_terms(head: Argv, opts: Argv) -> Iterator[Argv]:

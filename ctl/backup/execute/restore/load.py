@@ -14,9 +14,17 @@ our own only if the cluster `was_empty`.
 
 from __future__ import annotations
 
-import re
 from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import (
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Collection,
+    Iterable,
+    Iterator,
+    Mapping,
+    Sequence,
+)
 from dataclasses import dataclass, field
 
 import trio
@@ -39,6 +47,7 @@ from ctl.plan.capacity import COMPRESSIBLE_BYTES
 from ctl.plan.optional_types import EXPIRING_FIELDS
 from ctl.snapshot import Address
 from ctl.text import name_of
+from node.base.tokens import split_args
 from node.formats.rdb.foreign import ModuleAux
 from node.formats.rdb.primitives import RdbDialect, Reader
 from node.formats.rdb.value import dump_payload
@@ -286,23 +295,33 @@ class FunctionLoader:
     ) -> None:
         self._on_created = on_created
         self._names: set[bytes] = set()  # of the source's libraries
+        self._outdated: set[bytes] = set()  # from an earlier copy, and not loaded again yet
         self._routes = routes
         self._existing = existing
         self._outcome = outcome
         self.indexes = IndexLoader(routes, existing, outcome, on_created)
-        self._known: set[bytes] = set()
+        self._known: dict[bytes, bytes] = {}  # the code of each library in the snapshots
         self._lock = trio.Lock()
+
+    def take_over(self, imported: Collection[tuple[bytes, ...]]) -> None:
+        """Lets this copy replace what `on_created` got during earlier ones."""
+        self.indexes.imported = imported
+        self._outdated = {each[-1] for each in imported if each[0] == b"FUNCTION"}
 
     async def load(self, library: Library) -> None:
         """Loads a function library.
 
         An existing library is replaced, or else kept and reported if it differs. Raises CtlError.
         """
+        code = Reader(library.record, 1).read_string()
+        name = _library_name(code)
         async with self._lock:
-            if library.record in self._known:
-                return
-            self._known.add(library.record)
-            await self._load(library)
+            if name not in self._known:
+                self._known[name] = code
+                await self._load(library)
+            elif code != self._known[name]:
+                what = f"another version of the function library {name_of(name)}"
+                self._outcome.skipped[what] = "it differs between the source's shards"
 
     async def follow(self, argv: Sequence[bytes]) -> None:
         """Applies a FUNCTION command of a stream to the source's libraries only. Raises CtlError."""
@@ -333,13 +352,17 @@ class FunctionLoader:
     async def _load(self, library: Library | bytes) -> None:
         """Loads a library from its record or its code."""
         code = library if isinstance(library, bytes) else Reader(library.record, 1).read_string()
-        name = found[1] if (found := _LIBRARY_NAME(code)) else b""
-        policy = ["REPLACE"] * (self._existing == "replace" or name in self._names)
+        name = _library_name(code)
+        policy = ["REPLACE"] * (self._existing == "replace" or name in self._names | self._outdated)
+        self._outdated.discard(name)
         command: list[str | bytes] = ["FUNCTION", "LOAD", *policy, code]
         if isinstance(library, Library):
             command = ["FUNCTION", "RESTORE", functions_payload([library]), *policy]
-        there = {}
-        for node, error in await self._create(name, command):
+        there, errors = {}, await self._create(name, command)
+        if self._outdated and any(error.text.startswith("ERR Function ") for _, error in errors):
+            await self._delete(self._outdated)  # the function may have moved here from one of them
+            errors = await self._create(name, command)
+        for node, error in errors:
             if "already exists" not in error.text:
                 reason = error.text.partition(", with args")[0]  # it repeats the library
                 raise CtlError(f"{node} refused a function library: {reason}")
@@ -381,7 +404,10 @@ def libraries_in(dump: bytes) -> list[Library]:
     return libraries
 
 
-_LIBRARY_NAME = re.compile(rb"#!\S+[^\n]*?\sname=([^\s]+)").match
+def _library_name(code: bytes) -> bytes:
+    """Empty if the header has none, which the cluster then refuses."""
+    args = split_args(code.partition(b"\n")[0]) or []
+    return next((arg[5:] for arg in args if arg[:5].lower() == b"name="), b"")
 
 
 class RdbFeeder:
