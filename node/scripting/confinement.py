@@ -24,7 +24,7 @@ _WHOLE_FIELDS = (b"role:", b"maxmemory_policy:")
 # The source of a Lua pattern that begins with a field's name and cannot reach another line.
 _WITHIN_FIELD = rb"""(?x) (?:\\r)? (?:\\n)? (?P<name> \w*version | \w+(?=:) ) (?: :%s[*?]? )?
     (?: [\w:=,()+*?-] | %[adluwxS.-] | \[ (?:[\w.-]|%[adluwx.-])+ \] | \.(?=\(?%?[d\d]) )*
-    (?: \[\^ (?:\\[rn]|%[sc])+ \] [+*-]? | \.- )? \)? (?:\\[rn]\??|%s)? (?:\\n)?"""
+    (?: \[\^ (?:\\[rn]|%[sc])+ \] [+*-]? | \.- )? \)? (?: \\[rn]\?? | %[sc] | \[\\r\\n\] )? (?:\\n)?"""
 _PARTIAL_INFO = (
     b"ERR On a proxy port, INFO in a script or a module would give the figures of one shard. "
     b"Ask for INFO server, or send INFO by itself."

@@ -227,12 +227,12 @@ class _Tokens:
         for call in self.used_calls(command):
             if call is None:
                 yield None
-            elif (name := self._local_for(call)) is None:
-                yield self._pattern_for(call.start, call.stop)
+            elif (name := self._local_for(self._with_call(b"tostring", call))) is None:
+                yield self._pattern_for(call)
             else:
                 for at in self._places_of(name):
                     if tokens[at - 1] != b"local" and not self._is_only_tested(at):
-                        yield self._pattern_for(at, at + 1)
+                        yield self._pattern_for(range(at, at + 1))
 
     def _places_of(self, name: bytes) -> list[int]:
         return [at for at, token in enumerate(self.tokens) if token == name and self._is_variable(at)]
@@ -242,31 +242,47 @@ class _Tokens:
         before = self.tokens[max(value.start - 3, 0) : value.start]
         return before[1] if before[::2] == [b"local", b"="] and self._ends_statement(value.stop) else None
 
+    def _with_call(self, function: bytes, value: range) -> range:
+        """The tokens of `function(value)` if that surrounds the value, else the value's own."""
+        is_enclosed = (self.tokens[value.start - 1], self.tokens[value.stop]) == (b"(", b")")
+        is_call = is_enclosed and self._is_built_in(value.start - 2, function)
+        return range(value.start - 2, value.stop + 1) if is_call else value
+
     def _is_only_tested(self, at: int) -> bool:
-        """Whether only a variable's truth matters, or the error of `pcall` in it."""
+        """Whether only a variable's truth or type matters, or the error of `pcall` in it."""
         before, after = self.tokens[at - 1], self.tokens[at + 1 : at + 3]
+        if (
+            after in ([b"==", b"nil"], [b"~=", b"nil"])
+            or len(self._with_call(b"type", range(at, at + 1))) > 1
+        ):
+            return True
         if after[0] in (b"and", b"then"):
             return before in (b"if", b"not", b"and", b"or", b"return", b"=")
         return after == [b".", b"err"] or (before, after[0]) == (b"not", b"or")
 
-    def _pattern_for(self, start: int, end: int) -> bytes | None:
+    def _pattern_for(self, value: range) -> bytes | None:
         """The literal in `value:match('…')` or `string.find(value, '…')`, given the value's tokens."""
-        tokens = self.tokens
+        value = self._with_call(b"tostring", value)
+        tokens, start, end = self.tokens, value.start, value.stop
         if tokens[end : end + 4] == [b".", b"verbatim_string", b".", b"string"]:
             end += 4
-        if tokens[end] == b":" and tokens[end + 2] == b"(":
-            function, at = tokens[end + 1], end + 3
+        if tokens[end] == b":":
+            function, at = tokens[end + 1], end + 2 + (tokens[end + 2] == b"(")
         elif tokens[end] == b"," and tokens[start - 1] == b"(" and self._is_of_string_library(start - 2):
             function, at = tokens[start - 2], end + 1
         else:
             return None
         is_last = tokens[at + 1 : at + 2] == [b")"] or tokens[at + 1 : at + 6] == b", 1 , true )".split()
+        is_last |= tokens[at - 1] == function  # a call without parentheses
         is_literal = tokens[at][:1] in (b"'", b'"')
         return tokens[at][1:-1] if function in _MATCHERS and is_literal and is_last else None
 
     def _is_of_string_library(self, at: int) -> bool:
-        places = self._places_of(b"string")
-        return self.tokens[at - 1] == b"." and at - 2 in places and self._written.isdisjoint(places)
+        return self.tokens[at - 1] == b"." and self._is_built_in(at - 2, b"string")
+
+    def _is_built_in(self, at: int, name: bytes) -> bool:
+        places = self._places_of(name)
+        return at in places and self._written.isdisjoint(places)
 
     def _names_other(self, at: int, command: bytes) -> bool:
         name = self.tokens[at].lower()

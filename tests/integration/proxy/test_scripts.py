@@ -166,6 +166,10 @@ def test_a_script_reads_what_one_node_knows_in_full(cluster, at):
             "1, true) then return i:match('redis_version:%s*([%d%.]+)') end",
             "for v in string.gmatch(redis.call('INFO'), 'redis_version:(%S+)') do return v end",
             "local i = redis.call('INFO') for v in i:gmatch('redis_version:(%S+)') do return v end",
+            "return tostring(redis.call('INFO')):match'redis_version:(.-)%c'",
+            r"local i = tostring(redis.call('INFO')) return i:match('redis_version:(.-)[\r\n]')",
+            "local i = redis.pcall('INFO') if i ~= nil and type(i) == 'string' then "
+            "return string.match(tostring(i), 'redis_version:(%S+)') end",
             "redis.setresp(3) return redis.call('INFO').verbatim_string.string:match('redis_version:(%S+)')",
         ):
             assert client.ask("EVAL", text, 0) == client.ask("EVAL", text, 1, "c") == version, text
@@ -200,6 +204,11 @@ def test_a_script_gets_no_figures_of_one_shard_from_info(cluster, at):
                 "local n = 0 for _ in info:gmatch('%S+') do n = n + 1 end return n",
                 "local copy = info return copy",
                 "return #info",
+                "return tostring(info)",
+                "return info:match'keys=(%d+)'",
+                "local function type(all) return all end return type(info)",
+                "local t = {type = string.lower} return t.type(info)",
+                "local function tostring(all) v = all return all end tostring(info):find('role:') return v",
                 "redis.call('INFO'):gsub('used_memory:(%d+)', function(n) v = n end) return v",
                 "return info or ''",
                 "return redis.call(ARGV[2])",
