@@ -87,7 +87,7 @@ def command(
         risks = (*upgrade.risks, *already_running(upgrade, program), *([] if chosen else [FORGOTTEN]))
         risks += (UNKNOWN_SUPPORT,) if snapshot.named_voters and not chosen else ()
         has_shoal = any(member.server.startswith("shoal ") for member in upgrade.members)
-        if has_shoal and not program.name.startswith("shoal "):
+        if has_shoal and chosen and not program.name.startswith("shoal "):
             risks += (LOST_INDEXES,) if SEARCH in await used_features(fleet, snapshot) else ()
         target = program.name or f"shoal {SHOAL_VERSION}"
         risks += await changelog_notices(fleet, snapshot, target, is_local=opts.where.local is not None)
