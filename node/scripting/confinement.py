@@ -61,8 +61,8 @@ def whole_info(reply: bytes, script: bytes) -> bytes:
         if line.startswith(b"#"):
             is_whole = line.startswith(_WHOLE_SECTIONS)
             is_trimmed |= not is_whole
-        if is_whole or line.startswith((b"#", *_WHOLE_FIELDS)):
-            kept.append(line)
+        is_kept = is_whole or line.startswith((b"#", b"\r", *_WHOLE_FIELDS))
+        kept.append(line if is_kept else b"#\r\n")  # a loop can count the lines
     if is_trimmed:
         patterns = patterns_for_result(script, b"info")
         names = {line.partition(b":")[0] for line in kept}

@@ -24,6 +24,8 @@ _TEXT_BYTES_MAX = 65536
 _APIS = (b"redis", b"server")
 _CALLS = (b"call", b"pcall")
 _MATCHERS = (b"match", b"gmatch", b"find")
+_EACH_LINE = rb"\(?\[\^(\\r\\n|\\n\\r|\\n)\]\+\)?"
+_FIELD_OF_LINE = rb"\^?(\w+:)(?![*?-])"
 _REFLECTION = frozenset((b"_G", b"getfenv", b"setfenv", b"loadstring", b"load", b"debug"))
 _SHARED_JSON = frozenset(
     (b"encode", b"decode", b"null", b"new")
@@ -59,7 +61,8 @@ def patterns_for_result(text: bytes, command: bytes) -> frozenset[bytes | None]:
     """The patterns that a script matches a command's reply against, with None if it may do anything else.
 
     A pattern is the source of a literal for `match`, `gmatch` or `find`, between its quotes. The reply may
-    pass through one local variable. `text` has compiled, and `command` is in lower case.
+    pass through one local variable, and a loop over its lines. A pattern for one line is cut down to the
+    `name:` that it must begin with. `text` has compiled, and `command` is in lower case.
     """
     return frozenset(_Tokens(text).patterns_for_result(command))
 
@@ -228,11 +231,31 @@ class _Tokens:
             if call is None:
                 yield None
             elif (name := self._local_for(self._with_call(b"tostring", call))) is None:
-                yield self._pattern_for(call)
+                yield from self._patterns_for(call)
             else:
                 for at in self._places_of(name):
                     if tokens[at - 1] != b"local" and not self._is_only_tested(at):
-                        yield self._pattern_for(range(at, at + 1))
+                        yield from self._patterns_for(range(at, at + 1))
+
+    def _patterns_for(self, value: range) -> Iterator[bytes | None]:
+        pattern, line = self._pattern_for(value), self._loop_variable(value)
+        if line is None or not re.fullmatch(_EACH_LINE, pattern or b""):
+            yield pattern
+            return
+        for at in self._places_of(line):
+            if self.tokens[at - 1] != b"for":
+                field = re.match(_FIELD_OF_LINE, self._pattern_for(range(at, at + 1)) or b"")
+                yield field[1] if field else None
+
+    def _loop_variable(self, value: range) -> bytes | None:
+        """The name in `for name in value:gmatch(…) do` or `for name in string.gmatch(value, …) do`."""
+        tokens, start, bracket = self.tokens, value.start, value.stop + 2
+        if tokens[value.stop] == b",":
+            start, bracket = value.start - 4, value.start - 1
+        head = tokens[max(start - 3, 0) : start]
+        if head[::2] != [b"for", b"in"] or tokens[bracket - 1 : bracket + 1] != [b"gmatch", b"("]:
+            return None
+        return head[1] if tokens[self._after[bracket]] == b"do" else None
 
     def _places_of(self, name: bytes) -> list[int]:
         return [at for at, token in enumerate(self.tokens) if token == name and self._is_variable(at)]

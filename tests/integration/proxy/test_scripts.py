@@ -166,6 +166,10 @@ def test_a_script_reads_what_one_node_knows_in_full(cluster, at):
             "1, true) then return i:match('redis_version:%s*([%d%.]+)') end",
             "for v in string.gmatch(redis.call('INFO'), 'redis_version:(%S+)') do return v end",
             "local i = redis.call('INFO') for v in i:gmatch('redis_version:(%S+)') do return v end",
+            r"for line in redis.call('INFO'):gmatch('[^\r\n]+') do "
+            "local v = line:match('^redis_version:(.*)') if v then return v end end",
+            r"local i = redis.call('INFO') for line in string.gmatch(i, '([^\n]+)') do "
+            "if line:find('redis_version:') then return string.match(line, 'version:(%S+)') end end",
             "return tostring(redis.call('INFO')):match'redis_version:(.-)%c'",
             r"local i = tostring(redis.call('INFO')) return i:match('redis_version:(.-)[\r\n]')",
             "local i = redis.pcall('INFO') if i ~= nil and type(i) == 'string' then "
@@ -202,6 +206,10 @@ def test_a_script_gets_no_figures_of_one_shard_from_info(cluster, at):
                 "return info:match('role:%a+%s+%S+')",
                 "return info:match('d[b]0:(%S+)')",
                 "local n = 0 for _ in info:gmatch('%S+') do n = n + 1 end return n",
+                r"for line in info:gmatch('[^\n]+') do v = line end return v",
+                r"for line in info:gmatch('[^\n]+') do v = line:match('^used_memory:(.*)') or v end return v",
+                r"for line in info:gmatch('[^\n]+') do v = line:match(':(.*)') or v end return v",
+                r"local lines = info:gmatch('[^\n]+') return lines()",
                 "local copy = info return copy",
                 "return #info",
                 "return tostring(info)",
