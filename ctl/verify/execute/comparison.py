@@ -344,9 +344,9 @@ class Comparison:
         for name in sorted(names):
             versions = [each.contents[name] for each in sources.values() if name in each.contents]
             by_node: dict[str, Mismatch | None] = {}
-            for node, found in copies.items():
+            for address, found in copies.items():
                 against = partial(compare, copy=found.contents.get(name), exact=self._is_exact)
-                by_node[str(node)] = (
+                by_node[str(address)] = (
                     next(filter(None, map(against, versions)), None) if versions else against(None)
                 )
             if len(alike := set(by_node.values())) == 1:

@@ -178,6 +178,7 @@ async def _built_info(side: ServerReader, index: bytes) -> dict[bytes, Any]:
     async def build_state(node: Address) -> dict[bytes, Any]:
         return pairs_of(await read_listing(side, node, "FT.INFO", index))
 
+    info: dict[bytes, Any]
     progress, deadline = None, math.inf
     while int((info := (await side.on_each(build_state))[side.nodes[0]]).get(b"indexing", 0)):
         if info[b"percent_indexed"] != progress:
