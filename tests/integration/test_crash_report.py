@@ -21,7 +21,8 @@ DEBUG = ("--enable-debug-command", "yes")
 SHOWN = ("--hide-user-data-from-log", "no")
 END = "=== CRASH REPORT ENDS ==="
 ENDLESS = "redis.log(redis.LOG_WARNING, 'looping') while true do end"
-RECURSIVE = "local function again() string.gsub('a', 'a', again) end again()"  # 8 KB of C stack a level
+RECURSIVE = "local function again() string.gsub(('x'):rep(8000) .. 'a', 'a', again) end again()"
+"""Each level fills a buffer of 8 KB on the C stack. An untouched one could span the guard page."""
 
 MODULE = '''
 import ctypes, os, resource, sys, threading, trio
