@@ -10,14 +10,7 @@ from typing import Any
 import trio
 
 from ctl.errors import CtlError
-from ctl.execute.definitions import (
-    hides_aliases,
-    index_options,
-    index_outline,
-    means_none,
-    pairs_of,
-    synonyms_in,
-)
+from ctl.execute.definitions import index_options, index_outline, means_none, pairs_of, synonyms_in
 from ctl.snapshot import Address
 from ctl.text import name_of
 from ctl.verify.execute.content import MODULE_HEAD_BYTES, digest
@@ -159,7 +152,7 @@ async def read_definitions(side: ServerReader, node: Address, *, indexes: bool) 
             found["index", name] = index
     [names] = await side.ask(node, [("FT._NAMES",)])
     if isinstance(names, ReplyError):
-        if names.code not in ("ERR", "NOPERM") or await hides_aliases(partial(side.ask, node)):
+        if names.code not in ("ERR", "NOPERM"):
             raise refusal(node, "FT._NAMES", names)
         lacks_search = bool(errors_in(await side.ask(node, [("FT._LIST",)])))
         return Definitions(found, is_complete=lacks_search)

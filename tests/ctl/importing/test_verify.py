@@ -191,12 +191,10 @@ def test_aliases_synonyms_and_dictionaries_are_compared(
     "arguments", ["--rename-command FT._NAMES other", "--user default on nopass ~* +@all -ft._names"]
 )
 def test_definitions_that_a_source_does_not_list_are_reported(
-    ctl: Any, verify: Verify, start: Any, cluster: Cluster, arguments: str, monkeypatch: pytest.MonkeyPatch
+    ctl: Any, verify: Verify, start: Any, cluster: Cluster, arguments: str
 ) -> None:
     server = start("shoal", *arguments.split())
     send(server.port, "FT.CREATE i SCHEMA t TEXT; FT.ALIASADD a i; FT.DICTADD d a")
-    assert "refused FT._NAMES" in verify(server.address, status=1)
-    monkeypatch.setattr("ctl.execute.definitions.LISTS_ALIASES", ("shoal", (99,)))  # as an early release
     text = f"search aliases and dictionaries, which {server.address} does not list"
     said = ctl("import", server.address, "--addr", cluster.nodes[0].address, "--cutover", "--yes")
     assert text in " ".join(said.split())
