@@ -46,12 +46,19 @@ def _not_streamed(server: str, source: Side) -> set[bytes]:
     return {b"VADD"} if server == "redis" else set()
 
 
+def _flushes(source: Side) -> list[str | None]:
+    """Changes with each flush or swap."""
+    stats = [node.info("commandstats") for node in source.nodes]
+    return [each.get(f"cmdstat_{name.decode().lower()}") for each in stats for name in _ENDING_A_SYNC]
+
+
 def run_seed(seed: int, server: str, source: Side, target: Side) -> None:
     rng = random.Random(seed)
     source.clear()
     target.clear()
     with Writers(seed, source, server) as writers:
         writers.write(STEPS_PER_SEED // 8)
+        flushes = _flushes(source)
         with Import(source.address, target, "--live", "--replace") as first:
             first.catch_up(source)
             for _ in range(STEPS_PER_SEED // 2 // STEPS_PER_TURN):
@@ -65,7 +72,8 @@ def run_seed(seed: int, server: str, source: Side, target: Side) -> None:
             else:
                 writers.write(rng.randrange(200))
         writers.write(STEPS_PER_SEED // 8)
-        with Import(source.address, target, "--cutover", "--replace") as last:
+        on_purpose = ("--leftovers", "remove") if _flushes(source) != flushes else ()
+        with Import(source.address, target, "--cutover", "--replace", *on_purpose) as last:
             for _ in range(CUTOVER_TURNS):
                 writers.write(4, _ENDING_A_SYNC | _not_streamed(server, source))
                 if last.is_running:
