@@ -21,8 +21,15 @@ DEBUG = ("--enable-debug-command", "yes")
 SHOWN = ("--hide-user-data-from-log", "no")
 END = "=== CRASH REPORT ENDS ==="
 ENDLESS = "redis.log(redis.LOG_WARNING, 'looping') while true do end"
-RECURSIVE = "local function again() string.gsub(('x'):rep(8000) .. 'a', 'a', again) end again()"
-"""Each level fills a buffer of 8 KB on the C stack. An untouched one could span the guard page."""
+RECURSIVE = (
+    "local filler = ('x'):rep(8000) "
+    "local function again(letter) return letter == 'a' and filler or string.gsub('ab', '.', again) end "
+    "again()"
+)
+"""Each level fills a buffer of 8 KB on the C stack, since an untouched one could span the guard page.
+
+It takes few steps: a long script calls into Python, and 3.14 aborts near the end of the stack.
+"""
 
 MODULE = '''
 import ctypes, os, resource, sys, threading, trio
