@@ -179,3 +179,15 @@ def test_documents_are_deleted_in_batches_between_other_requests(ready_node):
     assert ask("FT.SEARCH j * NOCONTENT") == [1, "q:1"]
     ask("DEBUG LOADAOF")
     assert (ask("FT._LIST"), ask("KEYS *")) == (["j"], ["q:1"])
+
+
+@pytest.mark.parametrize("rebuild", [["DEBUG RELOAD"], ["FT.DROPINDEX i", "FT.CREATE i SCHEMA n NUMERIC"]])
+def test_info_counts_the_documents_of_a_small_database_at_once(ready_node, rebuild):
+    ask = connect(ready_node("--enable-debug-command", "yes"))
+    ask("FT.CREATE i SCHEMA n NUMERIC")
+    for number in range(30):
+        ask(f"HSET {number} n {number}")
+    for line in ("MULTI", *rebuild, "FT.INFO i"):  # no background work in between
+        ask(line)
+    info = pairs(ask("EXEC")[-1])
+    assert (info["num_docs"], info["indexing"]) == (30, 0)

@@ -131,11 +131,14 @@ class Index:
             yield
         return self._view(scope)
 
-    def count(self, _options: object, scope: KeyScope) -> Steps[int]:
-        """The documents in scope. It waits for the scan of slots that have moved, but not for a full one."""
-        while self._lacks_keys and not self._lacks_all:
+    def finish_short_scan(self) -> Steps[None]:
+        """Waits for the scan of slots that have moved, or of a database whose keys make one batch."""
+        while self._lacks_keys and (not self._lacks_all or self._database.count <= _STEP_KEYS):
             self._scan_some()
             yield
+
+    def count(self, scope: KeyScope) -> Steps[int]:
+        """The documents in scope that have been indexed."""
         view = self._view(scope)
         return (yield from count_in_scope(view, Everything(view)))
 

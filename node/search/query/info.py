@@ -40,7 +40,7 @@ Failure = tuple[int, bytes, bytes]
 
 
 class InfoQuery:
-    """A `node.fanout.query.Query`. It does not wait for the first scan, whose progress it reports."""
+    """A `node.fanout.query.Query`. It reports the progress of a long scan, and waits for a short one."""
 
     timeout_ms = 0
 
@@ -49,8 +49,7 @@ class InfoQuery:
             raise CommandError(b"Unknown index name: index '%b' not found" % shown(argv[1]))
         self._index = search.find(client, b"FT.INFO", argv[1])
         self._cursors = search.cursors
-        self._options = QueryOptions(search.config)
-        self.allows_partial = self._options.allows_partial
+        self.allows_partial = QueryOptions(search.config).allows_partial
         args = Arguments(argv, 2)
         while args:
             keyword = args.keyword()
@@ -61,11 +60,12 @@ class InfoQuery:
 
     def part(self, _client: Client, scope: KeyScope) -> Steps[Any]:
         index = self._index
+        yield from index.finish_short_scan()
         own = {f"dialect_{dialect}": 1 for dialect in index.dialects}
         own |= {f"memory of {name!r}": vectors.memory_bytes() for name, vectors in index.vectors.items()}
         own["cursors"], own["all_cursors"] = self._cursors.counts(index.schema)
         if scope.slots is not None:  # it may have keys that are not its own
-            own["documents"] = yield from index.count(self._options, scope)
+            own["documents"] = yield from index.count(scope)
         figures = index.statistics() | own
         return figures, index.uses, [(name, *failure) for name, failure in index.failures.items()]
 

@@ -96,7 +96,7 @@ class SpellCheckQuery(_TermsQuery):
 
     def part(self, _client: Client, scope: KeyScope) -> Steps[Any]:
         yield from self._index.scanned()
-        documents = yield from self._index.count(self._options, scope)
+        documents = yield from self._index.count(scope)
         similar = []
         for word in self._words:
             # Only the first selection reports its keys.
