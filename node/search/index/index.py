@@ -242,6 +242,7 @@ class Index:
         self._unscanned |= SlotSet.all() if slots is None else SlotSet(slots)
         self._lacks_keys = bool(self._unscanned) or self._lacks_keys
         self._lacks_all |= slots is None
+        self.indexer.failed_keys = set() if self._lacks_keys else None
 
     @property
     def is_scanning(self) -> bool:
@@ -326,6 +327,7 @@ class Index:
                     yield from self._update(keys)
             self._slots_left = 0
         self._lacks_keys = self._lacks_all = False
+        self.indexer.failed_keys = None
         self._added.clear()
         for vectors in list(self.vectors.values()):
             while not self._unscanned and vectors.drop_unclaimed():

@@ -18,6 +18,7 @@ class Indexer:
     prefixes: tuple[bytes, ...]
     columns: list[Column]
     indexing_ns: int
+    failed_keys: set[bytes] | None
     failures: dict[bytes, tuple[int, bytes, bytes]]
     field_expiries: FieldExpiries
     def __init__(

@@ -162,11 +162,14 @@ cdef class Indexer:
     `rules` decide about a key as a whole (`rules.IndexRules`). `missing` has the names of fields as its terms.
 
     `field_expiries` has the keys that must be indexed again when one of their fields expires.
+
+    During a scan, `failed_keys` has the keys whose failure a write has already counted. Otherwise it is None.
     """
 
     cdef readonly tuple prefixes
     cdef readonly list columns
     cdef readonly dict failures
+    cdef public set failed_keys
     cdef readonly int64_t indexing_ns
     cdef readonly object field_expiries
     cdef Documents _documents
@@ -197,8 +200,10 @@ cdef class Indexer:
         cdef bytes key
         while keys and now_ns() < end_ns:
             key = keys.pop()
-            if key.startswith(self.prefixes):
+            if key.startswith(self.prefixes) and not (self.failed_keys and key in self.failed_keys):
                 self.update(key)
+            if self.failed_keys:
+                self.failed_keys.discard(key)
 
     cpdef update(self, bytes key):
         cdef Documents documents = self._documents
@@ -249,6 +254,8 @@ cdef class Indexer:
         except CommandError as invalid:
             name = b"" if column is None else column.name
             self.failures[name] = self.failures.pop(name, (0,))[0] + 1, invalid.text, key
+            if self.failed_keys is not None:
+                self.failed_keys.add(key)
             return False
         return True
 
