@@ -214,6 +214,8 @@ class NodeRunner:
             await services.cluster.started.wait()
         services.replication.primary.update_state()
         services.loading.ready()
+        if services.script_info is not None:
+            nursery.start_soon(services.script_info.run)
         nursery.start_soon(services.cron.run)
         if services.proxy is not None:
             nursery.start_soon(services.proxy.run, services.server.accept_on_proxy_ports)

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import random
 import secrets
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import cache, partial
 from typing import TYPE_CHECKING
 
@@ -101,6 +101,7 @@ if TYPE_CHECKING:
 
     from node.cluster.host import DataHost
     from node.cluster.service import Cluster
+    from node.proxy.script_info import ScriptInfo
     from node.proxy.service import Proxy
     from node.proxy.sessions.base import ServerDeps
     from node.proxy.shared_state import SharedState
@@ -562,8 +563,14 @@ class Services:
             as_sentinel=self.as_sentinel,
         )
         load_packages("node.modules.api")  # for a later MODULE LOAD
+        server_deps = cache(self._make_server_deps)
+        self.script_info = None if self.cluster is None else self._make_script_info(server_deps)
         self.modules = Modules(
-            self.context, acl=self.acl, units=lambda: self.dispatcher, is_exporting=self._is_exporting
+            self.context,
+            acl=self.acl,
+            units=lambda: self.dispatcher,
+            is_exporting=self._is_exporting,
+            cluster_info=self.script_info,
         )
         self.sentinels = self._make_sentinels(lines.get("sentinel", ())) if self.as_sentinel else None
         services = self._for_handlers()
@@ -582,7 +589,7 @@ class Services:
         has_proxy = config[directives.CLUSTER_PROXY_PORT] or config[directives.CLUSTER_PROXY_TLS_PORT]
         self.proxy = self._make_proxy(self.cluster) if has_proxy and self.cluster is not None else None
         if self.proxy is not None:
-            self.server.add_proxy_ports(partial(self.proxy.adopt, self._make_server_deps()))
+            self.server.add_proxy_ports(partial(self.proxy.adopt, server_deps()))
             self.proxy.on_clients_closed.append(self.server.end_proxy_handshakes)
             self.lifecycle.proxy = self.proxy
 
@@ -597,6 +604,15 @@ class Services:
             cluster=cluster,
             table=self.table,
         )
+
+    def _make_script_info(self, server: Callable[[], ServerDeps]) -> ScriptInfo:
+        from node.proxy.script_info import ScriptInfo
+
+        info = ScriptInfo(
+            self.context, scripting=self.scripting, acl=self.acl, server=server, proxy=self._started_proxy
+        )
+        self.cron.every_second.append(info.every_second)
+        return info
 
     def _make_shared_state(self, cluster: Cluster) -> SharedState:
         from node.proxy.shared_state import SharedState

@@ -66,6 +66,7 @@ def _connect_scripts(services: Services) -> None:
         is_signalled=lambda: lifecycle.is_signalled,
         forbidden=services.acl.refusal_of_script,
         sweeps_undecided=migrations.recorded.sweeps_undecided if migrations else lambda *_: False,
+        cluster_info=services.script_info,
     )
     services.scripting.runs.connect(services.dispatcher, deps)
 

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import re
-
 from node.client.blocks import Block
 from node.client.client import Client
 from node.config.config import Config
 from node.config.table import MAXMEMORY_PROTECTED_DATABASES
-from node.dispatch.checks import SlotMark
+from node.dispatch.own_keyspace import with_current_keys
 from node.memory.keysizes import KeySizes
 from node.observe.info import GATHERED, Info, without_eviction
 from node.registry.spec import LOADING, STALE, Route, Trait, command
@@ -25,7 +23,7 @@ def info(info: Info, key_sizes: KeySizes, config: Config, client: Client, argv: 
     """Returns the server's state and statistics, in sections."""
     wanted = argv[1:]
     if len(argv) > 3 and argv[-2] == GATHERED and client.in_unit:
-        return client.reply.verbatim(_with_current_keys(info, client, argv[-1]))
+        return client.reply.verbatim(with_current_keys(info, client, argv[-1]))
     if wanted and b"keysizes" in map(bytes.lower, wanted):
         return key_sizes.answer(client, lambda: _reply(info, config, client, wanted))
     return _reply(info, config, client, wanted)
@@ -35,18 +33,3 @@ def _reply(info: Info, config: Config, client: Client, wanted: list[bytes]) -> b
     if client.db.index not in config[MAXMEMORY_PROTECTED_DATABASES] or client.origin_id:
         return info.reply(wanted, client.reply)
     return client.reply.verbatim(without_eviction(info.reply(wanted, RESP2).partition(b"\n")[2][:-2]))
-
-
-def _with_current_keys(info: Info, client: Client, report: bytes) -> bytes:
-    """Updates the line of the client's database if that is all here: its transaction may have written."""
-    if client.db.only_slot < 0 or client.served[client.db.only_slot] != SlotMark.SERVED:
-        return report
-    name = f"db{client.db.index}"
-    own = [f"{name}:{value}\r\n".encode() for each, value in info.fields("keyspace") if each == name]
-
-    def updated(section: re.Match[bytes]) -> bytes:
-        others = [line for line in section[0].splitlines(True) if not line.startswith(f"{name}:".encode())]
-        lines = sorted(others + own, key=lambda line: (line.index(b":"), line))
-        return b"".join(lines)
-
-    return re.sub(rb"(?<=# Keyspace\r\n)(db\d+:\S*\r\n)*", updated, report, count=1)

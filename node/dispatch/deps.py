@@ -45,6 +45,13 @@ class RemoteSubscribers(Protocol):
     def count(self, client: Client, channel: bytes) -> int: ...
 
 
+class ClusterInfo(Protocol):
+    """Likewise, of `node.proxy.script_info.ScriptInfo`."""
+
+    def refresh(self, client: Client, wanted: Sequence[bytes]) -> Block | None: ...
+    def reply(self, client: Client, wanted: Sequence[bytes], own_reply: bytes) -> bytes: ...
+
+
 class MemoryLimit(Protocol):
     """Likewise, of `node.memory.eviction.Eviction`."""
 
@@ -62,7 +69,7 @@ class CheckDeps(NamedTuple):
     script_flags: Callable[[Any], int]  # those of a `Call` that runs a script
     script_reach: Callable[[Any], ScriptReach]  # likewise
     script_exchange: Callable[[Any], ScriptSource | None]  # None if it need not see the `Call`
-    await_counts: Callable[[Any], Block | None]  # of subscribers, for a `Call` that the exchange has seen
+    await_counts: Callable[[Any], Block | None]  # of other nodes, for a `Call` that the exchange has seen
     busy_text: Callable[[], bytes]
     route: Route | None  # None outside a cluster
     moved: list[bytes | None]  # cached replies of `route`, by `checks.moved_index`; it may be shorter

@@ -46,6 +46,7 @@ class ModuleFile(NamedTuple):
     specs: Sequence[CommandSpec]
     settings: dict[str, str]
     python: ModuleType
+    text: bytes
 
     def hook(self, name: str) -> Callable[..., object] | None:
         """Returns the module's `on_load` or `on_unload`, if it has one. Raises ModuleError."""
@@ -79,7 +80,7 @@ def read(path: Path) -> ModuleFile:
     try:
         with others_code("it raised"):
             exec(compile(text, str(path), "exec"), python.__dict__)
-        return _source(python, path, DECLARED[before:])
+        return _source(python, path, text, DECLARED[before:])
     except BaseException:
         del sys.modules[python.__name__]
         raise
@@ -119,7 +120,7 @@ def described(failed: BaseException) -> str:
     return text if line is None else f"{text} (line {line})"
 
 
-def _source(python: ModuleType, path: Path, specs: Sequence[CommandSpec]) -> ModuleFile:
+def _source(python: ModuleType, path: Path, text: bytes, specs: Sequence[CommandSpec]) -> ModuleFile:
     name = getattr(python, "NAME", path.stem)
     version = getattr(python, "VERSION", 1)
     settings = getattr(python, "SETTINGS", {})
@@ -131,7 +132,7 @@ def _source(python: ModuleType, path: Path, specs: Sequence[CommandSpec]) -> Mod
         raise ModuleError("SETTINGS must be a dict of str to str")
     if not specs:
         raise ModuleError("it declares no command")
-    return ModuleFile(name, version, specs, dict(settings), python)
+    return ModuleFile(name, version, specs, dict(settings), python, text)
 
 
 # Validating declarations

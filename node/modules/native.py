@@ -15,6 +15,7 @@ import hiredis
 from node.base.errors import CommandError
 from node.client.client import Client
 from node.dispatch.checks import SlotMark
+from node.dispatch.deps import ClusterInfo
 from node.dispatch.dispatcher import Dispatcher
 from node.engine.core.crc16 import key_slot
 from node.modules.access import ModuleCall
@@ -25,7 +26,7 @@ from node.registry.command import Command
 from node.registry.registry import CommandTable
 from node.registry.spec import CommandSpec, Flag
 from node.resp.encode import RESP2, error
-from node.scripting.confinement import needs_other_nodes, whole_info
+from node.scripting.confinement import needs_other_nodes
 
 _ONE_SHARD = b"ERR '%b' runs on one shard, so it cannot call '%b' on a proxy port"
 _UNKNOWN_COUNT = error(UNKNOWN_COUNT)
@@ -34,7 +35,14 @@ _UNKNOWN_COUNT = error(UNKNOWN_COUNT)
 class Commands:
     """The commands that one handler may call; `needs=Commands` passes it as the handler's first argument."""
 
-    def __init__(self, table: CommandTable, units: Callable[[], Dispatcher], spec: CommandSpec) -> None:
+    def __init__(
+        self,
+        table: CommandTable,
+        units: Callable[[], Dispatcher],
+        spec: CommandSpec,
+        cluster_info: ClusterInfo | None = None,
+    ) -> None:
+        self._cluster_info = cluster_info
         self._table = table
         self._units = units
         self._title = spec.name.decode()
@@ -72,7 +80,9 @@ class Commands:
         reply = self._run(call, command, argv)
         if command.name == b"PUBLISH" and reply.startswith(b":"):
             return _UNKNOWN_COUNT
-        return whole_info(reply, b"") if command.name == b"INFO" else reply
+        if command.name == b"INFO" and self._cluster_info is not None:
+            return self._cluster_info.reply(call.client, argv[1:], reply)
+        return reply
 
     def _run(self, call: ModuleCall, command: Command, argv: list[bytes]) -> bytes:
         client = call.client

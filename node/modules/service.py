@@ -28,6 +28,7 @@ from node.base.quoting import quote
 from node.client.blocks import Block
 from node.client.client import Client
 from node.context import NodeContext
+from node.dispatch.deps import ClusterInfo
 from node.dispatch.dispatcher import Dispatcher
 from node.modules.access import ModuleCall
 from node.modules.confinement import ConfinedCall
@@ -42,6 +43,7 @@ from node.registry.registry import CommandTable, Runner
 from node.registry.spec import CommandSpec, Flag
 from node.resp.encode import Encoder, array, bulk, bulks, error
 from node.resp.encode import integer as number
+from node.scripting.confinement import info_sections
 
 _API = 1
 _PLAIN = re.compile(rb"[A-Za-z0-9_./:=,+-]+")
@@ -86,6 +88,7 @@ class Modules:
         acl: Acl,
         units: Callable[[], Dispatcher],
         is_exporting: Callable[[int], bool],
+        cluster_info: ClusterInfo | None,
     ) -> None:
         self._config = context.config
         self._log = context.log
@@ -96,6 +99,7 @@ class Modules:
         self._acl = acl
         self._units = units
         self._is_exporting = is_exporting
+        self._cluster_info = cluster_info
         context.config.contribute("loadmodule", self._config_lines)
 
     def bind(self, table: CommandTable, services: Mapping[type, object]) -> None:
@@ -149,20 +153,21 @@ class Modules:
         given: list[object] = []
         for need in spec.needs:
             if need is Commands:
-                given.append(Commands(self._table, self._units, spec))
+                given.append(Commands(self._table, self._units, spec, self._cluster_info))
             elif need in self._services:
                 given.append(self._services[need])
             else:
                 raise ModuleError(f"{spec.name.decode()} needs {need.__name__}, which is not available")
-        return Command(spec, self._guarded(source.name, spec, given))
+        return Command(spec, self._guarded(source, spec, given))
 
-    def _guarded(self, module: str, spec: CommandSpec, given: list[object]) -> Runner:
+    def _guarded(self, source: ModuleFile, spec: CommandSpec, given: list[object]) -> Runner:
         """Wraps the handler so that its failures become error replies."""
         handler: Callable[..., Any] = spec.handler  # type: ignore[assignment]
         may_wait = spec.waits or bool(spec.flags & Flag.BLOCKING)
         calls = any(isinstance(each, Commands) for each in given)
         name, may_be_confined = spec.name.decode(), spec.lacks_route or spec.derived.has_keys
         declared = Command(spec, None)  # the one that runs this handler would form a cycle with it
+        module, sections = source.name, info_sections(source.text, b"INFO")
 
         def failed(why: str) -> bytes:
             self._log.warning(f"Module '{module}' failed in {name}: {why}")
@@ -198,6 +203,8 @@ class Modules:
             guard = SlotGuard(call, declared, argv, self._is_exporting)
             if not calls:
                 return run_handler(call, argv, guard)
+            if may_be_confined and (block := self._await_info(call, argv, sections)) is not None:
+                return block
             with self._units().unit(call):
                 try:
                     reply = run_handler(call, argv, guard)
@@ -210,6 +217,14 @@ class Modules:
                 return reply
 
         return run
+
+    def _await_info(self, client: Client, argv: list[bytes], sections: tuple[bytes, ...]) -> Block | None:
+        """A Block if a command that may call INFO must wait for the other nodes' figures."""
+        if self._cluster_info is None or client.in_unit or (client.proxy is None and not client.origin_id):
+            return None
+        if any(len(arg) == len(b"INFO") and arg.upper() == b"INFO" for arg in argv):
+            sections = (b"all", *sections)
+        return self._cluster_info.refresh(client, sections) if sections else None
 
     def _register(self, module: LoadedModule) -> None:
         assert self._table is not None, "bind comes first"

@@ -11,10 +11,9 @@ cdef class Evaluation:
     cdef readonly object scripts
     cdef public object loaded, exchange, subscribers
     cdef public set debugged, resumed, counts_at_exec
-    cdef readonly dict counted
-    cdef bytes _publish_name
+    cdef readonly dict counted, reports
     cdef public int64_t one_at_a_time_ns
-    cdef dict _by_text, _by_name
+    cdef dict _by_text, _by_name, _names
 
     cdef int eval(self, Call call, bint by_name, bint read_only) except -1
     cdef int fcall(self, Call call, bint read_only) except -1
@@ -22,4 +21,6 @@ cdef class Evaluation:
     cdef _source_of(self, Call call)
     cdef bint _names_publish(self, Call call, source) except -1
     cdef bint _needs_counts(self, Call call, source) except -1
-    cpdef bytes publish_name(self)
+    cdef tuple _named_sections(self, Call call, source)
+    cdef bint _needs_info(self, Call call, source) except -1
+    cpdef bytes name_of(self, bytes command)

@@ -16,6 +16,7 @@ from node.scripting.runs cimport ALLOW_OOM, ALLOW_STALE, NO_WRITES, Run
 from contextlib import suppress
 
 from node.base.errors import CommandError
+from node.scripting.confinement import info_sections
 from node.scripting.script_flags import shebang
 from node.scripting.scripts import Script, ScriptSource
 
@@ -33,14 +34,15 @@ cdef class Evaluation:
     `exchange` is None outside a cluster. `resumed` has the clients whose next request has already waited for it.
 
     `subscribers` is `node.cluster.subscriber_counts`. `counted` has the clients that have waited for it, each with the number
-    of that request and the time. `counts_at_exec` has those whose transaction must wait for it.
+    of that request and the time. `counts_at_exec` has those whose transaction must wait for it. `reports` has those that
+    have waited for `node.proxy.script_info`.
 
     For `one_at_a_time_ns`, worker threads have run scripts that may touch any key.
     """
 
     def __init__(self, ScriptCalls runs not None, scripts):
         self.runs, self.scripts, self._by_text, self._by_name = runs, scripts, scripts.by_text, scripts.by_name
-        self.resumed, self.counts_at_exec, self.counted = set(), set(), {}
+        self.resumed, self.counts_at_exec, self.counted, self.reports, self._names = set(), set(), {}, {}, {}
 
     cdef int eval(self, Call call, bint by_name, bint read_only) except -1:
         cdef int key_count = _key_count(call, b"ERR value is not an integer or out of range")
@@ -120,30 +122,38 @@ cdef class Evaluation:
 
     def exchange_for(self, Call call not None):
         """The exchange; None for the usual request, which runs a known function or a script that all nodes have, and needs
-        no subscriber counts.
+        no figures of other nodes.
         """
         client = call.client
         if self.counted and client in self.counted and self.counted[client][0] != client.total_commands:
             del self.counted[client]
-        if self.counts_at_exec and (client.transaction == NULL or not client.transaction.has_script):
+        if (self.counts_at_exec or self.reports) and (client.transaction == NULL or not client.transaction.has_script):
             self.counts_at_exec.discard(client)
+            if client in self.reports and self.reports[client].request != client.total_commands:
+                del self.reports[client]
         if call.command.identity != SCRIPTING:
             return self.exchange if client in self.counts_at_exec else None
         if self.resumed or not call.command.runs_script or (source := self._source_of(call)) is None:
             return self.exchange
-        return self.exchange if (type(source) is Script and not source.is_shared) or self._needs_counts(call, source) else None
+        if type(source) is Script and not source.is_shared:
+            return self.exchange
+        return self.exchange if self._needs_counts(call, source) or self._needs_info(call, source) else None
 
     def await_counts(self, Call call not None):
-        """A Block if the request must wait for the other nodes' subscriber counts. For a queued script, its EXEC will."""
+        """A Block if the request must wait for the other nodes' INFO or subscriber counts. EXEC awaits a queued script's counts."""
         if not call.command.runs_script:
             return None if call.command.identity == SCRIPTING else self.subscribers.refresh(call.client)
         source = self._source_of(call)
         if source is None and call.command.name in (b"EVAL", b"EVAL_RO"):
             text = call.argv[1][:call.sizes[1]]
-            if self._names_publish(call, ScriptSource(text)):
+            unknown = ScriptSource(text)
+            if self._names_publish(call, unknown) or self._named_sections(call, unknown):
                 with suppress(CommandError):  # the handler reports it
                     source = self.compile(text, False)
                     self.exchange.share(source)
+        if source is not None and self._needs_info(call, source):
+            if (block := self.runs.deps.cluster_info.refresh(call.client, self._named_sections(call, source))) is not None:
+                return block
         if source is None or not self._needs_counts(call, source):
             return None
         if call.client.transaction == NULL:
@@ -166,7 +176,7 @@ cdef class Evaluation:
 
     cdef bint _names_publish(self, Call call, source) except -1:
         """Whether the name is a string in the text, or an argument."""
-        cdef bytes name = self.publish_name()
+        cdef bytes name = self.name_of(b"PUBLISH")
         cdef int arg
         if source.names_publish is None:
             text = source.text.lower()
@@ -176,11 +186,25 @@ cdef class Evaluation:
                 return True
         return source.names_publish
 
-    cpdef bytes publish_name(self):
-        """Returns the name of PUBLISH after rename-command, in lower case."""
-        if self._publish_name is None:
-            self._publish_name = (self.runs.deps.table.current_name(b"PUBLISH") or b"PUBLISH").lower()
-        return self._publish_name
+    cdef bint _needs_info(self, Call call, source) except -1:
+        return source.may_call_info is not False and self._named_sections(call, source) and self.may_call_info(source)
+
+    cdef tuple _named_sections(self, Call call, source):
+        """The arguments that INFO may get, if its name is a string in the text or an argument."""
+        cdef bytes name = self.name_of(b"INFO")
+        cdef int arg
+        if source.info_sections is None:
+            source.info_sections = info_sections(source.text, name)
+        for arg in range(3, call.argc):
+            if call.arg_is(arg, name):
+                return (b"all", *source.info_sections)
+        return source.info_sections
+
+    cpdef bytes name_of(self, bytes command):
+        """Returns a command's name after rename-command, in lower case."""
+        if (name := self._names.get(command)) is None:
+            name = self._names[command] = (self.runs.deps.table.current_name(command) or command).lower()
+        return name
 
     def reach_of(self, Call call not None):
         """Which keys a request that runs a script may touch."""

@@ -4,14 +4,13 @@ Worker threads run such scripts side by side. Any other script may need a slot t
 one of those runs at a time (node.workers.slot_locks). The answer errs on that side: every `redis.call` must
 name its command literally, and every key must be `KEYS[…]` or a local variable that is never anything else.
 
-It also finds out whether and how a script may use the result of a command, and errs on the side of any use.
+It also finds out whether a script may use the result of a command, and errs on the side of any use.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator
-from functools import lru_cache
+from collections.abc import Callable
 
 from node.registry.command import Command
 from node.registry.spec import Flag, Trait
@@ -23,9 +22,6 @@ _TOKEN = rb"""(?xs) \s+ | --\[(?P<a>=*)\[.*?\](?P=a)\] | --[^\n\r]* | \A\#![^\n]
 _TEXT_BYTES_MAX = 65536
 _APIS = (b"redis", b"server")
 _CALLS = (b"call", b"pcall")
-_MATCHERS = (b"match", b"gmatch", b"find")
-_EACH_LINE = rb"\(?\[\^(\\r\\n|\\n\\r|\\n)\]\+\)?"
-_FIELD_OF_LINE = rb"\^?(\w+:)(?![*?-])"
 _REFLECTION = frozenset((b"_G", b"getfenv", b"setfenv", b"loadstring", b"load", b"debug"))
 _SHARED_JSON = frozenset(
     (b"encode", b"decode", b"null", b"new")
@@ -53,18 +49,12 @@ def may_use_result(text: bytes, command: bytes) -> bool:
     False if each call is a statement or names another command. `text` has compiled, and `command` is in lower
     case.
     """
-    return any(True for _ in _Tokens(text).used_calls(command))
+    return _Tokens(text).may_use_result(command)
 
 
-@lru_cache(16)
-def patterns_for_result(text: bytes, command: bytes) -> frozenset[bytes | None]:
-    """The patterns that a script matches a command's reply against, with None if it may do anything else.
-
-    A pattern is the source of a literal for `match`, `gmatch` or `find`, between its quotes. The reply may
-    pass through one local variable, and a loop over its lines. A pattern for one line is cut down to the
-    `name:` that it must begin with. `text` has compiled, and `command` is in lower case.
-    """
-    return frozenset(_Tokens(text).patterns_for_result(command))
+def may_call(text: bytes, command: bytes) -> bool:
+    """Like `may_use_result`, but a statement counts too."""
+    return _Tokens(text).may_use_result(command, or_ignore=True)
 
 
 def _is_name(token: bytes) -> bool:
@@ -206,12 +196,11 @@ class _Tokens:
             return self.tokens[argument.start] in self._key_names
         return self._after_key(argument.start) == argument.stop
 
-    def used_calls(self, command: bytes) -> Iterator[range | None]:
-        """The calls that may be of `command`, except statements; None for one that cannot be followed."""
+    def may_use_result(self, command: bytes, *, or_ignore: bool = False) -> bool:
         tokens, aliases = self.tokens, set()
         for at in filter(self._is_variable, range(1, len(tokens) - 1)):
             if tokens[at] in _REFLECTION or (tokens[at] in _APIS and tokens[at + 1] != b"."):
-                yield None
+                return True
             if tokens[at] in _APIS and tokens[at + 2] in _CALLS:
                 end = at + 3
             elif tokens[at] in aliases and tokens[at - 1] != b"local":
@@ -220,92 +209,12 @@ class _Tokens:
                 continue
             if tokens[at - 1] == b"=" and tokens[at - 3] == b"local" and self._ends_statement(end):
                 aliases.add(tokens[at - 2])
-            elif tokens[end] != b"(":
-                yield None
-            elif not (self._names_other(end + 1, command) or self._is_statement(at, self._after[end])):
-                yield range(at, self._after[end])
-
-    def patterns_for_result(self, command: bytes) -> Iterator[bytes | None]:
-        tokens = self.tokens
-        for call in self.used_calls(command):
-            if call is None:
-                yield None
-            elif (name := self._local_for(self._with_call(b"tostring", call))) is None:
-                yield from self._patterns_for(call)
-            else:
-                for at in self._places_of(name):
-                    if tokens[at - 1] != b"local" and not self._is_only_tested(at):
-                        yield from self._patterns_for(range(at, at + 1))
-
-    def _patterns_for(self, value: range) -> Iterator[bytes | None]:
-        pattern, line = self._pattern_for(value), self._loop_variable(value)
-        if line is None or not re.fullmatch(_EACH_LINE, pattern or b""):
-            yield pattern
-            return
-        for at in self._places_of(line):
-            if self.tokens[at - 1] != b"for":
-                field = re.match(_FIELD_OF_LINE, self._pattern_for(range(at, at + 1)) or b"")
-                yield field[1] if field else None
-
-    def _loop_variable(self, value: range) -> bytes | None:
-        """The name in `for name in value:gmatch(…) do` or `for name in string.gmatch(value, …) do`."""
-        tokens, start, bracket = self.tokens, value.start, value.stop + 2
-        if tokens[value.stop] == b",":
-            start, bracket = value.start - 4, value.start - 1
-        head = tokens[max(start - 3, 0) : start]
-        if head[::2] != [b"for", b"in"] or tokens[bracket - 1 : bracket + 1] != [b"gmatch", b"("]:
-            return None
-        return head[1] if tokens[self._after[bracket]] == b"do" else None
-
-    def _places_of(self, name: bytes) -> list[int]:
-        return [at for at, token in enumerate(self.tokens) if token == name and self._is_variable(at)]
-
-    def _local_for(self, value: range) -> bytes | None:
-        """The name in `local name = value`."""
-        before = self.tokens[max(value.start - 3, 0) : value.start]
-        return before[1] if before[::2] == [b"local", b"="] and self._ends_statement(value.stop) else None
-
-    def _with_call(self, function: bytes, value: range) -> range:
-        """The tokens of `function(value)` if that surrounds the value, else the value's own."""
-        is_enclosed = (self.tokens[value.start - 1], self.tokens[value.stop]) == (b"(", b")")
-        is_call = is_enclosed and self._is_built_in(value.start - 2, function)
-        return range(value.start - 2, value.stop + 1) if is_call else value
-
-    def _is_only_tested(self, at: int) -> bool:
-        """Whether only a variable's truth or type matters, or the error of `pcall` in it."""
-        before, after = self.tokens[at - 1], self.tokens[at + 1 : at + 3]
-        if (
-            after in ([b"==", b"nil"], [b"~=", b"nil"])
-            or len(self._with_call(b"type", range(at, at + 1))) > 1
-        ):
-            return True
-        if after[0] in (b"and", b"then"):
-            return before in (b"if", b"not", b"and", b"or", b"return", b"=")
-        return after == [b".", b"err"] or (before, after[0]) == (b"not", b"or")
-
-    def _pattern_for(self, value: range) -> bytes | None:
-        """The literal in `value:match('…')` or `string.find(value, '…')`, given the value's tokens."""
-        value = self._with_call(b"tostring", value)
-        tokens, start, end = self.tokens, value.start, value.stop
-        if tokens[end : end + 4] == [b".", b"verbatim_string", b".", b"string"]:
-            end += 4
-        if tokens[end] == b":":
-            function, at = tokens[end + 1], end + 2 + (tokens[end + 2] == b"(")
-        elif tokens[end] == b"," and tokens[start - 1] == b"(" and self._is_of_string_library(start - 2):
-            function, at = tokens[start - 2], end + 1
-        else:
-            return None
-        is_last = tokens[at + 1 : at + 2] == [b")"] or tokens[at + 1 : at + 6] == b", 1 , true )".split()
-        is_last |= tokens[at - 1] == function  # a call without parentheses
-        is_literal = tokens[at][:1] in (b"'", b'"')
-        return tokens[at][1:-1] if function in _MATCHERS and is_literal and is_last else None
-
-    def _is_of_string_library(self, at: int) -> bool:
-        return self.tokens[at - 1] == b"." and self._is_built_in(at - 2, b"string")
-
-    def _is_built_in(self, at: int, name: bytes) -> bool:
-        places = self._places_of(name)
-        return at in places and self._written.isdisjoint(places)
+            elif tokens[end] != b"(" or not (
+                self._names_other(end + 1, command)
+                or (not or_ignore and self._is_statement(at, self._after[end]))
+            ):
+                return True
+        return False
 
     def _names_other(self, at: int, command: bytes) -> bool:
         name = self.tokens[at].lower()

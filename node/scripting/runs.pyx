@@ -32,7 +32,7 @@ from node.scripting.lua.replies cimport argument_at
 from node.workers.exclusion cimport SCRIPT, begin_exclusive, end_exclusive
 
 from node.base.errors import CommandError
-from node.scripting.confinement import needs_other_nodes, whole_info
+from node.scripting.confinement import needs_other_nodes
 
 ENDED = b"ERR The script was stopped because the server is shutting down"
 """The `end` of a run whose writes must not be propagated."""
@@ -188,7 +188,7 @@ cdef class ScriptCalls(Commands):
         if remote_count:
             _add_to_reply(call, remote_count)
         elif run.source is not None and call.command.route == SESSION:
-            _confine_info(run, call)
+            _replace_info(self, call)
         borrow_command(call, None)
         self._dispatcher.observers.end_run(call)  # Lua's time is not the next command's
         return 0
@@ -317,9 +317,9 @@ cdef int _confine(Run run, Call call) except -1 nogil:
     return 0
 
 
-cdef int _confine_info(Run run, Call call) except -1 with gil:
+cdef int _replace_info(ScriptCalls runs, Call call) except -1 with gil:
     if call.command.name == b"INFO":
-        call.reply_bytes(whole_info(call.take_reply(), run.source.text))
+        call.reply_bytes(runs.deps.cluster_info.reply(call.client, call.arguments()[1:], call.take_reply()))
     return 0
 
 

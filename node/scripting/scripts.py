@@ -21,14 +21,16 @@ def sha1hex(text: bytes) -> bytes:
 
 
 class ScriptSource:
-    """The text of a script or a library. What it does with PUBLISH is None until someone asks."""
+    """The text of a script or a library. What it does with PUBLISH and INFO is None until someone asks."""
 
-    __slots__ = ("may_use_count", "names_publish", "text")
+    __slots__ = ("info_sections", "may_call_info", "may_use_count", "names_publish", "text")
 
     def __init__(self, text: bytes) -> None:
         self.text = text
         self.names_publish: bool | None = None
         self.may_use_count: bool | None = None
+        self.info_sections: tuple[bytes, ...] | None = None
+        self.may_call_info: bool | None = None
 
 
 class Script(ScriptSource):

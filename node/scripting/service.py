@@ -28,7 +28,7 @@ from node.scripting.child import ChildProcesses
 from node.scripting.debugger import Debugger
 from node.scripting.evaluation import NO_MEMORY, Evaluation
 from node.scripting.interpreter import Interpreter, ScriptMemoryError
-from node.scripting.key_analysis import keeps_to_declared_keys, may_use_result
+from node.scripting.key_analysis import keeps_to_declared_keys, may_call, may_use_result
 from node.scripting.libraries import FunctionLibraries, Library
 from node.scripting.lua.bridge import Commands
 from node.scripting.script_flags import library_header, parse_flags
@@ -107,8 +107,13 @@ class Scripting(Evaluation):
     def may_use_count(self, source: ScriptSource) -> bool:
         """Whether a script or a library may use the result of PUBLISH."""
         if source.may_use_count is None:
-            source.may_use_count = may_use_result(source.text, self.publish_name())
+            source.may_use_count = may_use_result(source.text, self.name_of(b"PUBLISH"))
         return source.may_use_count
+
+    def may_call_info(self, source: ScriptSource) -> bool:
+        if source.may_call_info is None:
+            source.may_call_info = may_call(source.text, self.name_of(b"INFO"))
+        return source.may_call_info
 
     def compile_for_worker(self, script: Script) -> Interpreter:
         """The calling worker's interpreter, with the script compiled in it. Raises CommandError."""

@@ -25,6 +25,7 @@ from node.base.state import StateFlag
 from node.client.client import Client
 from node.config.table import BUSY_REPLY_THRESHOLD
 from node.context import NodeContext
+from node.dispatch.deps import ClusterInfo
 from node.dispatch.dispatcher import Dispatcher
 from node.dispatch.propagation import PropagationLog
 from node.registry.command import Command
@@ -51,6 +52,7 @@ class ScriptDeps:
     is_signalled: Callable[[], bool]  # whether a signal has requested an orderly shutdown
     forbidden: Callable[[Client, Command, list[bytes]], bytes | None]  # the ACL error, which is logged
     sweeps_undecided: Callable[[Client, Command], bool]  # whether it would reach keys that change hands
+    cluster_info: ClusterInfo | None  # None outside a cluster
 
 
 class ScriptSupervisor(ScriptCalls):

@@ -1,8 +1,8 @@
 """INFO for the cluster as one server. `node.proxy.commands.info_fields` says how the nodes' fields combine.
 
 Libraries send INFO to check a connection. So it asks only the nodes that its sections depend on, waits little
-for them, and names the number of those that are missing instead of failing. When a whole pool connects, INFO
-without arguments is gathered BURST times and then once in INTERVAL_S. The other requests share the result.
+for them, and names the number of those that are missing instead of failing. When a whole pool connects, its
+requests without arguments share their results (`node.proxy.shared_info`).
 """
 
 from __future__ import annotations
@@ -10,12 +10,12 @@ from __future__ import annotations
 import re
 import time
 from collections import defaultdict
+from collections.abc import Collection, Sequence
 from functools import partial
-
-import trio
 
 from gossip.member import Member
 from node.client.blocks import POSTPONED, Block
+from node.client.client import Client
 from node.cluster.endpoints import audience
 from node.config import table as directives
 from node.observe.info import GATHERED, SHARE, title_of, without_eviction
@@ -25,12 +25,14 @@ from node.proxy.commands.survey import NodeReply, Survey, call, work_of
 from node.proxy.forwarding.frames import text
 from node.proxy.forwarding.reply_order import Place
 from node.proxy.peers.pool import PoolLink
+from node.proxy.sessions.base import ServerDeps
 from node.proxy.sessions.handlers import serves
 from node.proxy.sessions.session import Plan, Session, Work
 from node.proxy.shared_counters import Counts
+from node.proxy.shared_info import SharedInfo
 from node.registry.command import Command
+from node.resp.encode import RESP2
 
-BURST, INTERVAL_S = 20, 0.1
 _OF_ALL_NODES = ("clients", "threads", "stats", "cpu", "commandstats", "errorstats")
 _OF_PRIMARIES = ("memory", "persistence", "replication", "latencystats", "keyspace", "keysizes", "search")
 _EMPTY = ("cluster_info", "hotkeys")  # their commands are refused
@@ -63,50 +65,44 @@ async def _queue(session: Session, work: Work, argv: list[bytes]) -> bytes:
 
 
 async def _info(survey: Survey, argv: list[bytes]) -> bytes:
-    deps, now_s = survey.deps, trio.current_time()
-    may_share = len(argv) == 1 and not survey.client.in_transaction
-    if may_share and deps.info_due_s > now_s + BURST * INTERVAL_S and (last := deps.last_info) is not None:
-        await last.ended.wait()
-        if last.is_reusable:
-            return _reply(survey, last.text())
-    gathering = InfoCollector(survey, argv)
-    if may_share:
-        deps.last_info = gathering
-        deps.info_due_s = min(max(deps.info_due_s, now_s), now_s + BURST * INTERVAL_S) + INTERVAL_S
-    try:
-        await gathering.run()
-    finally:
-        gathering.ended.set()
-    return _reply(survey, gathering.text())
+    deps, client, names = survey.deps, survey.client, survey.deps.info.names(argv[1:])
+    collector = InfoCollector(deps, client, names)
+    gathered: SharedInfo = collector
+    if len(argv) == 1 and not client.in_transaction:
+        gathered = await deps.bare_info.share(collector, partial(collector.run, survey))
+    else:
+        await collector.run(survey)
+    return survey.encoder.verbatim(for_client(deps, client, gathered.text(names)))
 
 
-def _reply(survey: Survey, report: bytes) -> bytes:
-    is_protected = survey.client.db.index in survey.deps.config[directives.MAXMEMORY_PROTECTED_DATABASES]
-    return survey.encoder.verbatim(without_eviction(report) if is_protected else report)
+def for_client(deps: ServerDeps, client: Client, report: bytes) -> bytes:
+    is_protected = client.db.index in deps.config[directives.MAXMEMORY_PROTECTED_DATABASES]
+    return without_eviction(report) if is_protected else report
+
+
+def remote_sections(names: Collection[str]) -> frozenset[str]:
+    """Those of the sections that depend on other nodes."""
+    return frozenset(_OF_ALL_NODES + _OF_PRIMARIES).intersection(names)
 
 
 class InfoCollector:
-    """The nodes' reports for one request."""
+    """The nodes' reports for one request. Only remote sections need `run`."""
 
-    def __init__(self, survey: Survey, argv: list[bytes]) -> None:
-        self._names = names = [
-            each for each in survey.deps.info.names(argv[1:]) if not each.startswith(SHARE)
-        ]
-        self._survey = survey
-        self._command_name = argv[0]
-        self._shared = survey.deps.shared
-        self._primaries = set(survey.deps.state.slot_owners())
+    def __init__(self, deps: ServerDeps, client: Client, names: Collection[str]) -> None:
+        self._deps = deps
+        self._address = client.address
+        self._shared = deps.shared
+        self._primaries = set(deps.state.slot_owners())
         self._of_all = [name for name in names if name in _OF_ALL_NODES]
         self._of_primaries = [name for name in names if name in _OF_PRIMARIES]
         self._reports: list[tuple[NodeReply, Report]] = []
         self._missing: set[Member] = set()
-        self._text, self._counted = b"", (-1, -1)
-        self.ended = trio.Event()
+        self._texts, self._counted = dict[str, bytes](), (-1, -1)
         self.is_reusable = False
 
-    async def run(self) -> None:
+    async def run(self, survey: Survey) -> None:
         await self._shared.wait_for_any()
-        survey, ledger, me = self._survey, self._shared.ledger, self._survey.deps.state.me
+        ledger, me = self._shared.ledger, self._deps.state.me
         asked = {each for each in survey.members if self._of_all or self._is_primary_asked(each)}
         is_slow = "keysizes" in self._of_primaries  # it blocks its client, so this node needs a link too
         linked = asked if is_slow else asked - {me}
@@ -121,8 +117,6 @@ class InfoCollector:
         await survey.catch_up(answers)
         if ledger is self._shared.ledger:  # else the counters may be from before a reset
             self._shared.count(self._counters(), are_all="cpu" in self._of_all and "stats" in self._of_all)
-        if self._missing and "cluster" not in self._names:
-            self._names.append("cluster")
         self.is_reusable = survey.client.is_connected and not is_refused
 
     def _is_primary_asked(self, member: Member) -> bool:
@@ -136,7 +130,8 @@ class InfoCollector:
         return [name.encode() for name in names]
 
     async def _ask(self, member: Member, link: PoolLink) -> bytes:
-        return await call(link, [self._command_name, *self._sections(member, is_native=link.is_native)])
+        name = link.pool.requests.name(b"INFO")
+        return await call(link, [name, *self._sections(member, is_native=link.is_native)])
 
     def _counters(self) -> dict[str, Counts]:
         sources: dict[str, Counts] = defaultdict(dict)
@@ -150,12 +145,16 @@ class InfoCollector:
                 sources[answer.member.shard_id or run_id][OFFSET] = int(report["replication"][OFFSET])
         return sources
 
-    def text(self) -> bytes:
+    def text(self, names: Sequence[str]) -> bytes:
         """Returns the sections, with the latest counters that any node has reported."""
         ledger = self._shared.ledger
         if self._counted != (counted := (ledger.generation, ledger.changes)):
-            self._text, self._counted = b"\r\n".join(map(self._section, self._names)), counted
-        return self._text
+            self._texts, self._counted = {}, counted
+        names = [each for each in names if not each.startswith(SHARE)]
+        if self._missing and "cluster" not in names:
+            names.append("cluster")
+        self._texts |= {name: self._section(name) for name in names if name not in self._texts}
+        return b"\r\n".join([self._texts[name] for name in names])
 
     def _section(self, name: str) -> bytes:
         if name == "server":
@@ -176,7 +175,7 @@ class InfoCollector:
         return title_of(name) + "".join(lines).encode("latin-1")
 
     def _own_text(self, name: str) -> bytes:
-        return text(self._survey.deps.info.reply([name.encode()], self._survey.encoder))
+        return text(self._deps.info.reply([name.encode()], RESP2))
 
     def _own(self, name: str) -> Section:
         return info_fields.parse(self._own_text(name))[name]
@@ -198,7 +197,7 @@ class InfoCollector:
         return fields
 
     def _server(self) -> Section:
-        config, (started_ns, run_id) = self._survey.deps.config, self._shared.run
+        config, (started_ns, run_id) = self._deps.config, self._shared.run
         uptime_s = max(time.time_ns() - started_ns, 0) // 10**9
         ports = {
             "tcp": config[directives.CLUSTER_PROXY_PORT],
@@ -231,9 +230,10 @@ class InfoCollector:
         }
 
     def _cluster(self) -> Section:
-        missing = self._missing | {each for each in self._survey.members if each.unreachable}
-        me = self._survey.deps.state.me
-        endpoints = audience(self._survey.deps.config, self._survey.client.address)
+        members = self._deps.state.members.values()
+        missing = self._missing | {each for each in members if each.unreachable and not each.handshake}
+        me = self._deps.state.me
+        endpoints = audience(self._deps.config, self._address)
         port, tls_port = endpoints.ports(me)
         return self._own("cluster") | {
             "cluster_enabled": "0",

@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
-from typing import NamedTuple, Protocol
-
-import trio
+from typing import NamedTuple
 
 from gossip.state import ClusterState
 from node.client.registry import Clients
@@ -19,6 +16,7 @@ from node.proxy.peers.requests import InternalRequests
 from node.proxy.peers.retries import RetryingSender
 from node.proxy.sessions.lineages import Lineages
 from node.proxy.sessions.topology_watchers import TopologyWatchers
+from node.proxy.shared_info import InfoCache
 from node.proxy.shared_state import SharedState
 from node.scripting.supervision import ScriptSupervisor
 
@@ -32,15 +30,6 @@ class SessionDeps(NamedTuple):
     lineages: Lineages
 
 
-class SharedInfo(Protocol):
-    """The result of an INFO request, which other clients may reuse."""
-
-    ended: trio.Event
-    is_reusable: bool
-
-    def text(self) -> bytes: ...
-
-
 @dataclass
 class ServerDeps:
     """What the commands about the server (INFO, CONFIG, CLIENT) need of their node."""
@@ -52,8 +41,7 @@ class ServerDeps:
     shared: SharedState
     runs: ScriptSupervisor
     silent_until_s: dict[str, float] = field(default_factory=dict)  # by node ID
-    last_info: SharedInfo | None = None  # for INFO without arguments, like the next
-    info_due_s: float = -math.inf  # when the gatherings so far would end at the permitted rate
+    bare_info: InfoCache = field(default_factory=InfoCache)  # for INFO without arguments
 
 
 class BaseSession(Routing):

@@ -73,7 +73,7 @@ def check_commands_without_keys(cluster):
             assert client.ask("INDEX") == client.ask("EVAL", "return redis.call('INDEX')", 1, "a") == index
             assert client.pipeline(("MULTI",), ("GET", "a"), ("INDEX",), ("EXEC",))[-1] == [None, index]
             assert b"redis_version:" in client.ask("RUN", "INFO", "server")
-            for line in ("COUNTALL", "RUN FLUSHALL", "RUN PUBSUB NUMPAT", "RUN INFO keyspace"):
+            for line in ("COUNTALL", "RUN FLUSHALL", "RUN PUBSUB NUMPAT"):
                 assert "one shard" in client.ask(*line.split()), line
             assert "concerns a single node" in client.ask("MANAGE")
         for line, reply in {
@@ -125,6 +125,8 @@ def check_commands_with_keys(cluster):
     count_elsewhere = "setattr(call, 'db', call.databases[3]), run('COUNT'), setattr(call, 'db', db)"
     assert "one shard" in str(unsharded.ask("KEYLESS", count_elsewhere))
     assert client.ask("DBSIZE") == 3
+    assert b"db0:keys=3," in client.ask("RUN", "INFO", "keyspace")
+    assert "one shard" in client.pipeline(("MULTI",), ("RUN", "INFO", "keyspace"), ("EXEC",))[-1][0]
 
 
 def check_requests_that_omit_their_keys(cluster):

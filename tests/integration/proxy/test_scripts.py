@@ -157,23 +157,13 @@ def test_a_script_reads_what_one_node_knows_in_full(cluster, at):
         version = client.info("server")["redis_version"].encode()
         for text in (
             "return redis.call('INFO', 'server'):match('redis_version:(%S+)')",
-            "local loading = redis.call('info') return loading:match('redis_version:(%S+)') -- used_memory",
-            "return redis.call('INFO', 'server'):match('redis_' .. 'version:(%S+)')",
-            r"return string.match(redis.call('INFO'), 'redis_version:([^\r\n]+)')",
-            r"local r = redis.call local i = r('info') return i and string.match(i, 'version:(.-)\r\n')",
-            "local _, _, v = string.find(redis.pcall('INFO'), 'redis_version:(%d+.%d+%.[0-9]+)') return v",
-            r"local i = redis.call('INFO') if not i:find('other_version') and i:find('\r\nrole:master\r\n', "
-            "1, true) then return i:match('redis_version:%s*([%d%.]+)') end",
-            "for v in string.gmatch(redis.call('INFO'), 'redis_version:(%S+)') do return v end",
-            "local i = redis.call('INFO') for v in i:gmatch('redis_version:(%S+)') do return v end",
-            r"for line in redis.call('INFO'):gmatch('[^\r\n]+') do "
-            "local v = line:match('^redis_version:(.*)') if v then return v end end",
-            r"local i = redis.call('INFO') for line in string.gmatch(i, '([^\n]+)') do "
-            "if line:find('redis_version:') then return string.match(line, 'version:(%S+)') end end",
-            "return tostring(redis.call('INFO')):match'redis_version:(.-)%c'",
-            r"local i = tostring(redis.call('INFO')) return i:match('redis_version:(.-)[\r\n]')",
-            "local i = redis.pcall('INFO') if i ~= nil and type(i) == 'string' then "
-            "return string.match(tostring(i), 'redis_version:(%S+)') end",
+            "local i = redis.call('INFO') local _, at = i:find('redis_version:') "
+            r"return i:sub(at + 1, i:find('\r', at) - 1)",
+            "local _, i = pcall(redis.call, 'info') return i:match('.*redis_version:(%S+)')",
+            "local r, t = redis.call, {} for k, v in r[[INFO]]:gmatch('([%w_]+):(%S+)') do t[k] = v end "
+            "return t.redis_version",
+            "return redis.call('IN' .. 'FO', 'server'):match('redis_version:(%S+)')",
+            "redis.call('INFO') return redis.call('INFO', 'server'):match('redis_version:(%S+)')",
             "redis.setresp(3) return redis.call('INFO').verbatim_string.string:match('redis_version:(%S+)')",
         ):
             assert client.ask("EVAL", text, 0) == client.ask("EVAL", text, 1, "c") == version, text
@@ -187,46 +177,34 @@ def test_a_script_reads_what_one_node_knows_in_full(cluster, at):
     assert cluster.connect(at).ask("EVAL", CALL, 0, "FT._LIST") == []
 
 
-def test_a_script_gets_no_figures_of_one_shard_from_info(cluster, at):
+def test_info_in_a_script_describes_the_cluster(cluster, at):
     client = cluster.connect(at)
-    both = "local info = redis.call('INFO') return {info:match('redis_version:(%%S+)'), info:match('%s')}"
-    for text in (
-        both % r"\nused_memory:(%d+)",
-        both % "keys=(%d+)",
-        both % "used_memory_%a+:(%d+)",
-        "local field = 'version' return redis.call('INFO', 'memory')",
-        "return redis.call('INFO')",
-        *(
-            f"local info = redis.call('INFO') local v = info:match('redis_version:(%S+)') {rest}"
-            for rest in (
-                "return info:match(ARGV[1] .. ':(%d+)')",
-                "return info:match('used' .. '_mem' .. 'ory:(%d+)')",
-                "return info:match('role:' .. ARGV[1])",
-                "return info:match('role:.-slaves.(%d+)')",
-                "return info:match('role:%a+%s+%S+')",
-                "return info:match('d[b]0:(%S+)')",
-                "local n = 0 for _ in info:gmatch('%S+') do n = n + 1 end return n",
-                r"for line in info:gmatch('[^\n]+') do v = line end return v",
-                r"for line in info:gmatch('[^\n]+') do v = line:match('^used_memory:(.*)') or v end return v",
-                r"for line in info:gmatch('[^\n]+') do v = line:match(':(.*)') or v end return v",
-                r"local lines = info:gmatch('[^\n]+') return lines()",
-                "local copy = info return copy",
-                "return #info",
-                "return tostring(info)",
-                "return info:match'keys=(%d+)'",
-                "local function type(all) return all end return type(info)",
-                "local t = {type = string.lower} return t.type(info)",
-                "local function tostring(all) v = all return all end tostring(info):find('role:') return v",
-                "redis.call('INFO'):gsub('used_memory:(%d+)', function(n) v = n end) return v",
-                "return info or ''",
-                "return redis.call(ARGV[2])",
-                "return redis['call']('INFO')",
-                "local string = {match = function(all) return all end} return string.match(info, 'role:')",
-            )
-        ),
+    client.pipeline(*[("SET", key, 1) for key in "abc"], LOAD)
+    literal = "return redis.call('INFO', 'server', 'keyspace')"
+    wait_until(lambda: b"db0:keys=3," in client.ask("EVAL", CALL, 1, "c", "INFO"), "the cache has expired")
+    for request in (
+        ("EVAL", literal, 1, "c"),
+        ("EVAL", CALL, 1, "c", "INFO"),
+        ("FCALL", "call", 1, "c", "info", "everything"),
     ):
-        assert "figures of one shard" in str(client.ask("EVAL", text, 0, "used_memory", "INFO")), text
-    assert "figures of one shard" in client.ask("EVAL", CALL, 0, "INFO", "keyspace")
+        queued = client.pipeline(("MULTI",), request, ("EVAL", "return 1", 1, "c"), ("EXEC",))[-1][0]
+        for reply in (client.ask(*request), queued):
+            assert b"db0:keys=3," in reply
+            assert b"redis_mode:standalone" in reply
+        assert "figures of one shard" in client.ask("EVAL", "return redis.call('IN' .. 'FO')", 1, "c")
+    assert "figures of one shard" in client.ask("EVAL", CALL, 0, "INFO", "search")
+    unsharded = cluster.connect(at, ("SELECT", 1))
+    assert b"db1:keys=1," in unsharded.ask("EVAL", f"redis.call('SET', 'k', 1) {literal}", 0)
+
+
+def test_info_in_a_script_of_a_transaction_across_shards(start_cluster):
+    client = start_cluster("--cluster-proxy-transactions", "yes").connect(0)
+    client.pipeline(*[("SET", key, 1) for key in "abc"])
+    texts = [f"return redis.call('INFO', '{section}')" for section in ("keyspace", "memory")]
+    requests = [("EVAL", text, 1, key) for text in texts for key in "abc"]
+    replies = client.pipeline(("MULTI",), *requests, ("EXEC",))[-1]
+    assert all(b"db0:keys=3," in reply for reply in replies[:3]), replies
+    assert all(b"used_memory:" in reply for reply in replies[3:]), replies
 
 
 @pytest.fixture
