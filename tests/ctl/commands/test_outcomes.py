@@ -112,9 +112,8 @@ def test_a_takeover_names_the_shard_that_is_still_down(
     assert ("no-failover", "info") in [(each["code"], each["severity"]) for each in findings]
     ctl("stop", *map(str, range(port, port + 3)))
     ctl("call", "CONFIG", "SET", "cluster-node-timeout", "1000", status=1)
-    wait_until(
-        lambda: ctl("call", "CLUSTER", "INFO", status=1).count("cluster_state:fail") == 3, "it is down"
-    )
+    for replica in range(port + 3, port + 6):
+        wait_until(lambda at=replica: send(at, "CLUSTER NODES").count("master,fail") == 3, "all are lost")
     for primary in (port, port + 1):
         assert "the cluster is still down" in ctl("failover", str(primary), "--takeover", "--yes", status=1)
 
