@@ -203,6 +203,8 @@ class InfoCollector:
             "tcp": config[directives.CLUSTER_PROXY_PORT],
             "tls": config[directives.CLUSTER_PROXY_TLS_PORT],
         }
+        if not any(ports.values()):  # it runs a script for another node's client
+            ports = {"tcp": config[directives.PORT], "tls": config[directives.TLS_PORT]}
         bound = "".join([f",bind={address}" for address in config[directives.BIND]])
         listeners = [f"name={name}{bound},port={port}" for name, port in ports.items() if port]
         return {

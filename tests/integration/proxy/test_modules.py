@@ -7,6 +7,8 @@ from contextlib import contextmanager
 from gossip.slots import key_slot
 from waiting import wait_until
 
+from .conftest import PATIENCE
+
 MODULE = """
 from node.modules.api import OK, RW, WRITE, Commands, Route, bulk, command, counted_keys, key, number
 from node.registry.spec import ADMIN
@@ -54,7 +56,7 @@ declare(b"KEYLESS", evaluate, needs=Commands, flags=WRITE)
 
 def test_only_partial_answers_are_refused(start_cluster, tmp_path):
     (tmp_path / "probes.py").write_text(MODULE)
-    cluster = start_cluster("--loadmodule", str(tmp_path / "probes.py"))
+    cluster = start_cluster("--loadmodule", [str(tmp_path / "probes.py"), PATIENCE[1]])
     check_commands_without_keys(cluster)
     check_commands_with_keys(cluster)
     check_requests_that_omit_their_keys(cluster)

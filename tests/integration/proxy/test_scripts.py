@@ -11,6 +11,8 @@ import redis
 from shoal import testing
 from waiting import wait_until
 
+from .conftest import CONFIG, PATIENCE
+
 pytestmark = pytest.mark.extended
 
 NUMBERS = count()
@@ -177,11 +179,17 @@ def test_a_script_reads_what_one_node_knows_in_full(cluster, at):
     assert cluster.connect(at).ask("EVAL", CALL, 0, "FT._LIST") == []
 
 
-def test_info_in_a_script_describes_the_cluster(cluster, at):
+def test_info_in_a_script_describes_the_cluster(start_cluster):
+    cluster = start_cluster("--cluster-proxy-transactions", "yes", *PATIENCE)
+    client = cluster.connect(0, *[("SET", key, 1) for key in "abc"], LOAD)
+    for at in (0, 1, 3):
+        check_info_in_scripts(cluster, at)
+    check_info_in_a_transaction_across_shards(client)
+
+
+def check_info_in_scripts(cluster, at):
     client = cluster.connect(at)
-    client.pipeline(*[("SET", key, 1) for key in "abc"], LOAD)
     literal = "return redis.call('INFO', 'server', 'keyspace')"
-    wait_until(lambda: b"db0:keys=3," in client.ask("EVAL", CALL, 1, "c", "INFO"), "the cache has expired")
     for request in (
         ("EVAL", literal, 1, "c"),
         ("EVAL", CALL, 1, "c", "INFO"),
@@ -193,18 +201,29 @@ def test_info_in_a_script_describes_the_cluster(cluster, at):
             assert b"redis_mode:standalone" in reply
         assert "figures of one shard" in client.ask("EVAL", "return redis.call('IN' .. 'FO')", 1, "c")
     assert "figures of one shard" in client.ask("EVAL", CALL, 0, "INFO", "search")
-    unsharded = cluster.connect(at, ("SELECT", 1))
+    unsharded = cluster.connect(at, ("SELECT", 1), ("DEL", "k"))
     assert b"db1:keys=1," in unsharded.ask("EVAL", f"redis.call('SET', 'k', 1) {literal}", 0)
 
 
-def test_info_in_a_script_of_a_transaction_across_shards(start_cluster):
-    client = start_cluster("--cluster-proxy-transactions", "yes").connect(0)
-    client.pipeline(*[("SET", key, 1) for key in "abc"])
+def check_info_in_a_transaction_across_shards(client):
     texts = [f"return redis.call('INFO', '{section}')" for section in ("keyspace", "memory")]
     requests = [("EVAL", text, 1, key) for text in texts for key in "abc"]
     replies = client.pipeline(("MULTI",), *requests, ("EXEC",))[-1]
     assert all(b"db0:keys=3," in reply for reply in replies[:3]), replies
     assert all(b"used_memory:" in reply for reply in replies[3:]), replies
+
+
+def test_info_in_a_script_at_a_node_without_a_proxy_port(free_port):
+    port = free_port()
+    config, own = {"loadmodule": PATIENCE[1]}, [{"cluster-proxy-port": port}, {}, {}]
+    with (
+        testing.Cluster(shards=3, replicas=0, config=CONFIG | config, node_config=own) as setup,
+        redis.Redis("127.0.0.1", port, socket_timeout=60) as client,
+    ):
+        wait_until(lambda: client.set("b", 1), not_yet=redis.ConnectionError)
+        report = client.eval(CALL, 1, "c", "INFO")
+        assert b"db0:keys=1," in report
+        assert b"tcp_port:%d\r" % setup.nodes[1].port in report
 
 
 @pytest.fixture
