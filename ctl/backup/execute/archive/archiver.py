@@ -272,9 +272,10 @@ class Archiver:
                         await trio.sleep(1)
 
     def _is_log_damaged(self) -> bool:
-        """Whether --verify has found damage that only a new starting point can get past."""
+        """Whether --verify or an upload has found a loss that only a new starting point can get past."""
         points, damaged = self._writer.index.starting_points[-1:], read_damage(self._job.schedule.folder)
-        return any(each.segment >= point.segment for point in points for each in damaged)
+        intact_from = max([self._writer.lost_before, *(each.segment + 1 for each in damaged)])
+        return any(point.segment < intact_from for point in points)
 
     async def _needs_early_backup(self) -> bool:
         latest = _latest_backup(self._job.schedule.folder, self._writer.index)

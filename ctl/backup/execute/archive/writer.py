@@ -141,6 +141,11 @@ class ArchiveWriter:
         periods = self.index.periods
         return bool(self._store.store and periods) and self._sealed.catalog.stored_ms != periods[-1].last_ms
 
+    @property
+    def lost_before(self) -> int:
+        """The store has turned out to lack the segments before this one."""
+        return self._sealed.lost_before
+
     def new_resync_path(self) -> Path:
         """Where to write the file of a Resync, and fsync it, before appending the record."""
         return self._directory / f"resync-{secrets.token_hex(8)}.rdb"

@@ -50,6 +50,7 @@ class SealedSegments:
 
     def __init__(self, folder: Path, catalog: ArchiveCatalog, store: ObjectStore, report: Report) -> None:
         self.catalog = self._written = catalog
+        self.lost_before = 0  # the store has turned out to lack the segments before this one
         self._folder = folder
         self._directory = folder / CHANGES
         self._store = store
@@ -118,7 +119,9 @@ class SealedSegments:
         await self.commit(lambda latest: latest)  # or the folder would pass for an old copy of the store
         if await trio.Path(self._next_index_path()).exists():
             await self._put_next_index()  # it may be there in part, and no number gets two contents
-        points = await self._usable_points(catalog.index)
+        points = [
+            each for each in await self._usable_points(catalog.index) if each.segment >= self.lost_before
+        ]
         index = catalog.index.restricted_to(points).without(read_damage(self._folder))
         if not index.periods or index == self._stored_index:
             return
@@ -219,18 +222,29 @@ class SealedSegments:
 
     async def _refuse_old_copy(self) -> None:
         """A folder that was restored from a disk snapshot would overwrite the later segments in the store."""
-        if self._stored_index is None and self.catalog.stored_backup and not self._is_old_copy:
-            stored = await self._fetch_catalog(self.catalog.name)
-            if stored is None and self._store.fetch:
-                with suppress(DiskFullError):  # only uploads can make room
-                    await self._require_store()
-                stored = await self._fetch_catalog(self.catalog.name)
+        if self._stored_index is None and self._store.fetch and not self._is_old_copy:
+            stored = await self._own_stored_catalog()
             self._is_old_copy = stored is not None and (
                 stored.open_segment > self.catalog.first_local
                 or stored.index_number > self.catalog.index_number + 1
             )
         if self._is_old_copy:
             raise CtlError(f"{self._folder} is an old copy of the archive in the store; use an empty folder")
+
+    async def _own_stored_catalog(self) -> ArchiveCatalog | None:
+        """Sets `lost_before` if the store should have one, works, and has none."""
+        stored = await self._fetch_catalog(self.catalog.name)
+        if stored is not None:
+            self.lost_before = 0
+        elif self.catalog.stored_backup and not self.lost_before:
+            try:
+                await self._require_store()
+            except DiskFullError:  # only uploads can make room
+                return await self._fetch_catalog(self.catalog.name)
+            if (stored := await self._fetch_catalog(self.catalog.name)) is None:
+                self.lost_before = self.catalog.first_local
+                self._report("The store lacks the archive so far, so new changes need a new backup.")
+        return stored
 
     async def _require_store(self) -> None:
         """Tells an outage from an emptied store, by a file whose upload overwrites nothing."""

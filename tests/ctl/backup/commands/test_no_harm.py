@@ -21,6 +21,7 @@ from ctl.backup.execute.archive.writer import open_writer
 from ctl.backup.execute.fence import Fence
 from ctl.backup.execute.restore import run
 from ctl.backup.execute.restore.load import KeyLoader
+from ctl.backup.execute.segments.folder import read_catalog
 from ctl.backup.plan.series import BackupStatus
 from ctl.execute import routes
 from ctl.execute.lock import KEY
@@ -395,3 +396,16 @@ def test_an_archiver_fails_if_it_leaves_the_store_behind(source: Server, folder:
     with Archiver(folder, "--addr", source.address, "--store-with", command) as running:
         assert running.stop() == 1
     assert "cannot be restored from the store" in running.output
+
+
+def test_an_archiver_gives_a_new_store_a_backup(ctl: Any, source: Server, folder: Path, store: Path) -> None:
+    options = ("--addr", source.address, "--store-every", "1s")
+    with Archiver(folder, *options):
+        wait_until(lambda: read_catalog(folder).stored_backup)
+    shutil.rmtree(store)
+    source.call("SET", "later", 1)
+    with Archiver(folder, *options):
+        wait_until(lambda: (store / "changes/index.json").exists())
+    source.call("FLUSHALL")
+    restore(ctl, source, folder.with_name("lost"), "--at", "latest")
+    assert source.call("GET", "later") == b"1"

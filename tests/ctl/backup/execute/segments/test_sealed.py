@@ -308,7 +308,23 @@ async def test_an_archive_goes_on_in_an_emptied_store(tmp_path: Path) -> None:
     folder, store = tmp_path / "folder", DirectoryStore(root=tmp_path / "store")
     await fill(folder, store, 1, 2)
     shutil.rmtree(store.root)
+    warnings: list[str] = []
+    async with open_writer(folder, store, warnings.append) as writer:
+        await advance(writer)
+    assert writer.is_store_behind
+    async with open_writer(folder, store, warnings.append) as writer:
+        await back_up(writer, folder, store)
+    assert await restorable(tmp_path / "lost", store) == [4]
+    assert ["lacks the archive" in each for each in warnings] == [True, True]
+
+
+async def test_a_copy_from_before_the_first_upload_does_not_overwrite_the_store(tmp_path: Path) -> None:
+    folder, store, warnings = tmp_path / "folder", DirectoryStore(root=tmp_path / "store"), list[str]()
     async with open_writer(folder, store, pytest.fail) as writer:
         await back_up(writer, folder, store)
-    async with open_archive(tmp_path / "lost", store) as archive:
-        assert archive.index.periods[-1].last_ms == 3000
+        copy = shutil.copytree(folder, tmp_path / "copy")
+        await advance(writer, 3)
+    async with open_writer(copy, store, warnings.append) as writer:
+        await resync(writer)
+    assert await restorable(tmp_path / "lost", store) == [1, 2, 3, 4]
+    assert "is an old copy" in warnings[0]
