@@ -101,7 +101,7 @@ class RestoreResult:
     `filtered` counts the keys that the patterns exclude, and `users` names the ACL users that were copied.
     `others` counts each "key" and "command" in databases that were not requested. `torn` says where a file
     was truncated. `closed` are the sources that refuse writes after a cut-over. `time_ms` is the restored
-    point in time.
+    point in time. `lasting_notes` outlast a new sync of a live import, and join `notes` at its end.
     """
 
     restored: int = 0
@@ -131,6 +131,7 @@ class RestoreResult:
     time_ms: int | None = None
     closed: tuple[Address, ...] = ()
     notes: list[str] = field(default_factory=list)
+    lasting_notes: list[str] = field(default_factory=list)
 
     @property
     def is_complete(self) -> bool:
@@ -140,7 +141,8 @@ class RestoreResult:
 
     def start_over(self) -> None:
         """Forgets what a live import has done so far, since a full sync does it again."""
-        vars(self).update(vars(RestoreResult(users=self.users, resyncs=self.resyncs + 1)))
+        new = RestoreResult(users=self.users, resyncs=self.resyncs + 1, lasting_notes=self.lasting_notes)
+        vars(self).update(vars(new))
 
     def forget_refusal(self, db: int, key: bytes) -> None:
         if (db, key) in self.refused_in:

@@ -62,7 +62,8 @@ class SourceWrites:
         self._primaries = primaries
         self._replicas = replicas
         self._touched = False
-        self._closing = False
+        self._changed: set[Address] = set()  # whose settings `refuse` may have changed
+        self.is_closed_by_other = False
         self.unsure: list[Address] = []
         """Nodes that may still refuse writes: `reopen` did not reach them."""
         self.open_replicas: list[Address] = []
@@ -105,7 +106,7 @@ class SourceWrites:
 
     async def refuse(self) -> None:
         """Makes the source refuse writes. Raises CtlError."""
-        self._touched = self._closing = True
+        self._touched = True
         promoted: list[Address] = []
 
         async def replica(node: Address) -> None:
@@ -129,6 +130,8 @@ class SourceWrites:
 
     async def _refuse_writes(self, node: Address) -> None:
         settings = await _settings(self._fleet, node)
+        if settings[COUNT] < REFUSING:
+            self._changed.add(node)
         if settings[LAG] == 0:  # the other directive has no effect then
             await self._fleet.call(node, "CONFIG", "SET", LAG, REFUSING)
         if settings[COUNT] < REFUSING:
@@ -138,9 +141,9 @@ class SourceWrites:
         """Ends the pause. On an unreachable node it expires by itself."""
         await call_each(self._fleet, self._primaries, ("CLIENT", "UNPAUSE"))
 
-    async def reopen(self) -> set[Address]:
+    async def reopen(self, *, only_own: bool = False) -> set[Address]:
         """Ends the pause, restores the settings, and returns the nodes that were refusing writes. Those on
-        which it fails are listed in `unsure`.
+        which it fails are listed in `unsure`. With `only_own`, the refusal of another cut-over stays.
         """
         nodes = (*self._primaries, *self._replicas)
         self.unsure, reopened = list(nodes), set[Address]()
@@ -148,7 +151,9 @@ class SourceWrites:
         async def one(node: Address) -> None:
             try:
                 for name, value in (await _settings(self._fleet, node)).items():
-                    if value >= REFUSING:
+                    if value >= REFUSING and only_own and node not in self._changed:
+                        self.is_closed_by_other |= node in self._primaries
+                    elif value >= REFUSING:
                         await self._fleet.call(node, "CONFIG", "SET", name, value - REFUSING)
                         reopened.add(node)
                 if node in self._primaries:
@@ -164,8 +169,8 @@ class SourceWrites:
         """Calls `reopen` if anything was changed, shielded from cancellation."""
         if self._touched:
             with trio.move_on_after(RESTORE_S, shield=True):
-                await self.reopen()
-            if not self._closing:
+                await self.reopen(only_own=True)
+            if not self._changed:
                 self.unsure = []  # a pause ends by itself
             self._touched = bool(self.unsure)
 

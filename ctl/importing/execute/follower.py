@@ -339,7 +339,7 @@ class SourceFollower(Follower):
                 f"The cluster follows {self.node}; the values that it had before are in {path}"
             )
             self._source.on_notice(text)
-            into.outcome.notes.append(f"{text}.")
+            into.outcome.lasting_notes.append(f"{text}.")
         for database in self._applier.databases.values():
             database.stale.update(keys.get(database.goal, ()))
         return True

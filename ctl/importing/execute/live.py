@@ -108,7 +108,7 @@ class LiveImport:
             with trio.CancelScope(shield=True):
                 await self._update_users()
         outcome.took_ms = round((trio.current_time() - started) * 1000)
-        outcome.notes[:0] = self._last_notes()
+        outcome.notes[:0] = [*self._last_notes(), *outcome.lasting_notes]
         return outcome
 
     async def copy_users(self, source: LiveSource, routes: SlotRouter) -> None:
@@ -203,6 +203,8 @@ class LiveImport:
         if self.writes is not None and self.writes.unsure:
             text += f", but {listed(map(str, self.writes.unsure), 'was')} lost and may refuse writes"
             hint = f"`{origin.reopening}` makes it accept writes again."
+        elif self.writes is not None and self.writes.is_closed_by_other:
+            hint = f"{origin.title} refuses writes because of another cut-over."
         return CtlError(text, f"{hint} {error.hint}".strip(), status=error.status)
 
     def _last_notes(self) -> list[str]:
@@ -566,14 +568,16 @@ class SyncSession:
                 raise _still_written(follower.last_written)
 
     async def _verify_unstreamed(self) -> None:
-        """Compares what a stream does not vouch for: the search definitions of a Shoal cluster, and the keys
-        if commands may have depended on defaults that ctl cannot read.
+        """Compares what a stream does not vouch for: the search definitions of a Shoal cluster, libraries
+        that only some shards may have changed, and the keys if commands may have depended on defaults that
+        ctl cannot read.
         """
         target = self._target
         may_differ = target.has_used_defaults and not await check_defaults(
             self._order.credentials, self.origin.nodes, target.fleet, target.primaries
         )
-        if not (may_differ or self.origin.is_shoal_cluster):
+        shards_may_differ = self._into.functions.has_followed and len(self.origin.nodes) > 1
+        if not (may_differ or shards_may_differ or self.origin.is_shoal_cluster):
             return
         await self._remove_deleted_definitions()
         async with self._comparing() as comparison:

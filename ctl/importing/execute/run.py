@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
+from typing import Any
 
 import trio
 
@@ -56,6 +57,7 @@ from node.resp.client import Client, LinkError, Reply, ReplyError
 SCAN_KEYS = 500
 SENTINEL_CHANNEL = "__sentinel__:hello"
 NO_INDEXES = "--scan does not copy search indexes: create them again with FT.CREATE"
+_CREATE_FIRST = "--scan does not copy it: create it in the cluster"
 GO_ON = "To continue, import again with --skip-existing or --replace."
 
 
@@ -217,6 +219,9 @@ async def read_servers(
                 await link.aclose()
 
     await loader.run(partial(concurrently, [partial(one, *each) for each in enumerate(origin.nodes)]))
+    if order.scans and databases.goal(0) == 0:
+        with link_errors(origin.nodes[0], ""):
+            await _report_aliases_and_words(fleet, origin.nodes[0], loader, order)
 
 
 class ShiftingCutter(Cutter):
@@ -298,6 +303,24 @@ async def _report_indexes(fleet: Fleet, node: Address, loader: KeyLoader, order:
             )
         elif f"{NO_INDEXES}." not in outcome.notes:
             outcome.notes.append(f"{NO_INDEXES}.")
+
+
+async def _report_aliases_and_words(
+    fleet: Fleet, node: Address, loader: KeyLoader, order: ImportOptions
+) -> None:
+    """Only Shoal lists them. A live import leaves this to its verification."""
+    ask = partial(loader.routes.fleet.pipeline, loader.routes.owner(0))
+    replies: list[Any] = await fleet.pipeline(node, [("FT._NAMES",)])
+    aliases, dictionaries = replies[0] if isinstance(replies[0], list) else ((), ())
+    for alias, index in aliases:
+        [info] = await ask([("FT.INFO", alias)])
+        if not isinstance(info, list) or (info[1] != index and order.into.existing != "skip"):
+            loader.outcome.definitions[f"search alias {name_of(alias)!r}"] = _CREATE_FIRST
+    for name in dictionaries:
+        dump = [("FT.DICTDUMP", name)]
+        [words], [there] = await fleet.pipeline(node, dump), await ask(dump)
+        if not (isinstance(words, list) and isinstance(there, list) and set(words) <= set(there)):
+            loader.outcome.definitions[f"dictionary {name_of(name)!r}"] = _CREATE_FIRST
 
 
 async def _index_differs(

@@ -11,11 +11,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import trio
 from redis import Redis
 from redis.cluster import RedisCluster
 from redis.exceptions import ResponseError
 
-from ctl.importing.execute.cutover import SourceWrites
+from ctl.importing.execute.cutover import REFUSING, SourceWrites
 from shoal.testing import Node
 from waiting import PACE_S, wait_until
 
@@ -208,3 +209,23 @@ def test_a_reopened_source_stays_open_after_a_crash(target: Any) -> None:
         source.kill()
         source.restart()
         source.call("SET", "a", 1)
+
+
+@pytest.mark.parametrize("step", ["pause", "refuse"])
+def test_a_failed_cutover_does_not_undo_another(
+    step: str, start: Any, target: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Two imports may split one source between two clusters."""
+    source, work = start("shoal"), getattr(SourceWrites, step)
+
+    async def overtaken(writes: SourceWrites, *args: Any) -> None:
+        source.config_set("min-replicas-to-write", REFUSING)
+        await work(writes, *args)
+        os.kill(os.getpid(), signal.SIGINT)
+        await trio.sleep_forever()
+
+    monkeypatch.setattr(SourceWrites, step, overtaken)
+    said = target("import", source.address, "--cutover", "--yes", status=130)
+    with pytest.raises(ResponseError, match="Not enough good replicas"):
+        source.set("a", 1)
+    assert "still accepts writes" not in said

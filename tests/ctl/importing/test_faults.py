@@ -711,6 +711,26 @@ def test_writes_that_a_demoted_primary_discards_are_saved_and_undone(
     assert (1, b"copied") in target.data()
 
 
+def test_a_new_copy_still_names_the_discarded_writes(target: Side, tmp_path: Path) -> None:
+    with (
+        started(testing.Node(config=SYNC_AT_ONCE)) as old,
+        replica_of(old) as new,
+        Import(old.address, target, "--live") as running,
+    ):
+        running.catch_up(old)
+        run(old, "WAIT 1 0")
+        run(new, "REPLICAOF NO ONE")
+        running.catch_up(old)
+        old.nodes[0].call("REPLICAOF", *new.nodes[0].address)
+        running.catch_up(new)
+        run(new, "SWAPDB 0 0")
+        running.catch_up(new)
+        result = running.stop()
+    [saved] = tmp_path.glob("shoal/*.resp")
+    assert result["resyncs"]
+    assert str(saved) in str(result["notes"])
+
+
 def has_sent_all(source: Side) -> bool:
     info = source.nodes[0].info("replication")
     return f"offset={info['master_repl_offset']}," in str(info)

@@ -186,3 +186,29 @@ def test_an_existing_index_has_no_other_options_or_synonyms(
     if field == "TEXT":
         source.execute_command("FT.SYNUPDATE", "notes", 1, "Own", "mine")
         target("import", source.address, *options.split())
+
+
+def test_an_alias_is_not_taken_for_the_index_of_its_name(target: Any, call: Caller, tmp_path: Path) -> None:
+    call("FT.CREATE", "notes", "SCHEMA", "t", "TEXT")
+    target("backup", backup := str(tmp_path / "b"))
+    for line in ("FT.CREATE new SCHEMA t TEXT", "FT.DROPINDEX notes", "FT.ALIASADD notes new"):
+        call(*line.split())
+    for option in ("--dry-run", "--yes"):
+        target("restore", backup, option, "--replace")
+    assert call("FT._LIST") == [b"new", b"notes"]
+    call("FT.DROPINDEX", "notes")
+    call("FT.ALIASADD", "notes", "new")
+    for option in ("--dry-run", "--yes"):
+        assert "an alias of that name" in target("restore", backup, option, status=1)
+
+
+@pytest.mark.parametrize("line", ["FT.ALIASADD alias notes", "FT.DICTADD words one"])
+def test_a_scan_reports_aliases_and_dictionaries(line: str, target: Any, call: Caller, start: Any) -> None:
+    source = start("shoal", "--notify-keyspace-events", "EA")
+    for send in (source.execute_command, call):
+        send("FT.CREATE", "notes", "SCHEMA", "t", "TEXT")
+    source.execute_command(*line.split())
+    for options in (["--yes"], ["--cutover", "--dry-run"]):
+        assert f"'{line.split()[1]}'" in target("import", source.address, "--scan", *options, status=1)
+    call(*line.split())
+    target("import", source.address, "--scan", "--yes")

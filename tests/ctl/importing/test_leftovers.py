@@ -13,6 +13,7 @@ import pytest
 from ctl.importing.execute.live import SyncSession
 from gossip.slots import key_slot
 from live_imports import SYNC_AT_ONCE, Import, Side, compare_sides, started
+from programs import program
 from shoal import testing
 from waiting import wait_until
 
@@ -285,3 +286,47 @@ def test_the_stream_leaves_the_clusters_own_alias_alone(lines: list[str], source
         running.process.send_signal(signal.SIGINT)
         assert "uses it for another index" in str(running.result(1))
     assert [b"own", b"mine"] in target.nodes[0].call("FT._NAMES")[0]
+
+
+@pytest.mark.parametrize(("options", "name"), [("", "alias"), ("TEMPORARY 9999", "i")])
+def test_a_dropped_index_can_return(options: str, name: str, source: Side, target: Side, ctl: Any) -> None:
+    run(source, f"FT.CREATE i {options} SCHEMA t TEXT", "FT.ALIASADD alias i")
+    with Import(source.address, target, "--live") as running:
+        running.catch_up(source)
+        run(source, f"FT.DROPINDEX {name}", "FT.CREATE i SCHEMA t TAG")
+        running.stop()
+    ctl("verify", source.address, "--addr", target.address)
+
+
+def test_an_alias_leaves_an_index_that_only_the_cluster_keeps(source: Side, target: Side) -> None:
+    define(source)
+    run(target, "FT.CREATE kept SCHEMA t TEXT")
+    with Import(source.address, target, "--live") as running:
+        running.catch_up(source)
+        run(source, "FT.CREATE new SCHEMA t TAG", "FT.DROPINDEX kept", "FT.ALIASADD alias new")
+        running.stop()
+    assert target.nodes[0].call("FT._NAMES")[0] == [[b"alias", b"new"]]
+    assert b"kept" in target.nodes[0].call("FT._LIST")
+
+
+def test_a_drop_by_alias_spares_the_clusters_own_index(source: Side, target: Side) -> None:
+    define(source)
+    run(target, "FT.CREATE mine SCHEMA t TEXT", "FT.ALIASADD alias mine")
+    with Import(source.address, target, "--live") as running:
+        running.catch_up(source)
+        run(source, "FT.DROPINDEX alias")
+        running.process.send_signal(signal.SIGINT)
+        running.result(1)
+    assert target.nodes[0].call("FT._LIST") == [b"gone", b"mine"]
+
+
+def test_a_library_that_only_one_shard_deletes_is_reported(target: Side) -> None:
+    cluster = testing.Cluster(shards=2, replicas=0, config=SYNC_AT_ONCE, server=program("redis-server"))
+    with started(cluster) as source:
+        for node in source.nodes:
+            node.call("FUNCTION", "LOAD", "#!lua name=lib\nredis.register_function('f', function() end)")
+        with Import(source.address, target, "--live") as running:
+            running.catch_up(source)
+            run(source, "FUNCTION DELETE lib")
+            running.process.send_signal(signal.SIGINT)
+            assert "library 'lib': missing" in running.result(1)["error"]

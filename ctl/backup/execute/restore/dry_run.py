@@ -7,7 +7,7 @@ of modules, and a temporary node checks function libraries and search definition
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Collection, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass, field
 
 import trio
@@ -265,8 +265,13 @@ class _DryRunIndexes(IndexLoader):
         return await self._target.stand_in.open()
 
     async def _create(self, argv: Argv, synonyms: set[tuple[bytes, ...]]) -> None:
-        """If the cluster has an index of that name, the temporary node gets one first."""
+        """If the cluster has an index or an alias of that name, the temporary node gets one first."""
         [names] = await self._routes.fleet.pipeline(self._routes.owner(0), [("FT._LIST",)])
         if isinstance(names, list) and argv[1] in names:
             await self._refusal(argv)
+        elif self._target.is_shoal and await self._leads_elsewhere(argv[1], argv[1]):
+            other = b"shoal-ctl-aliased"
+            for command in ([b"FT.CREATE", other, b"SCHEMA", b"t", b"TAG"], [b"FT.ALIASADD", argv[1], other]):
+                with suppress(ReplyError):  # it exists already
+                    await self._target.stand_in.call(*command)
         await super()._create(argv, synonyms)

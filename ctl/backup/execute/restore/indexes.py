@@ -62,6 +62,7 @@ class IndexLoader:
         self._left_out: set[bytes] = set()
         self._shared: set[bytes] = set()  # the cluster had them already, so they are never dropped
         self._aliases: set[bytes] = set()  # that came from the source
+        self._index_of: dict[bytes, bytes] = {}  # by each alias of the source, even if it was left out
         self._lock = trio.Lock()
 
     async def load(self, record: Catalog | ModuleAux) -> None:
@@ -109,16 +110,34 @@ class IndexLoader:
 
     async def _apply(self, commands: list[Argv]) -> None:
         for argv in commands:
-            command, index = argv[0], argv[-1 if argv[0] in (b"FT.ALIASADD", b"FT.ALIASUPDATE") else 1]
+            command, name = argv[:2]
+            index = name if name in self._created else self._index_of.get(name, name)
             if command == b"FT.CREATE":
-                head = [b"FT.SYNUPDATE", index]
+                head = [b"FT.SYNUPDATE", name]
                 await self._create(argv, {tuple(each[2:]) for each in commands if each[:2] == head})
-            elif index not in self._left_out or command in (b"FT.DICTADD", b"FT.DICTDEL", b"FT.ALIASDEL"):
-                if command.startswith(b"FT.DROP"):
-                    self._created.pop(index, None)
-                    if index in self._shared:
-                        continue
+            elif command.startswith(b"FT.DICT"):
                 await self._change(argv)
+            elif command == b"FT.ALIASDEL":
+                self._index_of.pop(name, None)
+                await self._change(argv)
+            elif command.startswith(b"FT.ALIAS"):
+                self._index_of[name] = argv[-1]
+                await self._change([b"FT.ALIASDEL", name] if argv[-1] in self._left_out else argv)
+            elif command.startswith(b"FT.DROP"):
+                await self._drop([command, index, *argv[2:]])
+            elif index not in self._left_out:
+                await self._change([command, index, *argv[2:]])
+
+    async def _drop(self, argv: Argv) -> None:
+        """An index of the cluster's own loses only the source's aliases."""
+        index = argv[1]
+        self._left_out.discard(index)
+        if self._created.pop(index, None) and index not in self._shared:
+            await self._change(argv)
+        for alias in [alias for alias, each in self._index_of.items() if each == index]:
+            del self._index_of[alias]
+            if index in self._shared:
+                await self._change([b"FT.ALIASDEL", alias])
 
     async def _create(self, argv: Argv, synonyms: set[tuple[bytes, ...]]) -> None:
         name = argv[1]
@@ -160,6 +179,8 @@ class IndexLoader:
 
     async def _difference(self, argv: Argv, synonyms: set[tuple[bytes, ...]]) -> str:
         """Why the cluster's index cannot stand for this definition; empty if it can."""
+        if await self._leads_elsewhere(argv[1], argv[1]):
+            return "the cluster has an alias of that name; --replace removes it"
         if why := await self._create_trial(argv):
             return why
         try:
@@ -183,7 +204,10 @@ class IndexLoader:
         return self._existing == "replace" or removal in self.imported
 
     async def _replace(self, argv: Argv) -> str:
-        """Drops the old index only if the cluster accepts the new definition, and keeps its aliases."""
+        """Drops the old index only if the cluster accepts the new definition, and keeps its aliases.
+
+        If the name is an alias, its index stays.
+        """
         name = argv[1]
         ask = partial(self._routes.fleet.pipeline, self._routes.owner(0))
         [names] = await ask([("FT._NAMES",)])
@@ -191,12 +215,14 @@ class IndexLoader:
             return f"the aliases of the cluster's index are unknown: {names.text}"
         if why := await self._create_trial(argv):
             return why
-        commands = [_DROP_TRIAL, [b"FT.DROPINDEX", name], argv]
+        is_alias, aliases = await self._leads_elsewhere(name, name), []
         for pair in names[0] if isinstance(names, list) and isinstance(names[0], list) else ():
             match pair:
                 case [bytes(alias), index] if index == name:
-                    commands.append([b"FT.ALIASUPDATE", alias, name])
-        for command in commands:
+                    aliases.append([b"FT.ALIASUPDATE", alias, name])
+                case [alias, _] if alias == name:  # FT.INFO may be denied
+                    is_alias = True
+        for command in (_DROP_TRIAL, [b"FT.ALIASDEL" if is_alias else b"FT.DROPINDEX", name], argv, *aliases):
             if why := await self._refusal(command):
                 break
         return why
@@ -207,7 +233,7 @@ class IndexLoader:
         sets_alias = argv[0] in (b"FT.ALIASADD", b"FT.ALIASUPDATE")
         if sets_alias and self._replaces(b"FT.ALIASDEL", argv[1]):
             argv = [b"FT.ALIASUPDATE", *argv[1:]]
-        elif sets_alias and await self._is_taken(argv[1], argv[-1]):
+        elif sets_alias and argv[1] not in self._aliases and await self._leads_elsewhere(argv[1], argv[-1]):
             what, why = f"search alias {shown(argv[1])}", "the cluster uses it for another index"
             if self._existing == "skip":
                 self._note(f"The {what} was skipped: {why}.")
@@ -223,10 +249,9 @@ class IndexLoader:
         if why and not was_done_before(why):
             self._outcome.definitions[f"{argv[0].decode()} {shown(argv[1])}"] = why
 
-    async def _is_taken(self, alias: bytes, index: bytes) -> bool:
-        if alias in self._aliases:
-            return False
-        [info] = await self._routes.fleet.pipeline(self._routes.owner(0), [("FT.INFO", alias)])
+    async def _leads_elsewhere(self, name: bytes, index: bytes) -> bool:
+        """Whether the cluster uses `name` for another index."""
+        [info] = await self._routes.fleet.pipeline(self._routes.owner(0), [("FT.INFO", name)])
         return isinstance(info, list) and info[:2] != [b"index_name", index]
 
     async def _refusal(self, argv: Argv) -> str:

@@ -293,6 +293,7 @@ class FunctionLoader:
         outcome: RestoreResult,
         on_created: Callable[[Sequence[bytes]], None] = lambda _command: None,
     ) -> None:
+        self.has_followed = False
         self._on_created = on_created
         self._names: set[bytes] = set()  # of the source's libraries
         self._outdated: set[bytes] = set()  # from an earlier copy, and not loaded again yet
@@ -325,7 +326,7 @@ class FunctionLoader:
 
     async def follow(self, argv: Sequence[bytes]) -> None:
         """Applies a FUNCTION command of a stream to the source's libraries only. Raises CtlError."""
-        action = argv[1].lower()
+        action, self.has_followed = argv[1].lower(), True
         async with self._lock:
             if action == b"flush" or (action == b"restore" and argv[-1].lower() == b"flush"):
                 await self._delete(set(self._names))
