@@ -273,7 +273,9 @@ def print_outcome(console: Console, outcome: RestoreResult) -> None:
     if outcome.filtered:
         console.print(f"{plural(outcome.filtered, 'key')} left out by --match or --exclude")
     if outcome.foreign:
-        console.print(f"{plural(outcome.foreign, 'key')} left out, found in the file of another shard")
+        console.print(
+            f"{plural(outcome.foreign, 'key')} left out, found on a shard that does not own the slot"
+        )
     if outcome.verified:
         console.print(f"verified: {plural(outcome.keys_in_cluster, 'key')} in the cluster, as expected")
     if outcome.paused_ms is not None:

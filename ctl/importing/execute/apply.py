@@ -21,6 +21,7 @@ import hiredis
 from ctl.backup.execute.keys import KeyFinder
 from ctl.backup.execute.restore.load import FunctionLoader
 from ctl.backup.plan import stream as rules
+from ctl.backup.plan.backup import OwnedKeyFilter
 from ctl.backup.plan.restore import CHOOSE_DATABASE, DatabaseMap, RestoreResult
 from ctl.backup.plan.stream import Argv, CommandInfo, title_of
 from ctl.errors import CtlError
@@ -97,7 +98,8 @@ class ApplyContext:
 class StreamApplier:
     """Applies the stream of one source. `databases` has the stale keys, by the source's numbers.
 
-    `quiet_bytes` is the size of the commands since the last write, such as pings and messages.
+    `quiet_bytes` is the size of the commands since the last write, such as pings and messages. `owned` is
+    set if the source has keys outside its slots, whose expiry must not delete those of the owner.
     """
 
     def __init__(
@@ -107,6 +109,7 @@ class StreamApplier:
         shift_ms: int,
     ) -> None:
         self._shift_ms = shift_ms
+        self.owned: OwnedKeyFilter | None = None
         self.recent = RecentWrites()
         self.databases: dict[int, SourceDatabase] = {}
         self._into = into
@@ -191,7 +194,7 @@ class StreamApplier:
     def _add(self, database: SourceDatabase, argv: Argv, key: bytes | None = None) -> bool:
         """Queues a command with one key, by default its first argument. False if the key is left out."""
         key, batch = argv[1] if key is None else key, database.batch
-        if not self._is_wanted(key):
+        if not self._is_wanted(key) or (self.owned and not self.owned.has(self._selected, key)):
             return False
         if self._is_current(database, key):
             (batch.second if key in batch.deferred else batch.first).add(key, argv)

@@ -42,7 +42,14 @@ from ctl.execute.replication_link import (
 from ctl.execute.slots.slot_move import Command
 from ctl.importing.execute.apply import ApplyContext, SourceDatabase, StreamApplier
 from ctl.importing.execute.discarded import save_keys
-from ctl.importing.execute.run import ImportOptions, ShiftingCutter, entries_of, knows_deadlines, reads_of
+from ctl.importing.execute.run import (
+    ImportOptions,
+    ShiftingCutter,
+    entries_of,
+    knows_deadlines,
+    owned_by,
+    reads_of,
+)
 from ctl.importing.execute.source import RETRY_S, LiveSource
 from ctl.importing.execute.target import CHANGING, LiveLoader, ResyncError
 from ctl.importing.plan import History
@@ -349,8 +356,11 @@ class SourceFollower(Follower):
     async def load(self, loader: KeyLoader, _meter: TransferMeter, /) -> None:
         reading = RdbFeeder(loader, self._into.functions, self._into.databases)
         reading.cutter = ShiftingCutter(self._shift)
+        owned = owned_by(self._source.origin, self.node)
         with link_errors(self.node, ""):
-            await reading.feed(self._spool_pieces())
+            await reading.feed(self._spool_pieces(), owned)
+        if loader.outcome.foreign:
+            self._applier.owned = owned
         self._spool.close()
         self._applier.select(reading.cutter.stream_db)
 

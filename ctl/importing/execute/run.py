@@ -26,7 +26,7 @@ from ctl.backup.execute.restore.run import (
     target_of,
 )
 from ctl.backup.execute.take import TransferMeter
-from ctl.backup.plan.backup import TransferProgress, changed, choose_sources
+from ctl.backup.plan.backup import OwnedKeyFilter, TransferProgress, changed, choose_sources
 from ctl.backup.plan.restore import DatabaseMap, RestoreResult
 from ctl.backup.plan.selection import KeySelection
 from ctl.errors import CtlError, UnreachableError
@@ -214,7 +214,7 @@ async def read_servers(
                 await link.begin()
                 reading = RdbFeeder(loader, functions, databases)
                 reading.cutter = ShiftingCutter(clocks.shift(shard))
-                await reading.feed(_metered(link.snapshot(), meter))
+                await reading.feed(_metered(link.snapshot(), meter), owned_by(origin, node))
             finally:
                 await link.aclose()
 
@@ -222,6 +222,16 @@ async def read_servers(
     if order.scans and databases.goal(0) == 0:
         with link_errors(origin.nodes[0], ""):
             await _report_aliases_and_words(fleet, origin.nodes[0], loader, order)
+
+
+def owned_by(origin: DataSource, node: Address) -> OwnedKeyFilter | None:
+    """The keys that a cluster's primary serves. An abandoned move may have left old copies of others."""
+    if origin.snapshot is None:
+        return None
+    slots = next(
+        each.line.slots for each in origin.snapshot.primaries if each.address == node and each.line.slots
+    )
+    return OwnedKeyFilter(slots, has_unsharded=bool(origin.snapshot.unsharded))
 
 
 class ShiftingCutter(Cutter):

@@ -744,3 +744,24 @@ def test_a_live_import_does_not_end_well_between_promotion_and_demotion(source: 
             run(replica, "REPLICAOF NO ONE", "SET only-here 1")
             running.process.send_signal(signal.SIGINT)
             assert "has become a primary" in running.result(1)["error"]
+
+
+def test_keys_of_an_abandoned_move_do_not_replace_the_owners(target: Side) -> None:
+    cluster = testing.Cluster(shards=2, replicas=0, config=SYNC_AT_ONCE, server=program("redis-server"))
+    with started(cluster) as source:
+        for key in "ab":  # on different shards
+            owner = source.owner(key)
+            [other] = (node for node in source.nodes if node is not owner)
+            setslot = ["CLUSTER", "SETSLOT", owner.call("CLUSTER", "KEYSLOT", key)]
+            other.call(*setslot, "IMPORTING", owner.call("CLUSTER", "MYID"))
+            other.ask([["ASKING"], ["SET", key, "old", "EX", 9999], [*setslot, "STABLE"]])
+            owner.call("SET", key, "new")
+        result = imported(source, target, "--replace")
+        assert [target.call("GET", key) for key in "ab"] == [b"new", b"new"]
+        assert result["foreign"] == 2
+        with Import(source.address, target, "--live", "--replace") as running:
+            running.catch_up(source)
+            other.call("DEBUG", "REPLICATE", "DEL", "b")  # as when it expires
+            running.stop()
+        assert [target.call("GET", key) for key in "ab"] == [b"new", b"new"]
+        assert imported(source, target, "--cutover", "--replace")["verified"]
