@@ -243,6 +243,7 @@ class SealedSegments:
                 return await self._fetch_catalog(self.catalog.name)
             if (stored := await self._fetch_catalog(self.catalog.name)) is None:
                 self.lost_before = self.catalog.first_local
+                self._next_index_path().unlink(missing_ok=True)  # it lists what is lost
                 self._report("The store lacks the archive so far, so new changes need a new backup.")
         return stored
 

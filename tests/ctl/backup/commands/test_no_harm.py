@@ -400,12 +400,14 @@ def test_an_archiver_fails_if_it_leaves_the_store_behind(source: Server, folder:
 
 def test_an_archiver_gives_a_new_store_a_backup(ctl: Any, source: Server, folder: Path, store: Path) -> None:
     options = ("--addr", source.address, "--store-every", "1s")
-    with Archiver(folder, *options):
+    with Archiver(folder, *options) as running:
         wait_until(lambda: read_catalog(folder).stored_backup)
+        running.stop()
     shutil.rmtree(store)
     source.call("SET", "later", 1)
-    with Archiver(folder, *options):
+    with Archiver(folder, *options) as running:
         wait_until(lambda: (store / "changes/index.json").exists())
+        running.stop()
     source.call("FLUSHALL")
     restore(ctl, source, folder.with_name("lost"), "--at", "latest")
     assert source.call("GET", "later") == b"1"

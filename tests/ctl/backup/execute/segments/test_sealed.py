@@ -307,6 +307,8 @@ async def test_an_outage_does_not_make_an_old_copy_the_latest(tmp_path: Path, le
 async def test_an_archive_goes_on_in_an_emptied_store(tmp_path: Path) -> None:
     folder, store = tmp_path / "folder", DirectoryStore(root=tmp_path / "store")
     await fill(folder, store, 1, 2)
+    last = max(store.root.glob("*/index-*"))  # as an interrupted upload leaves one
+    shutil.copy(last, folder / "changes" / f"index-{int(last.stem[6:]) + 1:012}.json")
     shutil.rmtree(store.root)
     warnings: list[str] = []
     async with open_writer(folder, store, warnings.append) as writer:
