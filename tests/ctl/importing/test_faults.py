@@ -711,6 +711,26 @@ def test_writes_that_a_demoted_primary_discards_are_saved_and_undone(
     assert (1, b"copied") in target.data()
 
 
+def test_a_new_copy_still_names_the_discarded_writes(target: Side, tmp_path: Path) -> None:
+    with (
+        started(testing.Node(config=SYNC_AT_ONCE)) as old,
+        replica_of(old) as new,
+        Import(old.address, target, "--live") as running,
+    ):
+        running.catch_up(old)
+        run(old, "WAIT 1 0")
+        run(new, "REPLICAOF NO ONE")
+        running.catch_up(old)
+        old.nodes[0].call("REPLICAOF", *new.nodes[0].address)
+        running.catch_up(new)
+        run(new, "SWAPDB 0 0")
+        running.catch_up(new)
+        result = running.stop()
+    [saved] = tmp_path.glob("shoal/*.resp")
+    assert result["resyncs"]
+    assert str(saved) in str(result["notes"])
+
+
 def has_sent_all(source: Side) -> bool:
     info = source.nodes[0].info("replication")
     return f"offset={info['master_repl_offset']}," in str(info)
@@ -724,3 +744,24 @@ def test_a_live_import_does_not_end_well_between_promotion_and_demotion(source: 
             run(replica, "REPLICAOF NO ONE", "SET only-here 1")
             running.process.send_signal(signal.SIGINT)
             assert "has become a primary" in running.result(1)["error"]
+
+
+def test_keys_of_an_abandoned_move_do_not_replace_the_owners(target: Side) -> None:
+    cluster = testing.Cluster(shards=2, replicas=0, config=SYNC_AT_ONCE, server=program("redis-server"))
+    with started(cluster) as source:
+        for key in "ab":  # on different shards
+            owner = source.owner(key)
+            [other] = (node for node in source.nodes if node is not owner)
+            setslot = ["CLUSTER", "SETSLOT", owner.call("CLUSTER", "KEYSLOT", key)]
+            other.call(*setslot, "IMPORTING", owner.call("CLUSTER", "MYID"))
+            other.ask([["ASKING"], ["SET", key, "old", "EX", 9999], [*setslot, "STABLE"]])
+            owner.call("SET", key, "new")
+        result = imported(source, target, "--replace")
+        assert [target.call("GET", key) for key in "ab"] == [b"new", b"new"]
+        assert result["foreign"] == 2
+        with Import(source.address, target, "--live", "--replace") as running:
+            running.catch_up(source)
+            other.call("DEBUG", "REPLICATE", "DEL", "b")  # as when it expires
+            running.stop()
+        assert [target.call("GET", key) for key in "ab"] == [b"new", b"new"]
+        assert imported(source, target, "--cutover", "--replace")["verified"]
