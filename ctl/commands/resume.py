@@ -8,7 +8,7 @@ import click
 
 from ctl.commands.change import ChangeOptions, journal_option, run_and_report, run_options
 from ctl.commands.common import Verb, maxmemory_option
-from ctl.commands.unfinished import find_unfinished, nothing_unfinished
+from ctl.commands.unfinished import find_unfinished, nothing_unfinished, with_journal_passwords
 from ctl.execute.change import resume
 from ctl.render.change import print_plan
 from ctl.render.console import stderr
@@ -24,7 +24,7 @@ def command(**options: Any) -> None:
     Follows the journal of the ctl that started the change. On another machine, where there is no journal, it
     finishes slot moves that are still open.
     """
-    resume_change(ChangeOptions.of(options))
+    resume_change(with_journal_passwords(ChangeOptions.of(options)))
 
 
 def resume_change(opts: ChangeOptions) -> None:

@@ -8,7 +8,7 @@ import click
 
 from ctl.commands.change import ChangeOptions, journal_option, run_and_report, run_options
 from ctl.commands.common import Verb, confirm, maxmemory_option
-from ctl.commands.unfinished import find_unfinished, nothing_unfinished
+from ctl.commands.unfinished import find_unfinished, nothing_unfinished, with_journal_passwords
 from ctl.execute.change import rollback
 from ctl.render.change import print_plan
 from ctl.render.console import stderr
@@ -24,7 +24,7 @@ def command(**options: Any) -> None:
     Steps are undone in reverse order. A slot that is only partly moved is finished first, so that no key is
     ever unavailable. A removed node cannot be brought back; use resume then.
     """
-    undo(ChangeOptions.of(options))
+    undo(with_journal_passwords(ChangeOptions.of(options)))
 
 
 def undo(opts: ChangeOptions) -> None:

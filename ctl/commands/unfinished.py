@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from ctl.commands.common import run
 from ctl.errors import CtlError
-from ctl.execute.journal import UnfinishedChange, at_work, journals_of, unfinished
+from ctl.execute.journal import UnfinishedChange, at_work, involving, journals_of, unfinished
 from ctl.execute.local.cluster import LocalCluster
 from ctl.plan.findings.finding import Finding
 from ctl.plan.findings.unfinished import begun, left_open
@@ -18,6 +19,16 @@ if TYPE_CHECKING:
     from ctl.commands.change import (
         ChangeOptions,  # loads all code for changes; `status` and `check` need none
     )
+
+
+def with_journal_passwords(opts: ChangeOptions) -> ChangeOptions:
+    """Adds the passwords that an unfinished change may have left on this cluster's nodes. Raises CtlError."""
+    from ctl.execute.default_user import login_during  # as above
+
+    where, local = opts.where, opts.where.local
+    node_ids = {*map(local.node_id, local.nodes)} if local else run(opts.location.look).identities
+    steps = [step for each in involving(opts.location.journals, node_ids) for step in each.change.steps]
+    return replace(opts, where=replace(where, credentials=login_during(steps, where.credentials)))
 
 
 def find_unfinished(opts: ChangeOptions) -> UnfinishedChange | None:

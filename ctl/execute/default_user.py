@@ -2,16 +2,33 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
 
-from ctl.execute.fleet import Fleet, as_ctl_errors
+from ctl.execute.fleet import Credentials, Fleet, as_ctl_errors
 from ctl.execute.gather import refused
 from ctl.execute.users import users_of
 from ctl.inspection import parse_config
+from ctl.plan.change import Configure, Step
 from ctl.plan.passwords import DEFAULT
 from ctl.plan.set_config import rules_for
 from ctl.snapshot import Address, ClusterSnapshot
 from node.resp.client import ReplyError
+
+
+def login_during(steps: Iterable[Step], own: Credentials) -> Credentials:
+    """A login for all nodes, however many of them these steps have given another requirepass."""
+    passwords = [
+        values["requirepass"]
+        for step in steps
+        if isinstance(step, Configure) and "requirepass" in step.values
+        for values in (step.values, *step.before.values())
+    ]
+    known = [each for each in dict.fromkeys([own.password, *passwords]) if each]
+    if not (passwords and known) or own.user not in (None, DEFAULT):
+        return own
+    # A user without a password accepts any, but only if AUTH names the user.
+    return replace(own, user=DEFAULT, password=known[0], fallbacks=tuple(known[1:]))
 
 
 async def password_rules(fleet: Fleet, node: Address) -> str:

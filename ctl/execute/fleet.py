@@ -34,11 +34,14 @@ PASSING_ERRORS = ("IOERR", "TRYAGAIN", "LOADING", "MASTERDOWN", "CLUSTERDOWN", "
 
 @dataclass(frozen=True, slots=True)
 class Credentials:
-    """The login and transport. Without a password there is no AUTH; without `tls` nothing is encrypted."""
+    """The login and transport. Without a password there is no AUTH; without `tls` nothing is encrypted.
+    While the password is being changed, `fallbacks` are tried on a node that refuses it.
+    """
 
     user: str | None = None
     password: str | None = None
     tls: TlsOptions | None = None
+    fallbacks: tuple[str, ...] = ()
 
 
 def login_state(credentials: Credentials) -> object:
@@ -64,7 +67,6 @@ class Fleet:
     def __init__(self, credentials: Credentials, *, timeout_s: float = DEFAULT_TIMEOUT_S) -> None:
         """Raises UsageError for unusable certificates."""
         self._credentials = credentials
-        self._former: str | None = None
         self._base_timeout_s = timeout_s
         self._addresses: set[Address] = set()
         self._tls = tls_client(credentials.tls) if credentials.tls else None
@@ -123,12 +125,15 @@ class Fleet:
                 raise TimedOut(client.peer, f"no answer within {timeout_s:g} s")
 
     async def _log_in_at(self, address: Address) -> Client:
-        try:
-            return await self._connect(address, self._credentials.password)
-        except ReplyError as error:
-            if error.code != "WRONGPASS" or self._former is None:
-                raise
-        return await self._connect(address, self._former)
+        password = self._credentials.password
+        for fallback in self._credentials.fallbacks:
+            try:
+                return await self._connect(address, password)
+            except ReplyError as error:
+                if error.code != "WRONGPASS":
+                    raise
+            password = fallback
+        return await self._connect(address, password)
 
     async def _connect(self, address: Address, password: str | None) -> Client:
         return await Client.connect(
@@ -142,14 +147,15 @@ class Fleet:
 
     async def log_in(self, password: str, former: str | None) -> None:
         """Reconnects with `password` from now on; falls back to `former` on a node that refuses it."""
-        self._credentials, self._former = replace(self._credentials, password=password), former
+        fallbacks = () if former is None else (former,)
+        self._credentials = replace(self._credentials, password=password, fallbacks=fallbacks)
         await self.disconnect()
 
     def fall_back_to(self, former: str) -> bool:
         """Sets the fallback of `log_in`, unless there is one. Returns whether it did."""
-        if self._former is not None or former == self._credentials.password:
+        if self._credentials.fallbacks or former == self._credentials.password:
             return False
-        self._former = former
+        self._credentials = replace(self._credentials, fallbacks=(former,))
         return True
 
     async def disconnect(self, node: Address | None = None) -> None:

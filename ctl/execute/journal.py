@@ -27,7 +27,7 @@ import fcntl
 import json
 import os
 import secrets
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from time import sleep, strftime
@@ -198,8 +198,13 @@ class Journal:
 
 def unfinished(directories: Iterable[Path], snapshot: ClusterSnapshot) -> list[UnfinishedChange]:
     """Journals about this cluster, the oldest first. Raises CtlError for one that cannot be read."""
+    return involving(directories, snapshot.identities)
+
+
+def involving(directories: Iterable[Path], node_ids: Collection[str]) -> list[UnfinishedChange]:
+    """Like `unfinished`, for the cluster that has any of these nodes."""
     found = [read(path) for directory in directories for path in _paths(directory) if not _is_stale(path)]
-    return [each for each in found if each is not None and each.change.roster.knows(snapshot)]
+    return [each for each in found if each and any(s.node in node_ids for s in each.change.roster.seats)]
 
 
 def remove_stale(directory: Path) -> None:

@@ -386,7 +386,9 @@ def save(cluster: LocalCluster) -> None:
         "host": cluster.host,
         "server": cluster.server,
         "made_directory": cluster.made_directory,
-        "credentials": asdict(cluster.credentials),
+        "credentials": {
+            name: each for name, each in asdict(cluster.credentials).items() if name != "fallbacks"
+        },
         **({"watched": cluster.watched} if cluster.watched else {}),
         **({"sentinel_password": cluster.sentinel_password} if cluster.sentinel_password else {}),
         "nodes": [

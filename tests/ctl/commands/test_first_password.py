@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 from redis import Redis
 
+from ctl.execute import steps
 from programs import program
 from waiting import wait_until
 
@@ -116,3 +117,37 @@ def test_check_finds_a_refused_login_among_servers_with_sentinels(
     [finding] = refused_logins(watched)
     assert finding["action"] == "CONFIG SET masterauth PASSWORD, on each server"
     assert refused_logins(watched, verb="doctor") == [finding]
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "changed", "line"),
+    [
+        ("old", "new", 1, "resume"),
+        ("old", "new", 2, "rollback"),
+        ("", "new", 1, "rollback"),
+        ("old", "", 1, "resume"),
+        ("old", "new", 1, "rollback --password=new --addr={port}"),
+    ],
+)
+def test_a_change_that_dies_between_two_passwords_can_be_ended(
+    ctl: Any, free_run: Callable[[int], int], old: str, new: str, changed: int, line: str
+) -> None:
+    port, set_password, done = pair(ctl, free_run), steps.set_password, []
+    ctl("set-config", "requirepass", old, "--yes")
+
+    async def set_and_die(*arguments: Any) -> None:
+        await set_password(*arguments)
+        done.append(arguments[1].port)
+        if len(done) == changed:
+            raise SystemExit(9)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(steps, "set_password", set_and_die)
+        remote = [f"--addr={port}", f"--password={old}"] if "--addr" in line else []
+        ctl("set-config", "requirepass", new, "--yes", *remote, status=9)
+    ctl(*line.format(port=done[0]).split(), "--yes")
+    wanted = new if line == "resume" else old
+    for each in (port, port + 1):
+        with Redis(port=each, password=wanted, decode_responses=True) as client:
+            assert [*client.config_get("requirepass", "masterauth").values()] == [wanted, wanted]
+    assert "nothing is unfinished" in ctl("resume")
