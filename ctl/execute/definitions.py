@@ -6,8 +6,8 @@ import re
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
-from ctl.plan.engines import LISTS_ALIASES, is_since
-from ctl.snapshot import parse_info, server_name
+from ctl.execute.fleet import PASSING_ERRORS
+from ctl.snapshot import parse_info
 from node.resp.client import Reply, ReplyError
 
 Ask = Callable[[Sequence[tuple[bytes | str | int, ...]]], Awaitable[list[Reply]]]
@@ -35,14 +35,6 @@ async def means_none(ask: Ask, command: str, error: ReplyError) -> bool:
     return any(sign in error.text.lower() for sign in _ABSENT)
 
 
-async def hides_aliases(ask: Ask) -> bool:
-    """Whether a server that has refused FT._NAMES has that command. Raises what `ask` does."""
-    [info] = await ask([("INFO", "server")])
-    if not isinstance(info, bytes):
-        return True
-    return is_since(server_name(parse_info(info.decode(errors="replace"))), LISTS_ALIASES)
-
-
 def pairs_of(reply: list[Any]) -> dict[bytes, Any]:
     return {name: value for name, value in zip(reply[::2], reply[1::2], strict=False) if type(name) is bytes}
 
@@ -57,11 +49,8 @@ def synonyms_in(dump: list[Any]) -> set[tuple[bytes, ...]]:
     return {(group, term) for term, groups in pairs_of(dump).items() for group in groups}
 
 
-async def index_outline(ask: Ask, info: dict[bytes, Any]) -> tuple[object, ...]:
-    """The part of an index's definition that all servers report alike, from its FT.INFO.
-
-    Raises what `ask` does, and the ReplyError of FT.SEARCH.
-    """
+def index_outline(info: dict[bytes, Any]) -> tuple[object, ...]:
+    """The part of an index's definition that all servers report alike, from its FT.INFO."""
     definition = pairs_of(info[b"index_definition"])
     return (
         *map(definition.get, _INDEX_SETTINGS),
@@ -69,12 +58,15 @@ async def index_outline(ask: Ask, info: dict[bytes, Any]) -> tuple[object, ...]:
         sorted(([*map(pairs_of(field).get, _FIELD_SETTINGS)] for field in info[b"attributes"]), key=repr),
         b"stopwords_list" in info,  # the default words are not listed
         sorted(info.get(b"stopwords_list", ())),
-        sorted(await _phonetic_fields(ask, info)),
     )
 
 
-async def _phonetic_fields(ask: Ask, info: dict[bytes, Any]) -> list[bytes]:
-    """FT.INFO does not show PHONETIC, but a query may ask for it only in such a field."""
+async def phonetic_fields(ask: Ask, info: dict[bytes, Any]) -> frozenset[bytes] | None:
+    """FT.INFO does not show PHONETIC, but a query may ask for it only in such a field.
+
+    None if the query is denied or, as in valkey-search, not understood. Raises what `ask` does, and a
+    transient ReplyError.
+    """
     fields = [pairs_of(each) for each in info[b"attributes"] if b"NOINDEX" not in each[4:]]
     names = [each[b"attribute"] for each in fields if each.get(b"type") == b"TEXT"]
     queries = [b"@%b:(zqkx=>{$phonetic:true})" % _PUNCTUATION.sub(rb"\\\g<0>", name) for name in names]
@@ -85,6 +77,10 @@ async def _phonetic_fields(ask: Ask, info: dict[bytes, Any]) -> list[bytes]:
         ]
     )
     for error in (reply for reply in replies if isinstance(reply, ReplyError)):
-        if "does not support phonetics" not in error.text and not await means_none(ask, "FT.SEARCH", error):
+        if error.code in PASSING_ERRORS:
             raise error
-    return [name for name, reply in zip(names, replies, strict=True) if not isinstance(reply, ReplyError)]
+        if "does not support phonetics" not in error.text:
+            return None
+    return frozenset(
+        name for name, got in zip(names, replies, strict=True) if not isinstance(got, ReplyError)
+    )

@@ -19,7 +19,6 @@ SECRETIVE = ("redis", (8,))
 DUPED = ("valkey", (8,))
 LIMITS_DATABASES = ("valkey", (9, 1))
 NAMES_VOTERS = ("shoal", (0, 9))
-LISTS_ALIASES = ("shoal", (0, 9))
 KEEPS_RECORDS = ("shoal", (0, 11))
 MISREAD = "Valkey misreads the messages of Redis 8, and sends clients to addresses that do not exist"
 SHOAL_AS_REPLICA = "9.0.0"

@@ -26,7 +26,7 @@ class ValueSummary(NamedTuple):
     """A value or a definition, independent of its encoding. `parts` has a digest for each way to differ.
 
     `inexact` is the name and digest of a part that only Shoal replicates exactly. `words` are those of a
-    dictionary.
+    dictionary. `phonetic` are an index's fields with PHONETIC; None if the server does not say.
     """
 
     type_name: str
@@ -34,6 +34,7 @@ class ValueSummary(NamedTuple):
     length: int | None = None
     inexact: tuple[str, int] | None = None
     words: frozenset[bytes] = frozenset()
+    phonetic: frozenset[bytes] | None = frozenset()
 
 
 class Mismatch(NamedTuple):
@@ -109,6 +110,8 @@ def compare(source: ValueSummary | None, copy: ValueSummary | None, *, exact: bo
             if source.length is None or copy.length is None or source.length == copy.length:
                 return Mismatch(kind, _PHRASES[kind])
             return Mismatch(kind, f"{copy.type_name} of length {copy.length:,}, expected {source.length:,}")
+    if source.phonetic != copy.phonetic and None not in (source.phonetic, copy.phonetic):
+        return Mismatch("definition", _PHRASES["definition"])
     if exact and source.inexact and source.inexact != copy.inexact:
         return Mismatch(source.parts[-1][0], f"its {source.inexact[0]} differ")
     return None if source.words == copy.words else _compare_words(source.words, copy.words)

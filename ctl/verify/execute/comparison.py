@@ -337,9 +337,17 @@ class Comparison:
         self.report.indexes = len(self.indexes)
         self.report.libraries = sum(subject == "library" for subject, _ in expected)
         names = expected.union(*(each.contents for each in copies.values()))
-        if silent := [node for node, each in (sources | copies).items() if not each.is_complete]:
-            self.report.unlisted = f"search aliases and dictionaries, which {silent[0]} does not list"
+        sides, unlisted = (sources | copies).items(), []
+        if silent := [node for node, each in sides if not each.is_complete]:
+            unlisted.append(f"search aliases and dictionaries, which {silent[0]} does not list")
             names = {name for name in names if name[0] not in ("alias", "dictionary")}
+        if silent := [
+            node for node, each in sides if any(v.phonetic is None for v in each.contents.values())
+        ]:
+            unlisted.append(
+                f"PHONETIC of text fields, because {silent[0]} refuses the FT.SEARCH that shows it"
+            )
+        self.report.unlisted = "; ".join(unlisted) or self.report.unlisted
         differences = []
         for name in sorted(names):
             versions = [each.contents[name] for each in sources.values() if name in each.contents]

@@ -10,7 +10,14 @@ from typing import Any
 import trio
 
 from ctl.errors import CtlError
-from ctl.execute.definitions import index_options, index_outline, means_none, pairs_of, synonyms_in
+from ctl.execute.definitions import (
+    index_options,
+    index_outline,
+    means_none,
+    pairs_of,
+    phonetic_fields,
+    synonyms_in,
+)
 from ctl.snapshot import Address
 from ctl.text import name_of
 from ctl.verify.execute.content import MODULE_HEAD_BYTES, digest
@@ -204,9 +211,11 @@ async def read_index(side: ServerReader, node: Address, name: bytes) -> ValueSum
     if int(info.get(b"indexing", 0)):
         await _built_info(side, name)
     try:
-        outline = await index_outline(partial(side.ask, node), info)
+        phonetic = await phonetic_fields(partial(side.ask, node), info)
     except ReplyError as error:
         raise refusal(node, "FT.SEARCH", error) from error
-    parts = outline, digest(synonyms_in(await read_listing(side, node, "FT.SYNDUMP", name)))
+    parts = index_outline(info), digest(synonyms_in(await read_listing(side, node, "FT.SYNDUMP", name)))
     options = digest(index_options(info))
-    return ValueSummary("index", (("definition", digest([parts])),), inexact=("index options", options))
+    return ValueSummary(
+        "index", (("definition", digest([parts])),), inexact=("index options", options), phonetic=phonetic
+    )

@@ -1,4 +1,4 @@
-"""A command that is denied or disabled says nothing about the data, so it never leads to a success."""
+"""A command that is denied or disabled says nothing about the data, so it never passes in silence."""
 
 from __future__ import annotations
 
@@ -56,8 +56,11 @@ def test_a_denied_query_hides_no_phonetic_field(source: Side, target: Side, ctl:
     run(source, "FT.CREATE i SCHEMA t TEXT PHONETIC dm:en")
     run(target, "FT.CREATE i SCHEMA t TEXT")
     deny(source, "ft.search")
-    said = ctl("verify", source.address, "--addr", target.address, *AT_SOURCE, status=1)
-    assert "refused FT.SEARCH" in said
+    both = (source.address, "--addr", target.address, *AT_SOURCE)
+    assert f"not compared: PHONETIC of text fields, because {source.address}" in ctl("verify", *both)
+    ctl("import", *both, "--scan", "--yes")
+    run(target, "FT.ALTER i SCHEMA ADD more TEXT")
+    assert "the definition differs" in ctl("verify", *both, status=1)
 
 
 @pytest.mark.parametrize("command", ["FT._LIST", "FT.INFO", "FT.SYNDUMP"])
@@ -97,13 +100,24 @@ def test_a_series_is_not_recopied_without_a_look_at_its_rules(source: Side, targ
         assert "refused TS.INFO" in running.result(1)["error"]
 
 
-def test_an_index_is_not_replaced_without_a_look_at_its_aliases(source: Side, target: Side, ctl: Any) -> None:
+def test_aliases_that_ctl_cannot_see_are_not_dropped_silently(source: Side, target: Side, ctl: Any) -> None:
     run(source, "FT.CREATE i SCHEMA t TEXT")
-    run(target, "FT.CREATE i SCHEMA t TEXT", "FT.ALIASADD own i")
+    run(target, "FT.CREATE i SCHEMA t TAG", "FT.ALIASADD own i")
     deny(target, "ft._names")
-    for option in ("--yes", "--dry-run"):
-        ctl("import", source.address, "--addr", target.address, "--replace", option, *AT_TARGET, status=1)
-    assert target.nodes[0].call("FT._NAMES")[0] == [[b"own", b"i"]]
+    for option in ("--dry-run", "--yes"):
+        assert target.nodes[0].call("FT._NAMES")[0] == [[b"own", b"i"]]
+        said = ctl("import", source.address, "--addr", target.address, "--replace", option, *AT_TARGET)
+    assert "FT.ALIASADD" in said
+    ctl("verify", source.address, "--addr", target.address)
+
+
+def test_a_user_who_may_not_search_imports_beside_an_index(source: Side, target: Side, ctl: Any) -> None:
+    for side in (source, target):
+        run(side, "FT.CREATE i SCHEMA t TEXT")
+    deny(target, "ft.search")
+    for option in ("--dry-run", "--yes"):
+        said = ctl("import", source.address, "--addr", target.address, option, *AT_TARGET)
+    assert "PHONETIC" in said
 
 
 def test_a_user_that_ctl_cannot_see_is_not_replaced(start: Any, target: Side, ctl: Any) -> None:

@@ -16,11 +16,11 @@ import trio
 
 from ctl.backup.plan.restore import Existing, RestoreResult
 from ctl.execute.definitions import (
-    hides_aliases,
     index_options,
     index_outline,
     means_none,
     pairs_of,
+    phonetic_fields,
     synonyms_in,
 )
 from ctl.execute.fleet import Fleet
@@ -163,9 +163,17 @@ class IndexLoader:
         if why := await self._create_trial(argv):
             return why
         try:
-            there = await _outline(self._routes.fleet, self._routes.owner(0), argv[1])
-            trial = await _outline(*await self._receiver(), _TRIAL_INDEX)
-            if there != trial or await self._synonyms_of(argv[1]) - synonyms:
+            there, phonetic = await _outline(self._routes.fleet, self._routes.owner(0), argv[1])
+            trial, wanted = await _outline(*await self._receiver(), _TRIAL_INDEX)
+            if phonetic is None:
+                self._note(
+                    f"PHONETIC in the search index {shown(argv[1])} is not compared: it needs FT.SEARCH."
+                )
+            if (
+                there != trial
+                or phonetic not in (None, wanted)
+                or await self._synonyms_of(argv[1]) - synonyms
+            ):
                 why = "the cluster has another definition; --replace replaces it"
         except ReplyError as error:
             why = f"it cannot be compared with the cluster's: {error.text}"
@@ -187,10 +195,13 @@ class IndexLoader:
         name = argv[1]
         ask = partial(self._routes.fleet.pipeline, self._routes.owner(0))
         [names] = await ask([("FT._NAMES",)])
-        if isinstance(names, ReplyError) and await hides_aliases(ask):
-            return f"the aliases of the cluster's index are unknown: {names.text}"
         if why := await self._create_trial(argv):
             return why
+        if isinstance(names, ReplyError):
+            self._note(
+                f"The search index {shown(name)} loses any aliases that only the cluster has, because "
+                "FT._NAMES was refused. Add them again with FT.ALIASADD."
+            )
         commands = [_DROP_TRIAL, [b"FT.DROPINDEX", name], argv]
         for pair in names[0] if isinstance(names, list) and isinstance(names[0], list) else ():
             match pair:
@@ -246,11 +257,12 @@ class IndexLoader:
         return self._routes.fleet, self._routes.owner(0)
 
 
-async def _outline(fleet: Fleet, node: Address, index: bytes) -> object:
+async def _outline(fleet: Fleet, node: Address, index: bytes) -> tuple[object, frozenset[bytes] | None]:
     info = await fleet.call(node, "FT.INFO", index, timeout_s=CALL_TIMEOUT_S)
     assert isinstance(info, list), info
     ask = partial(fleet.pipeline, node, timeout_s=CALL_TIMEOUT_S)
-    return await index_outline(ask, pairs_of(info)), index_options(pairs_of(info))
+    pairs = pairs_of(info)
+    return (index_outline(pairs), index_options(pairs)), await phonetic_fields(ask, pairs)
 
 
 def _with_terms(head: Argv, opts: Argv) -> Iterator[Argv]:
