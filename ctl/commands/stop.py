@@ -13,6 +13,7 @@ from ctl.execute.fleet import Fleet
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.save_state import save_state
+from ctl.execute.local.stop_record import recording_stop
 from ctl.render import json_output
 from ctl.render.console import say
 from ctl.render.formatting import plural
@@ -64,4 +65,5 @@ async def _keep_and_stop(
     """Returns notes on what could not be saved, and the ids of processes that did not exit."""
     async with Fleet(cluster.credentials) as fleet:
         notes = await save_state(cluster, nodes, fleet)
-    return notes, await local.stop(nodes, timeout_s=timeout_s)
+        async with recording_stop(cluster, nodes, fleet):
+            return notes, await local.stop(nodes, timeout_s=timeout_s)

@@ -7,6 +7,7 @@ use for the primary, and marks which nodes are sentinels.
     DIR/7000/node.conf       the node's redis.conf, made by ctl; a sentinel's is sentinel.conf
     DIR/7000/node.log        its log
     DIR/7000/.*.baseline     see ctl.execute.local.baseline
+    DIR/7000/.stopped        see ctl.execute.local.stop_record
     DIR/ctl-journal/         journals of changes, see ctl.execute.journal
     DIR/authorities.crt      both certificate authorities, while one replaces the other
     DIR/trial/               a program that is tried before an upgrade, see ctl.execute.upgrade_trial

@@ -6,6 +6,7 @@ import errno
 import os
 import shutil
 from collections.abc import Iterable, Sequence
+from datetime import datetime
 from pathlib import Path
 
 import trio
@@ -13,7 +14,7 @@ import trio
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import refused
-from ctl.execute.local.node_conf import Directive
+from ctl.execute.local.node_conf import Directive, directory_of
 from ctl.plan.users import understood
 from ctl.snapshot import Address
 from node.resp.client import LinkError, ReplyError
@@ -102,6 +103,47 @@ def loaded_file(directives: Sequence[Directive]) -> str:
     snapshot, folder, aof = data_files(directives)
     has_aof = dict(directives).get("appendonly", "").strip("\"'").lower() == "yes"
     return f"AOF {folder}/{aof}" if has_aof else f"snapshot {snapshot}"
+
+
+def data_paths(conf: Path) -> list[Path]:
+    """The paths of the `data_files` of the node with this node.conf. Raises CtlError."""
+    home = directory_of(read_text(conf)) or conf.parent
+    return [home / name for name in data_files(read_directives(conf))]
+
+
+def loaded_path(conf: Path) -> tuple[str, Path]:
+    """`snapshot` or `AOF`, and the file or folder that the node loads. Before Redis 7, an AOF is one file."""
+    snapshot, folder, aof = data_paths(conf)
+    kind = loaded_file(read_directives(conf)).partition(" ")[0]
+    return kind, snapshot if kind == "snapshot" else aof if aof.exists() else folder
+
+
+def files_in(path: Path) -> list[Path]:
+    """The files of a folder, or the file itself if it exists. Raises OSError."""
+    return sorted(filter(Path.is_file, path.iterdir() if path.is_dir() else [path]))
+
+
+def keep_copy(path: Path) -> Path:
+    """Keeps a snapshot or an AOF under a new name beside it, which it returns. Raises CtlError.
+
+    Hard links suffice, because a full sync writes new files.
+    """
+    kept = path.with_name(f"kept-{datetime.now():%Y%m%dT%H%M%S.%f}-{path.name}")
+    try:
+        if path.is_dir():
+            shutil.copytree(path, kept, copy_function=_link_or_copy)
+        else:
+            _link_or_copy(path, kept)
+    except OSError as error:
+        raise CtlError(f"cannot keep a copy of {path}: {error}") from error
+    return kept
+
+
+def _link_or_copy(source: str | Path, target: str | Path) -> None:
+    try:
+        os.link(os.path.realpath(source), target)
+    except OSError:
+        shutil.copy2(source, target)
 
 
 async def copy_data(fleet: Fleet, node: Address, source: Path, target: Path, names: Sequence[str]) -> None:

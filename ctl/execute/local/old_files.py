@@ -1,12 +1,13 @@
-"""Refuses a start of local nodes after which a replica would copy a primary that has less data.
+"""Guards a start of local nodes after which a replica would copy a primary that has less data.
 
-Either node may be running or stopped, so its data is judged by INFO or by the file that it would load.
-Replication offsets continue across restarts and failovers, unless a primary has had no backlog. A lower one
-therefore counts only if the data is also older, or has fewer keys. An AOF records no offset, and a primary's
-counts as complete.
+Either node may be running or stopped, so its data is judged by INFO, or by the file that it would load and
+its `stop_record`. There are three outcomes:
 
-A primary that has keys and has lost none since its last start is not compared at all. Its final snapshot may
-have no offset, or be followed by a request for a failover.
+- The primary's history contains the replica's replication ID and offset. Nothing can be lost.
+- The replica is ahead, and the start is refused. Offsets continue across restarts and failovers, unless a
+  primary has had no backlog. Under another ID, a lower one therefore counts only if the data is also older,
+  or empty. A primary that has keys and has lost none since its last start is never refused.
+- Neither is known. The start goes on, but the replica's data is kept under another name.
 """
 
 from __future__ import annotations
@@ -22,48 +23,82 @@ from typing import NamedTuple
 from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.local.cluster import LocalCluster, LocalNode, is_own
-from ctl.execute.local.log_files import tail
-from ctl.execute.local.node_conf import directory_of
-from ctl.execute.local.node_files import data_files, loaded_file, read_directives, read_text
-from ctl.execute.local.save_state import LOG_PRECISION_S
+from ctl.execute.local.node_files import (
+    data_paths,
+    files_in,
+    keep_copy,
+    loaded_path,
+    read_directives,
+    save_data,
+)
+from ctl.execute.local.stop_record import final_position, info_of
 from ctl.plan.durable import CONFIRMED
-from ctl.plan.log_lines import parse_line
-from ctl.snapshot import keys_by_database, parse_info
+from ctl.plan.steps import Note, OnEvent
+from ctl.snapshot import keys_by_database
 from node.formats.rdb.errors import RdbError
 from node.formats.rdb.file import Aux, End, RdbReader, ResizeDb
-from node.resp.client import LinkError, ReplyError
 
 READ_BYTES = 4096
-EXIT_LOG_LINES = 100
-FILE_CLOCK_LAG_S = 0.1
 
 
 class _Data(NamedTuple):
-    """A node's data as of `at_s`, in Unix seconds. `keys` is None if they cannot be counted."""
+    """A node's data as of `at_s`, in Unix seconds. `keys` is None if they cannot be counted.
+
+    `history` has the replication IDs that led to it, the latest first, each with its last offset.
+    `is_complete` means that the node has lost nothing since its last start.
+    """
 
     offset: float
     at_s: float
     keys: int | None
+    history: tuple[tuple[str, float], ...] = ()
+    is_complete: bool = False
 
     @property
     def rank(self) -> tuple[float, float]:
         """Orders the replicas of one primary. A known offset comes above an unknown one."""
         return self.offset if math.isfinite(self.offset) else -1, self.at_s
 
+    def contains(self, other: _Data) -> bool:
+        ends = dict(self.history)
+        return other.keys == 0 or any(offset <= ends.get(name, -1) for name, offset in other.history[:1])
+
     def is_ahead_of(self, other: _Data) -> bool:
-        has_more = (self.keys or 0) > (other.keys or 0)
-        return self.keys != 0 and self.offset > other.offset and (self.at_s >= other.at_s or has_more)
+        is_related = math.isfinite(self.offset) and any(
+            name in dict(self.history) for name, _ in other.history[:1]
+        )
+        is_later = is_related or self.at_s >= other.at_s or bool(self.keys and not other.keys)
+        return self.keys != 0 and self.offset > other.offset and is_later
 
 
 _NO_FILE = _Data(-1, 0, 0)
 _SILENT = _Data(math.inf, math.inf, None)
 
 
+async def protect_replicas(
+    cluster: LocalCluster, nodes: Sequence[LocalNode], fleet: Fleet, on_event: OnEvent
+) -> None:
+    """Keeps the data that the start of `nodes` may overwrite. Raises CtlError, as `require_current_files`."""
+    for replica in await require_current_files(cluster, nodes, fleet):
+        path = loaded_path(conf := cluster.conf_path(replica))[1]
+        doubt = f"replica {replica.port} may have writes that its primary lacks"
+        try:
+            if (await info_of(cluster, replica, fleet)).get("loading") == "0":
+                await save_data(fleet, cluster.address(replica))
+                path = data_paths(conf)[0]
+            kept = keep_copy(path)
+        except CtlError as error:
+            hint = f"Promote it. To give up its keys, delete {loaded_path(conf)[1]} while it is stopped."
+            raise CtlError(f"{doubt}, and {error.text}", hint) from error
+        on_event(Note(f"The {doubt}. Its data is kept as {kept}; delete that if nothing is missing."))
+
+
 async def require_current_files(
     cluster: LocalCluster, nodes: Sequence[LocalNode], fleet: Fleet, *, unattended: bool = False
-) -> None:
+) -> list[LocalNode]:
     """Raises CtlError if one of `nodes` is a primary behind its replica, or a replica ahead of its running
-    primary. An `unattended` start must end an outage, so it leaves Shoal nodes to their own rules.
+    primary. Returns the other replicas that may lose data. An `unattended` start must end an outage, so it
+    leaves Shoal nodes to their own rules.
     """
     starting = {node.port for node in nodes}
     servers = [
@@ -71,6 +106,7 @@ async def require_current_files(
     ]
     named = {str(n.port) if cluster.watched else cluster.node_id(n): n for n in cluster.servers}
     ahead: list[tuple[_Data, LocalNode, LocalNode]] = []
+    undecided: list[LocalNode] = []
 
     async def check(replica: LocalNode) -> None:
         name = (
@@ -83,15 +119,19 @@ async def require_current_files(
         if primary.port not in starting and not (primary.running and replica.port in starting):
             return
         old = await _data(cluster, primary, fleet)
-        if old.keys and _has_lost_nothing(cluster, primary):
-            return
-        if not _is_protected(cluster, replica, old, will_run=replica.running or replica.port in starting):
+        will_run = replica.running or replica.port in starting
+        if not _is_protected(cluster, replica, old, will_run=will_run):
             return
         own = await _data(cluster, replica, fleet)
-        if not own.is_ahead_of(old) or await is_replaced(name, replica, own):
+        if old.contains(own) or await is_replaced(name, replica, own):
             return
-        if await _primary_name(cluster, replica, fleet) == name:  # else a failover has ended meanwhile
+        if await _primary_name(cluster, replica, fleet) != name:  # a failover has ended meanwhile
+            return
+        is_trusted = old.keys and (old.is_complete or primary.running or primary.process is None)
+        if own.is_ahead_of(old) and not (is_trusted or _starts_after_crash(cluster, replica)):
             ahead.append((own, primary, replica))
+        elif will_run:
+            undecided.append(replica)
 
     async def is_replaced(name: str, replica: LocalNode, own: _Data) -> bool:
         """Whether another replica has taken over, which this one has not learned yet."""
@@ -111,24 +151,16 @@ async def require_current_files(
         # The hint names each primary's last replica here, which must have the latest data.
         ahead.sort(key=lambda each: each[0].rank)
         raise _refusal(cluster, {primary: replica for _, primary, replica in ahead})
+    return sorted(undecided, key=lambda node: node.port)
 
 
 def _is_shoal(cluster: LocalCluster, node: LocalNode) -> bool:
     return is_own(cluster.server_of(node)) or node.ran.startswith("shoal")
 
 
-def _has_lost_nothing(cluster: LocalCluster, node: LocalNode) -> bool:
-    """Whether the node is a new copy, still runs, or would load the snapshot that it saved as it exited."""
-    if node.process is None or node.running:
-        return True
-    with suppress(OSError):
-        saved_s = _loaded_path(cluster, node)[1].stat().st_mtime
-        parsed = map(parse_line, tail(cluster.log_path(node), EXIT_LOG_LINES)[0])
-        lines = [line for line in parsed if line and line.pid == node.process.pid]
-        saves = [line.at_s for line in lines if "Saving the final RDB snapshot" in line.message]
-        if saves and any("ready to exit" in line.message for line in lines):
-            return saves[-1] - FILE_CLOCK_LAG_S <= saved_s <= lines[-1].at_s + LOG_PRECISION_S
-    return False
+def _starts_after_crash(cluster: LocalCluster, replica: LocalNode) -> bool:
+    """A Shoal cluster starts after a power failure, whichever node's periodic snapshot is the later one."""
+    return _is_shoal(cluster, replica) and not (cluster.watched or replica.running or replica.is_stopped)
 
 
 def _is_protected(cluster: LocalCluster, replica: LocalNode, primary: _Data, *, will_run: bool) -> bool:
@@ -139,8 +171,7 @@ def _is_protected(cluster: LocalCluster, replica: LocalNode, primary: _Data, *, 
     if cluster.watched or not _is_shoal(cluster, replica):
         return True
     takes_over = (primary == _NO_FILE and will_run) or settings.get(CONFIRMED, "0") != "0"
-    # After a power failure, either node's periodic snapshot may be the later one.
-    return not takes_over and (replica.running or replica.is_stopped)
+    return not takes_over
 
 
 def _refusal(cluster: LocalCluster, behind: dict[LocalNode, LocalNode]) -> CtlError:
@@ -157,13 +188,13 @@ def _refusal(cluster: LocalCluster, behind: dict[LocalNode, LocalNode]) -> CtlEr
         f"node {primary.port} has old data, and its replica {replica.port}, "
         "which may have the only copy of later writes, would copy that",
         f"{'Wait until the replica has taken over, or run' if replica.running else 'Run'} {commands}. "
-        f"To give up its keys, delete {_loaded_path(cluster, replica)[1]} while it is stopped.",
+        f"To give up its keys, delete {loaded_path(cluster.conf_path(replica))[1]} while it is stopped.",
     )
 
 
 async def _primary_name(cluster: LocalCluster, node: LocalNode, fleet: Fleet) -> str:
     """The id of the node's primary, or its port outside a cluster; empty if it has none."""
-    info = await _info(cluster, node, fleet)
+    info = await info_of(cluster, node, fleet)
     if info.get("role") == "master" and info.get("loading") == "0":  # its file may not say so yet
         return ""
     if cluster.watched:
@@ -184,46 +215,49 @@ def _members(cluster: LocalCluster, node: LocalNode) -> str:
     return ""
 
 
-async def _info(cluster: LocalCluster, node: LocalNode, fleet: Fleet) -> dict[str, str]:
-    with suppress(LinkError, ReplyError):
-        if node.running and isinstance(reply := await fleet.call(cluster.address(node), "INFO"), bytes):
-            return parse_info(reply.decode(errors="replace"))
-    return {}
-
-
 async def _data(cluster: LocalCluster, node: LocalNode, fleet: Fleet) -> _Data:
-    info = await _info(cluster, node, fleet)
+    info = await info_of(cluster, node, fleet)
     if node.running and not info:
         return _SILENT
     if info.get("loading") == "0":
         offset = int(info.get("slave_repl_offset") or info["master_repl_offset"])
-        return _Data(offset, math.inf, sum(keys_by_database(info).values()))
-    kind, path = _loaded_path(cluster, node)
+        return _Data(offset, math.inf, sum(keys_by_database(info).values()), _history(info), is_complete=True)
+    kind, path = loaded_path(cluster.conf_path(node))
+    history = _history(final) if (final := final_position(cluster, node)) else ()
     with suppress(OSError):
         if kind == "snapshot":
-            return _snapshot_data(path)
-        if times := [file.stat().st_mtime for file in (path.iterdir() if path.is_dir() else [path])]:
-            return _Data(math.inf, max(times), None)
+            data = _snapshot_data(path)
+            history = (*(data.history or history[:1]), *history[1:])
+            return data._replace(history=history, is_complete=bool(final))
+        if times := [file.stat().st_mtime for file in files_in(path)]:
+            return _Data(math.inf, max(times), None, history, bool(final))
     return _NO_FILE
 
 
-def _loaded_path(cluster: LocalCluster, node: LocalNode) -> tuple[str, Path]:
-    """`snapshot` or `AOF`, and the file or folder that the node loads. Before Redis 7, an AOF is one file."""
-    directives = read_directives(conf := cluster.conf_path(node))
-    home = directory_of(read_text(conf)) or conf.parent
-    snapshot, folder, aof = (home / name for name in data_files(directives))
-    kind = loaded_file(directives).partition(" ")[0]
-    return kind, snapshot if kind == "snapshot" else aof if aof.exists() else folder
+def _history(info: dict[str, str]) -> tuple[tuple[str, float], ...]:
+    """A primary has all writes under its own ID, also those that followed this INFO."""
+    end = math.inf if info["role"] == "master" else int(info["master_repl_offset"])
+    return (info["master_replid"], end), (info["master_replid2"], int(info["second_repl_offset"]) - 1)
 
 
 def _snapshot_data(snapshot: Path) -> _Data:
     """Counts only the keys of the first database. Raises OSError."""
-    data, reader = _Data(0, snapshot.stat().st_mtime, None), RdbReader(relaxed=True)
+    aux, keys = _header(snapshot)
+    offset = int(aux.get(b"repl-offset", 0))
+    # `ctime` is in whole seconds, and copying the file does not change it.
+    at_s = min(snapshot.stat().st_mtime, float(aux.get(b"ctime", math.inf)) + 1)
+    history = ((aux[b"repl-id"].decode(errors="replace"), offset),) if b"repl-id" in aux else ()
+    return _Data(offset, at_s, keys, history)
+
+
+def _header(snapshot: Path) -> tuple[dict[bytes, bytes], int | None]:
+    aux: dict[bytes, bytes] = {}
+    reader = RdbReader(relaxed=True)
     with suppress(RdbError), snapshot.open("rb") as file:
         while part := file.read(READ_BYTES):
             for item in reader.feed(part):
-                if isinstance(item, Aux) and item.name == b"repl-offset":
-                    data = data._replace(offset=int(item.value))
+                if isinstance(item, Aux):
+                    aux[item.name] = item.value
                 elif isinstance(item, ResizeDb | End):
-                    return data._replace(keys=item.key_count if isinstance(item, ResizeDb) else 0)
-    return data
+                    return aux, item.key_count if isinstance(item, ResizeDb) else 0
+    return aux, None

@@ -13,7 +13,7 @@ from ctl.execute.gather import gather, gather_only, pause_after
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.membership import end_node
-from ctl.execute.local.old_files import require_current_files
+from ctl.execute.local.old_files import protect_replicas
 from ctl.execute.local.ports import require_free
 from ctl.execute.local.proxy_port import proxy_ports_of, require_for_start, wait_listening
 from ctl.execute.local.reservations import reserved_ports
@@ -101,7 +101,7 @@ async def _launch(
         stopped = [node for node in cluster.nodes if node.port in own and not node.running]
         require_for_start(cluster)
         require_free(cluster.host, [node.port for node in stopped])
-        await require_current_files(cluster, stopped, fleet)
+        await protect_replicas(cluster, stopped, fleet, on_event)
         cluster = local.launch(cluster, stopped)
         await local.wait_ready(cluster, [node for node in cluster.nodes if node.port in own], fleet)
         await wait_listening(cluster)

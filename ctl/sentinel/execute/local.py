@@ -16,7 +16,7 @@ from ctl.execute.local import cluster as local
 from ctl.execute.local import ports
 from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.node_conf import Directive, MonitorConfig, render_sentinel, render_server
-from ctl.execute.local.old_files import require_current_files
+from ctl.execute.local.old_files import protect_replicas
 from ctl.execute.local.reservations import reserved_directory, reserved_ports
 from ctl.execute.local.versions import record_versions
 from ctl.plan.steps import OnEvent, StageDone, StageStarted, Waiting
@@ -164,7 +164,7 @@ async def _launch(
     on_event(StageStarted(title))
     began_s = trio.current_time()
     ports.require_free(cluster.host, [node.port for node in nodes])
-    await require_current_files(cluster, nodes, fleet)
+    await protect_replicas(cluster, nodes, fleet, on_event)
     cluster = local.launch(cluster, nodes)
     started = {node.port for node in nodes}
     await local.wait_ready(cluster, [node for node in cluster.nodes if node.port in started], fleet)

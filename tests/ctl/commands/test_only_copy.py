@@ -322,7 +322,7 @@ def test_a_replaced_primary_starts_although_a_stopped_replica_still_names_it(
 
 
 def test_a_primary_starts_again_after_a_handover_that_did_not_happen(ctl: Any, create: Create) -> None:
-    port = create(2, 1, "--node-option=shutdown-on-sigterm=failover")
+    port = create(2, 1, "--node-option=shutdown-on-sigterm=failover", "--node-option=loglevel=warning")
     send(port, "SET a kept", "WAIT 1 0")
     ctl("stop", str(port))  # its request follows its last save in the stream
     ctl("stop")
@@ -396,3 +396,57 @@ def test_a_refused_start_names_the_replica_with_the_latest_data(
     ctl("stop")
     for _ in range(5):  # the replicas are checked in any order
         assert f"failover {port + late} " in ctl("start", status=1)
+
+
+def kept_copy(ctl: Any, port: int) -> str:
+    """Starts all nodes, and returns the path under which this replica's data was kept."""
+    notes = ctl.json("start")["notes"]
+    [kept] = (ctl.directory / str(port)).glob("kept-*")
+    assert str(kept) in " ".join(notes)
+    return str(kept)
+
+
+def await_aof(port: int) -> None:
+    states = ("aof_rewrite_in_progress", "aof_rewrite_scheduled")
+    wait_until(lambda: not any(map(send(port, "INFO").get, states)), "it has an AOF")
+
+
+@pytest.mark.parametrize(("server", "replica"), [("shoal", "stopped"), ("redis-server", "running")])
+def test_a_replica_keeps_what_the_aof_of_its_primary_may_lack(
+    ctl: Any, create: Create, server: str, replica: str
+) -> None:
+    options = ("--node-option=appendonly=yes", "--node-option=save=")
+    port = create(2, 1, "--server", server if server == "shoal" else program(server), *options)
+    await_aof(port + 1)
+    ctl("stop")
+    ctl("start")
+    assert not [*ctl.directory.glob("*/kept-*")]
+    send(port, "SET b later", "WAIT 1 0")
+    await_aof(port + 1)
+    ctl("stop", *([str(port)] if replica == "running" else []))
+    for file in (ctl.directory / str(port)).glob("*/*.incr.aof"):
+        file.write_bytes(b"")
+    ctl("import", kept_copy(ctl, port + 1), "--skip-existing", "--yes")
+    assert send(port, "GET b") == "later"
+
+
+def test_a_replica_keeps_its_data_if_an_emptied_primary_has_new_keys(ctl: Any, create: Create) -> None:
+    port = create(2, 1, "--server", program("redis-server"))
+    send(port, "SET a kept", "WAIT 1 0")
+    ctl("stop")
+    (ctl.directory / str(port) / "dump.rdb").unlink()
+    local.launch(ctl.cluster, ctl.cluster.nodes[:1])
+    wait_until(lambda: "OK" in ctl("call", "--node", str(port), "SET", "b", "new", status=None), "it serves")
+    ctl("import", kept_copy(ctl, port + 1), "--skip-existing", "--yes")
+    assert send(port, "GET a") == "kept"
+
+
+def test_a_replica_keeps_its_later_snapshot_after_a_power_failure(ctl: Any, create: Create) -> None:
+    port = create(2, 1)
+    send(port, "SAVE", "SET b later", "WAIT 1 0")
+    send(port + 1, "SAVE")
+    for node in reversed(ctl.cluster.nodes):
+        os.kill(node.process.pid, signal.SIGKILL)
+    wait_until(lambda: not ctl.cluster.running, "they have ended")
+    ctl("import", kept_copy(ctl, port + 1), "--skip-existing", "--yes")
+    assert send(port, "GET b") == "later"
