@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from redis import Redis
 
-from shoal.testing import Node
+from shoal.testing import Cluster, Node
 
 pytestmark = pytest.mark.extended
 
@@ -59,3 +59,20 @@ def test_the_documentation_that_redis_cli_asks_for(client: Redis) -> None:
     before = measured_bytes(client)
     client.execute_command("COMMAND DOCS")
     assert measured_bytes(client) < before + 700_000
+
+
+@pytest.mark.parametrize("isolated", ["no", "yes"])
+def test_many_keys_that_a_proxy_port_splits(isolated: str) -> None:
+    config = {"maxmemory-policy": "allkeys-random", "cluster-proxy-transactions": isolated}
+    with (
+        Cluster(shards=2, replicas=0, proxy=True, config=config) as cluster,
+        Redis(port=cluster.proxy_port, socket_timeout=60) as proxy,
+    ):
+        proxy.mset({f"kept:{number}": 1 for number in range(10)})
+        for node in cluster.nodes:
+            with Redis(port=node.port, socket_timeout=60) as client:
+                client.config_set("maxmemory", measured_bytes(client) + (3 << 20))
+        keys = list("ab" * 30_000)  # 420 KB, for both shards
+        assert proxy.delete(*keys) == 0
+        assert proxy.mget(keys) == [None] * len(keys)
+        assert proxy.dbsize() == 10

@@ -10,7 +10,7 @@ long replies *pauses* while its client has a backlog. Short replies are copies a
 A client may write all its requests before it reads. So its input is buffered while a link is paused, even if it is stalled.
 If that input grows too long, the links resume, and only the client's output limit bounds the backlog.
 
-**Memory.** Long replies are exempt from maxmemory from here to the client's socket. A reply that
+**Memory.** Long requests are exempt from maxmemory, and so are long replies from here to the client's socket. A reply that
 outgrows the free memory is discarded as it arrives, and an error takes its place. One above the output limit closes the client.
 """
 
@@ -23,7 +23,7 @@ from node.client.client cimport READABLE
 from node.client.held cimport backlog_of, is_next, release_held
 from node.client.output cimport append_output, share_output
 from node.client.queue cimport dequeue, enqueue, has_items
-from node.engine.core.blob cimport SHARED_BYTES_MIN, new_blob, release_blob
+from node.engine.core.blob cimport SHARED_BYTES_MIN, exempt_copy, new_blob, release_blob
 from node.engine.core.buffer cimport append, close, exempt_buffer
 from node.engine.core.memory cimport give_block, is_exempt, resized, take_block
 from node.engine.request cimport LARGE_BYTES
@@ -87,6 +87,7 @@ cdef class Link(Client):
     cdef void forward(self, Sent* sent) noexcept nogil:
         enqueue(&self._sent, sent)
         if sent.request.size >= SHARED_BYTES_MIN:
+            exempt_buffer(&sent.request)
             sent.blob = new_blob(sent.request.start, sent.request.capacity)
         if self.is_connected:
             share_output(self.open_output(), sent.request.start, sent.request.size, sent.blob)
@@ -101,7 +102,12 @@ cdef class Link(Client):
         self._callbacks.append(callback)
         if self._is_paused:
             self.origin.schedule()
-        self.write(requests, len(requests))
+        if len(requests) < SHARED_BYTES_MIN:
+            self.write(requests, len(requests))
+        elif self.is_connected:
+            blob = exempt_copy(requests, len(requests))
+            share_output(self.open_output(), blob.start, len(requests), blob)
+            release_blob(blob)
         if not is_parallel and self.main_loop.is_parked:
             self.main_loop.wake()
 

@@ -4,6 +4,8 @@
 There is a *piece* for each key. A *part* has the pieces for one link. It gets each request whose keys it has, or for
 MGET, MSET, DEL and the like the same command with its share of the keys. Requests without keys go with the first key.
 Redis and Valkey serve one slot at a time, so they get a part for each.
+
+The pieces take several times the size of their request, and are exempt from maxmemory.
 """
 
 cimport cython
@@ -13,7 +15,8 @@ from node.base.free_memory cimport can_allocate
 from node.client.modes cimport NO_SLOT, Cursor, Transaction, queued_command, queued_count, read_queued
 from node.dispatch.call cimport append_bulk, append_length
 from node.dispatch.dispatcher cimport Dispatcher
-from node.engine.core.buffer cimport append, close
+from node.engine.core.blob cimport SHARED_BYTES_MIN
+from node.engine.core.buffer cimport append, close, exempt_buffer
 from node.engine.core.numbers cimport parse_integer
 from node.engine.core.spliced cimport Run
 from node.engine.request cimport LARGE_BYTES
@@ -124,6 +127,12 @@ cdef class Pieces:
 
     cdef list end_division(self):
         parts, self._parts, self._last = list(self._parts.values()), None, None
+        if self._text.size + self._pieces.size >= SHARED_BYTES_MIN:
+            exempt_buffer(&self._text)
+            exempt_buffer(&self._wholes)
+            exempt_buffer(&self._pieces)
+            for part in parts:
+                exempt_buffer(&(<Part> part)._indexes)
         return parts
 
     cdef bytes reply(self, bint is_transaction):

@@ -216,14 +216,11 @@ cdef class Scatter:
     def _reserve(self, list parts):
         """Reserves all parts, with at least half of each lease left, or none. Returns which."""
         cdef Part part
-        cdef list queued = [self._queued(part) for part in parts]
-        cdef Py_ssize_t at, lease_ms = self._session.sender.lease_ms()
+        cdef Py_ssize_t at, lease_ms = self._session.sender.lease_ms() + self._pieces._text.size // BYTES_PER_LEASE_MS
         cdef double since_s = monotonic()
-        for requests in queued:
-            lease_ms += len(<bytes> requests) // BYTES_PER_LEASE_MS
         cdef list reserve = [self._requests.reserve, b"WRITE" if self._is_write else b"READ", b"%d" % lease_ms]
         for at, part in enumerate(parts):
-            [replies] = yield [(part.link, queued[at] + part.encode_keys(reserve), self._reply_count(part))]
+            [replies] = yield [(part.link, self._queued(part) + part.encode_keys(reserve), self._reply_count(part))]
             if replies is None or _last(replies)[0] != c"+":
                 return (yield from self._give_up(parts[:at + 1], part, replies))
         while (<double> monotonic() - since_s) * 1000 > lease_ms // 2:
