@@ -38,7 +38,7 @@ from node.search.catalog.files import (
 from node.search.index.index import Index
 from node.search.index.schema import Schema
 
-_SCANS_MAX = 2  # in the background; each holds a batch of key names, which counts towards maxmemory
+_SCANS_MAX = 2  # in the background; each holds a batch of key names
 _POLLED = 16  # indexes in one tick
 _NOT_READABLE = b"NOPERM User does not have the required permissions to query the index"
 

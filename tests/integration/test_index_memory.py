@@ -27,10 +27,10 @@ def for_each_index(client, line):
         return transaction.execute()
 
 
-def assert_complete(client):
+def assert_complete(client, count=KEYS):
     wait_until(lambda: not client.info("search", "stats")["search_number_of_active_indexes_indexing"])
     info = client.info("search", "stats")
-    assert (info["evicted_keys"], info["search_total_num_docs_in_indexes"]) == (0, KEYS)
+    assert (info["evicted_keys"], info["search_total_num_docs_in_indexes"]) == (0, count)
 
 
 @pytest.mark.parametrize("event", ["create", "alter", "restart", "full sync"])
@@ -62,3 +62,99 @@ def test_scans_of_many_indexes_evict_nothing(ready_node, event):
         wait_until(lambda: client.info("replication").get("master_link_status", "up") == "up")
         wait_until(lambda: not client.info("persistence")["loading"])
         assert_complete(client)
+
+
+def counted_bytes(client):
+    client.config_set("maxmemory", 0)
+    client.config_set("maxmemory", "1gb")  # measures the memory
+    info = client.info("memory")
+    return info["used_memory"] - info["mem_not_counted_for_evict"]
+
+
+def for_each_document(client, count, statements):
+    for first in range(0, count, 1000):
+        client.eval(f"for i = ARGV[1], ARGV[1] + 999 do {statements} end", 0, first)
+
+
+WORDS = "local t = '' for j = 1, 30 do t = t .. ' w' .. math.floor(i / 20) * 20 + j end "
+NUMBERS = "redis.call('HSET', i" + "".join(f", {field}, i" for field in range(1, 21)) + ")"
+
+
+@pytest.mark.parametrize(
+    ("schema", "count", "write"),
+    [
+        ("t TEXT", 20_000, WORDS + "redis.call('HSET', i, 't', t)"),
+        (" ".join(f"{j} NUMERIC" for j in range(1, 21)), 9000, NUMBERS),
+        (
+            "v VECTOR HNSW 10 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2 M 4 EF_CONSTRUCTION 4",
+            22_000,
+            "redis.call('HSET', i, 'v', struct.pack('f', i))",
+        ),
+    ],
+    ids=["neighbours share words", "ascending numbers", "saved graph"],
+)
+def test_an_index_fits_again_after_a_restart(ready_node, schema, count, write):
+    node = ready_node(*CACHE)
+    with connect(node) as client:
+        client.execute_command("FT.CREATE", "i", "SCHEMA", *schema.split())
+        for_each_document(client, count, write)
+        assert_complete(client, count)
+        limit = counted_bytes(client) + 200_000
+        shut_down(client, save=True)
+    assert node.exit_status() == 0
+    with connect(ready_node(*CACHE, "--maxmemory", str(limit), "--dir", str(node.directory))) as client:
+        wait_until(lambda: not client.info("persistence")["loading"])
+        assert_complete(client, count)
+
+
+def test_the_scan_of_a_large_slot_evicts_nothing(ready_node):
+    with connect(ready_node(*CACHE)) as client:
+        client.execute_command("FT.CREATE", "i", "SCHEMA", "n", "NUMERIC")
+        for_each_document(client, 100_000, "redis.call('SET', '{tag}' .. i, 1)")
+        assert_complete(client, 0)
+        client.config_set("maxmemory", counted_bytes(client) + 200_000)
+        client.execute_command("FT.ALTER", "i", "SCHEMA", "ADD", "m", "NUMERIC")
+        assert_complete(client, 0)
+
+
+HASHES = "SCHEMA t TEXT SORTABLE n NUMERIC g TAG", WORDS + "redis.call('HSET', i, 't', t, 'n', i, 'g', 'a')"
+JSON = (
+    "ON JSON SCHEMA $.t AS t TEXT $.n AS n NUMERIC",
+    WORDS + "redis.call('JSON.SET', i, '$', cjson.encode({t = t, n = {i, 1}}))",
+)
+
+
+def nearly_fill(client, definition, write):
+    client.execute_command("FT.CREATE", "i", *definition.split())
+    for_each_document(client, 4000, write)
+    assert_complete(client, 4000)
+    client.config_set("maxmemory", counted_bytes(client) + 500_000)
+
+
+@pytest.mark.parametrize(
+    ("documents", "deletion"), [(HASHES, "'HDEL', i, 'g'"), (JSON, "'JSON.ARRPOP', i, '$.n'")]
+)
+def test_deleting_indexed_values_evicts_nothing(ready_node, documents, deletion):
+    with connect(ready_node(*CACHE)) as client:
+        nearly_fill(client, *documents)
+        client.eval(f"for i = 0, 3999 do redis.call({deletion}) end", 0)
+        assert_complete(client, 4000)
+        wait_until(lambda: client.info("memory")["mem_not_counted_for_evict"] < 700_000, "the purge")
+        assert_complete(client, 4000)
+        client.execute_command("FT.DROPINDEX", "i")
+        wait_until(lambda: not client.info("memory")["mem_not_counted_for_evict"], "the index is freed")
+
+
+def test_the_old_entries_of_overwritten_values_count(ready_node):
+    with connect(ready_node(*CACHE)) as client:
+        nearly_fill(client, *HASHES)
+        client.eval("for i = 0, 3999 do redis.call('HSET', i, 'g', 'b') end", 0)
+        wait_until(lambda: client.info("stats")["evicted_keys"])
+
+
+def test_deletions_from_one_large_document_start_a_purge(ready_node):
+    with connect(ready_node(*CACHE)) as client:
+        client.execute_command("FT.CREATE", "i", *JSON[0].split())
+        client.json().set("large", "$", {"t": "word " * 20_000, "n": [1] * 40})
+        client.eval("for _ = 1, 40 do redis.call('JSON.ARRPOP', 'large', '$.n') end", 0)
+        wait_until(lambda: client.info("search")["search_used_memory_indexes"] < 1 << 20)

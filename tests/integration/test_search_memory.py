@@ -39,10 +39,11 @@ def full(filled: Node) -> Iterator[RawClient]:
     """A client of a cache with room only for a few connections."""
     client = raw_client(filled)
     measure(client)
-    limit = figure(client, "used_memory") + 600_000
+    of_index = figure(client, "mem_not_counted_for_evict")
+    limit = figure(client, "used_memory") - of_index + 600_000
     client.call("CONFIG", "SET", "maxmemory", limit, "search-max-query-memory", "80mb")
     yield client
-    wait_until(lambda: not figure(client, "mem_not_counted_for_evict"), "all budgets are released")
+    wait_until(lambda: figure(client, "mem_not_counted_for_evict") <= of_index, "all budgets are released")
     assert (figure(client, "evicted_keys"), client.call("DBSIZE")) == (0, COUNT)
 
 

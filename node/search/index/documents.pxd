@@ -26,6 +26,7 @@ cdef struct Document:
     float length, top_frequency  # of its words, by the weights of their fields
     float score
     uint16_t slot
+    uint16_t value_count  # of all its fields; it wraps around
 
 
 cdef class Documents:

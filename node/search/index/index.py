@@ -44,6 +44,7 @@ ALL_FIELDS, STEMMED_FIELDS, PHONETIC_FIELDS = range(3)
 _STEP_KEYS = 2048
 _WEIGHTS_MAX = 256
 _PURGE_DELAY_MS = 1000
+_DEFERRED_BYTES_MIN = 1 << 20  # deletions start a purge once they have added this, and a fifth of the entries
 _ALL_SLOTS = b"\1" * SLOT_COUNT
 
 
@@ -56,6 +57,7 @@ class Index:
         self.dialects: set[int] = set()  # of its queries
         self._purges = Counter[str]()
         self._purge_from_ms = 0
+        self._old_deferred_bytes = 0  # what the last purge could not free
         self.is_dropped = self.is_closed = False
         self.documents = Documents(database)
         self.words = Terms(self.documents, True)
@@ -260,7 +262,13 @@ class Index:
             return may_begin_scan
         if self._scan or self._upkeep:
             return True
-        return self.documents.needs_purge() and self._clock.steady_ms >= self._purge_from_ms
+        return self._needs_purge() and self._clock.steady_ms >= self._purge_from_ms
+
+    def _needs_purge(self) -> bool:
+        self._old_deferred_bytes = min(self._old_deferred_bytes, self.indexer.deferred_bytes)
+        added = self.indexer.deferred_bytes - self._old_deferred_bytes
+        is_much = added > _DEFERRED_BYTES_MIN and added > self.indexer.entry_bytes() // 5
+        return is_much or self.documents.needs_purge()
 
     def work(self) -> None:
         """Does one step of background work."""
@@ -274,6 +282,8 @@ class Index:
                 self.documents,
             ]
             self.is_closed = not any(store.close_some() for store in stores)
+            if self.is_closed:
+                self.indexer.defer(-self.indexer.deferred_bytes)
         elif self._unscanned or self._scan:
             self._scan_some()
         else:
@@ -285,8 +295,13 @@ class Index:
         if self._upkeep is None:
             self._upkeep, self._purges["last_purge_ns"] = self._purge(), 0
             self._purges["purges"] += 1
+            self._old_deferred_bytes = self.indexer.deferred_bytes
+        entry_bytes = self.indexer.entry_bytes()
         if next(self._upkeep, True):
             self._upkeep = None
+        change_bytes = self.indexer.entry_bytes() - entry_bytes
+        self.indexer.defer(change_bytes)
+        self._old_deferred_bytes = max(self._old_deferred_bytes + change_bytes, 0)
         spent_ns, freed = monotonic_ns() - start_ns, before - sum(each.memory_bytes() for each in stores)
         self._purges.update(purge_ns=spent_ns, last_purge_ns=spent_ns, bytes_purged=freed)
 
@@ -317,9 +332,9 @@ class Index:
                 yield from self._update(keys)
             keys = []
             if self._database.count < len(scanning) // 2:  # most slots are empty
-                visited = [slot for slot, _ in self._database.slots.filled() if marks[slot]]
+                visited = array("H", (slot for slot, _ in self._database.slots.filled() if marks[slot]))
             else:
-                visited = list(scanning)
+                visited = array("H", scanning)
             for done, slot in enumerate(visited):
                 keys += self._database.slots[slot] or ()
                 if len(keys) >= _STEP_KEYS or slot == visited[-1]:
@@ -335,11 +350,11 @@ class Index:
 
     def _update(self, keys: list[bytes]) -> Steps[None]:
         """Empties the list."""
-        while True:
-            self.indexer.update_some(keys)
+        self.indexer.enqueue(keys)
+        keys.clear()
+        while self.indexer.update_some():
             yield
-            if not keys:
-                return
+        yield
 
     def _purge(self) -> Steps[None]:
         self.documents.begin_purge()

@@ -4,17 +4,21 @@
 First all values are read and checked. If one is invalid, the key is not indexed at all. If their fingerprint is
 that of the key's document, as after a write to another field, nothing more is done.
 
+Deleting a value makes a new document too, but must evict nothing. So the memory that it adds is *deferred*: exempt from
+maxmemory until purges have freed as much. The arrays by document number do not shrink, and count again as writes fill them.
+
 A worker thread calls this with the node's lock and the key's slot. Queries run alone.
 """
 
 cimport cython
-from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
-from libc.string cimport memchr
+from libc.stdint cimport INT64_MAX, int16_t, int64_t, uint16_t, uint32_t, uint64_t
+from libc.string cimport memchr, memcpy
 
 from node.base.atomics cimport peek_int64
 from node.base.clock cimport Clock, now_ns
-from node.engine.core.buffer cimport Buffer, append, clear, close, reserve
+from node.engine.core.buffer cimport Buffer, append, clear, close, exempt_buffer, reserve
 from node.engine.core.doubles cimport parse_double
+from node.engine.core.memory cimport count_exempt
 from node.engine.core.records cimport TIMED, expiry_of
 from node.engine.core.table cimport find, hash_of, record_at
 from node.engine.core.xxh3 cimport xxh3_64
@@ -144,6 +148,21 @@ cdef class Column:
         self.values.size += vectors.graph.vector_bytes
         return 0
 
+    cdef size_t value_count(self) noexcept:
+        """The field itself counts too, since it may be null or empty."""
+        cdef size_t width = sizeof(double) if self.kind in (NUMERIC, GEO) else sizeof(Span)
+        if self.kind == VECTOR:
+            width = (<Vectors> self.store).graph.vector_bytes
+        return self.values.size // width + (not self.is_missing)
+
+    cdef Py_ssize_t entry_bytes(self) except -1:
+        cdef Py_ssize_t size = self.source.memory_bytes() + (0 if self.sort_keys is None else self.sort_keys.memory_bytes())
+        if self.kind == TAG or (self.kind == TEXT and not self.number):  # all TEXT fields have one store
+            return size + (<Terms> self.store).counted_bytes
+        if self.kind in (NUMERIC, GEO):
+            return size + (<Numbers> self.store).counted_bytes()
+        return size + (<Vectors> self.store)._first.capacity if self.kind == VECTOR else size
+
     cdef uint64_t fingerprint(self, uint64_t before) noexcept:
         cdef size_t at
         cdef const Span* texts = <const Span*> self.values.start
@@ -171,6 +190,7 @@ cdef class Indexer:
     cdef readonly dict failures
     cdef public set failed_keys
     cdef readonly int64_t indexing_ns
+    cdef readonly Py_ssize_t deferred_bytes
     cdef readonly object field_expiries
     cdef Documents _documents
     cdef Terms _missing
@@ -182,6 +202,7 @@ cdef class Indexer:
     cdef float _score
     cdef int _language
     cdef Buffer _word
+    cdef Buffer _queue  # keys, each followed by its size
 
     def __cinit__(self, schema, rules, stems, Documents documents not None, Terms missing not None, Clock clock not None):
         self._rules, self._stems, self._documents, self._missing, self._clock = rules, stems, documents, missing, clock
@@ -193,17 +214,50 @@ cdef class Indexer:
 
     def __dealloc__(self):
         close(&self._word)
+        close(&self._queue)
+        count_exempt(-self.deferred_bytes)
 
-    def update_some(self, list keys not None):
-        """Takes keys from the end of the list, for one step. They need not have a prefix of the index."""
+    cpdef Py_ssize_t entry_bytes(self) except -1:
+        """The memory that grows when the same values are indexed again, without what its stores exempt."""
+        cdef Py_ssize_t size = self._documents.memory_bytes() + self._documents.dead.capacity + self._missing.counted_bytes
+        for column in self.columns:
+            size += (<Column> column).entry_bytes()
+        return size
+
+    cpdef void defer(self, Py_ssize_t change_bytes) noexcept:
+        """Changes `deferred_bytes`, which does not fall below 0."""
+        change_bytes = max(change_bytes, -self.deferred_bytes)
+        self.deferred_bytes += change_bytes
+        count_exempt(change_bytes)
+
+    def enqueue(self, list keys not None):
+        """Keeps the keys with a prefix of the index for `update_some`, in exempt memory."""
+        cdef bytes key
+        cdef size_t size
+        exempt_buffer(&self._queue)
+        for key in keys:
+            if key.startswith(self.prefixes):
+                size = len(key)
+                append(&self._queue, <const char*> key, size)
+                append(&self._queue, &size, sizeof(size))
+
+    def update_some(self):
+        """Updates queued keys for one step; False when none is left."""
         cdef int64_t end_ns = now_ns() + STEP_NS
         cdef bytes key
-        while keys and now_ns() < end_ns:
-            key = keys.pop()
-            if key.startswith(self.prefixes) and not (self.failed_keys and key in self.failed_keys):
+        cdef size_t size
+        while self._queue.size:
+            if now_ns() >= end_ns:
+                return True
+            memcpy(&size, self._queue.start + self._queue.size - sizeof(size), sizeof(size))
+            self._queue.size -= size + sizeof(size)
+            key = (self._queue.start + self._queue.size)[:size]
+            if not (self.failed_keys and key in self.failed_keys):
                 self.update(key)
             if self.failed_keys:
                 self.failed_keys.discard(key)
+        close(&self._queue)
+        return False
 
     cpdef update(self, bytes key):
         cdef Documents documents = self._documents
@@ -214,18 +268,23 @@ cdef class Indexer:
         cdef uint32_t old = documents.of_key(key, size, hashed), doc = old
         cdef float score = self._score
         cdef int language = self._language
+        cdef uint16_t value_count = 0
+        cdef Py_ssize_t before_bytes
+        cdef bint has_fewer
         cdef Column column
         if record == NULL or not (is_document(record) if self._is_json else is_hash(record)):
             return self._remove(key, hashed, old)
         cdef int64_t start_ns = now_ns()
         if not self._is_json and next_expiry(record):
             self._watch_fields(key, record)
-        if not self._read(key, record, &score, &language):
+        if not self._read(key, record, &score, &language, &value_count):
             return self._remove(key, hashed, old)
         fingerprint = _mixed(language, xxh3_64(&score, sizeof(score)))
         for column in self.columns:
             fingerprint = column.fingerprint(fingerprint)
         if old == NO_DOC or documents.all[old].fingerprint != fingerprint:
+            has_fewer = old != NO_DOC and <int16_t> (value_count - documents.all[old].value_count) < 0
+            before_bytes = self.entry_bytes() if has_fewer else 0
             if old != NO_DOC:
                 documents.remove(old, hashed)
             doc = documents.add(key, size, hashed)
@@ -235,22 +294,30 @@ cdef class Indexer:
                 if column.sort_keys is not None:
                     column.sort_keys.add(doc, column.source.text(record, peek_int64(&self._clock.now_ms), False))
             documents.tally(doc, 1)
+            if has_fewer and documents.all[doc].length <= documents.all[old].length:
+                self.defer(self.entry_bytes() - before_bytes)
+            elif self.deferred_bytes:
+                self.defer(-<Py_ssize_t> (sizeof(Document) + len(self.columns) * sizeof(double)))
+        documents.all[doc].value_count = value_count
         documents.all[doc].expire_at_ms = expiry_of(record) if record[0] & TIMED else INT64_MAX
         documents.has_expiries |= record[0] & TIMED != 0
         self.indexing_ns += now_ns() - start_ns
 
-    cdef bint _read(self, bytes key, const char* record, float* score, int* language) except -1:
+    cdef bint _read(self, bytes key, const char* record, float* score, int* language, uint16_t* value_count) except -1:
         """Reads a key's fields; False if it is not to be indexed."""
         cdef Column column = None
         cdef int64_t now_ms = peek_int64(&self._clock.now_ms)
         try:
             if self._inputs:
-                decided = self._rules.decide(key, [(<Source> source).text(record, now_ms, False) for source in self._inputs])
+                inputs = [(<Source> source).text(record, now_ms, False) for source in self._inputs]
+                value_count[0] += <size_t> (len(inputs) - inputs.count(None))
+                decided = self._rules.decide(key, inputs)
                 if decided is None:
                     return False
                 score[0], language[0] = decided
             for column in self.columns:
                 column.read(record, now_ms)
+                value_count[0] += column.value_count()
         except CommandError as invalid:
             name = b"" if column is None else column.name
             self.failures[name] = self.failures.pop(name, (0,))[0] + 1, invalid.text, key

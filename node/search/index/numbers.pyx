@@ -14,14 +14,14 @@ from node.engine.core.buffer cimport append, close
 from node.engine.core.ranking cimport (
     Entry, Position, add_entry, close_chunks, entry_in, locate, move_on, rank_of, ranking_bytes, take_entries, take_entry,
 )
-from node.engine.core.records cimport TRUE, free_record, key_bytes, key_of, new_record
+from node.engine.core.records cimport TRUE, free_record, key_bytes, key_of, new_record, record_bytes
 from node.engine.zsets.geohash cimport RANGES_MAX, Cells, Location, Shape, find_cells, is_within, location_of
 from node.search.index.documents cimport View, is_purged, was_current
 from node.search.index.hits cimport MAX, Hits, add_hit
+from node.search.index.spare cimport MEASURED_EVERY, measure_spare
 
 cdef enum:
     STEP_ENTRIES = 2048
-    RECORD_BYTES = 8
 
 
 cdef inline uint32_t _doc_of(const Entry* entry) noexcept:
@@ -61,7 +61,11 @@ cdef class Numbers:
             pass
 
     def memory_bytes(self):
-        return ranking_bytes(&self._order) + RECORD_BYTES * self._order.count + self._first.capacity
+        return ranking_bytes(&self._order) + self._record_bytes + self._first.capacity
+
+    cdef size_t counted_bytes(self) noexcept:
+        """The part of `memory_bytes` that counts toward maxmemory."""
+        return self._order.count * sizeof(Entry) + self._spare.counted_bytes + self._record_bytes + self._first.capacity
 
     cdef void begin(self, uint32_t doc, bint is_null) noexcept:
         """Registers a new document, before its values are added."""
@@ -72,7 +76,11 @@ cdef class Numbers:
 
     cdef void add(self, uint32_t doc, uint32_t ordinal, double value) noexcept:
         cdef uint32_t[2] key = [doc, ordinal]
-        add_entry(&self._order, new_record(<const char*> key, 8 if ordinal else 4, TRUE, NULL, 0, 0, NULL), value)
+        cdef char* record = new_record(<const char*> key, 8 if ordinal else 4, TRUE, NULL, 0, 0, NULL)
+        add_entry(&self._order, record, value)
+        self._record_bytes += record_bytes(record)
+        if not self._order.count % MEASURED_EVERY:
+            measure_spare(&self._spare, &self._order)
         if ordinal:
             self.has_lists = True
         else:
@@ -141,7 +149,9 @@ cdef class Numbers:
             move_on(&self._order, &position)
         for number in range(count):
             take_entry(&self._order, gone[number].record, gone[number].score)
+            self._record_bytes -= record_bytes(gone[number].record)
             free_record(gone[number].record)
+        measure_spare(&self._spare, &self._order)
         return following
 
     def close_some(self):
@@ -160,4 +170,5 @@ cdef bint _close_some(Numbers numbers) noexcept:
         free_record(entry_in(&numbers._order, &position).record)
         move_on(&numbers._order, &position)
     take_entries(&numbers._order, kept, numbers._order.count)
+    measure_spare(&numbers._spare, &numbers._order)
     return True

@@ -6,15 +6,17 @@ from node.engine.core.ranking cimport Ranking
 from node.engine.core.table cimport Table
 from node.search.index.documents cimport Documents, View
 from node.search.index.hits cimport Hits
+from node.search.index.spare cimport Spare
 
 cdef enum:
     POSITION_BITS = 24
     INLINE_BYTES = 8
+    SIZE_BITS = 40
 
 
 cdef packed struct Postings:  # the value of a term's record
     char* memory  # or the entries themselves, if they fit
-    size_t size
+    uint64_t sizes  # of the entries in the lower SIZE_BITS, and above them their gap bytes
     uint32_t count  # of documents
     uint32_t last_doc
     float frequency  # in `last_doc`
@@ -27,8 +29,10 @@ cdef class Terms:
     cdef Documents _documents
     cdef Table _table
     cdef Ranking _order
+    cdef Spare _spare
     cdef bint _has_positions, _has_table
     cdef size_t _bytes, _closed_at
+    cdef size_t counted_bytes  # of the entries, toward maxmemory
     cdef readonly size_t occurrences
 
     cdef Postings* add(self, const char* name, size_t size, uint64_t hashed, uint32_t doc, int field, uint32_t position) noexcept

@@ -8,6 +8,9 @@ its run and its document as one number, and never falls.
 An entry is the difference from the previous place as a varint, and for words a byte for the field and a varint for the
 position. The first entry of each *block* has its whole place, so a reader skips by a binary search of the blocks.
 
+A place takes at least one byte. Its further bytes and the padding of blocks are *gap bytes*. They depend on the order in which
+the documents were indexed, which a copy does not keep. So the memory that they add is exempt from maxmemory.
+
 `weights` has a double for each field, which is negative if the field is left out. Tags have None.
 """
 
@@ -17,7 +20,7 @@ from libc.string cimport memcmp, memcpy, memset
 
 from node.base.borrowed cimport bytes_data
 from node.engine.core.glob cimport matches
-from node.engine.core.memory cimport allocate, free, resized
+from node.engine.core.memory cimport allocate, count_exempt, free, resized
 from node.engine.core.ranking cimport (
     Position, add_entry, close_chunks, entry_in, locate, move_on, rank_of, ranking_bytes, take_entries, take_entry,
 )
@@ -25,6 +28,7 @@ from node.engine.core.records cimport STRING, free_record, key_bytes, key_of, ne
 from node.engine.core.table cimport close_some, find, hash_of, insert, open_table, record_at, table_bytes, take
 from node.search.index.documents cimport NO_DOC, is_in_scope, is_purged, was_current
 from node.search.index.hits cimport KEEP, add_hit, reserve_hits, seek_hit
+from node.search.index.spare cimport MEASURED_EVERY, measure_spare
 from node.search.index.tokens cimport distance_within
 
 cdef extern from *:
@@ -34,6 +38,8 @@ cdef enum:
     ENTRY_BYTES_MAX = 12
     BLOCK_BYTES = 512
     LAST_START = BLOCK_BYTES - ENTRY_BYTES_MAX  # of an entry in its block
+    GAP_BYTES_MAX = (1 << 24) - 1  # of a term; any more count
+    HEADER_BYTES = 16  # of an allocation, with its rounding
     STEP_TERMS = 4096
     STEP_BYTES = 1 << 18
     PURGE_BYTES = 1 << 17
@@ -58,8 +64,16 @@ cdef inline Postings* _postings_of(const char* record) noexcept:
     return <Postings*> value_of(record)
 
 
+cdef inline size_t _size(const Postings* postings) noexcept:
+    return postings.sizes & ((<uint64_t> 1 << SIZE_BITS) - 1)
+
+
+cdef inline size_t _gap_bytes(const Postings* postings) noexcept:
+    return postings.sizes >> SIZE_BITS
+
+
 cdef inline char* _entries(Postings* postings) noexcept:
-    return <char*> postings if postings.size <= INLINE_BYTES else postings.memory
+    return <char*> postings if _size(postings) <= INLINE_BYTES else postings.memory
 
 
 cdef inline size_t _capacity(size_t size) noexcept:
@@ -68,6 +82,10 @@ cdef inline size_t _capacity(size_t size) noexcept:
         return 0
     cdef size_t step = <size_t> 1 << 61 - __builtin_clzll(size | 64)
     return (size + step - 1) & ~(step - 1)
+
+
+cdef inline size_t _allocation_bytes(size_t size) noexcept:
+    return 0 if size <= INLINE_BYTES else _capacity(size) + HEADER_BYTES
 
 
 cdef inline char* _write_varint(char* to, uint64_t value) noexcept:
@@ -91,7 +109,7 @@ cdef inline uint64_t _read_varint(const unsigned char** at) noexcept:
 
 cdef inline void _append(Terms terms, Postings* postings, uint32_t doc, int field, uint32_t position) noexcept:
     cdef uint64_t previous = <uint64_t> postings.last_run << 32 | postings.last_doc
-    cdef size_t offset = postings.size
+    cdef size_t offset = _size(postings)
     cdef char[ENTRY_BYTES_MAX] entry
     if doc != postings.last_doc or not offset:
         postings.count += 1
@@ -100,10 +118,11 @@ cdef inline void _append(Terms terms, Postings* postings, uint32_t doc, int fiel
     if offset % BLOCK_BYTES > LAST_START:
         offset += BLOCK_BYTES - offset % BLOCK_BYTES
     cdef char* end = _write_varint(entry, (<uint64_t> postings.last_run << 32 | doc) - (previous if offset % BLOCK_BYTES else 0))
+    cdef size_t gap_bytes = _gap_bytes(postings) + (offset - _size(postings)) + (end - entry - 1)
     if terms._has_positions:
         end[0] = <char> field
         end = _write_varint(end + 1, position)
-    _resize(terms, postings, offset + (end - entry))
+    _resize(terms, postings, offset + (end - entry), min(gap_bytes, <size_t> GAP_BYTES_MAX))
     memcpy(_entries(postings) + offset, entry, end - entry)
 
 
@@ -124,7 +143,7 @@ cdef inline Reader _reader(Terms terms, const char* record) noexcept:
     """Returns a reader at the first entry."""
     cdef Postings* postings = _postings_of(record)
     cdef const unsigned char* start = <const unsigned char*> _entries(postings)
-    cdef Reader reader = Reader(start, NULL, NULL, postings.size, 0, 0, terms._has_positions, 0, 0, 0)
+    cdef Reader reader = Reader(start, NULL, NULL, _size(postings), 0, 0, terms._has_positions, 0, 0, 0)
     _open_block(&reader, 0)
     _advance(&reader)
     return reader
@@ -209,19 +228,24 @@ cdef inline double _kept_if(double value, bint is_kept) noexcept:
     return value
 
 
-cdef void _resize(Terms terms, Postings* postings, size_t size) noexcept:
+cdef void _resize(Terms terms, Postings* postings, size_t size, size_t gap_bytes) noexcept:
     """Keeps the entries if it grows."""
-    cdef size_t before = _capacity(postings.size), after = _capacity(size)
+    cdef size_t before = _capacity(_size(postings)), after = _capacity(size)
+    cdef size_t growth = _allocation_bytes(size) - _allocation_bytes(_size(postings))
+    cdef size_t counted = _allocation_bytes(size - gap_bytes) - _allocation_bytes(_size(postings) - _gap_bytes(postings))
     cdef char* memory
     if before and not after:
         free(postings.memory)
     elif before != after:
         memory = <char*> resized(postings.memory if before else NULL, after)
         if not before:
-            memcpy(memory, postings, postings.size)
+            memcpy(memory, postings, _size(postings))
         postings.memory = memory
     terms._bytes += after - before
-    postings.size = size
+    terms.counted_bytes += counted
+    if growth != counted:
+        count_exempt(growth - counted)
+    postings.sizes = <uint64_t> gap_bytes << SIZE_BITS | size
 
 
 cdef inline const char* _record_of(Terms terms, bytes name):
@@ -267,6 +291,8 @@ cdef class Terms:
             insert(&self._table, record, hashed)
             add_entry(&self._order, record, 0)
             self._bytes += record_bytes(record)
+            if not self._order.count % MEASURED_EVERY:
+                measure_spare(&self._spare, &self._order)
         else:
             record = record_at(entry)
         _append(self, _postings_of(record), doc, field, position)
@@ -279,7 +305,7 @@ cdef class Terms:
         documents[0] = entries[0] = 0
         if record == NULL:
             return NO_DOC
-        documents[0], entries[0] = _postings_of(record).count, _postings_of(record).size // (3 if self._has_positions else 1)
+        documents[0], entries[0] = _postings_of(record).count, _size(_postings_of(record)) // (3 if self._has_positions else 1)
         return 0 if _postings_of(record).last_run else <uint32_t> _reader(self, record).place
 
     cdef uint32_t read(self, bytes name, View view, bytes weights, uint32_t low, uint32_t high, Hits among, Hits hits) noexcept:
@@ -388,9 +414,9 @@ cdef class Terms:
             if work > PURGE_BYTES:
                 following = _name(record)
                 break
-            work += TERM_BYTES + _postings_of(record).size
+            work += TERM_BYTES + _size(_postings_of(record))
             _purge(self, record)
-            if not _postings_of(record).size:
+            if not _size(_postings_of(record)):
                 empty.append(_name(record))
                 if _postings_of(record).language or _postings_of(record).has_sound:
                     work += STEM_BYTES
@@ -402,6 +428,7 @@ cdef class Terms:
             take_entry(&self._order, record, 0)
             self._bytes -= record_bytes(record)
             free_record(record)
+        measure_spare(&self._spare, &self._order)
         return stemmed, following
 
     def close_some(self):
@@ -434,7 +461,7 @@ cdef void _purge(Terms terms, const char* record) noexcept:
         _advance(lowest)
     if readers != &first:
         free(readers)
-    _resize(terms, postings, 0)
+    _resize(terms, postings, 0, 0)
     postings[0] = kept
 
 
@@ -444,9 +471,10 @@ cdef bint _close_some(Terms terms) noexcept:
     if terms._order.count:
         locate(&terms._order, kept, &position)
         for _ in range(terms._order.count - kept):
-            _resize(terms, _postings_of(entry_in(&terms._order, &position).record), 0)
+            _resize(terms, _postings_of(entry_in(&terms._order, &position).record), 0, 0)
             move_on(&terms._order, &position)
         take_entries(&terms._order, kept, terms._order.count)
+        measure_spare(&terms._spare, &terms._order)
         return True
     if terms._has_table:
         terms._has_table = close_some(&terms._table, &terms._closed_at)

@@ -3,6 +3,7 @@
 from libc.stdint cimport uint32_t, uint64_t
 
 from node.engine.core.buffer cimport Buffer
+from node.engine.core.table cimport Table
 from node.engine.vectors.nodes cimport Graph
 from node.engine.vectors.search cimport Search
 from node.search.index.documents cimport Documents
@@ -19,7 +20,8 @@ cdef class Vectors:
     cdef Graph graph, _draft
     cdef Search _search
     cdef Buffer _first, _scratch
-    cdef dict _unclaimed
+    cdef Table _unclaimed  # the record of each key's first node, which the graph owns
+    cdef uint64_t _random
     cdef int _element
     cdef size_t _effort
     cdef bint _is_cosine

@@ -17,6 +17,7 @@ from libc.string cimport memcmp, memcpy, memset
 from node.engine.core.buffer cimport append, close, reserve
 from node.engine.core.memory cimport allocate, free, prefetch
 from node.engine.core.records cimport STRING, free_record, key_bytes, key_of, new_record, value_of
+from node.engine.core.table cimport close_table, hash_of, insert, open_table, random_record, take
 from node.engine.vectors.graph cimport add_node, make_mutual, move_node, remove_node
 from node.engine.vectors.nodes cimport (
     COORDINATES, FLOATS, LEVEL_MAX, MEASURED_MAX, Node, Point, Watcher, close_nodes, distances_to, free_last, give_form,
@@ -107,7 +108,8 @@ cdef class Vectors:
     """The index of a VECTOR field. `options` are `schema.VectorOptions`."""
 
     def __cinit__(self, Documents documents not None, options):
-        self._documents, self._unclaimed = documents, {}
+        self._documents = documents
+        open_table(&self._unclaimed)
         self._element, width = _ELEMENTS[options.element]
         self.blob_bytes, self._effort = width * options.dimensions, options.ef_construction
         self._is_cosine = options.metric == b"COSINE"
@@ -118,8 +120,10 @@ cdef class Vectors:
         reserve(&self._scratch, 2 * self.graph.vector_bytes)
 
     def __dealloc__(self):
-        while _close_some(&self.graph) or _close_some(&self._draft):
+        while _forget_unclaimed(self) or _close_some(&self.graph) or _close_some(&self._draft):
             pass
+        if self._unclaimed.directory != NULL:  # else the constructor has refused its arguments
+            close_table(&self._unclaimed)
         forget_search(&self._search)
         close(&self._first)
         close(&self._scratch)
@@ -132,7 +136,7 @@ cdef class Vectors:
 
     def close_some(self):
         """Frees some of the memory; False when nothing is left."""
-        return _close_some(&self.graph)
+        return _forget_unclaimed(self) or _close_some(&self.graph)
 
     # Writing
 
@@ -180,8 +184,8 @@ cdef class Vectors:
         self._has_lists |= count > 1
         if left != NULL:
             (<Owner**> self._first.start)[old] = NULL
-        elif self._unclaimed:
-            left = <Owner*> <size_t> self._unclaimed.pop(key, 0)
+        elif self._unclaimed.count:
+            left = _claim(self, key, len(key))
         while count and self._first.size <= doc * sizeof(owner):
             append(&self._first, &owner, sizeof(owner))
         for at in range(count):
@@ -294,18 +298,34 @@ cdef class Vectors:
             self.graph, self._draft = self._draft, self.graph
             for position in range(self.graph.count, 0, -1):
                 record = node_at(&self.graph, position - 1).record
-                key = key_of(record)[:key_bytes(record)]
-                _owner(record).next = <Owner*> <size_t> self._unclaimed.get(key, 0)
-                self._unclaimed[key] = <size_t> _owner(record)
+                _owner(record).next = _claim(self, key_of(record), key_bytes(record))
+                insert(&self._unclaimed, record, hash_of(key_of(record), key_bytes(record)))
 
     def drop_unclaimed(self):
         """Removes the nodes of one key; False when there are no more."""
-        if not self._unclaimed:
-            self._unclaimed = {}
+        if not self._unclaimed.count:
             return False
-        _remove_all(&self.graph, <Owner*> <size_t> self._unclaimed.popitem()[1])
+        _remove_all(&self.graph, _claim_any(self))
         _spill_snapshots(&self.graph)
         return True
+
+
+cdef Owner* _claim(Vectors vectors, const char* key, size_t size) noexcept:
+    """Takes the list of a key's unclaimed nodes; NULL if it has none."""
+    cdef const char* record = take(&vectors._unclaimed, key, size, hash_of(key, size))
+    return NULL if record == NULL else _owner(record)
+
+
+cdef Owner* _claim_any(Vectors vectors) noexcept:
+    cdef const char* record = random_record(&vectors._unclaimed, &vectors._random)
+    return _claim(vectors, key_of(record), key_bytes(record))
+
+
+cdef bint _forget_unclaimed(Vectors vectors) noexcept:
+    """One step; False when none is left."""
+    for _ in range(min(vectors._unclaimed.count, <Py_ssize_t> STEP_NODES)):
+        _claim_any(vectors)
+    return vectors._unclaimed.count != 0
 
 
 cdef int _spill_snapshots(const Graph* graph) except -1:

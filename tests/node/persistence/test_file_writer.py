@@ -142,6 +142,7 @@ async def test_a_stalled_snapshot_gives_way_to_writes_and_is_tried_again(
         assert field(client, "aof_rewrites") == "2"
 
 
+@pytest.mark.usefixtures("no_collections")
 async def test_maxmemory_does_not_count_what_an_ended_snapshot_leaves_with_a_stalled_disk(
     running, node, client, new_client, stall, monkeypatch
 ):
@@ -169,6 +170,7 @@ async def test_maxmemory_does_not_count_what_an_ended_snapshot_leaves_with_a_sta
     await wait_until_async(lambda: not_counted_bytes() <= stalled_bytes - sizes[0])
 
 
+@pytest.mark.usefixtures("no_collections")
 async def test_a_slow_disk_holds_the_walk_back_and_evicts_nothing(running, node, client, stall):
     fill(client, 400)
     disk = stall(files, "_write")
