@@ -960,6 +960,11 @@ class Core:
         """Whether writes are paused for a manual failover by one of our replicas."""
         return self._ctx.manual.paused
 
+    @property
+    def may_use_grant(self) -> bool:
+        """Not while we have granted slots ourselves: two nodes could each wait for the other's claim."""
+        return not (self._ctx.epoch_held or self.pausing_for_failover)
+
     def count_failure_reports(self, node_id: NodeId, now_ms: int) -> int:
         """CLUSTER COUNT-FAILURE-REPORTS."""
         with self._input(now_ms):

@@ -146,7 +146,6 @@ class Migrations:
             recorded=self.recorded,
             slot_cleanup=cleanup,
             peers=peers,
-            source=self.source,
             watchers=flushes.watchers,
             propagate=propagation.propagate_outside_unit,
             scripting=scripting,

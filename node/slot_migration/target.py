@@ -36,7 +36,6 @@ from node.slot_migration.peers import Peers
 from node.slot_migration.recorded_moves import RecordedMoves
 from node.slot_migration.redis_import import RedisImport
 from node.slot_migration.slot_pause import SlotPause
-from node.slot_migration.source import MigrationSource
 from node.slot_migration.staging import Propagate, Staging
 
 FINISH_AT_ONCE_KEYS = 20_000
@@ -69,7 +68,6 @@ class MigrationTarget:
         recorded: RecordedMoves,
         slot_cleanup: SlotCleanup,
         peers: Peers,
-        source: MigrationSource,
         watchers: list[Watcher],
         propagate: Propagate,
         scripting: Scripting,
@@ -89,7 +87,6 @@ class MigrationTarget:
         self._slot_pause = slot_pause
         self._slot_cleanup = slot_cleanup
         self._recorded = recorded
-        self._source = source
         self._loop = context.loop
         self._timers = context.timers
         self._propagate = propagate
@@ -414,7 +411,7 @@ class MigrationTarget:
         job = incoming.job
         if self.prevent_failover:
             return True
-        if self._source.granted() or self._cluster.core.pausing_for_failover:
+        if not self._cluster.core.may_use_grant:
             return False
         source = self._cluster.core.state.members.get(job.source)
         if source is None or not owned(job.slots, source.slots) or not self._replication.is_primary:

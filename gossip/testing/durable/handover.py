@@ -169,7 +169,7 @@ class Handover:
         if not (yield from self._wait(lambda: self._age_ms < GRANT_MS)):
             return
         source = core.state.members[self._source.core.state.me.node_id]
-        if core.pausing_for_failover or slot not in source.slots:
+        if not core.may_use_grant or slot not in source.slots:
             return
         if self._grant is not None:
             yield from self._take_by_record(self._grant)

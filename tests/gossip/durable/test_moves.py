@@ -119,3 +119,13 @@ def test_a_record_keeps_its_slots_as_text(barred: SlotSet, moves: tuple[Move, ..
 def test_a_record_with_invalid_slots_is_refused(rest: str) -> None:
     with pytest.raises(ValueError, match=r"slot|MoveState"):
         ShardRecord.parse(f"{RECORD}{rest}")
+
+
+@pytest.mark.extended
+def test_two_shards_that_grant_each_other_a_slot_do_not_wait_for_each_other() -> None:
+    cluster = formed()
+    Handover(cluster, SLOT, 1, 2, lambda: None)
+    Handover(cluster, SLOTS[-1], 2, 1, lambda: None)
+    cluster.advance(500)
+    assert sum("grants slot" in line for line in cluster.trace) == 2
+    cluster.recover()

@@ -276,3 +276,25 @@ def test_a_source_that_is_demoted_before_its_deletions_keeps_no_key_in_its_aof(w
         eventually(lambda: (source if wins_again else successor).call("SET", "c", 1))
         eventually(lambda: source.call("DEBUG", "LOADAOF"))
         assert source.call("KEYS", "*") == successor.call("KEYS", "*") == [b"c"]
+
+
+def test_two_shards_exchange_slots_at_the_same_time() -> None:
+    with Cluster(shards=2, replicas=1, voters=True, config=CONFIG) as cluster:
+        nodes = cluster.nodes
+        eventually(lambda: all(b"shard_is_in_sync:1" in node.call("CLUSTER", "INFO") for node in nodes))
+        one, other = map(cluster.primary_of, "ab")
+        moves = [("a", one, other), ("b", other, one)]
+        for key, source, target in moves:
+            eventually(partial(source.call, "SET", key, key))
+            slot = key_slot(key.encode())
+            source.call("DEBUG", "SLOTMIGRATION", "PREVENT-PAUSE", 1)
+            source.call("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", slot, slot, "NODE", target.node_id)
+        wait_until(
+            lambda: all(
+                "waiting-to-pause" in str(each.call("CLUSTER", "GETSLOTMIGRATIONS")) for each in (one, other)
+            )
+        )
+        for source in (one, other):
+            source.call("DEBUG", "SLOTMIGRATION", "PREVENT-PAUSE", 0)
+        for key, _, target in moves:
+            assert eventually(partial(target.call, "GET", key)) == key.encode()
