@@ -39,11 +39,14 @@ def needs_other_nodes(
 def info_sections(text: bytes, name: bytes) -> tuple[bytes, ...]:
     """The arguments that a script's or a module's text may give to INFO, whose name is `name`.
 
-    It has none unless the name is a string in it. Unless only strings follow the name, it may ask for `all`.
+    Only a string literal counts as the name. A call with computed arguments may ask for `all`.
     """
+    text, name = text.lower(), name.lower()
+    if name not in text:  # every new script comes here
+        return ()
     sections: set[bytes] = set()
-    call = _STRING % re.escape(name.lower()) + rb"(?=((?:\s*,\s*%b){0,32})(\s*\))?)" % (_STRING % rb"\w+")
-    for arguments, bracket in re.findall(call, text.lower()):
+    call = _STRING % re.escape(name) + rb"(?=((?:\s*,\s*%b){0,32})(\s*\))?)" % (_STRING % rb"\w+")
+    for arguments, bracket in re.findall(call, text):
         sections.update(re.findall(_STRING % rb"(\w+)", arguments) or [b"default"])
         if not bracket:
             sections.add(b"all")
