@@ -223,8 +223,9 @@ def info_counters(server: Single):
 
 
 @probe
-def info_in_transaction(server: Single):
-    return server.connect(("SELECT", 1)).exchange(("MULTI",), ("INFO", "keyspace"), ("EXEC",))
+def info_in_transaction_and_script(server: Single):
+    script = ("EVAL", "return {redis.call('INFO'):match('redis_mode:(%a+).*role:(%a+)')}", 0)
+    return server.connect(("SELECT", 1)).exchange(("MULTI",), ("INFO", "keyspace"), script, ("EXEC",), script)
 
 
 @probe
