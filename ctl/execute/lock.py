@@ -231,9 +231,13 @@ class Lock:
     async def _withdraw(self) -> None:
         """Drops our claim, and the key if it is certainly ours. What is left expires within one lease."""
         await self._key.drop_claim()
-        with suppress(LinkError, ReplyError, UnwritableError):
-            if await self._extend_key() == self._owner.value():
-                await self._key.write("DEL")
+        for node in dict.fromkeys((self._key.address, *self._key.seeds)):  # the first may have been removed
+            self._key.address = node
+            with suppress(LinkError, ReplyError):
+                with suppress(UnwritableError):
+                    if await self._extend_key() == self._owner.value():
+                        await self._key.write("DEL")
+                return
 
     async def _extend_key(self) -> Reply:
         """Renews the key's lease if it is ours; returns its value."""
@@ -305,7 +309,7 @@ class LockKey:
         self._mark = mark
         self.fleet = fleet
         self.seeds = seeds
-        self._at = seeds[0]
+        self.address = seeds[0]  # where the key was last found
         self._lease_s = lease_s
         self._timeout_s = lease_s / 3
         self._claimed_at: set[Address] = set()
@@ -325,7 +329,7 @@ class LockKey:
 
     async def claims(self) -> list[Lease]:
         """The live claims at the key's primary; none if ctl may not list its clients. Raises LinkError."""
-        [reply] = await self.fleet.pipeline(self._at, [("CLIENT", "LIST")], timeout_s=self._timeout_s)
+        [reply] = await self.fleet.pipeline(self.address, [("CLIENT", "LIST")], timeout_s=self._timeout_s)
         return [
             Lease(LockOwner.parse(unquote_to_bytes(value)), round((self._lease_s - int(idle_s)) * 1000))
             for value, idle_s in re.findall(
@@ -336,18 +340,18 @@ class LockKey:
 
     async def evicts(self) -> bool:
         """Whether the key's primary has evicted any keys. Raises LinkError."""
-        [reply] = await self.fleet.pipeline(self._at, [("INFO", "stats")], timeout_s=self._timeout_s)
+        [reply] = await self.fleet.pipeline(self.address, [("INFO", "stats")], timeout_s=self._timeout_s)
         return isinstance(reply, bytes) and re.search(rb"\bevicted_keys:[1-9]", reply) is not None
 
     async def claim(self, owner: LockOwner) -> None:
         """Makes or renews a claim. Raises LinkError, or ReplyError if ctl may not make or see claims."""
-        self._claimed_at.add(self._at)
+        self._claimed_at.add(self.address)
         commands = [
             ("CLIENT", "SETNAME", f"{self._mark}:{quote(owner.value())}"),
             ("CLIENT", "LIST", "TYPE", "master"),
         ]
         for reply in await self.fleet.pipeline(
-            self._at, commands, timeout_s=self._timeout_s, lane=CLAIM_LANE
+            self.address, commands, timeout_s=self._timeout_s, lane=CLAIM_LANE
         ):
             if isinstance(reply, ReplyError):
                 raise reply
@@ -372,32 +376,27 @@ class LockKey:
         try:
             return await self._follow(name, args)
         except LinkError:
-            self._at = self._next_seed()
+            self.address = self._next_seed()
             raise
 
     async def _follow(self, name: str, args: tuple[str | int | bytes, ...]) -> Reply:
         async def exchange(node: Address, _numbers: list[int], asking: bool) -> list[Reply]:
             if not asking:
-                self._at = node
+                self.address = node
             pipeline = partial(self.fleet.pipeline, node, timeout_s=self._timeout_s)
             return await send(pipeline, [(name, KEY, *args)], asking=asking)
 
         for _ in range(REDIRECTS_MAX):
-            reply: Reply = (await route(1, lambda _: self._at, exchange, RetryPolicy()))[0]
+            reply: Reply = (await route(1, lambda _: self.address, exchange, RetryPolicy()))[0]
             if not isinstance(reply, ReplyError):
                 return reply
             if reply.code != "READONLY" or len(self.seeds) <= 1:
                 raise reply
-            self._at = self._next_seed()  # sentinels have made the node a replica
+            self.address = self._next_seed()  # sentinels have made the node a replica
         raise ReplyError(f"ERR nodes redirect the slot of {KEY.decode()} to each other")
 
-    @property
-    def address(self) -> Address:
-        """The node where the key was last found."""
-        return self._at
-
     def _next_seed(self) -> Address:
-        number = self.seeds.index(self._at) if self._at in self.seeds else -1
+        number = self.seeds.index(self.address) if self.address in self.seeds else -1
         return self.seeds[(number + 1) % len(self.seeds)]
 
 
