@@ -12,10 +12,13 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from ctl.plan.change import Move
+from ctl.plan.engines import is_since
 from ctl.plan.sizes import size
 from ctl.plan.steps import PlanError
-from ctl.snapshot import Address, ClusterSnapshot, NodeView
+from ctl.snapshot import Address, ClusterSnapshot, NodeView, server_name
 
+EXEMPTS_BACKLOG = ("shoal", (0, 11))
+EXEMPT_BACKLOG_BYTES = 10 << 20  # of such a server's backlog do not count towards maxmemory
 COMPRESSIBLE_BYTES = range(64, (128 << 10) + 1)  # the lengths of strings that a node may compress
 REMEDY = (
     "Raise maxmemory there, or give that node less data. For a cache, --ignore-maxmemory goes on anyway, "
@@ -44,7 +47,8 @@ class Capacity:
 
         used_bytes = number("used_memory") - number("mem_not_counted_for_evict")
         backlog_bytes = number("repl_backlog_size") * number("repl_backlog_active")
-        backlog_free_bytes = max(0, backlog_bytes - number("repl_backlog_histlen"))
+        exempt_bytes = EXEMPT_BACKLOG_BYTES if is_since(server_name(info), EXEMPTS_BACKLOG) else 0
+        backlog_free_bytes = max(0, backlog_bytes - max(number("repl_backlog_histlen"), exempt_bytes))
         return cls(
             address,
             number("maxmemory"),

@@ -516,7 +516,6 @@ class Services:
             propagation=self.propagation,
             snapshots=self.snapshots,
             snapshot_waits=self.snapshot_waits,
-            aof_writer=self.aof.writer,
             replication=self.replication,
             migrations=self.migrations,
             queries=self.search.memory,

@@ -21,6 +21,7 @@ from node.base.atomics cimport peek_size, poke_size
 
 cdef enum:
     HEADROOM_BYTES = 16 << 20  # large allocations leave this much for all the small ones
+    CREDIT_MIN_BYTES = 256 << 10
     CREDIT_MAX_BYTES = 64 << 20
     PATH_BYTES = 1024
     LINE_BYTES = 256
@@ -56,9 +57,12 @@ cpdef bint can_allocate(size_t size_bytes) noexcept nogil:
     if size_bytes <= credit_bytes:
         poke_size(&_credit_bytes, credit_bytes - size_bytes)
         return True
-    credit_bytes = CREDIT_MAX_BYTES if _is_available(size_bytes, HEADROOM_BYTES + CREDIT_MAX_BYTES) else 0
+    if _is_available(size_bytes, HEADROOM_BYTES + CREDIT_MAX_BYTES):
+        credit_bytes = CREDIT_MAX_BYTES
+    else:
+        credit_bytes = CREDIT_MIN_BYTES if _is_available(size_bytes, HEADROOM_BYTES) else 0
     poke_size(&_credit_bytes, credit_bytes)
-    return credit_bytes > 0 or _is_available(size_bytes, HEADROOM_BYTES)
+    return credit_bytes > 0
 
 
 cdef bint _is_available(size_t size_bytes, size_t spare_bytes) noexcept nogil:

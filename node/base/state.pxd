@@ -31,6 +31,7 @@ cdef enum:
 cdef class ServerState:
     cdef readonly int flags
     cdef public Py_ssize_t memory_limit_bytes, memory_alarm_bytes  # see node.memory.eviction
+    cdef public bint is_eviction_due
     cdef uint32_t* holds  # by slot; NULL unless SLOTS_HELD
     cdef Py_ssize_t _hold_count
     cdef int32_t* reserved  # by slot: RESERVED_FOR_WRITING, or the number of readers; NULL before the first reservation

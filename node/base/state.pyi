@@ -24,6 +24,7 @@ class StateFlag(IntEnum):
 class ServerState:
     memory_limit_bytes: int
     memory_alarm_bytes: int
+    is_eviction_due: bool
     @property
     def flags(self) -> int: ...
     def set(self, flag: StateFlag, is_on: bool) -> None: ...

@@ -18,11 +18,12 @@ Source: https://redis.io/docs/reference/protocol-spec/, "RESP3 Pushes"; redis.co
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 from libc.stdint cimport INT64_MAX
 
+from node.base.free_memory cimport can_allocate
 from node.base.parallel cimport Thread, assert_node_locked, is_parallel, this_thread
 from node.client.guard cimport LATEST, NO_ACCESS, READS, WRITES
 from node.client.held cimport backlog_of, drop_held, hold_reply, insert_before_last, new_batch, release_batch
 from node.client.modes cimport NO_SLOT, Kind, free_transaction, requests_of
-from node.client.output cimport append_output, count_chunks, move_output
+from node.client.output cimport UNREAD_BYTES, append_output, count_chunks, move_output
 from node.client.queue cimport enqueue
 from node.client.topics cimport Interest, add_interest
 from node.engine.core.buffer cimport append, close as close_buffer
@@ -324,7 +325,7 @@ cdef class Client:
             enqueue(&self.worker.with_pushes, <void*> self)
             if self.main_loop.is_parked:
                 self.main_loop.wake()
-        if size > LONG_PUSH_BYTES and self.is_over_output_limit():
+        if (size > LONG_PUSH_BYTES and self.is_over_output_limit()) or (self.unsent_bytes() > UNREAD_BYTES and not can_allocate(size)):
             self.has_overflowed = True
             self.proceed()
 

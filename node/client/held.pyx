@@ -117,7 +117,7 @@ cdef inline void _append_replacement(Output* output, ReplyBatch* batch) noexcept
     if reply.size < SHARED_BYTES_MIN or batch.uses > 1 or reply.capacity > 2 * reply.size:
         append_output(output, reply.start, reply.size)
         return
-    blob = new_blob(reply.start, reply.capacity)
+    blob = new_blob(reply.start, reply.capacity, False)
     batch.replacement = Buffer(NULL, 0, 0)
     share_output(output, reply.start, reply.size, blob)
     release_blob(blob)

@@ -115,10 +115,11 @@ cdef int _put_line(Client client, int64_t now_ms, list argv) except -1:
     _put_number(b" watch=", client.watched.count)
     _put_number(b" qbuf=", query_bytes)
     _put_number(b" qbuf-free=0 argv-mem=", argument_bytes)
-    _put_number(b" multi-mem=", 0 if client.transaction == NULL else client.transaction.size_bytes)
+    cdef size_t queued_bytes = 0 if client.transaction == NULL else client.transaction.size_bytes
+    _put_number(b" multi-mem=", queued_bytes)
     _put_number(b" rbs=0 rbp=0 obl=0 oll=", client.output_parts() if output_bytes else 0)
     _put_number(b" omem=", output_bytes)
-    _put_number(b" tot-mem=", CLIENT_BYTES + query_bytes + output_bytes + argument_bytes + list_bytes)
+    _put_number(b" tot-mem=", CLIENT_BYTES + query_bytes + output_bytes + argument_bytes + queued_bytes + list_bytes)
     _put(b" events=")
     _put_if(b"r", client.events & READABLE or client.from_primary)
     _put_if(b"w", client.events & WRITABLE)

@@ -6,6 +6,7 @@ from node.engine.core.blob cimport Blob
 
 cdef enum:
     CHUNK_BYTES_MAX = 131072
+    UNREAD_BYTES = 1 << 18  # a client with more output is closed when memory runs out
 
 
 cdef extern from "<sys/uio.h>" nogil:

@@ -1,14 +1,14 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """A queue of bytes that wait for a socket. It holds no memory while it is empty, and never moves its content.
 
-Long runs of bytes that are in a blob (`node.engine.core.blob`) are not copied.
+Long runs of bytes that are in a blob (`node.engine.core.blob`) are not copied. All queues are exempt from maxmemory.
 """
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.string cimport memcpy
 
 from node.engine.core.blob cimport SHARED_BYTES_MIN, release_blob, shared_blob
-from node.engine.core.memory cimport allocate, free
+from node.engine.core.memory cimport allocate_exempt, free_exempt
 
 cdef enum:
     CHUNK_BYTES_MIN = 200
@@ -29,7 +29,7 @@ cdef void append_output(Output* output, const char* data, size_t size) noexcept 
             portion = min(max(output.size - output.shared_bytes, <size_t> CHUNK_BYTES_MIN), <size_t> CHUNK_BYTES_MAX)
             if output.shared_bytes:  # the next blob may leave the rest of this chunk unused
                 portion = min(portion, size + (<size_t> CHUNK_BYTES_MIN if chunk.blob != NULL else 2 * chunk.capacity))
-            chunk = <Chunk*> allocate(sizeof(Chunk) + portion)
+            chunk = <Chunk*> allocate_exempt(sizeof(Chunk) + portion)
             _link(output, chunk, Chunk(NULL, 0, 0, portion, <char*> (chunk + 1), NULL))
         portion = min(size, chunk.capacity - chunk.end)
         memcpy(chunk.data + chunk.end, data, portion)
@@ -43,7 +43,7 @@ cdef void share_output(Output* output, const char* data, size_t size, Blob* blob
     if blob == NULL or size < SHARED_BYTES_MIN:
         append_output(output, data, size)
         return
-    _link(output, <Chunk*> allocate(sizeof(Chunk)), Chunk(NULL, 0, size, size, <char*> data, shared_blob(blob)))
+    _link(output, <Chunk*> allocate_exempt(sizeof(Chunk)), Chunk(NULL, 0, size, size, <char*> data, shared_blob(blob)))
     output.size += size
     output.shared_bytes += size
 
@@ -79,7 +79,7 @@ cdef void move_output(Output* source, Output* target, size_t size) noexcept nogi
             source.first = chunk.next
             if chunk.blob != NULL:
                 release_blob(chunk.blob)
-            free(chunk)
+            free_exempt(chunk)
     if source.first == NULL:
         source.last = NULL
 

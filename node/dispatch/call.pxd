@@ -60,7 +60,6 @@ cdef class Call(Request):
     cdef int fail(self, bytes error) except -1
     cdef void reply_with_error(self) noexcept nogil
     cdef int reply_bytes(self, bytes reply) except -1
-    cdef void exempt_reply(self, size_t start) noexcept nogil
     cdef bytes take_reply(self)
     cdef bint _may_queue(self, size_t size) noexcept nogil
     cdef Run _run(self, size_t index) noexcept nogil

@@ -13,8 +13,8 @@ from libc.string cimport memcpy
 from node.base.free_memory cimport can_allocate
 from node.base.parallel cimport enter_node_lock, is_parallel, leave_node_lock
 from node.client.modes cimport NO_SLOT
-from node.client.output cimport iovec, share_output
-from node.engine.core.blob cimport SHARED_BYTES_MIN, Blob, exempt_copy, release_blob
+from node.client.output cimport UNREAD_BYTES, iovec, share_output
+from node.engine.core.blob cimport Blob, release_blob
 from node.engine.core.buffer cimport append, clear, close, reserve
 from node.engine.core.crc16 cimport slot_in, slot_of
 from node.engine.core.numbers cimport write_integer
@@ -31,7 +31,6 @@ from node.base.parallel import with_node_lock
 cdef enum:
     DIRECT_BYTES = 16384  # replies of this size are sent at once if they may be, instead of copied
     DIRECT_PARTS_MAX = 33
-    UNREAD_BYTES = 1 << 20  # a client with more is closed when memory runs out
     UNCHECKED_BYTES_MAX = 4 << 20  # of shared strings; beyond that the output limit is checked at once
 
 
@@ -190,7 +189,7 @@ cdef class Call(Request):
         return self.reply(PyBytes_AS_STRING(reply), PyBytes_GET_SIZE(reply))
 
     cdef int reply_shared(self, const char* data, size_t size, Blob* blob) noexcept nogil:
-        if blob.is_exempt and self._shared_bytes > UNCHECKED_BYTES_MAX and not can_allocate(size):
+        if blob.is_copy and self._shared_bytes > UNCHECKED_BYTES_MAX and not can_allocate(size):
             self.is_cut = True
         if self.is_cut or (self._shared_bytes + size > UNCHECKED_BYTES_MAX and not self._may_queue(self.reply_end() + size)):
             self.is_cut = True
@@ -199,20 +198,6 @@ cdef class Call(Request):
         add_splice(&self._shared, self.out_bytes, Run(data, size, blob))
         self._shared_bytes += size
         return self.reply(b"\r\n", 2)
-
-    cdef void exempt_reply(self, size_t start) noexcept nogil:
-        """Leaves the last reply out of maxmemory if it is long. It begins at `start`, and must refer to no blob."""
-        cdef size_t size = self.out_bytes - start - 3  # as in `reply_shared`, its type and its end stay in `out`
-        if size < SHARED_BYTES_MIN or not self.may_share or self.out[start] == c"-":
-            return
-        if self._shared_bytes > UNCHECKED_BYTES_MAX and not can_allocate(self._shared_bytes + size):
-            return  # EXEC refuses replies when `out` cannot grow
-        self.out_bytes = start + 1
-        blob = exempt_copy(self.out + self.out_bytes, size)
-        add_splice(&self._shared, self.out_bytes, Run(blob.start, size, blob))
-        self._shared_bytes += size
-        release_blob(blob)
-        self.reply(b"\r\n", 2)
 
     cdef void drop_reply(self, size_t start) noexcept nogil:
         cdef Splice* last
@@ -274,7 +259,7 @@ cdef void _check_unread(Call call) noexcept nogil:
     cdef Run run
     for index in range(run_count(&call._shared)):
         run = call._run(index)
-        size += run.size if run.blob == NULL or run.blob.is_exempt else 0
+        size += run.size if run.blob == NULL or run.blob.is_copy else 0
     if can_allocate(size):
         return
     cdef bint was_held = enter_node_lock()

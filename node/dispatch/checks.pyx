@@ -22,6 +22,7 @@ from node.base.state cimport (
 )
 from node.client.client cimport Client
 from node.client.modes cimport NO_SLOT, Transaction
+from node.dispatch.memory_limit cimport adds_data, incoming_bytes, is_eviction_due, set_eviction_due
 from node.dispatch.reservations cimport reserves_for_writing
 from node.dispatch.snapshot_waits cimport AwaitedKey, find_awaited_key
 from node.engine.core.buffer cimport append
@@ -119,7 +120,7 @@ cdef class Checks:
                 call.commit(False)  # a reply buffer that has grown is freed
             self._changes_seen = call.client.changes.total
             with gil:
-                self.deps.eviction.relieve(call.client.input.capacity - min(call.client.input.capacity, call.request_bytes))
+                self.deps.eviction.relieve(incoming_bytes(call))
                 if _is_restore(call) and self.deps.eviction.is_making_room():
                     return self._postpone(call, self.deps.eviction.postpone(call.client, call.arguments()))
             state = self.state.flags
@@ -187,9 +188,12 @@ cdef class Checks:
 
     cdef bint _lacks_memory(self, Call call) noexcept nogil:
         """Whether `node.memory.eviction` has to check the memory. It cannot evict while a long script serves others."""
-        cdef Py_ssize_t counted = counted_bytes()
-        if counted > <Py_ssize_t> peek_size(<size_t*> &self.state.memory_alarm_bytes):
-            return not self.state.flags & BUSY
+        cdef Py_ssize_t counted = counted_bytes(), incoming = incoming_bytes(call)
+        if counted + incoming > <Py_ssize_t> peek_size(<size_t*> &self.state.memory_alarm_bytes):
+            if incoming or adds_data(call.command.flags):
+                set_eviction_due(self.state, True)
+            if is_eviction_due(self.state):
+                return not self.state.flags & BUSY
         if not self.state.flags & OUT_OF_MEMORY or self.state.flags & BUSY:
             return False
         return (call.command.flags & DENYOOM or call.command.runs_script or call.command.identity in (EXEC, RESERVE)) and (

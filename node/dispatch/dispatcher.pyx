@@ -20,7 +20,7 @@ from libc.stdint cimport int64_t
 from node.base.atomics cimport peek_int64
 from node.base.borrowed cimport list_item, list_len, raise_pending
 from node.base.parallel cimport add_count, assert_node_locked, ensure_node_lock, is_parallel, worker_count
-from node.base.state cimport DURABLE, IMPORT_MODE
+from node.base.state cimport DURABLE, IMPORT_MODE, MAXMEMORY
 from node.client.blocks cimport Block
 from node.client.guard cimport ALL_SLOTS, LATEST, NO_OFFSET
 from node.client.modes cimport NO_SLOT, Transaction
@@ -29,14 +29,13 @@ from node.dispatch.call cimport NOT_LOCATED, Serve, borrow_command
 from node.dispatch.checks cimport ADMITTED, BLOCKED, REJECTED, RUN_ON_MAIN, TAKEN
 from node.dispatch.holding cimport guard_reply, may_write, note_block, note_refusal, note_shown
 from node.dispatch.lock_set cimport GRANTED, STOPPED, record_queued_slots
+from node.dispatch.memory_limit cimport adds_data, check_after_write
 from node.dispatch.observers cimport Observers
 from node.dispatch.worker_eviction cimport WorkerEviction
-from node.engine.core.blob cimport is_in_blob
-from node.engine.core.buffer cimport KEPT_BYTES, append, close
-from node.engine.core.memory cimport resized
+from node.engine.core.buffer cimport append, close, exempt_buffer
+from node.engine.core.memory cimport begin_read, end_read
 from node.engine.core.numbers cimport parse_integer
-from node.engine.request cimport BULK_FRAME_BYTES
-from node.registry.command cimport BLOCKING, CLIENT, MAY_REPLICATE, SELECT, WRITE, Command
+from node.registry.command cimport BLOCKING, CLIENT, MAY_REPLICATE, READONLY, SELECT, WRITE, Command
 from node.resp.request cimport COMPLETE, INCOMPLETE, parse
 from node.workers.exclusion cimport COMMAND, EVICTION
 
@@ -47,6 +46,7 @@ from node.workers.exclusion import pause_workers
 from node.observe.redaction import WITH_SECRETS
 
 cdef enum:
+    COUNTED_QUEUE_BYTES = 4096  # a longer transaction is exempt from maxmemory
     COMMIT_BYTES = 65536  # replies are given to the client when they reach this size, and its limit is checked
     INTERCEPTED_BYTES = 16384  # of the requests in one list for `intercept_many`
     EVICTION_BATCHES_MAX = 4  # for one request: others may take the room, or still refer to the evicted values
@@ -371,10 +371,10 @@ cdef class Dispatcher(CallStack):
         if transaction.is_broken or (not is_parallel and call.client.is_touched and not transaction.ignores_watch):
             return 0  # a worker would need the node's lock to see a touch
         flags = self.checks.flags_of(call)
-        if call.size_on_wire() > KEPT_BYTES and not is_in_blob(call.source, call.encoded):
-            copied = &transaction.encoded.copied  # spare capacity would count against maxmemory
-            copied.capacity = copied.size + call.size_on_wire() + BULK_FRAME_BYTES
-            copied.start = <char*> resized(copied.start, copied.capacity)
+        if transaction.encoded.copied.size < COUNTED_QUEUE_BYTES <= transaction.encoded.copied.size + call.size_on_wire():
+            exempt_buffer(&transaction.encoded.copied)
+            exempt_buffer(&transaction.commands)
+            exempt_buffer(&transaction.slots)
         call.share(&transaction.encoded)
         append(&transaction.commands, &call.client.command, sizeof(PyObject*))
         if worker_count:
@@ -403,7 +403,13 @@ cdef class Dispatcher(CallStack):
         cdef int64_t start_ns = self.observers.begin(call) if is_observed else 0
         if call.command.runs_script and is_observed and list_len(self.observers.monitors):
             self.observers.feed_monitors(call)  # before its commands
-        if (<Invoking> Dispatcher._invoke)(self, call) < 0:
+        cdef bint is_exempt = is_parallel and self.checks.state.flags & MAXMEMORY and call.command.flags & READONLY
+        if is_exempt:
+            begin_read()
+        cdef int result = (<Invoking> Dispatcher._invoke)(self, call)
+        if is_exempt:
+            end_read()
+        if result < 0:
             ensure_node_lock()
             self._handler_failed(call, start)
         if call.deferral:
@@ -420,6 +426,8 @@ cdef class Dispatcher(CallStack):
             self.effects.touch_keys(call)
         if call.change_count or self._has_removals() or self.effects.changes.has_logged():
             self.effects.apply(call, call.client)
+            if self.checks.state.flags & MAXMEMORY and adds_data(call.command.flags):
+                check_after_write(self.checks.state)
         if self.effects.guard.is_on:
             note_shown(self.effects.guard, call)
         if call.client.tracked is not None and call.command.reads_keys and call.client.tracked.tracks_reads():

@@ -12,6 +12,7 @@ from node.base.atomics cimport peek_int64, poke_size
 from node.base.parallel cimport add_count, assert_node_locked, ensure_node_lock
 from node.client.queue cimport has_items
 from node.dispatch.lock_set cimport GRANTED, STOPPED
+from node.dispatch.memory_limit cimport incoming_bytes, set_eviction_due
 from node.engine.core.memory cimport counted_bytes
 from node.engine.keyspace.eviction cimport Evicted
 from node.workers.exclusion cimport EVICTION, must_stop
@@ -39,11 +40,12 @@ cdef class WorkerEviction(KeyEvictor):
         cdef int samples, step
         assert_node_locked()
         with gil:
-            quota = self._eviction.worker_quota(call.client.input.capacity - min(call.client.input.capacity, call.request_bytes))
+            quota = self._eviction.worker_quota()
             if quota is None:
                 return EVICTION
             limit_bytes, margin_bytes, samples = quota
         poke_size(<size_t*> &self._state.memory_alarm_bytes, limit_bytes)
+        limit_bytes -= incoming_bytes(call)
         wanted_bytes = counted_bytes() - limit_bytes + margin_bytes
         if wanted_bytes <= margin_bytes:
             return GRANTED
@@ -56,6 +58,7 @@ cdef class WorkerEviction(KeyEvictor):
             over_bytes = counted_bytes() - limit_bytes  # others may evict too
             wanted_bytes = min(wanted_bytes - evicted.size, over_bytes + margin_bytes)
             if wanted_bytes <= 0 or (over_bytes <= 0 and step >= MARGIN_STEPS):
+                set_eviction_due(self._state, over_bytes > 0)
                 return GRANTED
             if not evicted.keys:
                 break

@@ -4,6 +4,9 @@ When. Before each command the dispatcher compares the allocators' running total 
 calls `relieve` if it is higher. Python's small objects are not in that total. They change slowly, and
 measuring them may take `SHARE` of the time (`node.observe.memory`).
 
+Only added data evicts. An excess sets `is_eviction_due` if a write that may add data finds it or leaves it
+(`node.dispatch.memory_limit`), and after a start or a change of settings. Any other waits for such a write.
+
 How much. Each call frees a margin beyond the limit, up to 1/256 of it and one batch of keys, so that a full
 cache gets here once for a hundred writes. What has been added since the last call is evicted at once, within
 `GROWTH_S`. The rest, as after the limit was lowered, is evicted in slices of 0.5 ms
@@ -31,10 +34,9 @@ for what it has loaded (`node.memory.compression`).
 
 An eviction is propagated to replicas and the AOF as DEL, or UNLINK with lazyfree-lazy-eviction.
 
-What does not count. The buffers of snapshots and syncs, compression's own memory and copies of long replies
-are *exempt*: the allocator leaves them out of its total (`node.engine.core.memory`). Memory that is not known
-by allocation is subtracted here: the queues of replicas and the AOF, which share long values with the keys
-and which evictions fill, a snapshot's shadows, and search queries (`node.search.budget`).
+What does not count. Requests, replies and all other data in transit are *exempt*, like compression's own
+memory: the allocator leaves them out of its total (`node.engine.core.memory`). Memory that is not known by
+allocation is subtracted here: the backlog, a snapshot's shadows, and search queries (`node.search.budget`).
 
 A key from before an LRU or LFU policy grows when its first use is recorded. What reads add in this way is
 *deferred*: each later change makes one key's share of it count, so only writes evict for it.
@@ -60,14 +62,12 @@ from node.dataset.lazyfree import LazyFree
 from node.dispatch.effects import first_use_bytes
 from node.dispatch.propagation import PropagationLog
 from node.dispatch.snapshot_waits import SnapshotWaits
-from node.engine.core.blob import held_bytes
 from node.engine.core.memory import counted_bytes
 from node.engine.keyspace.eviction import KeyEvictor
 from node.memory.compression import Compression
 from node.observe.access import AccessRecorder
 from node.observe.info import Derived, If, Of, Sources
 from node.observe.memory import MemoryWatch
-from node.persistence.aof.writer import AofWriter
 from node.persistence.snapshot import Snapshots
 from node.replication.service import Replication
 
@@ -94,9 +94,8 @@ class QueryMemoryUsage(Protocol):
     `released_bytes` grows as queries free memory, and eviction resets it.
     """
 
+    charged_bytes: int
     released_bytes: int
-
-    def held_bytes(self) -> int: ...
 
 
 class DeferredUses:
@@ -134,7 +133,6 @@ class Eviction:
         propagation: PropagationLog,
         snapshots: Snapshots,
         snapshot_waits: SnapshotWaits,
-        aof_writer: AofWriter,
         replication: Replication,
         migrations: Migrations | None,
         queries: QueryMemoryUsage,
@@ -155,7 +153,6 @@ class Eviction:
         self._propagation = propagation
         self._snapshots = snapshots
         self._snapshot_waits = snapshot_waits
-        self._aof_writer = aof_writer
         self._replication = replication
         self._migrations = migrations
         self.evictor = KeyEvictor(context.databases, context.server_state, random.getrandbits(64))
@@ -194,6 +191,7 @@ class Eviction:
         self._server_state.set(StateFlag.OUT_OF_MEMORY, False)
         self._snapshot_waits.hold_writes("maxmemory", False)
         self._server_state.memory_alarm_bytes = -_LIMIT_BYTES_MAX  # so the next command calls `relieve`
+        self._server_state.is_eviction_due = True
         if self._limit_bytes:
             self._go_on_soon()  # there may be none for a long time
         else:
@@ -229,22 +227,14 @@ class Eviction:
     # Measuring
 
     def not_counted_bytes(self) -> int:
-        """The memory of reads, and the outgoing buffers, which evicting would grow. None is exempt."""
-        queued, shared = self._replication.stream.unsent_bytes()
-        queued += self._aof_writer.buffer_bytes
-        shared += self._aof_writer.shared_bytes
-        queued += self._snapshots.shadow_bytes
-        if self._migrations is not None:
-            queued += self._migrations.source.memory_bytes()
-        for each in self._replication.replicas:
-            queued += each.client.output_bytes()
-            shared += each.client.shared_output_bytes()
-        return held_bytes(queued, shared) + self._lasting_bytes()
+        """The memory that is not exempt, but must evict nothing."""
+        exported_bytes = 0 if self._migrations is None else self._migrations.source.memory_bytes()
+        return exported_bytes + self._snapshots.shadow_bytes + self._lasting_bytes()
 
     def _lasting_bytes(self) -> int:
         """The part of `not_counted_bytes` that is not about to be sent. A read may last for minutes."""
-        reserve_bytes = self._replication.backlog_reserve.size_bytes()
-        return self._queries.held_bytes() + self._deferred.size_bytes() + reserve_bytes
+        backlog_bytes = self._replication.backlog_reserve.not_counted_bytes()
+        return self._queries.charged_bytes + self._deferred.size_bytes() + backlog_bytes
 
     def _over_bytes(self, not_counted_bytes: int) -> int:
         return self._watch.limited_bytes() - not_counted_bytes - self._limit_bytes
@@ -291,22 +281,22 @@ class Eviction:
     def _is_own_data(self) -> bool:
         return self._replication.is_primary or self._replication.follower.may_evict
 
-    def relieve(self, input_bytes: int = 0) -> None:
+    def relieve(self, incoming_bytes: int = 0) -> None:
         """Frees memory if it is above the limit, decides whether writes are refused, and sets the alarm.
 
-        `input_bytes` are not counted: they hold the calling client's other requests, and are about to be
-        freed. Also called every 100 ms: memory grows without clients too, and shrinks by expiry.
+        The calling write needs room for `incoming_bytes`. Also called every 100 ms: memory grows without
+        clients too, and shrinks by expiry.
         """
         if not self._limit_bytes:
             return
         self._deferred.count_some()
-        not_counted_bytes = self.not_counted_bytes() + input_bytes
+        not_counted_bytes = self.not_counted_bytes() - incoming_bytes
         over_bytes, is_full = self._over_bytes(not_counted_bytes), False
         self._compression.follow_memory(over_bytes, may_evict=self._is_own_data())
         if over_bytes > 0 and self.is_allowed():
             self._measure_objects()
             is_full = not self._free(not_counted_bytes)
-            not_counted_bytes = self.not_counted_bytes() + input_bytes
+            not_counted_bytes = self.not_counted_bytes() - incoming_bytes
             over_bytes = self._over_bytes(not_counted_bytes)
             is_full = is_full and over_bytes > 0
         is_far_over = over_bytes > SNAPSHOT_EXCESS * self._limit_bytes
@@ -315,13 +305,15 @@ class Eviction:
         )
         self._left_bytes = max(over_bytes, 0)
         self._count_time(is_exceeded=over_bytes > 0)
-        state, counted = self._server_state, counted_bytes()
+        state, counted = self._server_state, counted_bytes() + incoming_bytes
+        if over_bytes <= 0 and self.is_allowed():
+            state.is_eviction_due = False
         state.set(StateFlag.OUT_OF_MEMORY, is_full)
         state.memory_limit_bytes = counted - over_bytes
         state.memory_alarm_bytes = counted + _WAIT_BYTES if over_bytes > 0 else counted - over_bytes
         self._recheck_after_sending(not_counted_bytes)
 
-    def worker_quota(self, input_bytes: int) -> tuple[int, int, int] | None:
+    def worker_quota(self) -> tuple[int, int, int] | None:
         """Decides how a worker evicts; None if the main thread must call `relieve` instead.
 
         Returns the limit in terms of `counted_bytes`, the margin, and the number of samples. The caller holds
@@ -334,7 +326,7 @@ class Eviction:
         if self._compression.needs_main_thread or (self._migrations and self._migrations.has_keys_to_delete):
             return None
         self._measure_objects()
-        not_counted_bytes = self.not_counted_bytes() + input_bytes
+        not_counted_bytes = self.not_counted_bytes()
         self._recheck_after_sending(not_counted_bytes)
         limit_bytes = self._limit_bytes + not_counted_bytes - self._watch.uncounted_bytes()
         return limit_bytes, self._margin_bytes, self._config[directives.MAXMEMORY_SAMPLES]
@@ -384,7 +376,7 @@ class Eviction:
             self._migrations.target.release_memory()
         if time.monotonic() < self._spared_until_s:
             return True
-        if self._evicts and self._evict(over_bytes):
+        if self._evicts and (not self._server_state.is_eviction_due or self._evict(over_bytes)):
             return True
         self._compression.press(over_bytes)
         if self._compression.makes_room(over_bytes):

@@ -32,7 +32,7 @@ from node.client.held cimport drop_held, release_held
 from node.client.output cimport move_output, view_output
 from node.client.queue cimport Queue, dequeue, enqueue, queue_length
 from node.engine.core.blob cimport Blob, consume, expect_bytes, lend_buffer
-from node.engine.core.buffer cimport Buffer, append, close as close_buffer, reserve
+from node.engine.core.buffer cimport Buffer, append, close as close_buffer, exempt_buffer, reserve
 from node.engine.core.memory cimport resized
 from node.net.streams cimport Stream, Trunk
 from node.net.system cimport (
@@ -262,6 +262,7 @@ cdef class Connections(ClientLoop):
             return self._read_shared(client)
         missing = missing_bytes(&client.parser, input.size)
         size = READ_BYTES + min(missing, <size_t> LONG_READ_BYTES)
+        exempt_buffer(input)
         expect_bytes(input, missing)
         if input.capacity < input.size + size:
             more = min(missing, 3 * input.size + size) if missing > READ_BYTES or is_ending(&client.parser) else input.size + missing
@@ -274,6 +275,7 @@ cdef class Connections(ClientLoop):
         return 0
 
     cdef int _read_ahead(self, Client client) except -1 nogil:
+        exempt_buffer(&client.input)
         cdef ssize_t got = self._receive(client, reserve(&client.input, READ_BYTES), READ_BYTES)
         if got > 0:
             client.input.size += got
@@ -363,6 +365,7 @@ cdef class Connections(ClientLoop):
     cdef int _keep(self, Client client, const char* data, size_t size) except -1 nogil:
         if not size or client.closing:
             return 0
+        exempt_buffer(&client.input)
         append(&client.input, data, size)
         return self._check_input(client)
 

@@ -16,6 +16,7 @@ from node.replication.confirmation import WriteConfirmation
 from node.replication.stream import Stream
 
 BYTES_MAX = 64 << 20
+NOT_COUNTED_BYTES_MAX = 10 << 20  # Valkey's default size; a larger backlog is part of its owner's sizing
 MAXMEMORY_DIVISOR = 8
 
 
@@ -27,11 +28,12 @@ class BacklogReserve:
         self._has_sibling = False
         self._offsets = deque([0], maxlen=3)  # at the end of the last seconds with data
 
-    def size_bytes(self) -> int:
-        """The memory beyond repl-backlog-size."""
+    def not_counted_bytes(self) -> int:
+        """The backlog's memory that maxmemory leaves out: its first megabytes, and the reserve."""
         if (backlog := self._stream.backlog) is None:
             return 0
-        return backlog.memory_beyond(self._config[directives.REPL_BACKLOG_SIZE])
+        reserve_bytes = backlog.memory_beyond(self._config[directives.REPL_BACKLOG_SIZE])
+        return reserve_bytes + min(backlog.memory_beyond(0) - reserve_bytes, NOT_COUNTED_BYTES_MAX)
 
     def set_copies(self, count: int) -> None:
         """Sets the number of nodes in our shard, in sync or not; 0 if it has no record."""

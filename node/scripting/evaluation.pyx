@@ -117,7 +117,6 @@ cdef class Evaluation:
             interpreter.collect()
         if call.out[start] == c"-" and not job.is_counted:
             (<Dispatcher> call.dispatcher).stats.count_error(call.out + start + 1, call.out_bytes - start - 3)
-        call.exempt_reply(start)
         return 0
 
     def exchange_for(self, Call call not None):

@@ -2,7 +2,7 @@
 """The memory of queries: a limit for each, and twice that for all together.
 
 A query charges its `Budget` with an upper estimate of what it holds, before it yields. Eviction does not
-count what is charged, nor the replies that clients have yet to read, so a query evicts no key.
+count what is charged, so a query evicts no key.
 """
 
 cimport cython

@@ -281,6 +281,7 @@ class Search:
         if busy := self._busy():
             self._turn += 1
             index = busy[self._turn % len(busy)]
+            self._state.is_eviction_due |= index.is_scanning
             index.work()
             if index.is_closed:
                 self._dropped.remove(index)

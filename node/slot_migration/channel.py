@@ -29,9 +29,6 @@ class Channel:
     def is_of(self, client: Client) -> bool:
         return self._client is client
 
-    def output_bytes(self) -> int:
-        return 0 if self._client is None else self._client.output_bytes()
-
     def _take(self, args: list[bytes]) -> bool:
         self._heard.append(args)
         self._wake()

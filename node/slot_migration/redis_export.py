@@ -54,10 +54,6 @@ class RedisExport(Export):
     def channels(self) -> list[Channel]:
         return [self._channel, *([self._second] if self._second is not None else [])]
 
-    @property
-    def memory_bytes(self) -> int:
-        return super().memory_bytes + sum(channel.output_bytes() for channel in self.channels())
-
     async def _run(self) -> None:
         try:
             await super()._run()

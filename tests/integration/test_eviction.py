@@ -36,7 +36,7 @@ def write(client, first: int, count: int, size: int) -> None:
 
 
 def counted(client, field):
-    """Without what replicas are still to be sent: to evict would make that more."""
+    """Without the backlog and the output for replicas."""
     fields = dict(line.split(":") for line in client.call("INFO", "memory").decode().splitlines()[1:] if line)
     return int(fields[field]) - int(fields["mem_not_counted_for_evict"])
 
@@ -62,7 +62,7 @@ def test_memory_stays_at_the_limit_and_the_replica_equal(ready_node, served_by, 
     assert counted(client, "used_memory_rss") < program + limit * 1.6
     assert int(info(client, "evicted_keys")) > 20_000
     client.call("CONFIG", "SET", "maxmemory", limit - 6 * MB)
-    wait_until(lambda: int(info(client, "used_memory")) <= limit - 6 * MB, "the lower limit is kept")
+    wait_until(lambda: counted(client, "used_memory") <= limit - 6 * MB, "the lower limit is kept")
     client.call("CONFIG", "SET", "maxmemory", 0)  # to be asked takes memory too, and would evict more
     assert client.call("WAIT", 1, 20_000) == 1
     assert client.call("DBSIZE") == copy.call("DBSIZE") > 3000

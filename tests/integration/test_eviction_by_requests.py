@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from redis import Redis
+from redis import OutOfMemoryError, Redis
 
 from shoal.testing import Cluster, Node
+from waiting import wait_until
 
 pytestmark = pytest.mark.extended
 
@@ -52,6 +54,63 @@ def test_a_reply_that_another_worker_holds(client: Redis) -> None:
             client.exists("other")
         running.result()
     assert client.info()["evicted_keys"] == 0
+
+
+def assert_a_write_evicts_nothing(client: Redis) -> None:
+    client.set("other", 1)
+    assert client.info()["evicted_keys"] == 0
+
+
+def test_the_intermediate_result_of_another_worker(client: Redis) -> None:
+    client.eval("for i = 1, 2e5 do redis.call('ZADD', KEYS[1], i, 'member'..i) end", 1, "scores")
+    script = "return #redis.call('ZUNION', 2, KEYS[1], KEYS[1])"
+    with client.client() as reader, ThreadPoolExecutor() as pool:
+        nearly_fill(client)
+        running = pool.submit(lambda: [reader.eval_ro(script, 1, "scores") for _ in range(3)])
+        while not running.done():
+            client.set("other", 1)
+        running.result()
+    assert_a_write_evicts_nothing(client)
+
+
+@pytest.mark.parametrize(
+    "requests",
+    [
+        b"*9999\r\n$3\r\nDEL\r\n" + b"$999\r\n%0999d\r\n" % 0 * 4000,
+        b"MULTI\r\n" + b"DEL %0999d\r\n" % 0 * 4000,
+    ],
+    ids=["arriving", "queued"],
+)
+def test_a_long_deletion_before_it_runs(client: Redis, requests: bytes) -> None:
+    nearly_fill(client)
+    with socket.create_connection(("127.0.0.1", client.info()["tcp_port"]), 60) as other:
+        other.sendall(requests)
+        wait_until(lambda: any(int(each["tot-mem"]) > 3_900_000 for each in client.client_list()))
+        assert_a_write_evicts_nothing(client)
+
+
+def test_only_a_write_evicts_for_memory_that_reads_keep(client: Redis) -> None:
+    nearly_fill(client)
+    with client.pipeline() as watcher:
+        watcher.watch(*range(30_000))
+        client.delete("other")
+        wait_until(lambda: client.info()["current_eviction_exceeded_time"] or not client.dbsize())
+        assert client.exists("pages")
+        client.set("other", 1)
+        assert not client.exists("pages")
+
+
+@pytest.mark.parametrize("count", [1, 4000])
+def test_a_long_write_needs_room_beforehand(client: Redis, count: int) -> None:
+    nearly_fill(client)
+    client.config_set("maxmemory-policy", "noeviction")
+    pipeline = client.pipeline(transaction=count > 1)
+    for number in range(count):
+        pipeline.set(number, bytes(4_000_000 // count))
+    with pytest.raises(OutOfMemoryError):
+        pipeline.execute()
+    assert client.set("other", 1)
+    assert client.dbsize() == 2
 
 
 def test_the_documentation_that_redis_cli_asks_for(client: Redis) -> None:

@@ -15,7 +15,7 @@ KEYS = 16_000
 
 
 def test_moving_nearly_all_slots_at_once_evicts_nothing(new_cluster) -> None:
-    cluster = new_cluster(1, {"repl-backlog-size": "64kb", "maxmemory-policy": "allkeys-random"})
+    cluster = new_cluster(1, {"repl-backlog-size": "8mb", "maxmemory-policy": "allkeys-random"})
     (source,) = cluster.nodes
     target = cluster.join(cluster.start_node())
     cluster.join(cluster.start_node(), replica_of=target)

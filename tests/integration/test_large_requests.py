@@ -247,3 +247,17 @@ def test_a_client_is_closed_before_its_unread_replies_exhaust_the_memory(size, t
                 slow.sendall(b"GET page\r\n" * (200 * MB // size))
             wait_until(lambda: b"client_output_buffer_limit_disconnections:1" in node.call("INFO", "stats"))
         assert node.call("STRLEN", "page") == size
+
+
+def test_a_subscriber_is_closed_before_its_messages_exhaust_the_memory():
+    with testing.Node(config={"client-output-buffer-limit": "pubsub 0 0 0"}) as node:
+        node.call("EVAL", "return 1", 0)
+        _limit(node.pid, 48 * MB)
+        with socket.create_connection(("127.0.0.1", node.port), 60) as slow:
+            slow.sendall(b"SUBSCRIBE news\r\n")
+            assert slow.recv(1)
+            for _ in range(100):
+                node.call(
+                    "EVAL", "for _ = 1, 100 do redis.call('PUBLISH', 'news', ARGV[1]) end", 0, bytes(10_000)
+                )
+            wait_until(lambda: b"client_output_buffer_limit_disconnections:1" in node.call("INFO", "stats"))

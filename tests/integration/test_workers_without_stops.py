@@ -219,7 +219,8 @@ def test_frequently_used_keys_stay(node, tag):
     at_once(*[partial(fill, node.connect(), f"{tag}{number}:", 5000) for number in range(3)])
     assert int(info(client, "stats")["evicted_keys"]) > 5000
     assert client.call("EXISTS", *wanted) > 0.9 * len(wanted)
-    assert limit - MB < int(info(client, "memory")["used_memory"]) < limit + MB // 4
+    memory = info(client, "memory")
+    assert limit - MB < int(memory["used_memory"]) - int(memory["mem_replication_backlog"]) < limit + MB // 4
 
 
 def test_writes_are_refused_once_nothing_is_left_to_evict(node):

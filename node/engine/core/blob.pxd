@@ -15,7 +15,7 @@ cdef struct Blob:
     size_t capacity
     int owners
     bint is_value  # one of the owners is a string
-    bint is_exempt  # from maxmemory: it is a reply, and never a value
+    bint is_copy  # of a reply or a forwarded request, and never a value
 
 
 cdef inline Blob* shared_blob(Blob* blob) noexcept nogil:
@@ -33,7 +33,7 @@ cdef inline bint is_in_blob(const Blob* blob, const char* data) noexcept nogil:
     return blob != NULL and <size_t> data - <size_t> blob.start < blob.capacity
 
 
-cdef Blob* new_blob(char* start, size_t capacity) noexcept nogil
+cdef Blob* new_blob(char* start, size_t capacity, bint is_value) noexcept nogil
 cdef Blob* exempt_copy(const char* data, size_t size) noexcept nogil
 cdef void mark_blob(Blob* blob, bint is_value) noexcept nogil
 cdef void release_blob(Blob* blob) noexcept nogil

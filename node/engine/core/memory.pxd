@@ -64,6 +64,10 @@ cdef void* exempt(void* memory) noexcept nogil
 cdef void end_exemption(void* memory) noexcept nogil
 cdef bint is_exempt(const void* memory) noexcept nogil
 cdef void count_exempt(Py_ssize_t change_bytes) noexcept nogil
+cdef void* allocate_exempt(size_t size) noexcept nogil
+cdef void free_exempt(void* memory) noexcept nogil
+cdef void begin_read() noexcept nogil
+cdef void end_read() noexcept nogil
 
 cdef void begin_moving(bint moves_all) noexcept nogil
 cdef bint should_move(const char* block, size_t size) noexcept nogil

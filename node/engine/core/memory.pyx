@@ -16,7 +16,7 @@ Never mix them with the C library's own functions: the total would drift, and ma
 
 The server's own buffers must evict no keys, so their owners make them *exempt*. Such an allocation is in a second total until it
 is freed, however it is resized and whoever holds it by then. A hash set has their addresses. Freeing other memory takes no lock,
-unless its bucket is in use.
+unless its bucket is in use. All that a worker allocates for a read is exempt until the read ends, since other workers may evict.
 
 Defragmentation moves a block out of any page that is not full, into the page that serves new blocks of its size. So pages fill
 up one after the other, and those that are left at the end of a cycle are empty. The arena chooses which of its segments to empty.
@@ -36,7 +36,8 @@ from libc.string cimport memcpy
 
 from node.base.atomics cimport add_int64, peek_int64, peek_pointer, poke_int64, poke_pointer
 from node.base.parallel cimport (
-    CACHE_LINE_BYTES, THREADS_MAX, Mutex, is_parallel, lock, pthread_mutex_init, pthread_mutex_unlock, thread_number, unlock,
+    CACHE_LINE_BYTES, THREADS_MAX, Mutex, is_parallel, lock, pthread_mutex_init, pthread_mutex_unlock, this_thread, thread_number,
+    unlock,
 )
 from node.base.platform cimport discard_pages, malloc_usable_size
 from node.engine.core.arena cimport (
@@ -87,6 +88,8 @@ cdef struct Cache:  # a worker's free blocks, by size; each holds the address of
     (char*)[SIZES] first
     uint8_t[SIZES] counts
     int64_t uncounted_bytes  # what the worker has yet to add to `_used_bytes`
+    int reads  # that it is running, one within the other
+    int64_t read_bytes  # what they have allocated
     char[CACHE_LINE_BYTES] _apart
 
 
@@ -132,11 +135,15 @@ cdef bint is_exhausted() noexcept nogil:
 
 cdef void* allocate(size_t size) noexcept nogil:
     """Like `malloc`, but never NULL. Release the memory with `free`."""
-    cdef void* memory = malloc(size)
-    while memory == NULL:
-        _give_reserve(size)
-        memory = malloc(size)
+    cdef void* memory = _allocate_uncounted(size)
     count_heap(allocated_bytes(memory))
+    return memory
+
+
+cdef inline void* _allocate_uncounted(size_t size) noexcept nogil:
+    cdef void* memory
+    while (memory := malloc(size)) == NULL:
+        _give_reserve(size)
     return memory
 
 
@@ -146,6 +153,8 @@ cdef void* allocate_movable(size_t size) noexcept nogil:
     if size <= ARENA_BYTES_MAX and _longest:
         lock(&_mutex)
         memory = arena_allocate(size)
+        if memory != NULL and is_parallel and _adds_to_read(chunk_bytes(memory)):
+            count_exempt(chunk_bytes(memory))
         unlock(&_mutex)
     return allocate(size) if memory == NULL else memory
 
@@ -176,7 +185,7 @@ cdef void* try_resize(void* memory, size_t size) noexcept nogil:
     cdef Exemption* exemption = _take_exemption(memory)  # before another thread can get this address
     cdef void* moved = realloc(memory, size or 1)  # with 0, it would free the memory and return NULL
     if moved != NULL:
-        add_int64(&_heap_bytes if exemption == NULL else &_exempt_bytes, <int64_t> allocated_bytes(moved) - before)
+        _count_heap(<int64_t> allocated_bytes(moved) - before, exemption != NULL)
     if exemption != NULL:
         _put_exemption(exemption, exemption.memory if moved == NULL else moved)
     return moved
@@ -186,10 +195,12 @@ cdef void free(void* memory) noexcept nogil:
     """Frees memory from `allocate`, `allocate_movable` or `resized`; NULL is ignored."""
     if is_in_arena(memory):
         lock(&_mutex)
+        if is_parallel and _adds_to_read(-<int64_t> chunk_bytes(memory)):
+            count_exempt(-<int64_t> chunk_bytes(memory))
         arena_free(memory)
         unlock(&_mutex)
     elif memory != NULL:
-        add_int64(&_exempt_bytes if _drop_exemption(memory) else &_heap_bytes, -<int64_t> allocated_bytes(memory))
+        _count_heap(-<int64_t> allocated_bytes(memory), _drop_exemption(memory))
         free_uncounted(memory)
 
 
@@ -201,7 +212,11 @@ cdef size_t allocated_bytes(void* memory) noexcept nogil:
 
 
 cdef void count_heap(Py_ssize_t change_bytes) noexcept nogil:
-    add_int64(&_heap_bytes, change_bytes)
+    _count_heap(change_bytes, False)
+
+
+cdef inline void _count_heap(int64_t change_bytes, bint is_exempted) noexcept nogil:
+    add_int64(&_exempt_bytes if is_exempted or _adds_to_read(change_bytes) else &_heap_bytes, change_bytes)
 
 
 cpdef Py_ssize_t counted_bytes() noexcept nogil:
@@ -324,6 +339,38 @@ cdef void count_exempt(Py_ssize_t change_bytes) noexcept nogil:
     add_int64(&_exempt_bytes, change_bytes)
 
 
+cdef void* allocate_exempt(size_t size) noexcept nogil:
+    """Exempt memory without an entry in the hash set. It cannot be resized, and only `free_exempt` frees it."""
+    cdef void* memory = _allocate_uncounted(size)
+    _count_heap(allocated_bytes(memory), True)
+    return memory
+
+
+cdef void free_exempt(void* memory) noexcept nogil:
+    _count_heap(-<int64_t> allocated_bytes(memory), True)
+    free_uncounted(memory)
+
+
+cdef void begin_read() noexcept nogil:
+    _caches[this_thread().number].reads += 1
+
+
+cdef void end_read() noexcept nogil:
+    cdef Cache* cache = &_caches[this_thread().number]
+    cache.reads -= 1
+    if not cache.reads and cache.read_bytes:
+        count_exempt(-cache.read_bytes)
+        cache.read_bytes = 0
+
+
+cdef inline bint _adds_to_read(int64_t change_bytes) noexcept nogil:
+    """Whether the thread is running a read. If so, the caller must exempt this change."""
+    cdef Cache* cache = &_caches[this_thread().number]
+    if cache.reads:
+        cache.read_bytes += change_bytes
+    return cache.reads
+
+
 def exempt_bytes() -> int:
     return peek_int64(&_exempt_bytes)
 
@@ -391,6 +438,8 @@ cdef inline void _count_used(Cache* cache, int64_t change) noexcept nogil:
     cache.uncounted_bytes += change
     if not -UNCOUNTED_BYTES_MAX < cache.uncounted_bytes < UNCOUNTED_BYTES_MAX:
         add_int64(&_used_bytes, cache.uncounted_bytes)
+        if _adds_to_read(cache.uncounted_bytes):
+            count_exempt(cache.uncounted_bytes)
         cache.uncounted_bytes = 0
 
 

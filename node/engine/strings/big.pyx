@@ -45,8 +45,7 @@ cdef BigString* string_of(Buffer* buffer) noexcept nogil:
 cdef Blob* blob_of(BigString* string) noexcept nogil:
     """Returns a blob through which others can refer to the string's current bytes."""
     if string.blob == NULL:
-        string.blob = new_blob(string.start, string.capacity)
-        mark_blob(string.blob, True)
+        string.blob = new_blob(string.start, string.capacity, True)
     return string.blob
 
 

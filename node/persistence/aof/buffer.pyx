@@ -21,7 +21,7 @@ cdef double RECOVERY_S = 2.0  # with `everysec`, quick writes come between those
 
 cdef Mutex _writer  # held by the worker that appends to the file, which gives up the node's lock meanwhile
 cdef bint _is_appending
-cdef size_t _appended_bytes, _appended_shared_bytes  # what that worker has taken from the buffer
+cdef size_t _appended_bytes  # what that worker has taken from the buffer
 pthread_mutex_init(&_writer, NULL)
 
 
@@ -126,12 +126,12 @@ cdef class AofBuffer(Sink):
 
     cdef int _append(self, size_t* written_bytes) noexcept nogil:
         """Returns errno. Other workers may add to the buffer meanwhile."""
-        global _is_appending, _appended_bytes, _appended_shared_bytes
+        global _is_appending, _appended_bytes
         cdef Output data = self._unwritten
         cdef int error
         memset(&self._unwritten, 0, sizeof(Output))
         written_bytes[0], _is_appending = data.size, True
-        _appended_bytes, _appended_shared_bytes = data.size, data.shared_bytes
+        _appended_bytes = data.size
         cdef bint must_wait = is_parallel and pthread_mutex_trylock(&_writer) != 0
         suspend_node_lock()
         if must_wait:  # no thread waits for it while it has the node's lock
@@ -139,7 +139,7 @@ cdef class AofBuffer(Sink):
         error = self.appender.append(&data)
         resume_node_lock()
         written_bytes[0], _is_appending = written_bytes[0] - data.size, False
-        _appended_bytes = _appended_shared_bytes = 0
+        _appended_bytes = 0
         unlock(&_writer)
         if data.size:
             move_output(&self._unwritten, &data, self._unwritten.size)
@@ -203,11 +203,6 @@ cdef class AofBuffer(Sink):
     def buffer_bytes(self):
         """The number of bytes waiting to be written."""
         return self._unwritten.size + _appended_bytes
-
-    @property
-    def shared_bytes(self):
-        """The unwritten bytes that are shared rather than copied: see node.engine.core.blob."""
-        return self._unwritten.shared_bytes + _appended_shared_bytes
 
 
 cdef void _count_stall(AofBuffer buffer, double started_s, double ended_s) noexcept nogil:

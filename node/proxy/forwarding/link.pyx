@@ -87,8 +87,7 @@ cdef class Link(Client):
     cdef void forward(self, Sent* sent) noexcept nogil:
         enqueue(&self._sent, sent)
         if sent.request.size >= SHARED_BYTES_MIN:
-            exempt_buffer(&sent.request)
-            sent.blob = new_blob(sent.request.start, sent.request.capacity)
+            sent.blob = new_blob(sent.request.start, sent.request.capacity, False)
         if self.is_connected:
             share_output(self.open_output(), sent.request.start, sent.request.size, sent.blob)
 

@@ -348,4 +348,6 @@ def test_only_writes_evict_for_the_first_use_of_old_keys(client, limit, used, po
     for _ in keys:
         client.call("SET", "new", "value")
     client.node.eviction.relieve()
+    client.call("SET", "new", "value")
+    client.node.eviction.relieve()
     assert used() <= limit_bytes

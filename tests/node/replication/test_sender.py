@@ -16,7 +16,7 @@ from full_syncs import syncs_finished
 from node.app.node import Node
 from node.base.state import StateFlag
 from node.config import table as directives
-from node.engine.core.memory import counted_bytes
+from node.engine.core.memory import heap_bytes
 from node.persistence.spill_file import SpillFile
 from node.replication import spill
 from node.replication.sender import SPILL_BYTES
@@ -61,11 +61,11 @@ def test_slow_replicas_cost_the_memory_of_the_slowest(client: Any, new_replica: 
         assert len(stream) <= field(client, name) < len(stream) + MB
     slow[0].transport.full = False
     assert slow[0].take() == stream
-    before = counted_bytes()
+    before = heap_bytes()
     for replica in slow[1:]:
         replica.server_side.close()
     assert field(client, "mem_clients_slaves") == 0
-    assert counted_bytes() < before - 2 * MB
+    assert heap_bytes() < before - 2 * MB
 
 
 def test_replicas_that_continue_share_one_copy_of_the_backlog(client: Any, new_replica: Any) -> None:
