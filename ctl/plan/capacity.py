@@ -22,7 +22,8 @@ EXEMPT_BACKLOG_BYTES = 10 << 20  # of such a server's backlog do not count towar
 COMPRESSIBLE_BYTES = range(64, (128 << 10) + 1)  # the lengths of strings that a node may compress
 REMEDY = (
     "Raise maxmemory there, or give that node less data. For a cache, --ignore-maxmemory goes on anyway, "
-    "and the node evicts keys to make room."
+    "and the node evicts keys to make room. It evicts none for a moving slot with an unsharded database: "
+    "raise maxmemory until that has moved."
 )
 
 

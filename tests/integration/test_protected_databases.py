@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 import redis
+from click.testing import CliRunner
 
+from ctl.cli import cli
 from ctl.execute.lock import KEY
 from gossip.slots import database_slot
 from node.config.file import CommandLine, ConfigFileError, load
@@ -57,15 +61,22 @@ def test_a_node_does_not_start_with_a_protected_database_that_it_lacks() -> None
 
 
 @pytest.mark.extended
-def test_a_cache_evicts_no_job_through_a_failover_and_a_reshard() -> None:
+def test_a_cache_evicts_no_job_through_a_failover_and_a_reshard(tmp_path: Path) -> None:
     with Cluster(shards=2, replicas=1, proxy=True, config=CACHE) as cluster:
         cache, queues = (redis.Redis(port=cluster.proxy_port, db=db, socket_timeout=60) for db in (0, 1))
         assert [each.info()["maxmemory_policy"] for each in (cache, queues)] == ["allkeys-lru", "noeviction"]
-        queues.mset({f"job:{number}": number for number in range(1000)})
+        jobs = {f"job:{number}": b"%2000d" % number for number in range(1000)}
+        queues.mset(jobs)
 
         def set_limit(limit_bytes: int) -> None:
             for node in cluster.nodes:
                 node.call("CONFIG", "SET", "maxmemory", limit_bytes)
+
+        def ctl(line: str, status: int) -> str:
+            runner = CliRunner(env={"XDG_STATE_HOME": str(tmp_path)})
+            result = runner.invoke(cli, f"cluster {line} --addr 127.0.0.1:{cluster.nodes[0].port}")
+            assert result.exit_code == status, result.output
+            return result.output
 
         def holder():
             (node,) = (each for each in cluster.primaries if b"db1:" in each.call("INFO", "keyspace"))
@@ -74,11 +85,14 @@ def test_a_cache_evicts_no_job_through_a_failover_and_a_reshard() -> None:
         flood(cache, 7 * LIMIT_BYTES)
         cluster.failover(holder())
         flood(cache, 7 * LIMIT_BYTES)
-        slot = database_slot(1)
         (target,) = set(cluster.primaries) - {holder()}
-        set_limit(2 * LIMIT_BYTES)  # a full node takes no slots
-        cluster.reshard([slot], to=target)
+        reshard = f"reshard --to {target.port} --slot {database_slot(1)} --yes"
+        for flag in ("", "--ignore-maxmemory"):  # ctl refuses, and then the full node does
+            assert "raise maxmemory until that has moved" in ctl(f"{reshard} {flag}", 1)
+            assert queues.mget(jobs) == list(jobs.values())
+        set_limit(2 * LIMIT_BYTES)
+        ctl("resume", 0)
         set_limit(LIMIT_BYTES)
         flood(cache, 7 * LIMIT_BYTES)
         wait_until(lambda: holder() == target, not_yet=ValueError)
-        assert queues.dbsize() == 1000
+        assert queues.mget(jobs) == list(jobs.values())
