@@ -11,6 +11,8 @@ import pytest
 from redis import Redis
 
 from ctl.execute.local.processes import send_signal
+from json_documents import document
+from waiting import wait_until
 
 COLOURS = """(() => {
   const band = document.getElementById("slots");
@@ -107,6 +109,26 @@ def test_the_page_shows_one_big_key_among_many_and_the_slow_log_of_a_replica(
     slow = browser.run("return [...document.querySelectorAll('#slow li')].map((each) => each.textContent)")
     assert any("ECHO took" in line and line.endswith(f":{replica.port}") for line in slow)
     assert "secret" not in "".join(slow)
+
+
+def test_the_page_shows_the_saving_of_compression(
+    ctl: Any, free_run: Callable[[int], int], browser: Any, dashboard: Callable[..., str]
+) -> None:
+    ctl("create", "--base-port", str(port := free_run(1)), "--nodes", "1", "--replicas", "0")
+    browser.open(dashboard("--dir", str(ctl.directory), "--interval", "0.2"))
+    browser.look(width=1400, height=900)
+    browser.shows("#nodes .head", "Memory")
+    assert "Saving" not in browser.text("#nodes .head")
+    with Redis(port=port) as client:
+        client.mset({f"{{a}}{number}": document(number) for number in range(1000)})
+        client.config_set("string-compression", "yes")
+        browser.shows("#nodes .head", "Saving")
+
+        def agrees_with_info() -> bool:
+            shown = browser.run("return document.querySelector('#nodes .primary').lastChild.textContent")
+            return bool(shown == f"{(client.info()['compression_saved_bytes'] + 512) // 1024}K")
+
+        wait_until(agrees_with_info)
 
 
 def test_the_page_shows_the_age_of_the_last_backup(
