@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import os
 import random
+import socket
 import threading
 from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import ExitStack
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -187,6 +190,38 @@ async def test_a_slow_disk_holds_the_walk_back_and_evicts_nothing(running, node,
     disk.end()
     await wait_until_async(lambda: node.eviction.relieve() or not node.snapshots.kind)
     assert (field(client, "rdb_last_bgsave_status"), field(client, "evicted_keys")) == ("ok", "0")
+
+
+@pytest.mark.extended
+async def test_a_save_keeps_pace_beside_the_slow_scripts_of_four_clients(
+    running, node, client, new_client, nursery, monkeypatch
+):
+    """Without catching up, each step would wait for at least one script."""
+    keys_done = []
+
+    def busy_client() -> SimpleNamespace:
+        def run_script() -> None:
+            keys_done.append(int(field(own, "current_save_keys_processed")))
+            own.call("EVAL", "for _ = 1, 1e7 do end", 0)
+
+        own = new_client()
+        return SimpleNamespace(readable=run_script)
+
+    monkeypatch.setattr(background, "PIECE_BYTES", 1)  # one key for each step
+    client.call("CONFIG", "SET", "busy-reply-threshold", 600_000)
+    client.call("MSET", *range(600))
+    nursery.start_soon(node.loop.run)
+    with ExitStack() as stack:
+        for _ in range(4):
+            ours, theirs = map(stack.enter_context, socket.socketpair())
+            theirs.send(b"always ready")
+            node.loop.add(ours.fileno(), busy_client())
+            stack.callback(node.loop.remove, ours.fileno())
+        client.call("BGSAVE")
+        await wait_until_async(lambda: not node.saving.in_progress)
+    assert field(client, "rdb_last_bgsave_status") == "ok"
+    assert keys_done
+    assert sum(0 < done < 300 for done in keys_done) < 150
 
 
 @pytest.mark.parametrize("step", ["open", "fsync"])
