@@ -15,7 +15,8 @@ from node.engine.core.memory cimport allocate, free
 from node.engine.streams.groups cimport Age, Aged, Ages
 from node.engine.streams.ids cimport StreamId, make_id
 from node.engine.streams.order cimport (
-    Order, Position, add_to, close_order, copy_order, entry_at, id_of, move_on, open_order, order_bytes, take_from, to_first,
+    Order, Position, add_to, add_to_shared, close_shared, copy_order, entry_at, id_of, move_on, open_order, order_bytes,
+    take_from_shared, to_first,
 )
 
 
@@ -24,7 +25,7 @@ cdef inline StreamId _position_of(const Delivery* delivery) noexcept nogil:
     return make_id(0 if delivery.consumer == NULL else <uint64_t> max(delivery.time_ms, 0) + 1, turn)
 
 
-cdef void keep_ages(Group* group) noexcept nogil:
+cdef void keep_ages(Shadow* shadow, Group* group) noexcept nogil:
     """Starts tracking ages for a group. Deliveries with the same time are ordered by ID."""
     cdef Order pending = group.pending
     cdef Delivery* delivery
@@ -39,26 +40,26 @@ cdef void keep_ages(Group* group) noexcept nogil:
     while position.chunk < pending.size:
         delivery = <Delivery*> add_to(&group.pending, id_of(entry_at(&pending, &position)))
         memcpy(delivery, entry_at(&pending, &position), sizeof(Delivery))
-        put_age(group, delivery)
+        put_age(NULL, group, delivery)
         move_on(&pending, &position)
-    close_order(&pending)
+    close_shared(shadow, &pending)
 
 
-cdef void put_age(Group* group, Delivery* delivery) noexcept nogil:
+cdef void put_age(Shadow* shadow, Group* group, Delivery* delivery) noexcept nogil:
     """Adds a delivery to the age order, if the group tracks ages. It must not be in that order yet."""
     cdef Ages* ages = group.ages
     if ages != NULL:
         ages.turns += 1
         ages.given_back += delivery.consumer == NULL
         (<Aged*> delivery).turn = ages.turns
-        (<Age*> add_to(&ages.order, _position_of(delivery))).id = delivery.id
+        (<Age*> add_to_shared(shadow, &ages.order, _position_of(delivery))).id = delivery.id
 
 
-cdef void drop_age(Group* group, const Delivery* delivery) noexcept nogil:
+cdef void drop_age(Shadow* shadow, Group* group, const Delivery* delivery) noexcept nogil:
     """Removes a delivery from the age order. Call this before changing or removing the delivery."""
     if group.ages != NULL:
         group.ages.given_back -= delivery.consumer == NULL
-        take_from(&group.ages.order, _position_of(delivery))
+        take_from_shared(shadow, &group.ages.order, _position_of(delivery))
 
 
 cdef void copy_ages(const Group* group, Group* other) noexcept nogil:
@@ -70,9 +71,9 @@ cdef void copy_ages(const Group* group, Group* other) noexcept nogil:
         copy_order(&group.ages.order, &other.ages.order)
 
 
-cdef void close_ages(Group* group) noexcept nogil:
+cdef void close_ages(Shadow* shadow, Group* group) noexcept nogil:
     if group.ages != NULL:
-        close_order(&group.ages.order)
+        close_shared(shadow, &group.ages.order)
         free(group.ages)
 
 

@@ -14,6 +14,7 @@ from node.engine.core.spliced cimport Spliced, append_spliced, close_spliced
 from node.engine.command cimport engine_handler
 from node.engine.core.numbers cimport parse_integer
 from node.engine.request cimport FOUND, NOT_REWRITTEN, FAILED, Key, Request
+from node.engine.core.shadows cimport Shadow, shadow_of
 from node.engine.streams.ages cimport keep_ages
 from node.engine.streams.common cimport (
     exact_id, high_id, low_id, read_stream, reply_entry, reply_id, reply_owner, rewrite_acknowledged, rewrite_claim, rewrite_consumer,
@@ -69,7 +70,7 @@ cdef int xack(Request request) noexcept nogil:
             return 0
     for arg in range(3, request.argc):
         parse_id(request.argv[arg], request.sizes[arg], 0, &id)
-        acknowledged += acknowledge(group, id)
+        acknowledged += acknowledge(shadow_of(&stream_of(key.record).head), group, id)
     if acknowledged:
         request.changed(&key, c"t", b"")
     return request.reply_integer(acknowledged)
@@ -144,6 +145,7 @@ cdef int xnack(Request request) noexcept nogil:
     cdef int arg, given_back = 0
     if group == NULL or not _read_return(request, &asked):
         return 0
+    cdef Shadow* shadow = shadow_of(&stream_of(key.record).head)
     for arg in range(asked.first, asked.first + asked.count):
         if not exact_id(request, arg, &id):
             return 0
@@ -153,12 +155,12 @@ cdef int xnack(Request request) noexcept nogil:
         if delivery == NULL and not (asked.forces and find_entry(&cursor, stream_of(key.record), id, &entry)):
             continue
         if group.ages == NULL:
-            keep_ages(group)
+            keep_ages(shadow, group)
             delivery = <Delivery*> look_up(&group.pending, id)
         if delivery == NULL:
-            add_delivery(group, id, NULL, 0, _times_after(&asked, 0))
+            add_delivery(shadow, group, id, NULL, 0, _times_after(&asked, 0))
         else:
-            hand_over(group, delivery, NULL, 0)
+            delivery = hand_over(shadow, group, delivery, NULL, 0)
             delivery.count = _times_after(&asked, delivery.count)
         given_back += 1
     if given_back:
@@ -292,7 +294,7 @@ cdef void _claim(Request request, Claims* claims, Delivery* delivery, const Curs
     """Assigns a pending entry to the consumer if it has no owner or has been idle long enough."""
     if delivery.consumer != NULL and claims.min_idle_ms and request.now_ms - delivery.time_ms < claims.min_idle_ms:
         return
-    hand_over(claims.group, delivery, claims.consumer, claims.time_ms)
+    delivery = hand_over(shadow_of(&claims.stream.head), claims.group, delivery, claims.consumer, claims.time_ms)
     if claims.count != NOT_GIVEN:
         delivery.count = claims.count
     elif not claims.only_ids:
@@ -316,7 +318,7 @@ cdef void _reply_claimed(
 cdef void _forget(Request request, Claims* claims, const Delivery* delivery) noexcept nogil:
     """Removes a pending entry that was deleted from the stream."""
     rewrite_acknowledged(request, &claims.key, claims.group, delivery.id)
-    acknowledge(claims.group, delivery.id)
+    acknowledge(shadow_of(&claims.stream.head), claims.group, delivery.id)
     claims.has_changed = True
 
 
@@ -424,7 +426,7 @@ cdef int xclaim(Request request) noexcept nogil:
         else:
             # Without RETRYCOUNT, count both the original delivery and this claim.
             delivery = add_delivery(
-                claims.group, id, claims.consumer, claims.time_ms,
+                shadow_of(&claims.stream.head), claims.group, id, claims.consumer, claims.time_ms,
                 claims.count if claims.count != NOT_GIVEN else 1 if claims.only_ids else 2
             )
             _reply_claimed(request, &claims, delivery, &cursor, &entry)

@@ -14,6 +14,7 @@ from libc.stdint cimport INT64_MAX, int64_t, uint64_t
 
 from node.engine.command cimport engine_handler
 from node.engine.request cimport FOUND, MISSING, FAILED, Key, Request
+from node.engine.core.shadows cimport shadow_of
 from node.engine.streams.common cimport (
     create_stream, exact_id, find_stream, high_id, low_id, read_stream, reply_entries, reply_entry, reply_id, rewrite_id,
     rewrite_text,
@@ -158,8 +159,8 @@ cdef void _record_sent(Request request, const Options* options, Stream* stream, 
     if stream.producers == NULL:
         stream.producers = new_producers(request.db.small.idmp_duration_s, request.db.small.idmp_entries)
     add_sent(
-        stream.producers, request.argv[options.producer], request.sizes[options.producer], options.sent,
-        options.sent_bytes, id
+        shadow_of(&stream.head), stream.producers, request.argv[options.producer], request.sizes[options.producer],
+        options.sent, options.sent_bytes, id
     )
 
 
@@ -205,7 +206,7 @@ cdef int xadd(Request request) noexcept nogil:
     if options.producer:
         _record_sent(request, &options, stream, id)
     if stream.producers != NULL:
-        forget_old(stream.producers, request.now_ms)
+        forget_old(shadow_of(&stream.head), stream.producers, request.now_ms)
     _trim_and_propagate(request, &key, &options, id)
     reply_id(request, id)
     return 0

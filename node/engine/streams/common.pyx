@@ -13,6 +13,7 @@ from node.engine.core.buffer cimport append, close
 from node.engine.core.numbers cimport write_integer
 from node.engine.core.records cimport VALUE
 from node.engine.request cimport of_type
+from node.engine.core.shadows cimport shadow_of
 from node.engine.streams.elements cimport read_text
 from node.engine.streams.groups cimport acknowledge
 from node.engine.streams.ids cimport ID_TEXT_BYTES, LAST_ID, parse_id, write_id
@@ -255,7 +256,7 @@ cdef bint drop_references(Request request, const Key* key, const Buffer* ids) no
         dropped.size = 0
         for nth in range(ids.size // sizeof(StreamId) if group.pending.count else 0):
             id = (<const StreamId*> ids.start)[nth]
-            if acknowledge(group, id):
+            if acknowledge(shadow_of(&stream.head), group, id):
                 append(&dropped, &id, sizeof(StreamId))
         if dropped.size:
             had_any = True

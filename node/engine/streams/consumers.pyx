@@ -8,6 +8,7 @@ from libc.stdint cimport int64_t
 
 from node.engine.command cimport engine_handler
 from node.engine.request cimport FOUND, FAILED, Key, Request
+from node.engine.core.shadows cimport shadow_of
 from node.engine.streams.common cimport create_stream, exact_id, find_stream, loose_id, rewrite_integer
 from node.engine.streams.groups cimport (
     NOT_KNOWN, Group, add_consumer, add_group, remove_consumer, remove_group,
@@ -170,7 +171,7 @@ cdef int delconsumer(Request request) noexcept nogil:
     cdef int64_t forgotten
     if group == NULL:
         return 0
-    forgotten = remove_consumer(group, request.argv[4], request.sizes[4])
+    forgotten = remove_consumer(shadow_of(&stream_of(key.record).head), group, request.argv[4], request.sizes[4])
     if forgotten < 0:
         return request.reply_integer(0)
     request.changed(&key, c"t", b"xgroup-delconsumer")

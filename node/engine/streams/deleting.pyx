@@ -13,6 +13,7 @@ from node.engine.core.buffer cimport Buffer, append, close
 from node.engine.command cimport engine_handler
 from node.engine.core.numbers cimport parse_integer
 from node.engine.request cimport FOUND, FAILED, Key, Request
+from node.engine.core.shadows cimport shadow_of
 from node.engine.streams.common cimport drop_references, exact_id, find_stream, rewrite_ids
 from node.engine.streams.groups cimport Group, acknowledge, is_referred_to
 from node.engine.streams.ids cimport StreamId, parse_id
@@ -165,7 +166,7 @@ cdef int xackdel(Request request) noexcept nogil:
     for arg in range(asked.first, asked.first + asked.count):
         parse_id(request.argv[arg], request.sizes[arg], 0, &id)
         state = NOT_THERE
-        if acknowledge(group, id):
+        if acknowledge(shadow_of(&stream_of(key.record).head), group, id):
             append(&asked.acknowledged, &id, sizeof(StreamId))
             # An entry that was deleted earlier also counts as DELETED.
             state = STILL_REFERRED_TO if _delete(&key, id, &asked) == STILL_REFERRED_TO else DELETED

@@ -3,6 +3,7 @@
 from libc.stdint cimport int64_t, uint64_t
 
 from node.engine.core.memory cimport Progress
+from node.engine.core.shadows cimport Shadow
 from node.engine.streams.ids cimport StreamId
 from node.engine.streams.order cimport Order
 from node.engine.streams.names cimport Name, Names
@@ -58,12 +59,14 @@ cdef struct Group:
 cdef Group* add_group(Stream* stream, const char* text, size_t size, StreamId last_id, int64_t entries_read) noexcept nogil
 cdef bint remove_group(Stream* stream, const char* text, size_t size) noexcept nogil
 cdef Consumer* add_consumer(Group* group, const char* text, size_t size, int64_t now_ms) noexcept nogil
-cdef int64_t remove_consumer(Group* group, const char* text, size_t size) noexcept nogil
+cdef int64_t remove_consumer(Shadow* shadow, Group* group, const char* text, size_t size) noexcept nogil
 
-cdef Delivery* add_delivery(Group* group, StreamId id, Consumer* consumer, int64_t time_ms, int64_t count) noexcept nogil
-cdef Delivery* deliver(Group* group, StreamId id, Consumer* consumer, int64_t now_ms) noexcept nogil
-cdef void hand_over(Group* group, Delivery* delivery, Consumer* consumer, int64_t time_ms) noexcept nogil
-cdef bint acknowledge(Group* group, StreamId id) noexcept nogil
+cdef Delivery* add_delivery(
+    Shadow* shadow, Group* group, StreamId id, Consumer* consumer, int64_t time_ms, int64_t count
+) noexcept nogil
+cdef Delivery* deliver(Shadow* shadow, Group* group, StreamId id, Consumer* consumer, int64_t now_ms) noexcept nogil
+cdef Delivery* hand_over(Shadow* shadow, Group* group, Delivery* delivery, Consumer* consumer, int64_t time_ms) noexcept nogil
+cdef bint acknowledge(Shadow* shadow, Group* group, StreamId id) noexcept nogil
 
 cdef bint is_referred_to(const Names* groups, StreamId id) noexcept nogil
 cdef StreamId next_pending(const Names* groups, StreamId low) noexcept nogil
@@ -74,6 +77,8 @@ cdef int64_t lag_of(const Stream* stream, const Group* group) noexcept nogil
 cdef int64_t entries_up_to(const Stream* stream, StreamId id) noexcept nogil
 
 cdef void copy_groups(const Names* groups, Names* others) noexcept nogil
+cdef size_t count_group_parts(const Names* groups) noexcept nogil
+cdef void share_groups(Shadow* shadow, Names* old) noexcept nogil
 cdef bint close_some_groups(Names* groups) noexcept nogil
 cdef size_t groups_bytes(const Names* groups) noexcept nogil
 cdef bint defragment_group(Group* group, Progress* progress) noexcept nogil

@@ -11,18 +11,23 @@ A group counts the entries it has read, which gives the number still waiting for
 the count is exact. Deleting an entry that the group has not read yet makes the count unknown. It becomes
 known again at a position whose number is certain: before the first entry, at the first, or at the last.
 
+A snapshot's shadow (shadows.pyx) shares the chunks of pending entries, so the functions that change them take the
+stream's shadow, or NULL. It has its own structs of groups and consumers, but reads their names in the live ones, which
+are therefore left to it when they are removed.
+
 Source: https://redis.io/docs/data-types/streams/, "Consumer groups"; t_stream.c of Redis 7.4 for counting.
 """
 
 from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t, uint32_t, uint64_t
 
 from node.engine.core.memory cimport free
+from node.engine.core.shadows cimport kept_copy, leave_part, shadow_of
 from node.engine.streams.ages cimport ages_bytes, close_ages, copy_ages, drop_age, put_age
 from node.engine.streams.ids cimport LAST_ID
-from node.engine.streams.names cimport Name, add_name, find_name, take_name
+from node.engine.streams.names cimport Name, add_name, find_name, share_names, take_name
 from node.engine.streams.order cimport (
-    Position, add_to, close_order, copy_order, defragment_order, entry_at, id_of, look_up, move_on, open_order, order_bytes,
-    seek, take_from, to_first,
+    Position, add_to_shared, close_shared, copy_order, defragment_order, entry_at, id_of, look_up, move_on, open_order,
+    order_bytes, seek, share_order, take_from_shared, to_first, unshare_chunks,
 )
 
 cdef enum:
@@ -44,19 +49,21 @@ cdef Group* add_group(Stream* stream, const char* text, size_t size, StreamId la
     return group
 
 
-cdef void _free_consumer(Consumer* consumer) noexcept nogil:
-    close_order(&consumer.pending)
-    free(consumer)
+cdef void _free_consumer(Shadow* shadow, Consumer* consumer) noexcept nogil:
+    close_shared(shadow, &consumer.pending)
+    if shadow == NULL or not leave_part(shadow, consumer):
+        free(consumer)
 
 
-cdef void _free_group(Group* group) noexcept nogil:
+cdef void _free_group(Shadow* shadow, Group* group) noexcept nogil:
     cdef uint32_t at
     for at in range(group.consumers.count):
-        _free_consumer(<Consumer*> group.consumers.items[at])
+        _free_consumer(shadow, <Consumer*> group.consumers.items[at])
     free(group.consumers.items)
-    close_order(&group.pending)
-    close_ages(group)
-    free(group)
+    close_shared(shadow, &group.pending)
+    close_ages(shadow, group)
+    if shadow == NULL or not leave_part(shadow, group):
+        free(group)
 
 
 cdef bint remove_group(Stream* stream, const char* text, size_t size) noexcept nogil:
@@ -64,7 +71,7 @@ cdef bint remove_group(Stream* stream, const char* text, size_t size) noexcept n
     cdef Group* group = <Group*> take_name(&stream.groups, text, size)
     if group == NULL:
         return False
-    _free_group(group)
+    _free_group(shadow_of(&stream.head), group)
     return True
 
 
@@ -77,7 +84,7 @@ cdef Consumer* add_consumer(Group* group, const char* text, size_t size, int64_t
     return consumer
 
 
-cdef int64_t remove_consumer(Group* group, const char* text, size_t size) noexcept nogil:
+cdef int64_t remove_consumer(Shadow* shadow, Group* group, const char* text, size_t size) noexcept nogil:
     """Removes a consumer and its pending entries; returns how many, or -1 if it does not exist."""
     cdef Consumer* consumer = <Consumer*> take_name(&group.consumers, text, size)
     cdef int64_t forgotten
@@ -90,61 +97,67 @@ cdef int64_t remove_consumer(Group* group, const char* text, size_t size) noexce
     while position.chunk < consumer.pending.size:
         id = id_of(entry_at(&consumer.pending, &position))
         if group.ages != NULL:
-            drop_age(group, <const Delivery*> look_up(&group.pending, id))
-        take_from(&group.pending, id)
+            drop_age(shadow, group, <const Delivery*> look_up(&group.pending, id))
+        take_from_shared(shadow, &group.pending, id)
         move_on(&consumer.pending, &position)
-    _free_consumer(consumer)
+    _free_consumer(shadow, consumer)
     return forgotten
 
 
 # Deliveries
 
 
-cdef Delivery* add_delivery(Group* group, StreamId id, Consumer* consumer, int64_t time_ms, int64_t count) noexcept nogil:
+cdef Delivery* add_delivery(
+    Shadow* shadow, Group* group, StreamId id, Consumer* consumer, int64_t time_ms, int64_t count
+) noexcept nogil:
     """Makes an entry pending. It must not be pending already."""
-    cdef Delivery* delivery = <Delivery*> add_to(&group.pending, id)
+    cdef Delivery* delivery = <Delivery*> add_to_shared(shadow, &group.pending, id)
     delivery.consumer, delivery.time_ms, delivery.count = consumer, time_ms, count
     if consumer != NULL:
-        add_to(&consumer.pending, id)
-    put_age(group, delivery)
+        add_to_shared(shadow, &consumer.pending, id)
+    put_age(shadow, group, delivery)
     return delivery
 
 
-cdef Delivery* deliver(Group* group, StreamId id, Consumer* consumer, int64_t now_ms) noexcept nogil:
+cdef Delivery* deliver(Shadow* shadow, Group* group, StreamId id, Consumer* consumer, int64_t now_ms) noexcept nogil:
     """Records a first delivery to `consumer`. If the entry is already pending, `consumer` takes it over."""
     cdef Delivery* delivery = <Delivery*> look_up(&group.pending, id)
     if delivery == NULL:
-        return add_delivery(group, id, consumer, now_ms, 1)
-    hand_over(group, delivery, consumer, now_ms)
+        return add_delivery(shadow, group, id, consumer, now_ms, 1)
+    delivery = hand_over(shadow, group, delivery, consumer, now_ms)
     delivery.count = 1
     return delivery
 
 
-cdef void hand_over(Group* group, Delivery* delivery, Consumer* consumer, int64_t time_ms) noexcept nogil:
-    """Sets a pending entry's owner and the time of its last delivery.
+cdef Delivery* hand_over(Shadow* shadow, Group* group, Delivery* delivery, Consumer* consumer, int64_t time_ms) noexcept nogil:
+    """Sets a pending entry's owner and the time of its last delivery. Returns its new address, where it may be changed.
 
     `consumer` may be NULL only in a group that tracks ages.
     """
-    drop_age(group, delivery)
+    if shadow != NULL:
+        unshare_chunks(shadow, &group.pending, delivery.id)
+        delivery = <Delivery*> look_up(&group.pending, delivery.id)
+    drop_age(shadow, group, delivery)
     if delivery.consumer != consumer:
         if delivery.consumer != NULL:
-            take_from(&delivery.consumer.pending, delivery.id)
+            take_from_shared(shadow, &delivery.consumer.pending, delivery.id)
         if consumer != NULL:
-            add_to(&consumer.pending, delivery.id)
+            add_to_shared(shadow, &consumer.pending, delivery.id)
         delivery.consumer = consumer
     delivery.time_ms = time_ms
-    put_age(group, delivery)
+    put_age(shadow, group, delivery)
+    return delivery
 
 
-cdef bint acknowledge(Group* group, StreamId id) noexcept nogil:
+cdef bint acknowledge(Shadow* shadow, Group* group, StreamId id) noexcept nogil:
     """Removes an entry from the pending entries; returns whether it was pending."""
     cdef const Delivery* delivery = <const Delivery*> look_up(&group.pending, id)
     if delivery == NULL:
         return False
-    drop_age(group, delivery)
+    drop_age(shadow, group, delivery)
     if delivery.consumer != NULL:
-        take_from(&delivery.consumer.pending, id)
-    take_from(&group.pending, id)
+        take_from_shared(shadow, &delivery.consumer.pending, id)
+    take_from_shared(shadow, &group.pending, id)
     return True
 
 
@@ -272,6 +285,36 @@ cdef void copy_groups(const Names* groups, Names* others) noexcept nogil:
     others[0] = holder.groups
 
 
+cdef size_t count_group_parts(const Names* groups) noexcept nogil:
+    """How many parts `share_groups` shares."""
+    cdef size_t count = groups.count
+    cdef const Group* group
+    cdef uint32_t at, nth
+    for at in range(groups.count):
+        group = <const Group*> groups.items[at]
+        count += group.consumers.count + group.pending.size + (0 if group.ages == NULL else group.ages.order.size)
+        for nth in range(group.consumers.count):
+            count += (<const Consumer*> group.consumers.items[nth]).pending.size
+    return count
+
+
+cdef void share_groups(Shadow* shadow, Names* old) noexcept nogil:
+    cdef Group* group
+    cdef uint32_t at, nth
+    share_names(shadow, old)
+    for at in range(old.count):
+        old.items[at] = <Name*> kept_copy(shadow, old.items[at], sizeof(Group))
+        group = <Group*> old.items[at]
+        share_order(shadow, &group.pending)
+        if group.ages != NULL:
+            group.ages = <Ages*> kept_copy(shadow, group.ages, sizeof(Ages))
+            share_order(shadow, &group.ages.order)
+        share_names(shadow, &group.consumers)
+        for nth in range(group.consumers.count):
+            group.consumers.items[nth] = <Name*> kept_copy(shadow, group.consumers.items[nth], sizeof(Consumer))
+            share_order(shadow, &(<Consumer*> group.consumers.items[nth]).pending)
+
+
 cdef bint close_some_groups(Names* groups) noexcept nogil:
     """Frees a batch of groups, starting with the last; False when none are left."""
     cdef uint64_t freed = 0
@@ -280,7 +323,7 @@ cdef bint close_some_groups(Names* groups) noexcept nogil:
         groups.count -= 1
         group = <Group*> groups.items[groups.count]
         freed += 1 + group.consumers.count + group.pending.count
-        _free_group(group)
+        _free_group(NULL, group)
     if groups.count:
         return True
     free(groups.items)

@@ -525,10 +525,10 @@ cdef void _end_group(Reader* reader) noexcept nogil:
         else:
             move_on(pending, &position)
     if reader.given_back.size:
-        keep_ages(reader.group)
+        keep_ages(NULL, reader.group)
     for nth in range(reader.given_back.size // sizeof(StreamId)):
         id = (<const StreamId*> reader.given_back.start)[nth]
-        hand_over(reader.group, <Delivery*> look_up(pending, id), NULL, 0)
+        hand_over(NULL, reader.group, <Delivery*> look_up(pending, id), NULL, 0)
     reader.given_back.size = 0
 
 
@@ -565,7 +565,7 @@ cdef bint _read_sent(Reader* reader) noexcept nogil:
     cdef StreamId id
     if not read_string(&reader.input, &reader.unpacked, &text) or not _read_id(&reader.input, &id):
         return False
-    add_sent(reader.stream.producers, reader.name.start, reader.name.size, text.start, text.size, id)
+    add_sent(NULL, reader.stream.producers, reader.name.start, reader.name.size, text.start, text.size, id)
     return True
 
 

@@ -5,6 +5,7 @@ from libc.stdint cimport uint32_t
 from libc.string cimport memcmp, memcpy, memmove
 
 from node.engine.core.memory cimport allocate, resized
+from node.engine.core.shadows cimport kept_copy, share_part
 
 
 cdef uint32_t _position_of(const Names* names, const char* text, size_t size, bint* is_there) noexcept nogil:
@@ -32,6 +33,25 @@ cdef void* find_name(const Names* names, const char* text, size_t size) noexcept
     cdef bint is_there
     cdef uint32_t position = _position_of(names, text, size, &is_there)
     return names.items[position] if is_there else NULL
+
+
+cdef uint32_t index_of(const Names* names, const Name* item) noexcept nogil:
+    cdef bint _
+    return _position_of(names, item.text, item.size, &_)
+
+
+cdef Name* copy_item(const Name* item, size_t bytes) noexcept nogil:
+    cdef Name* other = <Name*> memcpy(allocate(bytes + item.size), item, bytes + item.size)
+    other.text = <char*> other + bytes
+    return other
+
+
+cdef void share_names(Shadow* shadow, Names* old) noexcept nogil:
+    """Shares each item as a part. `old` begins as a copy of the live struct."""
+    cdef uint32_t at
+    old.items = <Name**> kept_copy(shadow, old.items, old.count * sizeof(Name*))
+    for at in range(old.count):
+        share_part(shadow, old.items[at])
 
 
 cdef Name* add_name(Names* names, const char* text, size_t size, size_t bytes) noexcept nogil:

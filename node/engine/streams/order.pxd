@@ -3,6 +3,7 @@
 from libc.stdint cimport uint16_t, uint32_t, uint64_t
 
 from node.engine.core.memory cimport Progress
+from node.engine.core.shadows cimport Shadow
 from node.engine.streams.ids cimport StreamId
 
 
@@ -82,3 +83,19 @@ cdef void close_order(Order* order) noexcept nogil
 cdef size_t order_bytes(const Order* order) noexcept nogil
 cdef bint defragment_order(Order* order, Progress* progress) noexcept nogil
 cdef void* entry_to_move(const Order* order, Progress* progress) noexcept nogil
+
+cdef void share_order(Shadow* shadow, Order* old) noexcept nogil
+cdef void unshare_chunks(Shadow* shadow, Order* order, StreamId id) noexcept nogil
+cdef void close_shared(Shadow* shadow, Order* order) noexcept nogil
+
+
+cdef inline void* add_to_shared(Shadow* shadow, Order* order, StreamId id) noexcept nogil:
+    if shadow != NULL:
+        unshare_chunks(shadow, order, id)
+    return add_to(order, id)
+
+
+cdef inline void take_from_shared(Shadow* shadow, Order* order, StreamId id) noexcept nogil:
+    if shadow != NULL:
+        unshare_chunks(shadow, order, id)
+    take_from(order, id)

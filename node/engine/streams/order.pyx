@@ -10,6 +10,7 @@ from libc.stdint cimport uint16_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memmove
 
 from node.engine.core.memory cimport allocate, allocate_movable, defragmented, free, resized
+from node.engine.core.shadows cimport kept_copy, leave_part, share_part, unshared_part
 
 cdef enum:
     CHUNK_ENTRIES = 256
@@ -166,10 +167,7 @@ cdef void close_last(Order* order) noexcept nogil:
 
 
 cdef void close_order(Order* order) noexcept nogil:
-    cdef uint32_t at
-    for at in range(order.size):
-        free(order.chunks[at].memory)
-    free(order.chunks)
+    close_shared(NULL, order)
 
 
 cdef size_t order_bytes(const Order* order) noexcept nogil:
@@ -256,6 +254,40 @@ cdef void _drop(Order* order, uint32_t at) noexcept nogil:
     free(order.chunks[at].memory)
     order.size -= 1
     memmove(order.chunks + at, order.chunks + at + 1, (order.size - at) * sizeof(Chunk))
+
+
+# Sharing chunks with a shadow: see shadows.pyx. The functions that end in `_shared` also take NULL for none.
+
+
+cdef void share_order(Shadow* shadow, Order* old) noexcept nogil:
+    """`old` begins as a copy of the live order's struct."""
+    cdef uint32_t at
+    old.chunks = <Chunk*> kept_copy(shadow, old.chunks, old.size * sizeof(Chunk))
+    for at in range(old.size):
+        share_part(shadow, old.chunks[at].memory)
+
+
+cdef void unshare_chunks(Shadow* shadow, Order* order, StreamId id) noexcept nogil:
+    """Lets the live order add, change or remove the entry with this ID. Entries may move, but positions stay valid."""
+    if not order.size:
+        return
+    cdef uint32_t index = _chunk_for(order, id)
+    cdef Chunk* chunk = &order.chunks[index]
+    _unshare(shadow, chunk, order.width)
+    if chunk.count <= JOIN_BELOW and index + 1 < order.size:  # a removal may join them
+        _unshare(shadow, chunk + 1, order.width)
+
+
+cdef inline void _unshare(Shadow* shadow, Chunk* chunk, size_t width) noexcept nogil:
+    chunk.memory = <char*> unshared_part(shadow, chunk.memory, (chunk.first + chunk.count) * width, chunk.capacity * width)
+
+
+cdef void close_shared(Shadow* shadow, Order* order) noexcept nogil:
+    cdef uint32_t at
+    for at in range(order.size):
+        if shadow == NULL or not leave_part(shadow, order.chunks[at].memory):
+            free(order.chunks[at].memory)
+    free(order.chunks)
 
 
 # Defragmentation

@@ -2,6 +2,7 @@
 
 from libc.stdint cimport int64_t, uint32_t
 
+from node.engine.core.shadows cimport Shadow
 from node.engine.streams.ids cimport StreamId
 from node.engine.streams.names cimport Name, Names
 
@@ -34,14 +35,17 @@ cdef Sent* find_sent(
     const Producers* producers, const char* name, size_t size, const char* text, size_t text_bytes, int64_t now_ms
 ) noexcept nogil
 cdef void add_sent(
-    Producers* producers, const char* name, size_t size, const char* text, size_t text_bytes, StreamId id
+    Shadow* shadow, Producers* producers, const char* name, size_t size, const char* text, size_t text_bytes, StreamId id
 ) noexcept nogil
-cdef void forget_old(Producers* producers, int64_t now_ms) noexcept nogil
-cdef void forget_all(Producers* producers) noexcept nogil
+cdef void forget_old(Shadow* shadow, Producers* producers, int64_t now_ms) noexcept nogil
+cdef void forget_all(Shadow* shadow, Producers* producers) noexcept nogil
 cdef void count_sent(const Producers* producers, int64_t now_ms, int64_t* names, int64_t* sent) noexcept nogil
 
 cdef Producers* copy_producers(const Producers* producers) noexcept nogil
 cdef void close_producers(Producers* producers) noexcept nogil
 cdef size_t producers_bytes(const Producers* producers) noexcept nogil
+
+cdef Producers* share_producers(Shadow* shadow, const Producers* producers) noexcept nogil
+cdef bint free_left_ids(Producers* old) noexcept nogil
 
 cdef void make_fields_id(const char** argv, const size_t* sizes, int count, char* id) noexcept nogil

@@ -7,6 +7,9 @@ IDs. They are freed as new entries arrive: each addition to the stream checks a 
 
 A stream has none of this state until XADD names a producer or XCFGSET is called.
 
+A snapshot's shadow (shadows.pyx) shares each producer with its IDs as one part, so the functions that change them
+take the stream's shadow, or NULL.
+
 Source: https://redis.io/docs/latest/develop/data-types/streams/idempotency/; the running redis-server 8.8.
 """
 
@@ -14,10 +17,12 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset
 
 from node.engine.core.buffer cimport Buffer, append, close
-from node.engine.core.memory cimport allocate, free
+from node.engine.core.memory cimport allocate, allocated_bytes, free
+from node.engine.core.shadows cimport count_kept, kept_copy, leave_part
 from node.engine.core.xxh3 cimport Hash128, xxh3_128
 from node.engine.streams.ids cimport ms_of
-from node.engine.streams.names cimport add_name, find_name, take_name
+from node.engine.streams.names cimport add_name, copy_item, find_name, index_of, share_names, take_name
+from node.engine.streams.value cimport Stream
 
 cdef enum:
     LOOKED_THROUGH = 2  # producers checked per addition, so that cleanup outpaces new ones
@@ -44,7 +49,7 @@ cdef Sent* find_sent(
 
 
 cdef void add_sent(
-    Producers* producers, const char* name, size_t size, const char* text, size_t text_bytes, StreamId id
+    Shadow* shadow, Producers* producers, const char* name, size_t size, const char* text, size_t text_bytes, StreamId id
 ) noexcept nogil:
     """Records the idempotent ID that a producer gave an entry, replacing any earlier use of that ID."""
     cdef Producer* producer = <Producer*> find_name(&producers.names, name, size)
@@ -54,6 +59,7 @@ cdef void add_sent(
         producer.sent.items, producer.first, producer.last = NULL, NULL, NULL
         producer.sent.count = producer.sent.capacity = 0
     else:
+        producer = _unshared(shadow, producers, producer)
         _forget_same(producer, text, text_bytes)
     while producer.sent.count >= producers.most:
         _forget_first(producer)
@@ -97,15 +103,20 @@ cdef void _forget_same(Producer* producer, const char* text, size_t text_bytes) 
     free(same)
 
 
-cdef void _free_producer(Producer* producer) noexcept nogil:
+cdef void _free_ids(Producer* producer) noexcept nogil:
     cdef uint32_t at
     for at in range(producer.sent.count):
         free(producer.sent.items[at])
     free(producer.sent.items)
-    free(producer)
 
 
-cdef void forget_old(Producers* producers, int64_t now_ms) noexcept nogil:
+cdef void _free_producer(Shadow* shadow, Producer* producer) noexcept nogil:
+    if not _leave(shadow, producer):
+        _free_ids(producer)
+        free(producer)
+
+
+cdef void forget_old(Shadow* shadow, Producers* producers, int64_t now_ms) noexcept nogil:
     """Frees the expired IDs of a few producers. Each call continues with the next producers."""
     cdef Producer* producer
     cdef uint32_t _
@@ -114,19 +125,20 @@ cdef void forget_old(Producers* producers, int64_t now_ms) noexcept nogil:
             producers.next = 0
         producer = <Producer*> producers.names.items[producers.next]
         while producer.first != NULL and _is_old(producers, producer.first, now_ms):
+            producer = _unshared(shadow, producers, producer)
             _forget_first(producer)
         if producer.first == NULL:
             take_name(&producers.names, producer.name.text, producer.name.size)
-            _free_producer(producer)
+            _free_producer(shadow, producer)
         else:
             producers.next += 1
 
 
-cdef void forget_all(Producers* producers) noexcept nogil:
+cdef void forget_all(Shadow* shadow, Producers* producers) noexcept nogil:
     """Frees all producers and their IDs, but keeps the counters."""
     cdef uint32_t at
     for at in range(producers.names.count):
-        _free_producer(<Producer*> producers.names.items[at])
+        _free_producer(shadow, <Producer*> producers.names.items[at])
     free(producers.names.items)
     producers.names.items = NULL
     producers.names.count = producers.names.capacity = 0
@@ -151,28 +163,34 @@ cdef void count_sent(const Producers* producers, int64_t now_ms, int64_t* names,
         sent[0] += left
 
 
+cdef Producer* _copy_producer(const Producer* producer) noexcept nogil:
+    cdef Producer* other = <Producer*> copy_item(&producer.name, sizeof(Producer))
+    cdef Sent** link = &other.first
+    other.sent.items = <Name**> allocate(other.sent.capacity * sizeof(Name*))
+    while link[0] != NULL:
+        other.last = <Sent*> copy_item(&link[0].name, sizeof(Sent))
+        other.sent.items[index_of(&producer.sent, &other.last.name)] = &other.last.name
+        link[0] = other.last
+        link = &other.last.following
+    return other
+
+
 cdef Producers* copy_producers(const Producers* producers) noexcept nogil:
     """A copy with the same IDs; NULL if `producers` is NULL."""
-    cdef Producers* other
-    cdef const Producer* producer
-    cdef const Sent* sent
     cdef uint32_t at
     if producers == NULL:
         return NULL
-    other = new_producers(producers.duration_s, producers.most)
-    for at in range(producers.names.count):
-        producer = <const Producer*> producers.names.items[at]
-        sent = producer.first
-        while sent != NULL:
-            add_sent(other, producer.name.text, producer.name.size, sent.name.text, sent.name.size, sent.id)
-            sent = sent.following
-    other.added, other.duplicates = producers.added, producers.duplicates
+    cdef Producers* other = <Producers*> memcpy(allocate(sizeof(Producers)), producers, sizeof(Producers))
+    other.names.capacity = other.names.count
+    other.names.items = <Name**> allocate(other.names.count * sizeof(Name*)) if other.names.count else NULL
+    for at in range(other.names.count):
+        other.names.items[at] = <Name*> _copy_producer(<const Producer*> producers.names.items[at])
     return other
 
 
 cdef void close_producers(Producers* producers) noexcept nogil:
     if producers != NULL:
-        forget_all(producers)
+        forget_all(NULL, producers)
         free(producers)
 
 
@@ -190,6 +208,52 @@ cdef size_t producers_bytes(const Producers* producers) noexcept nogil:
         for nth in range(producer.sent.count):
             total += sizeof(Sent) + producer.sent.items[nth].size
     return total
+
+
+# Sharing with a shadow
+
+
+cdef struct OldProducers:
+    Producers producers
+    Buffer left  # the addresses of those that only the shadow has
+
+
+cdef Producers* share_producers(Shadow* shadow, const Producers* producers) noexcept nogil:
+    cdef OldProducers old = OldProducers(producers[0], Buffer(NULL, 0, 0))
+    share_names(shadow, &old.producers.names)
+    return <Producers*> kept_copy(shadow, &old, sizeof(old))
+
+
+cdef bint _leave(Shadow* shadow, Producer* producer) noexcept nogil:
+    """Hands a producer and its IDs over to the shadow; False if they are not shared."""
+    cdef uint32_t at
+    if shadow == NULL or not leave_part(shadow, producer):
+        return False
+    append(&(<OldProducers*> (<Stream*> shadow.old).producers).left, &producer, sizeof(producer))
+    cdef size_t size = sizeof(producer) + allocated_bytes(producer.sent.items)
+    for at in range(producer.sent.count):
+        size += allocated_bytes(producer.sent.items[at])
+    count_kept(shadow, size)
+    return True
+
+
+cdef inline Producer* _unshared(Shadow* shadow, Producers* producers, Producer* producer) noexcept nogil:
+    """The producer itself, or the copy that has taken its place."""
+    if _leave(shadow, producer):
+        producer = _copy_producer(producer)
+        producers.names.items[index_of(&producers.names, &producer.name)] = &producer.name
+    return producer
+
+
+cdef bint free_left_ids(Producers* old) noexcept nogil:
+    """Frees the IDs of one producer that was left to a shadow; False when there is none."""
+    cdef Buffer* left = &(<OldProducers*> old).left
+    if not left.size:
+        close(left)
+        return False
+    left.size -= sizeof(Producer*)
+    _free_ids((<Producer**> (left.start + left.size))[0])
+    return True
 
 
 # IDs derived from fields

@@ -10,6 +10,7 @@ from libc.stdint cimport int64_t
 
 from node.engine.command cimport engine_handler
 from node.engine.request cimport FOUND, FAILED, Key, Request
+from node.engine.core.shadows cimport shadow_of
 from node.engine.streams.common cimport exact_id, find_stream
 from node.engine.streams.ids cimport StreamId
 from node.engine.streams.producers cimport Producers, Sent, add_sent, find_sent, forget_all, new_producers
@@ -85,7 +86,7 @@ cdef int xcfgset(Request request) noexcept nogil:
         most = producers.most
     if is_new or duration_s != producers.duration_s or most != producers.most:
         producers.duration_s, producers.most = duration_s, most
-        forget_all(producers)
+        forget_all(shadow_of(&stream_of(key.record).head), producers)
         request.changed(&key, c"t", b"")
     return request.reply(b"+OK\r\n", 5)
 
@@ -116,7 +117,10 @@ cdef int xidmprecord(Request request) noexcept nogil:
     if sent != NULL and sent.id != id:
         return request.reply_error(b"ERR IID already exists for this producer with a different stream ID")
     if sent == NULL:
-        add_sent(producers, request.argv[2], request.sizes[2], request.argv[3], request.sizes[3], id)
+        add_sent(
+            shadow_of(&stream_of(key.record).head), producers, request.argv[2], request.sizes[2], request.argv[3],
+            request.sizes[3], id,
+        )
         request.changed(&key, c"t", b"")
     return request.reply(b"+OK\r\n", 5)
 

@@ -20,6 +20,7 @@ from node.engine.core.buffer cimport Buffer, append, close
 from node.engine.command cimport engine_handler
 from node.engine.core.numbers cimport parse_integer
 from node.engine.request cimport FOUND, MISSING, FAILED, Key, Request
+from node.engine.core.shadows cimport shadow_of
 from node.engine.streams.ages cimport keep_ages
 from node.engine.streams.common cimport (
     exact_id, find_stream, reply_entries, reply_entry, reply_id, rewrite_claim, rewrite_consumer, rewrite_id, rewrite_integer,
@@ -313,7 +314,7 @@ cdef void _find_old(const Source* source, int64_t until_ms, int64_t most, Buffer
     cdef StreamId id
     cdef Position position
     time_ms[0] = 0
-    keep_ages(source.group)
+    keep_ages(shadow_of(&source.stream.head), source.group)
     to_first(&position)
     while most and position.chunk < source.group.ages.order.size:
         id = (<const Age*> entry_at(&source.group.ages.order, &position)).id
@@ -435,7 +436,7 @@ cdef void _deliver(
         replied += 1
         advance(source.stream, source.group, entry.id)
         if not asked.without_ack:
-            delivery = deliver(source.group, entry.id, consumer, request.now_ms)
+            delivery = deliver(shadow_of(&source.stream.head), source.group, entry.id, consumer, request.now_ms)
             rewrite_claim(request, &source.key, source.group, delivery)
     request.put_head(position, c"*", replied)
     if old.size or not asked.without_ack:
@@ -465,7 +466,7 @@ cdef void _reply_claimed(Request request, Source* source, Consumer* consumer, co
         delivery = <Delivery*> look_up(&source.group.pending, (<const StreamId*> ids.start)[nth])
         find_entry(&cursor, source.stream, delivery.id, &entry)
         _reply_delivered(request, &cursor, &entry, True, max(request.now_ms - delivery.time_ms, 0), delivery.count)
-        hand_over(source.group, delivery, consumer, request.now_ms)
+        delivery = hand_over(shadow_of(&source.stream.head), source.group, delivery, consumer, request.now_ms)
         delivery.count += delivery.count < INT64_MAX
         rewrite_claim(request, &source.key, source.group, delivery)
 
@@ -486,7 +487,7 @@ cdef void _reply_history(Request request, Source* source, const Consumer* consum
         if find_entry(&cursor, source.stream, id, &entry):
             reply_entry(request, &cursor, &entry)
             delivery = <Delivery*> look_up(&source.group.pending, id)
-            hand_over(source.group, delivery, delivery.consumer, request.now_ms)
+            delivery = hand_over(shadow_of(&source.stream.head), source.group, delivery, delivery.consumer, request.now_ms)
             delivery.count += delivery.count < INT64_MAX
             rewrite_claim(request, &source.key, source.group, delivery)
             has_delivered = True

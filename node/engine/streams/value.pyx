@@ -29,13 +29,15 @@ from node.engine.core.shadows cimport (
     Shadow, count_kept, expect_parts, free_part, register_shadow, shadow_of, share_part, unshared_part,
 )
 from node.engine.streams.elements cimport element_before, is_text, read_number, skip
-from node.engine.streams.groups cimport Group, close_some_groups, copy_groups, defragment_group, groups_bytes
+from node.engine.streams.groups cimport (
+    Group, close_some_groups, copy_groups, count_group_parts, defragment_group, groups_bytes, share_groups,
+)
 from node.engine.streams.ids cimport LAST_ID, make_id, ms_of, seq_of
 from node.engine.streams.order cimport (
     add_to, close_last, close_order, copy_order, defragment_order, entry_at, entry_to_move, last_entry, move_back, move_on,
     open_order, order_bytes, seek, take_first, take_from, to_first,
 )
-from node.engine.streams.producers cimport close_producers, copy_producers, producers_bytes
+from node.engine.streams.producers cimport close_producers, copy_producers, free_left_ids, producers_bytes, share_producers
 
 cdef enum:
     ENTRY_ELEMENTS = 3  # before the values
@@ -44,7 +46,9 @@ cdef enum:
     NUMBERS_BYTES = 40
     ELEMENTS_UNKNOWN = 0xFFFF
     BLOCK_BYTES = 8  # what the allocator adds to a block
-    SHADOW_COPY_BYTES_MAX = 2 << 20  # of groups and producers, which a shadow does not share
+    # Opening a shadow takes time for each of these, while all clients wait
+    SHADOW_CONSUMERS_MAX = 20_000  # groups count too
+    SHADOW_PRODUCERS_MAX = 100_000
 
 
 cdef inline const char* _end_of(const Node* node) noexcept nogil:
@@ -546,39 +550,40 @@ cdef size_t _bytes(const Value* value, size_t samples) noexcept nogil:
         move_on(&stream.nodes, &position)
     if seen:
         total = <size_t> (<double> total / seen * stream.nodes.count)
-    return sizeof(Stream) + total + order_bytes(&stream.nodes) + _clients_bytes(stream)
+    return sizeof(Stream) + total + order_bytes(&stream.nodes) + groups_bytes(&stream.groups) + producers_bytes(stream.producers)
 
 
-cdef size_t _clients_bytes(const Stream* stream) noexcept nogil:
-    return groups_bytes(&stream.groups) + producers_bytes(stream.producers)
-
-
-cdef void _copy_all_but_entries(const Stream* stream, Stream* other) noexcept nogil:
-    copy_order(&stream.nodes, &other.nodes)
-    copy_groups(&stream.groups, &other.groups)
-    other.producers = copy_producers(stream.producers)
-
-
-cdef bint _free_all_but_entries(void* value, size_t* _at) noexcept nogil:
-    cdef Stream* stream = <Stream*> value
-    if close_some_groups(&stream.groups):
-        return True
-    close_order(&stream.nodes)
-    close_producers(stream.producers)
-    return False
+cdef inline size_t _producer_count(const Stream* stream) noexcept nogil:
+    return 0 if stream.producers == NULL else stream.producers.names.count
 
 
 cdef bint _is_shadow_cheap(const Value* value) noexcept nogil:
-    return _clients_bytes(<const Stream*> value) <= SHADOW_COPY_BYTES_MAX
+    cdef const Stream* stream = <const Stream*> value
+    cdef size_t count = stream.groups.count
+    cdef uint32_t at
+    for at in range(min(stream.groups.count, <uint32_t> SHADOW_CONSUMERS_MAX)):
+        count += (<const Group*> stream.groups.items[at]).consumers.count
+    return count <= SHADOW_CONSUMERS_MAX and _producer_count(stream) <= SHADOW_PRODUCERS_MAX
+
+
+cdef bint _close_shadow(void* value, size_t* _at) noexcept nogil:
+    cdef Stream* old = <Stream*> value
+    if old.producers != NULL and free_left_ids(old.producers):
+        return True
+    close_order(&old.nodes)
+    return False
 
 
 cdef void _fill_shadow(Shadow* shadow) noexcept nogil:
     cdef Stream* old = <Stream*> shadow.old
     cdef Position position
-    _copy_all_but_entries(<Stream*> shadow.live, old)
-    shadow.close = _free_all_but_entries
-    count_kept(shadow, order_bytes(&old.nodes) + _clients_bytes(old))
-    expect_parts(shadow, old.nodes.count)
+    copy_order(&(<Stream*> shadow.live).nodes, &old.nodes)
+    shadow.close = _close_shadow
+    count_kept(shadow, order_bytes(&old.nodes))
+    expect_parts(shadow, old.nodes.count + count_group_parts(&old.groups) + _producer_count(old))
+    share_groups(shadow, &old.groups)
+    if old.producers != NULL:
+        old.producers = share_producers(shadow, old.producers)
     to_first(&position)
     while position.chunk < old.nodes.size:
         share_part(shadow, (<Node*> entry_at(&old.nodes, &position)).pack)
@@ -593,7 +598,9 @@ cdef Value* _copy(const Value* value) noexcept nogil:
     cdef Position position
     other[0] = stream[0]
     other.head.owners = 1
-    _copy_all_but_entries(stream, other)
+    copy_order(&stream.nodes, &other.nodes)
+    copy_groups(&stream.groups, &other.groups)
+    other.producers = copy_producers(stream.producers)
     to_first(&position)
     while position.chunk < other.nodes.size:
         node = <Node*> entry_at(&other.nodes, &position)
@@ -604,7 +611,7 @@ cdef Value* _copy(const Value* value) noexcept nogil:
     return &other.head
 
 
-cdef bint _free(void* value, size_t* at) noexcept nogil:
+cdef bint _free(void* value, size_t* _at) noexcept nogil:
     cdef Stream* stream = <Stream*> value
     cdef Position position
     if stream.nodes.size:
@@ -613,8 +620,10 @@ cdef bint _free(void* value, size_t* at) noexcept nogil:
             free((<Node*> entry_at(&stream.nodes, &position)).pack)
             move_on(&stream.nodes, &position)
         close_last(&stream.nodes)
-    if stream.nodes.size or _free_all_but_entries(stream, at):
+    if stream.nodes.size or close_some_groups(&stream.groups):
         return True
+    close_order(&stream.nodes)
+    close_producers(stream.producers)
     free(stream)
     return False
 

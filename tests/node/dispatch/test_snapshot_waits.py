@@ -84,15 +84,29 @@ def test_writes_wait_while_shadows_keep_too_much(node, client):
     assert client.transport.sent == b":502\r\n"
 
 
-def test_a_stream_with_many_pending_entries_is_not_copied(node, client):
-    client.call("EVAL", FILL, 1, "k", *["XADD", "k", "*", "f", "v"])
-    for group in range(6):
+@pytest.mark.parametrize(
+    "write", ["XADD k IDMP p new * f v", "XACK k 0 1-5000", "XREADGROUP GROUP 0 c COUNT 1 STREAMS k 0"]
+)
+def test_a_stream_shares_its_pending_entries_and_producers(node, client, write):
+    client.call("EVAL", FILL, 1, "k", *["XADD", "k", "1-*", "f", "v"])
+    client.call("EVAL", FILL, 1, "k", *["XADD", "k", "IDMP", "%.2s", "%d", "*", "f", "v"])
+    for group in range(3):
         client.call("XGROUP", "CREATE", "k", group, 0)
         client.raw("XREADGROUP", "GROUP", group, "c", "STREAMS", "k", ">")
     snapshot = Stepped(node)
-    assert client.raw("XTRIM", "k", "MAXLEN", 0) is None
+    assert client.raw(*write.split()) is not None
+    assert snapshot.keys.keys_done == 0
+    assert 0 < snapshot.keys.shadow_bytes < 100_000
+
+
+def test_a_stream_with_very_many_consumers_is_not_copied(node, client):
+    for group in range(3):
+        client.call("XGROUP", "CREATE", "k", group, 0, "MKSTREAM")
+        client.call("EVAL", FILL, 1, "k", *["XGROUP", "CREATECONSUMER", "k", group, "%05d"])
+    snapshot = Stepped(node)
+    assert client.raw("XGROUP", "DESTROY", "k", 0) is None
     snapshot.save_wanted()
-    assert client.transport.sent == b":10000\r\n"
+    assert client.transport.sent == b":1\r\n"
 
 
 def test_a_write_waits_with_its_pipeline_while_others_go_on(snapshot, client, new_client):

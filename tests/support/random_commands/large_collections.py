@@ -50,8 +50,31 @@ CHANGES = {
         "'XREADGROUP', 'GROUP', 'g', r % 3, 'COUNT', 1, 'STREAMS', k, '>'",
         "'XACK', k, 'g', '1-' .. n",
     ),
+    "pending": (
+        "'XADD', k, '1-*', 'f', text",
+        "'XREADGROUP', 'GROUP', 'g', (n + r) % 3, 'COUNT', 1, 'STREAMS', k, '>'",
+        "'XREADGROUP', 'GROUP', 'g', r % 3, 'COUNT', 2, 'STREAMS', k, '1-' .. n",
+        "'XREADGROUP', 'GROUP', 'g', r % 4, 'COUNT', 1, 'CLAIM', 0, 'STREAMS', k, '>'",
+        "'XACK', k, 'g', '1-' .. n",
+        "'XACK', k, 'g', '1-' .. n + math.floor(n / 7)",
+        "'XACKDEL', k, 'g', 'IDS', 1, '1-' .. n",
+        "'XDELEX', k, 'DELREF', 'IDS', 1, '1-' .. n",
+        "'XCLAIM', k, 'g', r % 4, 0, '1-' .. n, 'FORCE'",
+        "'XAUTOCLAIM', k, 'g', r % 4, 0, '1-' .. n, 'COUNT', 2",
+        "'XNACK', k, 'g', 'SILENT', 'IDS', 1, '1-' .. n, 'FORCE'",
+        "'XGROUP', 'SETID', k, 'g', '1-' .. n",
+        "'XGROUP', 'DELCONSUMER', k, 'g', r % 3",
+        "'XGROUP', 'DESTROY', k, 'g'",
+    ),
+    "producers": (
+        "'XADD', k, '1-*', 'f', text",
+        "'XIDMPRECORD', k, n % 40, text .. r, '1-' .. n",  # expired, so that XADD frees it
+        "'XADD', k, 'IDMP', r % 50, text, '*', 'f', text",
+        "'XADD', k, 'IDMP', n % 50, text .. 0, '*', 'f', text",
+        "'XCFGSET', k, 'IDMP-MAXSIZE', r + 1",
+    ),
 }
-"""By key. The first one adds an element."""
+"""By key. The first one adds an element, and in the last two streams the second one refers to it."""
 
 
 def _loop(key: str, change: str, *numbers: int) -> Request:
@@ -59,8 +82,11 @@ def _loop(key: str, change: str, *numbers: int) -> Request:
 
 
 def created(key: str) -> Step:
-    group = [[b"XGROUP", b"CREATE", b"stream", b"g", b"0"]] if key == "stream" else []
-    return [[b"DEL", key.encode()], _loop(key, CHANGES[key][0], 1, LENGTH, 1, 0), *group]
+    added, referred = (_loop(key, change, 1, LENGTH, 1, 0) for change in CHANGES[key][:2])
+    group = [b"XGROUP", b"CREATE", key.encode(), b"g", b"0"]
+    lasting = [b"XCFGSET", key.encode(), b"IDMP-DURATION", b"86400"]
+    rest = {"stream": [group], "pending": [group, referred], "producers": [lasting, referred]}
+    return [[b"DEL", key.encode()], added, *rest.get(key, [])]
 
 
 def changed(rng: random.Random, key: str) -> Step:

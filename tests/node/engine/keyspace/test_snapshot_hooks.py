@@ -160,6 +160,16 @@ def test_a_large_collection_changes_between_any_two_steps(
         node.databases[0].check()
 
 
+@pytest.mark.parametrize("first_left", [63, 64, 65])
+def test_pending_entries_join_a_shared_chunk(node: Node, client: Any, first_left: int) -> None:
+    """A chunk has 256 entries, and joins a small successor when it falls below 64."""
+    client.feed(packed(large_collections.created("pending")))
+    client.call("XACK", "pending", "g", *(f"1-{number}" for number in range(first_left, 500)))
+    snapshot = Stepped(node)
+    assert client.call("XACK", "pending", "g", "1-1", "1-2", "1-505", "1-600", "1-900") == 5
+    assert not snapshot.differences()
+
+
 FIELDS = ("HSET k a 1 b 2", "HPEXPIRE k 1 FIELDS 1 a")
 RULE = ("TS.CREATE k", "TS.CREATE sums", "TS.CREATERULE k sums AGGREGATION sum 10", "TS.MADD k 1 1 k 11 1")
 LARGE = ("SADD k " + " ".join(f"{number:0100}" for number in range(3000)),)
