@@ -27,7 +27,9 @@ from ctl.errors import CtlError, UnreachableError
 from ctl.execute.call import call_each
 from ctl.execute.fleet import Credentials, Fleet, concurrently
 from ctl.execute.gather import gather, hint_for, past_proxy, refused
+from ctl.importing.plan import calls_in
 from ctl.snapshot import Address, Expected, parse_info, server_name
+from ctl.sources.plan.origin import is_keydb
 from node.resp.client import LinkError, ReplyError
 
 REFUSING = 2_000_000_000
@@ -36,6 +38,7 @@ COUNT, LAG = DIRECTIVES = ("min-replicas-to-write", "min-replicas-max-lag")
 RESTORE_S = 10.0
 _HAS_JUST_ANSWERED = re.compile(r",lag=[0-4]\b").search
 _REOPENING = (f"CONFIG GET {COUNT}", f"CONFIG SET {COUNT} 0", "CLIENT UNPAUSE")
+_WITHOUT_CUTOVER = "Or follow with --live, stop your clients, and then press Ctrl-C."
 
 
 async def refusing(fleet: Fleet, node: Address) -> bool:
@@ -69,18 +72,22 @@ class SourceWrites:
         self.open_replicas: list[Address] = []
         """Replicas that would take writes if they took over: `refuse` did not reach them."""
 
-    async def prepare(self) -> None:
-        """Raises CtlError if a node would not let ctl turn its writes off."""
+    async def prepare(self) -> list[str]:
+        """Raises CtlError if a node would not let ctl turn its writes off. Returns warnings."""
+        warnings = []
 
         async def one(node: Address) -> None:
             settings = await _settings(self._fleet, node)
             await self._fleet.call(node, "CONFIG", "SET", COUNT, settings[COUNT])
+            [pause] = await self._fleet.pipeline(node, [("CLIENT", "PAUSE", -1, "WRITE")])  # pauses nothing
+            if isinstance(pause, ReplyError) and "timeout" not in pause.text:
+                raise pause
+            if await _exempts_scripts(self._fleet, node):
+                warnings.append(f"{node} lets scripts write even after a cut-over. No client may run one.")
 
-        hint = (
-            "Let the user run CONFIG GET and CONFIG SET. Or follow with --live, stop your clients, and then "
-            "press Ctrl-C."
-        )
+        hint = f"It takes Redis 6.2 or newer, CONFIG GET, CONFIG SET and CLIENT PAUSE. {_WITHOUT_CUTOVER}"
         await self._each(self._primaries, one, "to stop its writes for the cut-over", hint)
+        return warnings
 
     async def pause(self, pause_s: float) -> None:
         """Pauses the source's writes. Raises CtlError."""
@@ -88,6 +95,7 @@ class SourceWrites:
 
         async def one(node: Address) -> None:
             await self._fleet.call(node, "CLIENT", "PAUSE", round(pause_s * 1000), "WRITE")
+            await _exempts_scripts(self._fleet, node)
 
         await self._each(self._primaries, one, "to pause its writes")
 
@@ -197,6 +205,20 @@ async def _info(fleet: Fleet, node: Address, *sections: str) -> Mapping[str, str
     reply = await fleet.call(node, "INFO", *sections)
     assert isinstance(reply, bytes), reply
     return parse_info(reply.decode(errors="replace"))
+
+
+async def _exempts_scripts(fleet: Fleet, node: Address) -> bool:
+    """Whether its scripts ignore `COUNT`. Raises CtlError if so and clients use them."""
+    info = await _info(fleet, node)
+    if not (is_keydb(info) or re.fullmatch(r"6\.2\.[0-6]", info.get("redis_version", ""))):
+        return False
+    if calls_in(await _info(fleet, node, "commandstats"), ("eval", "evalsha")):
+        raise CtlError(
+            f"{node} cannot refuse the writes of scripts, and clients have run some",
+            "Redis can since 6.2.7. If no client runs scripts any more, run CONFIG RESETSTAT there. "
+            + _WITHOUT_CUTOVER,
+        )
+    return True
 
 
 async def _is_primary(fleet: Fleet, node: Address) -> bool:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from trio.lowlevel import checkpoint
@@ -13,7 +13,7 @@ from ctl.backup.execute.restore.run import databases_of
 from ctl.backup.plan.backup import opened
 from ctl.backup.plan.restore import RestorePlan
 from ctl.backup.plan.stream import CommandInfo
-from ctl.errors import UnreachableError
+from ctl.errors import CtlError, UnreachableError
 from ctl.execute.call import call_each
 from ctl.execute.context import primary_addresses
 from ctl.execute.fleet import Fleet
@@ -29,6 +29,7 @@ from ctl.importing.execute.users import source_users
 from ctl.importing.plan import plan_import
 from ctl.plan.optional_types import command_for
 from ctl.plan.steps import PlanError
+from ctl.snapshot import Address
 from ctl.sources.execute.clocks import read_clocks
 from ctl.sources.execute.defaults import check_defaults
 from ctl.sources.plan.origin import DataSource
@@ -95,8 +96,7 @@ async def inspect_target(order: ImportOptions, origin: DataSource) -> RestorePla
             resumes |= order.into.existing == "replace" and bool(journal.definitions)
         if order.follows and not order.scans:
             await check_defaults(order.credentials, origin.nodes, fleet, primaries)
-            modes = await call_each(fleet, primaries, ("CONFIG", "GET", "import-mode"))
-            keeps_expired = order.stops_expiry and all(m.reply and not m.failed for m in modes)
+            keeps_expired = order.stops_expiry and await _has_import_mode(fleet, primaries)
         plan = plan_import(
             snapshot, origin, order.into.existing, databases, order.mode, table,
             resumes=resumes, leftovers=order.leftovers, keeps_expired=keeps_expired,
@@ -113,14 +113,26 @@ async def inspect_target(order: ImportOptions, origin: DataSource) -> RestorePla
     return replace(plan, risks=(*plan.risks, *risks))
 
 
+async def _has_import_mode(fleet: Fleet, primaries: Sequence[Address]) -> bool:
+    """Raises CtlError if the user may turn it on, but not use it."""
+    for answer in await call_each(fleet, primaries, ("CONFIG", "GET", "import-mode")):
+        if answer.failed or not answer.reply:
+            return False
+        try:
+            await require_commands(fleet, answer.node, ["CONFIG SET import-mode yes"], "import")
+        except CtlError:
+            return False
+        await require_commands(fleet, answer.node, ["CLIENT IMPORT-SOURCE ON"], "import")
+    return True
+
+
 async def _check_source(fleet: Fleet, order: ImportOptions, origin: DataSource) -> list[str]:
     """Raises CtlError for what the source would refuse later. Returns what could not be checked."""
     for node in origin.nodes:
         await require_commands(fleet, node, _NEEDED_AT_SOURCE[order.mode], "import", _HINTS)
     if order.users:
         await source_users(fleet, origin, are_wanted=True)
-    if order.cuts_over:
-        await SourceWrites(fleet, origin.nodes, origin.replicas).prepare()
+    risks = await SourceWrites(fleet, origin.nodes, origin.replicas).prepare() if order.cuts_over else []
     compares_keys = order.cuts_over or order.scans
     if order.follows and (compares_keys or origin.is_shoal_cluster):
         job = VerifyOptions(
@@ -130,7 +142,17 @@ async def _check_source(fleet: Fleet, order: ImportOptions, origin: DataSource) 
             if compares_keys:
                 await comparison.require_access()
             await comparison.different_definitions()
-    return await check_notifications(fleet, origin.nodes) if order.scans and order.follows else []
+    if order.follows:
+        risks += await (check_notifications if order.scans else _check_transactions)(fleet, origin.nodes)
+    return risks
+
+
+async def _check_transactions(fleet: Fleet, nodes: Sequence[Address]) -> list[str]:
+    for node in nodes:
+        async with await fleet.connect(node) as client:
+            if await client.pipeline([("MULTI",), ("EXEC",)]) != [b"OK", []]:
+                return [f"{node} refuses MULTI or EXEC, so the import fails if it must copy a key again."]
+    return []
 
 
 async def _counted(
