@@ -98,8 +98,8 @@ class ApplyContext:
 class StreamApplier:
     """Applies the stream of one source. `databases` has the stale keys, by the source's numbers.
 
-    `quiet_bytes` is the size of the commands since the last write, such as pings and messages. `owned` is
-    set if the source has keys outside its slots, whose expiry must not delete those of the owner.
+    `quiet_bytes` is the size of the commands since the last write, such as pings and messages. A node of a
+    cluster speaks only for its `owned` keys: a move that is abandoned or undone writes others there.
     """
 
     def __init__(
@@ -107,9 +107,10 @@ class StreamApplier:
         into: ApplyContext,
         find_keys: Callable[[Sequence[Argv]], Awaitable[list[KeyFinder]]],
         shift_ms: int,
+        owned: OwnedKeyFilter | None,
     ) -> None:
         self._shift_ms = shift_ms
-        self.owned: OwnedKeyFilter | None = None
+        self._owned = owned
         self.recent = RecentWrites()
         self.databases: dict[int, SourceDatabase] = {}
         self._into = into
@@ -139,7 +140,7 @@ class StreamApplier:
 
     def mark_stale(self, db: int, keys: Iterable[bytes]) -> None:
         if (database := self._database_of(db)) is not None:
-            database.stale.update(filter(self._is_wanted, keys))
+            database.stale.update(key for key in keys if self._is_wanted(db, key))
 
     async def feed(self, data: bytes, *, is_late: bool) -> None:
         """Applies all commands that `data` completes. Raises CtlError, LinkError."""
@@ -181,7 +182,9 @@ class StreamApplier:
             raise CtlError(f"the stream contains something that is not a command: {error}") from error
         return commands
 
-    def _is_wanted(self, key: bytes) -> bool:
+    def _is_wanted(self, db: int, key: bytes) -> bool:
+        if self._owned is not None and not self._owned.has(db, key):
+            return False
         return key != KEY and (not self._is_filtered or self._selection.matches(key))
 
     def _is_current(self, database: SourceDatabase, key: bytes) -> bool:
@@ -194,7 +197,7 @@ class StreamApplier:
     def _add(self, database: SourceDatabase, argv: Argv, key: bytes | None = None) -> bool:
         """Queues a command with one key, by default its first argument. False if the key is left out."""
         key, batch = argv[1] if key is None else key, database.batch
-        if not self._is_wanted(key) or (self.owned and not self.owned.has(self._selected, key)):
+        if not self._is_wanted(self._selected, key):
             return False
         if self._is_current(database, key):
             (batch.second if key in batch.deferred else batch.first).add(key, argv)
@@ -273,7 +276,7 @@ class StreamApplier:
             queue.entries_read[queue.add(key, (b"XINFO", b"STREAM", key))] = number
 
     def _may_read(self, database: SourceDatabase, key: bytes) -> bool:
-        return self._is_wanted(key) and self._is_current(database, key)
+        return self._is_wanted(self._selected, key) and self._is_current(database, key)
 
     async def _derive(self, database: SourceDatabase, argv: Argv, keys: KeyFinder) -> None:
         """Queues a command with several keys, if one node can run it on the same data as the source did."""

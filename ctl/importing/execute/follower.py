@@ -103,6 +103,7 @@ class Follower(AsyncExitStack):
         self._shift = shard.shift
         self._order = shard.order
         self._into = shard.into
+        self._owned = owned_by(shard.source.origin, self.node)
         self._knows_deadlines: bool | None = None
         self._passing = trio.Semaphore(1)
 
@@ -204,7 +205,7 @@ class SourceFollower(Follower):
 
     def __init__(self, shard: FollowedShard) -> None:
         super().__init__(shard)
-        self._applier = StreamApplier(shard.into, self._find_keys, shard.shift.by_ms)
+        self._applier = StreamApplier(shard.into, self._find_keys, shard.shift.by_ms, self._owned)
         self._received = self._settled = self._applied = 0
         self._replication_id = ""
         self._link: tuple[Address, BufferedStream] | None = None
@@ -356,11 +357,8 @@ class SourceFollower(Follower):
     async def load(self, loader: KeyLoader, _meter: TransferMeter, /) -> None:
         reading = RdbFeeder(loader, self._into.functions, self._into.databases)
         reading.cutter = ShiftingCutter(self._shift)
-        owned = owned_by(self._source.origin, self.node)
         with link_errors(self.node, ""):
-            await reading.feed(self._spool_pieces(), owned)
-        if loader.outcome.foreign:
-            self._applier.owned = owned
+            await reading.feed(self._spool_pieces(), self._owned)
         self._spool.close()
         self._applier.select(reading.cutter.stream_db)
 

@@ -25,7 +25,7 @@ from ctl.execute.lock import KEY
 from ctl.execute.replication_link import link_errors
 from ctl.importing.execute.follower import POLL_S, FollowedShard, Follower
 from ctl.importing.execute.run import copy_by_scan, dumped
-from ctl.importing.execute.target import CHANGING, ResyncError, SourceLostDataError
+from ctl.importing.execute.target import ResyncError, SourceLostDataError
 from ctl.importing.plan import History, lost_data
 from ctl.snapshot import Address
 from node.resp.client import Client, LinkError, Reply, ReplyError, encode_command
@@ -102,6 +102,8 @@ class NotifiedFollower(Follower):
             await trio.sleep(POLL_S)
 
     def mark_stale(self, db: int, key: bytes) -> None:
+        if self._owned is not None and not self._owned.has(db, key):
+            return
         databases = self._into.databases
         if databases.goal(db) is None and not databases.selection.databases:
             raise CtlError(
@@ -158,8 +160,9 @@ class NotifiedFollower(Follower):
     async def load(self, loader: KeyLoader, meter: TransferMeter, /) -> None:
         into = self._into
         await copy_by_scan(
-            self._fleet, self.node, loader, into.functions, self._order, into.databases, meter, self._shift
-        )
+            self._fleet, self.node, loader, into.functions, self._order, into.databases, meter,
+            shift=self._shift, owned=self._owned,
+        )  # fmt: skip
         await self._check_history()
 
     async def _run_pass(self) -> None:
@@ -173,13 +176,8 @@ class NotifiedFollower(Follower):
     async def _refresh(self, db: int, keys: Sequence[bytes]) -> None:
         goal, absolute = self._into.databases.goal(db), await self._has_deadlines()
         assert goal is not None
-        try:
-            client = await self._fleet.client(self.node, db=db)
-            entries = await dumped(client, keys, self._order, goal, self._shift, absolute=absolute)
-        except ReplyError as error:
-            if error.code in CHANGING:
-                raise ResyncError(f"the source is changing: {self.node} answered {error.text}") from error
-            raise refused(self.node, "to let ctl read a key", error) from error
+        client = await self._fleet.client(self.node, db=db)
+        entries = await dumped(self.node, client, keys, self._order, goal, self._shift, absolute=absolute)
         await self._check_history()
         await self._require_no_rules(db, entries)
         await self._store(goal, keys, entries)

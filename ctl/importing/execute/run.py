@@ -41,6 +41,7 @@ from ctl.execute.scan import Scan
 from ctl.execute.slots.slot_move import Command
 from ctl.importing.execute.cutover import refusing, replicas_of
 from ctl.importing.execute.optional_types import rare_at
+from ctl.importing.execute.target import CHANGING, ResyncError
 from ctl.importing.execute.users import copy_users
 from ctl.importing.plan import Leftovers, Mode
 from ctl.plan.engines import SHOAL_AS_REPLICA
@@ -205,16 +206,19 @@ async def read_servers(
     loader.clock_offset_ms = clocks.offset_ms
 
     async def one(shard: int, node: Address) -> None:
+        shift, owned = clocks.shift(shard), owned_by(origin, node)
         if order.scans:
-            await copy_by_scan(fleet, node, loader, functions, order, databases, meter, clocks.shift(shard))
+            await copy_by_scan(
+                fleet, node, loader, functions, order, databases, meter, shift=shift, owned=owned
+            )
             return
         with link_errors(node, ""):
             link = await open_link(fleet, node, timeout_s=order.timeout_s, version=SHOAL_AS_REPLICA)
             try:
                 await link.begin()
                 reading = RdbFeeder(loader, functions, databases)
-                reading.cutter = ShiftingCutter(clocks.shift(shard))
-                await reading.feed(_metered(link.snapshot(), meter), owned_by(origin, node))
+                reading.cutter = ShiftingCutter(shift)
+                await reading.feed(_metered(link.snapshot(), meter), owned)
             finally:
                 await link.aclose()
 
@@ -278,16 +282,34 @@ async def copy_by_scan(
     order: ImportOptions,
     databases: DatabaseMap,
     meter: TransferMeter,
+    *,
     shift: Shift,
+    owned: OwnedKeyFilter | None,
 ) -> None:
     """Copies the functions, and exactly once each key that exists throughout the scan."""
+
+    async def copy_database(db: int, goal: int) -> None:
+        client = await fleet.client(node, db=db)
+        absolute = await knows_deadlines(client)
+        seen: set[bytes] = set()  # SCAN may return a key twice
+        async for keys in Scan(client.call, SCAN_KEYS):
+            names = [key for key in dict.fromkeys(keys) if key not in seen]
+            seen.update(names)
+            served = [key for key in names if owned is None or owned.has(db, key)]
+            wanted = list(filter(order.selection.matches, served))
+            loader.outcome.foreign += len(names) - len(served)
+            loader.outcome.filtered += len(served) - len(wanted)
+            entries = await dumped(node, client, wanted, order, goal, shift, absolute=absolute)
+            meter.add(sum(len(entry.payload) for entry in entries))
+            await loader.add(entries)
+
     with link_errors(node, ""):
         for library in await _libraries(fleet, node):
             await functions.load(library)
         keyspace = parse_info(_bulk(await fleet.call(node, "INFO", "keyspace")).decode())
         for db, keys in keys_by_database(keyspace).items():
             if (goal := databases.goal(db)) is not None:
-                await _scan_database(await fleet.client(node, db=db), loader, order, goal, meter, shift)
+                await copy_database(db, goal)
             else:
                 loader.outcome.others[db, "key"] += keys
         if databases.goal(0) == 0:
@@ -346,22 +368,6 @@ async def _index_differs(
     return compare(source, copy, exact=all(side.is_shoal for side in sides)) is not None
 
 
-async def _scan_database(
-    client: Client, loader: KeyLoader, order: ImportOptions, goal: int, meter: TransferMeter, shift: Shift
-) -> None:
-    """Copies the database that `client` has selected."""
-    absolute = await knows_deadlines(client)
-    seen: set[bytes] = set()  # SCAN may return a key twice
-    async for keys in Scan(client.call, SCAN_KEYS):
-        names = [key for key in dict.fromkeys(keys) if key not in seen]
-        seen.update(names)
-        wanted = list(filter(order.selection.matches, names))
-        loader.outcome.filtered += len(names) - len(wanted)
-        entries = await dumped(client, wanted, order, goal, shift, absolute=absolute)
-        meter.add(sum(len(entry.payload) for entry in entries))
-        await loader.add(entries)
-
-
 def _bulk(reply: Reply) -> bytes:
     assert isinstance(reply, bytes), reply
     return reply
@@ -389,13 +395,25 @@ async def knows_deadlines(client: Client) -> bool:
 
 
 async def dumped(
-    client: Client, keys: Sequence[bytes], order: ImportOptions, goal: int, shift: Shift, *, absolute: bool
+    node: Address,
+    client: Client,
+    keys: Sequence[bytes],
+    order: ImportOptions,
+    goal: int,
+    shift: Shift,
+    *,
+    absolute: bool,
 ) -> list[Entry]:
-    """The keys with their values; keys that no longer exist are left out. Raises ReplyError, LinkError."""
+    """The keys with their values; keys that no longer exist are left out. Raises CtlError, LinkError."""
     if not keys:
         return []
     replies = await client.pipeline(reads_of(keys, absolute=absolute), timeout_s=order.timeout_s)
-    return entries_of(keys, replies, goal, shift, absolute=absolute)
+    try:
+        return entries_of(keys, replies, goal, shift, absolute=absolute)
+    except ReplyError as error:
+        if error.code in CHANGING:
+            raise ResyncError(f"the source is changing: {node} answered {error.text}") from error
+        raise refused(node, "to let ctl read a key", error) from error
 
 
 def reads_of(keys: Sequence[bytes], *, absolute: bool) -> list[Command]:
