@@ -36,6 +36,8 @@ from node.resp.client import Reply, ReplyError, encode_command
 _FATAL_ERRORS = ("OOM", "NOPERM", "NOREPLICAS", "MISCONF")
 _EXPIRING_MS = 1000
 _WITH_DEFAULTS = (b"bf.", b"cf.", b"ts.")
+_SCRIPTS = (b"eval", b"evalsha")
+_EXPIRING_MEMBERS = (b"expiremember", b"expirememberat", b"pexpirememberat")  # of KeyDB
 _QUIET = rules.IGNORED | {b"select"}  # a new primary begins its stream with SELECT
 _RELATIVE = frozenset({b"expire", b"pexpire", b"setex", b"psetex"})
 _TIMED = _RELATIVE.union(
@@ -246,6 +248,10 @@ class StreamApplier:
             return
         database = self._database
         assert database is not None
+        if name in _SCRIPTS:  # it may write keys that it does not name
+            self._target.needs_comparison = True
+        if name in _EXPIRING_MEMBERS:
+            self._into.outcome.skipped |= self._selection.lost_member_ttls([(self._selected, argv[1])])
         if name in rules.LIST_MOVES:
             await self._move(database, argv)
         elif keys is None:

@@ -211,7 +211,7 @@ class SourceFollower(Follower):
         self._link: tuple[Address, BufferedStream] | None = None
         self._observed: deque[tuple[History, float]] = deque(maxlen=OBSERVATIONS_MAX)
         self._unapplied_since = -math.inf  # all that is not applied yet was written after this
-        self._spool = self.enter_context(tempfile.TemporaryFile(prefix="shoal-import-"))  # noqa: SIM115
+        self._spool = self.enter_context(tempfile.TemporaryFile(prefix="shoal-import-", buffering=0))  # noqa: SIM115
         self._waiting: deque[bytes] = deque()
         self._more = trio.Event()
         self._is_applying = trio.Event()
@@ -252,7 +252,7 @@ class SourceFollower(Follower):
             self._start_at(link.position.offset)
             await link.begin()
             async for piece in link.snapshot():
-                await trio.to_thread.run_sync(self._spool.write, piece)
+                await trio.to_thread.run_sync(self._write_spool, piece)
                 meter.add(len(piece))
         self.is_ready.set()
         stream = link.stream
@@ -273,6 +273,14 @@ class SourceFollower(Follower):
                 self._link = None
                 await stream.aclose()
                 node, stream = await self._reconnect(node)
+
+    def _write_spool(self, piece: bytes) -> None:
+        try:
+            while piece:
+                piece = piece[self._spool.write(piece) :]
+        except OSError as error:
+            text = f"cannot keep the snapshot of {self.node} in a temporary file: {error.strerror}"
+            raise CtlError(text, "TMPDIR names another place.") from error
 
     async def _receive(self, data: bytes) -> None:
         self._received += len(data)

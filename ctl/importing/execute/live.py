@@ -570,11 +570,15 @@ class SyncSession:
     async def _verify_unstreamed(self) -> None:
         """Compares what a stream does not vouch for: the search definitions of a Shoal cluster, libraries
         that only some shards may have changed, and the keys if commands may have depended on defaults that
-        ctl cannot read.
+        ctl cannot read, or the cluster `needs_comparison`.
         """
         target = self._target
-        may_differ = target.has_used_defaults and not await check_defaults(
-            self._order.credentials, self.origin.nodes, target.fleet, target.primaries
+        await target.ping()
+        may_differ = target.needs_comparison or (
+            target.has_used_defaults
+            and not await check_defaults(
+                self._order.credentials, self.origin.nodes, target.fleet, target.primaries
+            )
         )
         shards_may_differ = self._into.functions.has_followed and len(self.origin.nodes) > 1
         if not (may_differ or shards_may_differ or self.origin.is_shoal_cluster):

@@ -37,7 +37,7 @@ from ctl.importing.execute.import_mode import end_import_mode
 from ctl.importing.execute.journal import ImportJournal, Removal
 from ctl.importing.plan import DECIDE, FLUSHES, calls_in
 from ctl.plan.optional_types import EXPIRING_FIELDS
-from ctl.snapshot import Address, ClusterSnapshot, parse_info
+from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info
 from node.formats.rdb.search_commands import was_done_before
 from node.resp.client import Client, LinkError, Reply, ReplyError
 
@@ -46,6 +46,7 @@ CLIENT_NAME = "shoal-ctl-import"
 CHANGING = (*REDIRECTS, "READONLY", "UNCONFIRMED", *PASSING_ERRORS)
 """The errors of a cluster that is resharding or failing over."""
 SCAN_KEYS = 5000
+_OF_SOME_DATABASES = frozenset({"flushdb", "swapdb"})
 _IMPORTING_CLIENT = re.compile(rb"^id=(\d+) .* name=%b " % CLIENT_NAME.encode(), re.MULTILINE)
 
 
@@ -80,10 +81,11 @@ class LiveTarget(SlotRouter):
         self.own_keys: dict[int, set[bytes]] = defaultdict(set)
         self.keeps_expired = False
         self.has_used_defaults = False  # of filters or time series, in a repeated command
+        self.needs_comparison = False  # its keys may differ although all commands were applied
         self.with_field_ttls: set[tuple[int, bytes]] = set()
         self.clock_offset_ms = 0
         self._selection = selection
-        self._flushes: dict[Address, int] = {}
+        self._infos: dict[Address, Mapping[str, str]] = {}
         self._hold_lock = hold_lock
         self._run_ids = {view.address: view.info.get("run_id") for view in snapshot.views}
         self._clients: dict[tuple[Address, int], Client] = {}
@@ -101,10 +103,16 @@ class LiveTarget(SlotRouter):
     async def stop_expiry(self, announcer: Announcer) -> None:
         """Turns import mode on, where that is possible. It must precede the first pipeline."""
         await announcer.announce(self.primaries, "live")
-        self._in_import_mode = set(self.primaries)
-        answers = await call_each(self.fleet, self.primaries, ("CONFIG", "SET", "import-mode", "yes"))
-        self._in_import_mode -= {each.node for each in answers if isinstance(each.reply, ReplyError)}
-        self.keeps_expired = all(each.reply == b"OK" for each in answers)
+        self._in_import_mode = set(self.primaries)  # a node whose reply is lost stays among them
+
+        async def one(node: Address) -> None:
+            try:
+                await self.fleet.call(node, "CONFIG", "SET", "import-mode", "yes")
+            except ReplyError:
+                self._in_import_mode.remove(node)
+
+        await concurrently(partial(one, node) for node in self.primaries)
+        self.keeps_expired = self._in_import_mode == set(self.primaries)
 
     async def close(self) -> list[Address]:
         """Lets keys expire again. Returns the nodes on which that failed."""
@@ -128,14 +136,23 @@ class LiveTarget(SlotRouter):
         await self._require_no_flush()
 
     async def _require_no_flush(self) -> None:
-        """With --db, other applications may flush databases of their own at any time."""
-        commands = FLUSHES - {"flushdb"} if self._selection.databases else FLUSHES
-        for answer in await call_each(self.fleet, self.primaries, ("INFO", "commandstats")):
-            if isinstance(answer.reply, bytes):
-                flushes = calls_in(parse_info(answer.reply.decode(errors="replace")), commands)
-                if flushes > self._flushes.get(answer.node, flushes):
+        """With --db, other applications may flush databases of their own at any time. Nothing says which
+        one it was, so a new sync starts only if a selected one has shrunk by half.
+        """
+        selected = [db for _, db in self._selection.databases]
+        question = "INFO", "all" if selected else "commandstats"
+        for answer in await call_each(self.fleet, self.primaries, question):
+            if not isinstance(answer.reply, bytes):
+                continue
+            now = parse_info(answer.reply.decode(errors="replace"))
+            before, self._infos[answer.node] = self._infos.get(answer.node, now), now
+            names = FLUSHES | _OF_SOME_DATABASES
+            if called := {name for name in names if calls_in(now, [name]) > calls_in(before, [name])}:
+                had, has = keys_by_database(before), keys_by_database(now)
+                has_shrunk = any(2 * has.get(db, 0) < had.get(db, 0) for db in selected)
+                if has_shrunk or not selected or called - _OF_SOME_DATABASES:
                     raise ResyncError(f"the cluster was flushed on {answer.node}")
-                self._flushes[answer.node] = flushes
+                self.needs_comparison = True
 
     async def _client(self, node: Address, db: int) -> Client:
         async with self._connecting:
