@@ -36,7 +36,6 @@ from ctl.execute.fleet import Fleet, as_ctl_errors, concurrently
 from ctl.execute.gather import gather
 from ctl.execute.lock import Lock, LockLostError, locked
 from ctl.execute.routes import SlotRouter
-from ctl.execute.users import users_of
 from ctl.importing.execute.apply import ApplyContext
 from ctl.importing.execute.cutover import SourceWrites, require_attached, require_replica
 from ctl.importing.execute.follower import POLL_S, FollowedShard, Follower, SourceFollower
@@ -115,10 +114,8 @@ class LiveImport:
         """Remembers those that are new to the cluster. Raises CtlError, LinkError, ReplyError."""
         order, outcome = self.order, self.outcome
         run_ids = await source.run_ids() if order.users else []
-        there = await users_of(routes.fleet, routes.owner(0)) if order.users else None
-        await copy_users(order.users, source.fleet, source.origin, routes, order.into.existing, outcome)
-        if there is not None:
-            self.created_users |= dict.fromkeys(outcome.users.difference(there), run_ids)
+        new = await copy_users(order.users, source.fleet, source.origin, routes, order.into.existing, outcome)
+        self.created_users |= dict.fromkeys(new, run_ids)
 
     def record_users(self) -> None:
         if self.journal is not None and self.created_users:

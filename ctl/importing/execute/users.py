@@ -5,7 +5,8 @@ The default user and ctl's own are never changed, because ctl and the cluster's 
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 
 from ctl.backup.plan.restore import Existing, RestoreResult
 from ctl.errors import CtlError, UnreachableError
@@ -35,11 +36,27 @@ async def source_users(
     return shared({name: each[name] for name in each if name != "default"} for each in found if each)
 
 
-async def _cluster_users(routes: SlotRouter, *, are_wanted: bool) -> dict[str, str]:
-    users = await users_of(routes.fleet, routes.owner(0))
-    if users is None and are_wanted:
-        raise CtlError("the cluster does not list its users", "--users needs ACL LIST there.")
-    return users or {}
+async def _cluster_users(fleet: Fleet, nodes: Iterable[Address]) -> dict[str, set[str]]:
+    """The users of any node, with the digests of their versions."""
+    found = defaultdict(set)
+    for node in nodes:
+        if (users := await users_of(fleet, node)) is None:
+            raise CtlError("the cluster does not list its users", "--users needs ACL LIST there.")
+        for name, rules in users.items():
+            found[name].add(user_digest(rules))
+    return dict(found)
+
+
+async def _logins(fleet: Fleet, nodes: Iterable[Address]) -> tuple[set[str | None], bool]:
+    """The users of ctl and of the replicas, and whether all nodes have named theirs."""
+    names, is_complete = {fleet.credentials.user}, True
+    for node in nodes:
+        match await fleet.pipeline(node, [("CONFIG", "GET", "masteruser")]):
+            case [[_, bytes(name)]]:
+                names.add(name.decode(errors="replace"))
+            case _:
+                is_complete = False
+    return names, is_complete
 
 
 async def copy_users(
@@ -50,8 +67,8 @@ async def copy_users(
     existing: Existing,
     outcome: RestoreResult,
     dry_run: Callable[[str, str], Awaitable[str]] | None = None,
-) -> None:
-    """Copies the source's ACL users.
+) -> set[str]:
+    """Copies the source's ACL users, and returns those that are new to the cluster.
 
     Unless they `are_wanted`, only notes the users that the cluster lacks. Raises CtlError.
 
@@ -60,26 +77,28 @@ async def copy_users(
     fleet = routes.fleet
     users, differing = await source_users(source, origin, are_wanted=are_wanted)
     if not users and not differing:
-        return
-    there = await _cluster_users(routes, are_wanted=are_wanted)
+        return set()
     if not are_wanted:
-        if absent := sorted({*users, *differing} - set(there)):
+        if absent := sorted({*users, *differing} - set(await users_of(fleet, routes.owner(0)) or ())):
             outcome.notes.append(f"Not imported: ACL users ({listed(absent)}). --users copies them.")
-        return
+        return set()
     outcome.skipped |= {f"ACL user {name}": "it differs between the source's nodes" for name in differing}
     snapshot = await gather(fleet, routes.primaries)
     if snapshot.unreachable:
         raise some_are_silent(snapshot.unreachable)
-    [login] = await fleet.pipeline(routes.owner(0), [("CONFIG", "GET", "masteruser")])
     servers = {view.address: server_name(view.info) for view in snapshot.views}
+    there = await _cluster_users(fleet, servers)
+    logins, knows_logins = await _logins(fleet, servers)
     for name, rules in users.items():
-        is_login = name == fleet.credentials.user or login == [b"masteruser", name.encode()]
-        is_other = name in there and user_digest(there[name]) != user_digest(rules)
+        is_login = name in logins
+        is_other = name in there and there[name] != {user_digest(rules)}
         if is_other and (is_login or existing == "skip"):
             why = "ctl or the replicas log in with it" if is_login else "the cluster has another"
             outcome.notes.append(f"The ACL user {name} was skipped: {why}.")
         elif is_other and existing == "refuse" and name not in outcome.users:
             outcome.skipped[f"ACL user {name}"] = "the cluster has another; --replace replaces it"
+        elif is_other and not knows_logins and name not in outcome.users:
+            outcome.skipped[f"ACL user {name}"] = "it may be the masteruser, and CONFIG GET was refused"
         elif dry_run:
             if (is_other or name not in there) and (why := await dry_run(name, rules)):
                 outcome.skipped[f"ACL user {name}"] = why
@@ -89,6 +108,7 @@ async def copy_users(
             outcome.users.add(name)
     for view in snapshot.views if outcome.users else ():
         await _save(fleet, view.address, outcome)
+    return outcome.users.difference(there)
 
 
 async def remove_deleted_users(
@@ -98,14 +118,16 @@ async def remove_deleted_users(
     it may have lost them. Raises CtlError, LinkError, ReplyError.
     """
     users, differing = await source_users(source, origin, are_wanted=True)
-    extra = {*await _cluster_users(routes, are_wanted=True)} - {*users, *differing, "default"}
-    leftovers = extra.intersection(created) - {routes.fleet.credentials.user}
+    snapshot = await gather(routes.fleet, routes.primaries)
+    nodes = [view.address for view in snapshot.views]
+    logins, _ = await _logins(routes.fleet, nodes)
+    extra = {*await _cluster_users(routes.fleet, nodes)} - {*users, *differing, "default"}
+    leftovers = extra.intersection(created) - logins
     deleted = sorted(name for name in leftovers if created[name])
     for name in sorted(leftovers.difference(deleted)):
         outcome.skipped[f"the removal of ACL user {name}"] = (
             "the source may have lost it in a restart or a failover; otherwise delete it with ACL DELUSER"
         )
-    snapshot = await gather(routes.fleet, routes.primaries)
     if deleted and snapshot.unreachable:
         raise some_are_silent(snapshot.unreachable)
     for view in snapshot.views if deleted else ():
