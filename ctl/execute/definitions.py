@@ -9,6 +9,7 @@ from typing import Any
 from ctl.execute.fleet import PASSING_ERRORS
 from ctl.snapshot import parse_info
 from node.resp.client import Reply, ReplyError
+from node.search.index.schema import STOP_WORDS
 
 Ask = Callable[[Sequence[tuple[bytes | str | int, ...]]], Awaitable[list[Reply]]]
 _CREATED_BY = {"FT._LIST": "FT.CREATE", "FT.SYNDUMP": "FT.SYNUPDATE", "FT.DICTDUMP": "FT.DICTADD"}
@@ -56,8 +57,7 @@ def index_outline(info: dict[bytes, Any]) -> tuple[object, ...]:
         *map(definition.get, _INDEX_SETTINGS),
         sorted(filter(None, definition.get(b"prefixes", ()))),
         sorted(([*map(pairs_of(field).get, _FIELD_SETTINGS)] for field in info[b"attributes"]), key=repr),
-        b"stopwords_list" in info,  # the default words are not listed
-        sorted(info.get(b"stopwords_list", ())),
+        sorted(info.get(b"stopwords_list", info.get(b"stop_words", STOP_WORDS))),  # valkey-search: stop_words
     )
 
 

@@ -29,6 +29,7 @@ from ctl.execute.fleet import Credentials, Fleet, concurrently
 from ctl.execute.gather import gather, hint_for, past_proxy, refused
 from ctl.importing.plan import calls_in
 from ctl.snapshot import Address, Expected, parse_info, server_name
+from ctl.sources.execute.hints import require_data_server
 from ctl.sources.plan.origin import is_keydb
 from node.resp.client import LinkError, ReplyError
 
@@ -256,6 +257,7 @@ def _promoted(node: Address) -> CtlError:
 async def _nodes_of(fleet: Fleet, node: Address) -> tuple[tuple[Address, ...], tuple[Address, ...]]:
     """All nodes of a cluster, or else the primary and its replicas: `node` may have become one of those."""
     info = await _info(fleet, node)
+    require_data_server(node, info)
     if info.get("cluster_enabled") == "1":
         snapshot = await gather(fleet, [node])
         return tuple(member.address for member in snapshot.members if member.address is not None), ()

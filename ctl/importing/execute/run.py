@@ -48,6 +48,7 @@ from ctl.plan.engines import SHOAL_AS_REPLICA
 from ctl.plan.steps import PlanError
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info
 from ctl.sources.execute.clocks import Shift, read_clocks
+from ctl.sources.execute.hints import require_data_server
 from ctl.sources.plan.origin import DataSource, is_keydb, is_stale
 from ctl.text import count, name_of
 from ctl.verify.execute.reading import read_index
@@ -105,6 +106,7 @@ async def inspect_server(order: ImportOptions, node: Address) -> DataSource:
             reply = await fleet.call(node, "INFO")
             assert isinstance(reply, bytes), reply
             info = parse_info(reply.decode(errors="replace"))
+            require_data_server(node, info)
             [listening] = await fleet.pipeline(node, [("PUBSUB", "NUMSUB", SENTINEL_CHANNEL)])
             closed = await _refuses(fleet, node)
             if info.get("cluster_enabled") == "1":

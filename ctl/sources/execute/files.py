@@ -94,6 +94,8 @@ def _listed(path: Path) -> list[Path]:
     files = [path.parent / file.name for file in _read(path).files]
     if missing := [file for file in files if not file.is_file()]:
         raise CtlError(f"{missing[0]} is listed in {path.name}, but missing", "Copy all files of the folder.")
+    if empty := [file for file in files if file.suffix == ".rdb" and not file.stat().st_size]:
+        raise CtlError(f"{empty[0]} is truncated: it is empty", "Copy it again.")
     return files
 
 

@@ -1,13 +1,14 @@
-"""Gives a source's errors hints that name its own options."""
+"""The errors of a wrong source, with hints that name its own options."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 
 from ctl.errors import CtlError
 from ctl.execute.fleet import Credentials
 from ctl.execute.gather import NO_PASSWORD
+from ctl.snapshot import Address
 
 SOURCE_HINTS = {
     "NOAUTH": "Give --source-password (and --source-user), or set SHOAL_SOURCE_PASSWORD.",
@@ -21,6 +22,14 @@ SOURCE_PLAIN_HINTS = {
     "no answer": "Check the source's address, and that no firewall is in the way.",
     "closed the connection": "If this is the source's TLS port, give --source-tls.",
 }
+
+
+def require_data_server(node: Address, info: Mapping[str, str]) -> None:
+    """Raises CtlError for a sentinel, whose INFO is like that of a server without keys."""
+    if "sentinel_masters" in info:
+        raise CtlError(
+            f"{node} is a sentinel, which has no data", "Name the primary: SENTINEL MASTERS lists it."
+        )
 
 
 @contextmanager

@@ -21,6 +21,7 @@ from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.backup import MANIFEST, OwnedKeyFilter, ShardFile, TransferProgress
 from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet
+from ctl.sources.execute.clocks import read_clocks
 from ctl.sources.execute.defaults import defaults_of
 from ctl.sources.execute.files import KEEP_EXPIRED, files_of, inspect_files
 from ctl.verify.execute.reading import read_definitions, read_documents
@@ -35,6 +36,8 @@ OnProgress = Callable[[TransferProgress], None]
 async def verify_path(job: VerifyOptions, path: Path, on_progress: OnProgress) -> VerifyReport:
     async with Fleet(job.credentials) as fleet:
         cluster = await open_cluster(fleet, job.seeds, job.timeout_s)
+        # It refuses clocks that disagree: the latest would hide the keys of the other nodes.
+        await read_clocks(fleet, (), fleet, cluster.nodes)
         verify = _verify_backup if (path / MANIFEST).is_file() else _verify_files
         return await verify(job, cluster, path, on_progress)
 

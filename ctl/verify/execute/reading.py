@@ -32,6 +32,8 @@ BATCH_BYTES = 8 << 20
 _UNKNOWN_BYTES = BATCH_BYTES // 64  # assumed of each key if MEMORY USAGE is refused
 _SERIES_PER_BATCH, _SAMPLES_PER_PAGE = 50, 2000
 _INDEXING_POLL_S = 0.1
+_BACKFILL = b"backfill_in_progress"  # only valkey-search has it, and its FT.INFO describes one shard
+_BUILDING = {b"indexing": b"percent_indexed", _BACKFILL: b"backfill_complete_percent"}
 _SERIES_SETTINGS = (b"retentionTime", b"sourceKey")
 _NO_SERIES = ("WRONGTYPE", "key does not exist", "not a TSDB key")
 
@@ -172,24 +174,30 @@ async def read_definitions(side: ServerReader, node: Address, *, indexes: bool) 
     return Definitions(found)
 
 
-async def _built_info(side: ServerReader, index: bytes) -> dict[bytes, Any]:
-    """Waits until an index can be queried, and returns its FT.INFO; empty if there is no such index."""
+def _build_progress(info: dict[bytes, Any]) -> list[Any]:
+    """Empty once the index is built."""
+    return [info[share] for flag, share in _BUILDING.items() if int(info.get(flag, 0))]
+
+
+async def _built_infos(side: ServerReader, index: bytes) -> list[dict[bytes, Any]]:
+    """Waits until an index can be queried, and returns each node's FT.INFO; empty without such an index."""
 
     async def build_state(node: Address) -> dict[bytes, Any]:
         return pairs_of(await read_listing(side, node, "FT.INFO", index))
 
-    info: dict[bytes, Any]
-    progress, deadline = None, math.inf
-    while int((info := (await side.on_each(build_state))[side.nodes[0]]).get(b"indexing", 0)):
-        if info[b"percent_indexed"] != progress:
-            progress, deadline = info[b"percent_indexed"], trio.current_time() + side.timeout_s
+    before, deadline = None, math.inf
+    while True:
+        infos = list((await side.on_each(build_state)).values())
+        if not any(progress := list(map(_build_progress, infos))):
+            return infos
+        if progress != before:
+            before, deadline = progress, trio.current_time() + side.timeout_s
         elif trio.current_time() > deadline:
             raise CtlError(
                 f"the search index '{name_of(index)}' of {side.nodes[0]} is still being built",
                 "Give a longer --timeout.",
             )
         await trio.sleep(_INDEXING_POLL_S)
-    return info
 
 
 async def read_documents(side: ServerReader, index: bytes) -> int | None:
@@ -197,19 +205,21 @@ async def read_documents(side: ServerReader, index: bytes) -> int | None:
 
     A query is preferred, because the figure of FT.INFO may include expired keys.
     """
-    if not (info := await _built_info(side, index)):
+    if not (infos := await _built_infos(side, index))[0]:
         return None
     query = "FT.SEARCH", index, "*", "LIMIT", 0, 0, "TIMEOUT", round(side.timeout_s * 1000)
     [found] = await side.ask(side.nodes[0], [query])
-    return int(info[b"num_docs"] if isinstance(found, ReplyError) else found[0])
+    if not isinstance(found, ReplyError):
+        return int(found[0])
+    return sum(int(info.get(b"num_docs", 0)) for info in (infos if _BACKFILL in infos[0] else infos[:1]))
 
 
 async def read_index(side: ServerReader, node: Address, name: bytes) -> ValueSummary | None:
     """Servers and their versions list different options in FT.INFO, so the options are inexact."""
     if not (info := pairs_of(await read_listing(side, node, "FT.INFO", name))):
         return None
-    if int(info.get(b"indexing", 0)):
-        await _built_info(side, name)
+    if _build_progress(info):
+        await _built_infos(side, name)
     try:
         phonetic = await phonetic_fields(partial(side.ask, node), info)
     except ReplyError as error:

@@ -20,6 +20,7 @@ from ctl.execute.scan import Cursor, Scan
 from ctl.execute.steady_time import steady_ms
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info, server_name
 from ctl.sources.execute.clocks import AGREEING_MS
+from ctl.sources.execute.hints import require_data_server
 from ctl.text import slots_named
 from gossip.slots import SlotSet
 from node.engine.core.crc16 import key_slot
@@ -271,6 +272,8 @@ async def open_cluster(fleet: Fleet, seeds: Iterable[Address], timeout_s: float)
 async def open_source(fleet: Fleet, node: Address, timeout_s: float) -> ServerReader:
     """The server at `node`, or the cluster that it belongs to."""
     node = await past_proxy(fleet, node)
-    if (await ServerReader(fleet, node, timeout_s).infos())[node].get("cluster_enabled") == "1":
+    info = (await ServerReader(fleet, node, timeout_s).infos())[node]
+    require_data_server(node, info)
+    if info.get("cluster_enabled") == "1":
         return await open_cluster(fleet, [node], timeout_s)
     return await open_server(fleet, node, timeout_s)
