@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator
 from functools import partial
 from itertools import groupby
+from typing import Any
 
 import msgpack
 import trio
@@ -63,6 +64,7 @@ class IndexLoader:
         self._shared: set[bytes] = set()  # the cluster had them already, so they are never dropped
         self._aliases: set[bytes] = set()  # that came from the source
         self._index_of: dict[bytes, bytes] = {}  # by each alias of the source, even if it was left out
+        self._words: set[tuple[bytes, bytes]] = set()  # of the source, with their dictionaries
         self._lock = trio.Lock()
 
     async def load(self, record: Catalog | ModuleAux) -> None:
@@ -115,8 +117,12 @@ class IndexLoader:
             if command == b"FT.CREATE":
                 head = [b"FT.SYNUPDATE", name]
                 await self._create(argv, {tuple(each[2:]) for each in commands if each[:2] == head})
-            elif command.startswith(b"FT.DICT"):
+            elif command == b"FT.DICTADD":
+                self._words.update((name, word) for word in argv[2:])
                 await self._change(argv)
+            elif command == b"FT.DICTDEL":
+                if words := [word for word in argv[2:] if self._is_imported_word(name, word)]:
+                    await self._change([command, name, *words])
             elif command == b"FT.ALIASDEL":
                 self._index_of.pop(name, None)
                 await self._change(argv)
@@ -127,6 +133,9 @@ class IndexLoader:
                 await self._drop([command, index, *argv[2:]])
             elif index not in self._left_out:
                 await self._change([command, index, *argv[2:]])
+
+    def _is_imported_word(self, name: bytes, word: bytes) -> bool:
+        return (name, word) in self._words or (b"FT.DICTDEL", name, word) in self.imported
 
     async def _drop(self, argv: Argv) -> None:
         """An index of the cluster's own loses only the source's aliases."""
@@ -217,26 +226,27 @@ class IndexLoader:
         If the name is an alias, its index stays.
         """
         name = argv[1]
-        ask = partial(self._routes.fleet.pipeline, self._routes.owner(0))
-        [names] = await ask([("FT._NAMES",)])
+        aliases = await self._cluster_aliases()
         if why := await self._create_trial(argv):
             return why
-        if isinstance(names, ReplyError):
+        if aliases is None:
             self._note(
                 f"The search index {shown(name)} loses any aliases that only the cluster has, because "
                 "FT._NAMES was refused. Add them again with FT.ALIASADD."
             )
-        is_alias, aliases = await self._leads_elsewhere(name, name), []
-        for pair in names[0] if isinstance(names, list) and isinstance(names[0], list) else ():
-            match pair:
-                case [bytes(alias), index] if index == name:
-                    aliases.append([b"FT.ALIASUPDATE", alias, name])
-                case [alias, _] if alias == name:  # FT.INFO may be denied
-                    is_alias = True
-        for command in (_DROP_TRIAL, [b"FT.ALIASDEL" if is_alias else b"FT.DROPINDEX", name], argv, *aliases):
-            if why := await self._refusal(command):
-                break
+        why = await self._refusal(_DROP_TRIAL) or await self._free_name(name) or await self._refusal(argv)
+        for alias, index in (aliases or {}).items():
+            if index == name:
+                why = why or await self._refusal([b"FT.ALIASUPDATE", alias, name])
         return why
+
+    async def _free_name(self, name: bytes) -> str:
+        """FT.DROPINDEX follows an alias, so it gets only a name that is known to be none."""
+        if await self._leads_elsewhere(name, name) is not False:
+            why = await self._refusal([b"FT.ALIASDEL", name])
+            if not was_done_before(why):
+                return why
+        return await self._refusal([b"FT.DROPINDEX", name])
 
     async def _change(self, argv: Argv) -> None:
         if argv[0] == b"FT.ALIASDEL" and argv[1] not in self._aliases:
@@ -244,8 +254,8 @@ class IndexLoader:
         sets_alias = argv[0] in (b"FT.ALIASADD", b"FT.ALIASUPDATE")
         if sets_alias and self._replaces(b"FT.ALIASDEL", argv[1]):
             argv = [b"FT.ALIASUPDATE", *argv[1:]]
-        elif sets_alias and argv[1] not in self._aliases and await self._leads_elsewhere(argv[1], argv[-1]):
-            what, why = f"search alias {shown(argv[1])}", "the cluster uses it for another index"
+        elif sets_alias and argv[1] not in self._aliases and (why := await self._alias_conflict(argv)):
+            what = f"search alias {shown(argv[1])}"
             if self._existing == "skip":
                 self._note(f"The {what} was skipped: {why}.")
             else:
@@ -260,10 +270,25 @@ class IndexLoader:
         if why and not was_done_before(why):
             self._outcome.definitions[f"{argv[0].decode()} {shown(argv[1])}"] = why
 
-    async def _leads_elsewhere(self, name: bytes, index: bytes) -> bool:
-        """Whether the cluster uses `name` for another index."""
-        [info] = await self._routes.fleet.pipeline(self._routes.owner(0), [("FT.INFO", name)])
-        return isinstance(info, list) and info[:2] != [b"index_name", index]
+    async def _alias_conflict(self, argv: Argv) -> str:
+        elsewhere = await self._leads_elsewhere(argv[1], argv[-1])
+        if elsewhere is None and "already exists" in await self._refusal([b"FT.ALIASADD", *argv[1:]]):
+            return "the cluster has one of that name, and FT.INFO was refused"
+        return "the cluster uses it for another index" if elsewhere else ""
+
+    async def _leads_elsewhere(self, name: bytes, index: bytes) -> bool | None:
+        """Whether the cluster uses `name` for another index; None if it does not say."""
+        ask = partial(self._routes.fleet.pipeline, self._routes.owner(0))
+        [info] = await ask([("FT.INFO", name)])
+        if not isinstance(info, ReplyError) or await means_none(ask, "FT.INFO", info):
+            return isinstance(info, list) and info[:2] != [b"index_name", index]
+        aliases = await self._cluster_aliases()
+        return None if aliases is None else aliases.get(name, index) != index
+
+    async def _cluster_aliases(self) -> dict[bytes, bytes] | None:
+        """The index of each; None if the cluster does not list them."""
+        replies: list[Any] = await self._routes.fleet.pipeline(self._routes.owner(0), [("FT._NAMES",)])
+        return dict(replies[0][0]) if isinstance(replies[0], list) else None
 
     async def _refusal(self, argv: Argv) -> str:
         """Sends a command. Empty if it succeeds."""
