@@ -15,7 +15,7 @@ Source: Redis's replication protocol; PSYNC's and REPLCONF's pages; redis-cli --
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass
 
@@ -102,7 +102,7 @@ class ReplicationLink:
             raise SyncRefusedError(self._node, line.lstrip(b"-").decode(errors="replace")) from None
         self.size_bytes = self._frame.size_bytes
 
-    async def snapshot(self) -> AsyncIterator[bytes]:
+    async def snapshot(self) -> AsyncGenerator[bytes, None]:
         """Yields the snapshot in chunks. Raises LinkError or SyncRefusedError if it is cut short."""
         assert self._frame is not None, "begin() comes first"
         while not self._frame.ended:

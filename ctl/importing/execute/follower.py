@@ -16,7 +16,7 @@ import tempfile
 from abc import abstractmethod
 from collections import defaultdict, deque
 from collections.abc import AsyncIterator, Sequence
-from contextlib import AsyncExitStack, suppress
+from contextlib import AsyncExitStack, aclosing, suppress
 from dataclasses import dataclass
 from functools import partial
 
@@ -251,9 +251,10 @@ class SourceFollower(Follower):
             self._settled = link.position.offset
             self._start_at(link.position.offset)
             await link.begin()
-            async for piece in link.snapshot():
-                await trio.to_thread.run_sync(self._write_spool, piece)
-                meter.add(len(piece))
+            async with aclosing(link.snapshot()) as pieces:
+                async for piece in pieces:
+                    await trio.to_thread.run_sync(self._write_spool, piece)
+                    meter.add(len(piece))
         self.is_ready.set()
         stream = link.stream
         while True:
