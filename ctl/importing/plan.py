@@ -28,7 +28,7 @@ class History(NamedTuple):
 
     Up to `former_offset` its stream had `former_id`. `flushes` counts the calls of FLUSHALL and the like, and
     `keys` those in the selected databases. `reset` changes with CONFIG RESETSTAT and REPLICAOF, and `calls`
-    counts all commands.
+    counts all commands, if the server `has_statistics`.
     """
 
     node: str
@@ -42,6 +42,7 @@ class History(NamedTuple):
     is_replica: bool = False
     reset: str = ""
     calls: int = 0
+    has_statistics: bool = True
 
     def continues(self, old: History) -> bool:
         """Whether its stream has all writes that `old` had."""
@@ -88,6 +89,8 @@ def possible_loss(before: Sequence[History], now: Sequence[History]) -> str | No
     for new in now:
         if (old := earlier.pop(new.run_id, None)) is None:
             return f"{new.node} has restarted or become a primary"
+        if not new.has_statistics:
+            return f"{new.node} has no command statistics, which would show a flush"
         if new.is_replica:
             return f"{new.node} is a replica, whose full sync can hide a flush"
         if new.may_hide_flush(old) or new.calls < old.calls:

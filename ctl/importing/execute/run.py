@@ -119,6 +119,11 @@ async def inspect_server(order: ImportOptions, node: Address) -> DataSource:
             raise UnreachableError(str(error), hint_for(error.reason)) from error
         except ReplyError as error:
             raise refused(node, "INFO", error) from error
+    if order.follows and "proxy_node" in info:
+        raise PlanError(
+            f"{node} is a proxy port, which hides that a shard has lost its data, and its nodes do not answer",
+            "Run ctl where it reaches the nodes. Or stop the clients, and copy once with --scan.",
+        )
     if order.cuts_over and info.get("role") == "slave":
         primary = Address(info["master_host"], int(info["master_port"]))
         raise PlanError(

@@ -147,6 +147,7 @@ class LiveSource:
             is_replica=is_replica,
             reset="".join(info.get(f"cmdstat_{name}", "") for name in _HIDING),
             calls=calls_in(info, (name.removeprefix("cmdstat_") for name in info if "cmdstat_" in name)),
+            has_statistics=any(name.startswith("cmdstat_") for name in info),
         )
 
     def _add_replicas(self, nodes: Sequence[Address]) -> None:

@@ -25,7 +25,9 @@ SOURCE_PLAIN_HINTS = {
 
 
 def require_data_server(node: Address, info: Mapping[str, str]) -> None:
-    """Raises CtlError for a sentinel, whose INFO is like that of a server without keys."""
+    """Raises CtlError if INFO leaves databases out, so that they would count as empty."""
+    if info.get("proxy_missing_shards", "0") != "0":
+        raise CtlError(f"the proxy port {node} does not reach all its shards", "Try again later.")
     if "sentinel_masters" in info:
         raise CtlError(
             f"{node} is a sentinel, which has no data", "Name the primary: SENTINEL MASTERS lists it."
