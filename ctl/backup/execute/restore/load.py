@@ -47,6 +47,7 @@ from ctl.plan.capacity import COMPRESSIBLE_BYTES
 from ctl.plan.optional_types import EXPIRING_FIELDS
 from ctl.snapshot import Address
 from ctl.text import name_of
+from gossip.slots import key_slot
 from node.base.tokens import split_args
 from node.formats.rdb.foreign import ModuleAux
 from node.formats.rdb.primitives import RdbDialect, Reader
@@ -454,7 +455,7 @@ class RdbFeeder:
                 self._has_catalog |= isinstance(item, Catalog)
             elif item.key == KEY:
                 continue
-            elif owned is not None and not owned.has(item.db, item.key):
+            elif not (owned.has(item.db, item.key) if owned else self._is_settled(item.key)):
                 self._loader.outcome.foreign += 1
             elif is_filtered and not selection.matches(item.key):
                 self._loader.outcome.filtered += 1
@@ -468,6 +469,10 @@ class RdbFeeder:
             else:
                 self._loader.outcome.others[item.db, "key"] += 1
         await self._loader.add(entries)
+
+    def _is_settled(self, key: bytes) -> bool:
+        """False during an import of its slot: the file of the slot's owner has the key."""
+        return not self.cutter.importing or key_slot(key) not in self.cutter.importing
 
     def _track_excluded_series(self, entry: Entry) -> None:
         source, goal = source_of(entry.payload), self._databases.goal(entry.db)
