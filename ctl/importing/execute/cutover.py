@@ -265,7 +265,9 @@ async def _nodes_of(fleet: Fleet, node: Address) -> tuple[tuple[Address, ...], t
         return (node,), replicas_of(info)
     expected = Expected("replica", info["master_replid"])
     primary = Address(info["master_host"], int(info["master_port"])).expecting(expected)
-    return (primary,), tuple({node, *replicas_of(await _info(fleet, primary))})
+    if (info := await _info(fleet, primary))["role"] != "master":
+        raise CtlError(f"{node} replicates {primary}, which is a replica too", "Name the primary.")
+    return (primary,), tuple({node, *replicas_of(info)})
 
 
 async def reopen(credentials: Credentials, node: Address, *, dry_run: bool = False) -> tuple[Address, ...]:
