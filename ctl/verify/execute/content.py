@@ -28,6 +28,7 @@ MODULE_HEAD_BYTES = 10  # the type code and the module's ID
 _ENTRIES_PER_STEP = 1000
 _HLL_HEADER_BYTES, _HLL_REGISTERS = 16, 16384
 _HAS_MATRIX, _HAS_ATTRIBUTES = 1, 2
+_NO_IDMP_SETTINGS = 100, 100  # what a payload has without XCFGSET
 
 
 def digest(elements: Iterable[object]) -> int:
@@ -115,6 +116,7 @@ def _stream(stream: Stream, now_ms: int) -> ValueSummary:
         deliveries = digest((id, each.time_ms, each.times) for id, each in group.pending.items())
         counters += digest([(name, group.entries_read, deliveries, digest(filter(None, group.consumers)))])
     if (producers := stream.producers) is not None:
+        counters += digest({(producers.duration_s, producers.most)} - {_NO_IDMP_SETTINGS})
         oldest = now_ms - 1000 * producers.duration_s + 1 << 64
         counters += digest(
             (name, *each) for name, sent in producers.sent.items() for each in sent if each[1] >= oldest
