@@ -59,13 +59,16 @@ def run_seed(seed: int, server: str, source: Side, target: Side) -> None:
     with Writers(seed, source, server) as writers:
         writers.write(STEPS_PER_SEED // 8)
         flushes = _flushes(source)
+        stops = rng.random() < 0.5  # shows the stream's own result, which a verification would repair
+        # At Ctrl-C, an import rightly fails for the definitions that Shoal has not streamed.
+        left_out = _ENDING_A_SYNC | (_not_streamed(server, source) if stops and server == "shoal" else set())
         with Import(source.address, target, "--live", "--replace") as first:
             first.catch_up(source)
             for _ in range(STEPS_PER_SEED // 2 // STEPS_PER_TURN):
-                writers.write(STEPS_PER_TURN, _ENDING_A_SYNC)
+                writers.write(STEPS_PER_TURN, left_out)
                 if rng.random() < 0.06:
                     rng.choice(source.nodes).call("CLIENT", "KILL", "TYPE", "replica")
-            if rng.random() < 0.5:  # shows the stream's own result, which a verification would repair
+            if stops:
                 first.catch_up(source, (b"{a}mark", b"{b}mark"))
                 first.stop()
                 compare_sides(source, target)
