@@ -121,7 +121,7 @@ async def inspect_server(order: ImportOptions, node: Address) -> DataSource:
             raise refused(node, "INFO", error) from error
     if order.follows and "proxy_node" in info:
         raise PlanError(
-            f"{node} is a proxy port, which hides that a shard has lost its data, and its nodes do not answer",
+            f"{node} is a proxy port, which hides a shard's loss of data, and its nodes do not answer",
             "Run ctl where it reaches the nodes. Or stop the clients, and copy once with --scan.",
         )
     if order.cuts_over and info.get("role") == "slave":

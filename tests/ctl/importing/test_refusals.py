@@ -107,7 +107,7 @@ def test_aliases_that_ctl_cannot_see_are_not_dropped_silently(source: Side, targ
     for option in ("--dry-run", "--yes"):
         assert target.nodes[0].call("FT._NAMES")[0] == [[b"own", b"i"]]
         said = ctl("import", source.address, "--addr", target.address, "--replace", option, *AT_TARGET)
-    assert "FT.ALIASADD" in said
+        assert "FT.ALIASADD" in said
     ctl("verify", source.address, "--addr", target.address)
 
 
@@ -117,7 +117,7 @@ def test_a_user_who_may_not_search_imports_beside_an_index(source: Side, target:
     deny(target, "ft.search")
     for option in ("--dry-run", "--yes"):
         said = ctl("import", source.address, "--addr", target.address, option, *AT_TARGET)
-    assert "PHONETIC" in said
+        assert "PHONETIC" in said
 
 
 def test_a_user_that_ctl_cannot_see_is_not_replaced(start: Any, target: Side, ctl: Any) -> None:
@@ -234,3 +234,42 @@ def test_a_denied_definition_fails_and_leaves_no_trial_index(
     said = ctl("import", server.address, "--addr", target.address, option, *AT_TARGET, status=1)
     assert command in said.lower()
     assert target.nodes[0].call("FT._LIST") == [b"i"]
+
+
+def test_an_index_is_not_dropped_through_an_unseen_alias(source: Side, target: Side, ctl: Any) -> None:
+    run(source, "FT.CREATE i SCHEMA t TEXT")
+    run(target, "FT.CREATE own SCHEMA t TAG", "FT.ALIASADD i own")
+    deny(target, "ft._names -ft.info")
+    for option in ("--dry-run", "--yes", "--yes"):
+        ctl("import", source.address, "--addr", target.address, "--replace", option, *AT_TARGET)
+    assert target.nodes[0].call("FT._LIST") == [b"i", b"own"]
+
+
+@pytest.mark.parametrize("commands", ["ft.info", "ft.info -ft._names"])
+def test_an_unseen_alias_is_not_taken_for_the_sources(
+    commands: str, source: Side, target: Side, ctl: Any
+) -> None:
+    run(source, "FT.CREATE i SCHEMA t TEXT", "FT.ALIASADD alias i")
+    run(target, "FT.CREATE own SCHEMA t TAG", "FT.ALIASADD alias own")
+    deny(target, commands)
+    said = ctl("import", source.address, "--addr", target.address, "--yes", *AT_TARGET, status=1)
+    assert "search alias 'alias'" in said
+
+
+def test_a_user_that_may_be_the_replicas_is_not_replaced(start: Any, target: Side, ctl: Any) -> None:
+    server = start("shoal", "--user", "app", "on", ">theirs")
+    run(target, "ACL SETUSER app on >ours")
+    deny(target, "config")
+    options = ("--users", "--replace", "--yes", *AT_TARGET)
+    assert "masteruser" in ctl("import", server.address, "--addr", target.address, *options, status=1)
+
+
+def test_a_dry_run_needs_the_pause_and_import_mode(source: Side, target: Side, ctl: Any) -> None:
+    dry_run = ("import", source.address, "--addr", target.address, "--dry-run")
+    deny(source, "acl -multi -client|pause")
+    assert "client|pause" in ctl(*dry_run, "--cutover", *AT_SOURCE, status=1)
+    assert "refuses MULTI" in ctl(*dry_run, "--live", *AT_SOURCE)
+    deny(target, "client|import-source")
+    assert "import-source" in ctl(*dry_run, "--live", *AT_TARGET, status=1)
+    deny(target, "client|import-source -config|set")
+    assert "cannot use import-mode" in ctl(*dry_run, "--live", *AT_TARGET)

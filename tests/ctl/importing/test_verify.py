@@ -380,3 +380,9 @@ def test_a_replica_whose_clock_hides_keys_is_not_equal(verify: Verify, cluster: 
         assert f"the clock of {replica.address}" in verify(status=1)
     finally:
         replica.call("DEBUG", "CLOCK-OFFSET", 0)
+
+
+def test_a_stream_differs_in_its_settings(verify: Verify, source: Node, cluster: Cluster) -> None:
+    send(source.port, "XADD s 1 f v; XCFGSET s IDMP-DURATION 500")
+    send(cluster.proxy_port, "XADD s 1 f v")
+    assert found(verify, source.address) == {"s": "groups"}

@@ -1,0 +1,206 @@
+"""Sources that are not what they seem. Renamed commands and edited replies stand in for rare servers."""
+
+from __future__ import annotations
+
+import signal
+from collections.abc import Iterator
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from ctl.errors import CtlError
+from ctl.importing.execute import cutover, follower, live
+from ctl.verify.execute.side import ServerReader
+from gossip.slots import key_slot
+from live_imports import SYNC_AT_ONCE, Import, Side, started
+from node.resp.client import ReplyError, encode_command
+from programs import program
+from shoal import testing
+from waiting import wait_until
+
+pytestmark = pytest.mark.extended
+
+
+@pytest.fixture(scope="module")
+def sides() -> Iterator[tuple[Side, Side]]:
+    node = testing.Node(config=SYNC_AT_ONCE, server=program("redis-server"))
+    with started(node) as source, started(testing.Cluster(shards=1, replicas=0)) as target:
+        yield source, target
+
+
+@pytest.fixture
+def source(sides: tuple[Side, Side]) -> Side:
+    sides[0].clear()
+    sides[0].nodes[0].call("CONFIG", "RESETSTAT")
+    return sides[0]
+
+
+@pytest.fixture
+def target(sides: tuple[Side, Side], tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Side:
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    sides[1].clear()
+    return sides[1]
+
+
+def before_cutover(monkeypatch: pytest.MonkeyPatch, action: Any) -> None:
+    cut_over = live.SyncSession.cut_over
+
+    async def later(session: live.SyncSession) -> None:
+        action()
+        await cut_over(session)
+
+    monkeypatch.setattr(live.SyncSession, "cut_over", later)
+
+
+def test_no_cutover_while_scripts_would_still_write(
+    source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    info = cutover._info
+
+    async def of_old_redis(*args: Any) -> dict[str, str]:
+        return {**await info(*args), "redis_version": "6.2.6"}
+
+    monkeypatch.setattr(cutover, "_info", of_old_redis)
+    command = ("import", source.address, "--addr", target.address, "--cutover")
+    assert "lets scripts write" in ctl(*command, "--dry-run")
+    before_cutover(monkeypatch, lambda: source.nodes[0].call("EVAL", "return 1", 0))
+    for option in ("--yes", "--dry-run"):
+        assert "clients have run some" in ctl(*command, option, status=1)
+    source.call("SET", "still-open", 1)
+
+
+def test_a_streamed_script_may_write_keys_that_it_does_not_name(source: Side, target: Side) -> None:
+    script = "redis.set_repl(redis.REPL_NONE) redis.call('SET', 'unnamed', 1)"
+    with Import(source.address, target, "--live") as running:
+        running.catch_up(source)
+        source.nodes[0].ask([["EVAL", script, 1, "a"], ["DEBUG", "REPLICATE", "EVAL", script, 1, "a"]])
+        running.process.send_signal(signal.SIGINT)
+        assert "'unnamed': missing" in running.result(1)["error"]
+
+
+def test_streamed_ttls_of_members_are_reported(
+    start: Any, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    server = start("redis-server", "--rename-command", "HSET", "PEXPIREMEMBERAT")
+    before_cutover(monkeypatch, lambda: server.execute_command("PEXPIREMEMBERAT", "k", "member", 1))
+    said = ctl("import", server.address, "--addr", target.address, "--cutover", "--yes", status=1)
+    assert "TTLs of members" in said
+
+
+def test_a_sentinel_is_no_empty_server(target: Side, ctl: Any) -> None:
+    with testing.Sentinels(replicas=0, sentinels=1) as setup:
+        for verb in (("verify",), ("import", "--scan", "--yes")):
+            said = ctl(*verb, setup.sentinels[0].address, "--addr", target.address, status=1)
+            assert "is a sentinel" in said
+
+
+def test_an_empty_base_file_is_truncated(target: Side, ctl: Any, tmp_path: Path) -> None:
+    (tmp_path / "a.1.base.rdb").touch()
+    (tmp_path / "a.1.incr.aof").write_bytes(encode_command(["INCR", "a"]))
+    manifest = tmp_path / "a.manifest"
+    manifest.write_text("file a.1.base.rdb seq 1 type b\nfile a.1.incr.aof seq 1 type i\n")
+    assert "is truncated" in ctl("import", str(manifest), "--addr", target.address, "--yes", status=1)
+
+
+def test_a_snapshot_that_does_not_fit_on_the_disk(
+    source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def full(buffering: int = -1, **_: Any) -> Any:
+        return Path("/dev/full").open("r+b", buffering)
+
+    monkeypatch.setattr(follower, "tempfile", SimpleNamespace(TemporaryFile=full))
+    assert "TMPDIR" in ctl("import", source.address, "--addr", target.address, "--cutover", "--yes", status=1)
+
+
+def test_only_the_owner_of_a_slot_speaks_for_its_keys(target: Side) -> None:
+    config = {**SYNC_AT_ONCE, "notify-keyspace-events": "EA", "cluster-node-timeout": 15_000}
+    cluster = testing.Cluster(shards=2, replicas=0, config=config, server=program("redis-server"))
+    with started(cluster) as source:
+        owner, other = source.owner("a"), source.owner("b")
+        owner.call("SET", "a", "new")
+        setslot = ["CLUSTER", "SETSLOT", owner.call("CLUSTER", "KEYSLOT", "a")]
+        importing = [*setslot, "IMPORTING", owner.call("CLUSTER", "MYID")]
+        for way in ((), ("--scan",)):
+            with Import(source.address, target, "--live", "--replace", *way) as running:
+                running.catch_up(source)
+                other.ask([importing, ["ASKING"], ["SET", "a", "old"], [*setslot, "STABLE"]])
+                running.catch_up(source)
+                result = running.stop()
+            assert target.call("GET", "a") == b"new"
+        assert result["foreign"] == 1
+
+
+def test_valkey_search_describes_one_shard(target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    ask = ServerReader.ask
+
+    async def like_valkey(side: ServerReader, node: Any, commands: Any, db: int = 0) -> list[Any]:
+        replies = await ask(side, node, commands, db)
+        name = commands[0][0] if commands and str(node) != target.address else ""
+        if name == "FT.INFO":
+            info = [b"stop_words" if each == b"stopwords_list" else each for each in replies[0]]
+            return [[*info, b"backfill_in_progress", b"0", b"num_docs", 1]]
+        return [ReplyError("ERR Invalid query")] if name == "FT.SEARCH" else replies
+
+    monkeypatch.setattr(ServerReader, "ask", like_valkey)
+    with started(testing.Cluster(shards=2, replicas=0)) as source:
+        source.nodes[0].call("FT.CREATE", "words", "STOPWORDS", 1, "own", "SCHEMA", "t", "TEXT")
+        target.nodes[0].call("FT.CREATE", "words", "SCHEMA", "t", "TEXT")
+        for side in (source, target):
+            side.nodes[0].call("FT.CREATE", "equal", "SCHEMA", "t", "TEXT")
+            for key in "ab":
+                side.call("HSET", key, "t", "text")
+        wait_until(lambda: len(source.nodes[1].call("FT._LIST")) == 2)
+        report = ctl.json("verify", source.address, "--addr", target.address, status=1)
+    assert [(each["name"], each["kind"]) for each in report["differences"]] == [("words", "definition")]
+
+
+def test_a_proxy_port_alone_is_not_followed(target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("ctl.execute.gather.behind_proxy", lambda *_, **__: None)  # as through a tunnel
+    with testing.Cluster(shards=1, replicas=0, proxy=True, config={"notify-keyspace-events": "EA"}) as source:
+        command = (
+            "import",
+            f"127.0.0.1:{source.proxy_port}",
+            "--addr",
+            target.address,
+            "--scan",
+            "--dry-run",
+        )
+        ctl(*command)
+        assert "is a proxy port" in ctl(*command, "--live", status=1)
+
+
+def test_a_source_without_statistics_may_have_been_flushed(
+    source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def stop() -> None:
+        raise CtlError("stopped")
+
+    monkeypatch.setattr("ctl.importing.execute.source._SECTIONS", ("server", "replication", "keyspace"))
+    before_cutover(monkeypatch, stop)
+    for key in "ab":
+        source.nodes[0].ask([["FLUSHALL"], ["SET", key, 1]])
+        said = ctl(
+            "import", source.address, "--addr", target.address, "--cutover", "--replace", "--yes", status=1
+        )
+    assert target.call("EXISTS", "a")
+    assert "only copy" in said
+
+
+def test_a_file_brings_no_key_of_an_unfinished_slot_import(target: Side, ctl: Any, tmp_path: Path) -> None:
+    importing = b"\xf3\x01j\x01" + 2 * (0x4000 | key_slot(b"a")).to_bytes(2, "big")
+    keys = b"\x00\x01a\x03old\x00\x01b\x03own"
+    (path := tmp_path / "dump.rdb").write_bytes(b"VALKEY080" + importing + keys + b"\xff" + bytes(8))
+    target.call("SET", "a", "new")
+    ctl("import", str(path), "--addr", target.address, "--replace", "--yes")
+    assert [target.call("GET", key) for key in "ab"] == [b"new", b"own"]
+    ctl("verify", str(path), "--addr", target.address, "--ignore-extra")
+
+
+def test_reopening_needs_the_top_of_a_chain(start: Any, ctl: Any) -> None:
+    last = start("redis-server")
+    for _ in range(2):
+        last = start("redis-server", "--replicaof", "127.0.0.1", str(last.port))
+        wait_until(lambda last=last: last.info()["master_link_status"] == "up")
+    assert "is a replica too" in ctl("import", last.address, "--reopen", "--yes", status=1)

@@ -1,0 +1,122 @@
+"""The cluster has users, definitions and clients of its own, and its nodes may differ."""
+
+from __future__ import annotations
+
+import signal
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from ctl.execute.fleet import Fleet
+from live_imports import SYNC_AT_ONCE, Import, Side, started
+from node.resp.client import LinkError, encode_command
+from programs import program
+from shoal import testing
+from waiting import wait_until
+
+pytestmark = pytest.mark.extended
+
+
+@pytest.fixture(scope="module")
+def sides() -> Iterator[tuple[Side, Side]]:
+    config = {**SYNC_AT_ONCE, "cluster-databases": 4, "cluster-node-timeout": 15_000}
+    cluster = testing.Cluster(shards=2, replicas=0, config=config)
+    with started(testing.Node(config=SYNC_AT_ONCE)) as source, started(cluster) as target:
+        yield source, target
+
+
+@pytest.fixture
+def source(sides: tuple[Side, Side]) -> Side:
+    sides[0].clear()
+    return sides[0]
+
+
+@pytest.fixture(autouse=True)
+def target(sides: tuple[Side, Side], tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Side:
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    for node in sides[1].nodes:
+        node.ask([["DEBUG", "CLOCK-OFFSET", 0], ["CONFIG", "SET", "masteruser", ""]])
+    sides[1].clear()
+    return sides[1]
+
+
+def test_a_user_of_one_node_is_not_replaced(source: Side, target: Side, ctl: Any) -> None:
+    node = target.owner("a")
+    source.nodes[0].call("ACL", "SETUSER", "sync", "on", ">theirs")
+    node.call("ACL", "SETUSER", "sync", "on", ">ours")
+    before = node.call("ACL", "LIST")
+    command = ("import", source.address, "--addr", target.address, "--users", "--yes")
+    assert "the cluster has another" in ctl(*command, status=1)
+    node.call("CONFIG", "SET", "masteruser", "sync")
+    assert "log in with it" in ctl(*command, "--replace")
+    assert node.call("ACL", "LIST") == before
+
+
+def test_a_flush_of_a_selected_database_is_made_up_for(source: Side, target: Side) -> None:
+    source.call("SET", "{mark}a", 1)
+    with Import(source.address, target, "--live", "--db", "0") as running:
+        running.catch_up(source)
+        node = target.owner("mark")
+        source.call("MSET", *(f"{{mark}}{number}" for number in range(20)))
+        running.catch_up(source)
+        infos = calls_of(node, "config|get")
+        wait_until(lambda: calls_of(node, "config|get") > infos + 2, "ctl has counted the keys")
+        node.call("FLUSHDB")
+        wait_until(lambda: "starts over" in running.output)
+        running.catch_up(source)
+        running.stop()
+    assert target.call("GET", "{mark}a") == b"1"
+
+
+def calls_of(node: Any, command: str) -> int:
+    return int(node.info("commandstats").get(f"cmdstat_{command}", "calls=0").split(",")[0][6:])
+
+
+def test_a_flush_that_the_number_of_keys_hides_is_reported(source: Side, target: Side) -> None:
+    source.call("SET", "a", 1)
+    with Import(source.address, target, "--live", "--db", "0:1", "--db", "1:0") as running:
+        source.nodes[0].call("SELECT", 1)
+        running.catch_up(source)
+        source.nodes[0].call("SELECT", 0)
+        target.owner("a").ask(
+            [["SELECT", 1], ["MULTI"], ["FLUSHDB"], ["SET", "a", 2], ["EXEC"], ["SELECT", 0]]
+        )
+        running.process.send_signal(signal.SIGINT)
+        assert "differs from the source" in running.result(1)["error"]
+
+
+def test_the_stream_deletes_no_word_of_the_cluster(source: Side, target: Side) -> None:
+    source.nodes[0].call("FT.DICTADD", "words", "theirs")
+    target.owner("b").call("FT.DICTADD", "words", "own")
+    with Import(source.address, target, "--live") as running:
+        running.catch_up(source)
+        source.nodes[0].call("FT.DICTDEL", "words", "theirs", "own")
+        running.stop()
+    assert target.owner("b").call("FT.DICTDUMP", "words") == [b"own"]
+
+
+def test_one_wrong_clock_hides_no_key_of_a_file(target: Side, ctl: Any, tmp_path: Path) -> None:
+    (path := tmp_path / "a.aof").write_bytes(encode_command(["SET", "a", 1, "EX", 1800]))
+    target.owner("b").call("DEBUG", "CLOCK-OFFSET", 3_600_000)
+    assert "the clock of" in ctl("verify", str(path), "--addr", target.address, "--ignore-extra", status=1)
+
+
+def test_import_mode_ends_although_its_reply_was_lost(
+    start: Any, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    call, lost = Fleet.call, []
+
+    async def losing(fleet: Fleet, node: Any, *args: Any, **options: Any) -> Any:
+        reply = await call(fleet, node, *args, **options)
+        if args[-2:] == ("import-mode", "yes") and not lost:
+            lost.append(reply)
+            raise LinkError(str(node), "no answer")
+        return reply
+
+    monkeypatch.setattr(Fleet, "call", losing)
+    with testing.Cluster(shards=1, replicas=0, server=program("valkey-9/valkey-server")) as cluster:
+        [node] = cluster.nodes
+        ctl("import", start("redis-server").address, "--addr", node.address, "--cutover", "--yes")
+        assert (lost, node.call("CONFIG", "GET", "import-mode")) == ([b"OK"], [b"import-mode", b"no"])
