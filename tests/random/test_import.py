@@ -39,10 +39,8 @@ def target() -> Iterator[Side]:
 def _not_streamed(server: str, source: Side) -> set[bytes]:
     """Commands whose changes replicas do not always get. While they keep coming, a cut-over is refused."""
     if server == "shoal" and len(source.nodes) > 1:
-        return {
-            b"FT." + name
-            for name in b"CREATE ALTER DROP DROPINDEX ALIASADD ALIASUPDATE ALIASDEL SYNUPDATE".split()
-        }
+        names = b"CREATE ALTER DROP DROPINDEX ALIASADD ALIASUPDATE ALIASDEL SYNUPDATE DICTADD DICTDEL"
+        return {b"FT." + name for name in names.split()}
     return {b"VADD"} if server == "redis" else set()
 
 
