@@ -49,6 +49,13 @@ class _StreamParser:
         self._parser = RequestParser()
         self._ordinary: set[bytes] = set()  # names as they were spelled, to spare a lower() per command
         self._transaction: int | None = None
+        self._partial = bytearray()  # the command that has not ended yet
+        self._parents = list(streams.ancestors(self._stream))
+
+    def continue_from(self, parent: _StreamParser) -> None:
+        """A promoted replica first supplies what the archiver has missed of its primary's stream."""
+        self.db, self._transaction, self._partial = parent.db, parent._transaction, parent._partial.copy()
+        self._parser.feed(bytes(self._partial))
 
     def feed(self, data: bytes) -> Iterator[LoggedCommand]:
         start = self.end - self._parser.pending_bytes()
@@ -56,6 +63,8 @@ class _StreamParser:
         commands, key, ordinary = self._parser.feed(data), self._key, self._ordinary
         if self._parser.error is not None:
             raise BackupError(f"stream {self._stream} has an invalid command after offset {start}", DAMAGED)
+        self._partial += data
+        del self._partial[: len(self._partial) - self._parser.pending_bytes()]
         offsets, multi = _Offsets(commands, start), None
         for at in [at for at, argv in enumerate(commands) if argv[0] not in ordinary or key in argv]:
             argv = commands[at]
@@ -82,7 +91,8 @@ class _StreamParser:
         if name not in KEYLESS:
             limit = len(self._key or b"") + KEPT_ARGUMENT_BYTES  # a cut value must not equal the key
             argv = [name, *(arg[:limit] for arg in argv[1:])]
-        start, in_transaction = Position(self._stream, offset), self._transaction is not None
+        streams = [self._stream, *(each.replication_id for each in self._parents if offset < each.offset)]
+        start, in_transaction = Position(streams[-1], offset), self._transaction is not None
         return LoggedCommand(
             self._shard, start, self.db, name, argv, in_transaction, offset >= self._lost_from
         )
@@ -146,7 +156,16 @@ class LogScanner:
         offset = min((each for each in starts if each in offsets), default=None)
         if offset is None:
             return None
-        return _StreamParser(Position(stream, offset), starts[offset], self._streams, self._query)
+        parser = _StreamParser(Position(stream, offset), starts[offset], self._streams, self._query)
+        if parent is not None and parent.offset == offset and (earlier := self._parser_at(parent)):
+            parser.continue_from(earlier)
+        return parser
+
+    def _parser_at(self, position: Position) -> _StreamParser | None:
+        parser = self._parsers.get(position.replication_id)
+        if parser is not None and parser.end == position.offset:
+            return parser
+        return self._new_parser(position.replication_id, range(position.offset, position.offset + 1))
 
     def _add_checkpoint(self, checkpoint: Checkpoint) -> Interval | None:
         while self._periods and self._periods[0].last_ms < checkpoint.time_ms:

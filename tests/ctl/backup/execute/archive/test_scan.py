@@ -295,3 +295,15 @@ def test_only_the_time_that_was_searched_can_hide_a_flush(log):
     assert blind_spots(flush, log.index, None, 5001) == blind_spots(flush, log.index, 5000, 9000) == []
     assert "gap from" in blind_spots(flush, log.index, 0, 5001)[0]
     assert "ends at" in blind_spots(flush, log.index, None, 5002)[0]
+
+
+@pytest.mark.parametrize("missed_bytes", [3, 14, 20, 31])
+def test_a_promoted_replica_may_supply_the_rest_of_a_command(log, missed_bytes):
+    cut = log.write("a", "SELECT 3")
+    data = b"".join(encode_command([each]) for each in ("MULTI", "FLUSHDB", "EXEC"))
+    offset = cut.offset + len(data) - missed_bytes
+    log.records.append(Chunk(cut, data[:-missed_bytes]))
+    log.branch("promoted", Position("a", offset))
+    log.records.append(Chunk(Position("promoted", offset), data[-missed_bytes:]))
+    log.checkpoint(1, {"promoted": "0-1", "b": "2"}, promoted=offset + missed_bytes)
+    assert [(each.databases, each.cuts) for each in log.flushes()] == [((3,), {"a": cut})]
