@@ -261,6 +261,21 @@ class Archive:
         was_sealed_since = (read_catalog(self._folder) or self.catalog).open_segment > number
         return data.startswith(codec.header()) and not was_sealed_since
 
+    async def has_successor(self) -> bool:
+        """Whether the store has another archive, which ends after the folder's."""
+        if self.is_store_only or not (self.catalog.stored_backup and self.index.periods):
+            return False
+        read, last = partial(self.stored_catalog, CHANGES), None
+        with suppress(NotFetchedError, BackupError):
+            last = await unless_absent(read, self._copies.fetch_again, self.catalog.name)
+        if last is None or last.name == self.catalog.name:
+            return False
+        return last.index.periods[-1].last_ms > self.index.periods[-1].last_ms
+
+    async def stored_catalog(self, name: str) -> ArchiveCatalog:
+        """What a reader without the folder finds under `name`."""
+        return await latest_catalog(self._copies.fetch_again, name)
+
     def has_expired(self, segment: int) -> bool:
         """Whether retention has overtaken this reader."""
         points = usable_points(self._folder, (read_catalog(self._folder) or self.catalog).index)

@@ -6,17 +6,16 @@ The findings are recorded in the folder, where `history`, `restore` and the arch
 from __future__ import annotations
 
 import time
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
 import trio
 
 from ctl.backup.execute.archive.reader import Archive, NotFetchedError, open_archive
-from ctl.backup.execute.files import write_atomically
-from ctl.backup.execute.segments.folder import read_catalog, read_damage, writing
+from ctl.backup.execute.segments.folder import read_catalog, read_damage, write_damage
 from ctl.backup.execute.store import ObjectStore
 from ctl.backup.execute.take import TransferMeter
-from ctl.backup.plan.archive.catalog import DAMAGE, encode_damage
 from ctl.backup.plan.archive.index import CHANGES, Damage, StartingPoint
 from ctl.backup.plan.archive.lineage import Lineage
 from ctl.backup.plan.archive.records import Checkpoint, Chunk, Resync
@@ -64,8 +63,7 @@ async def verify_archive(
     verified = not check.damage and not check.unchecked
     if check.confirmed != read_damage(folder):
         try:
-            with writing(folder / CHANGES):
-                write_atomically(folder / CHANGES / DAMAGE, encode_damage(check.confirmed))
+            write_damage(folder, check.confirmed)
         except CtlError as error:
             check.damage.append(f"the result was not recorded for `history` and `restore`: {error.text}")
     return replace(await summarize(folder), damage=tuple(check.damage), verified=verified), check.unchecked
@@ -91,13 +89,14 @@ class _Check:
     async def run(self) -> None:
         """Raises CtlError if the store keeps failing."""
         catalog, points = self._archive.catalog, self._archive.index.starting_points
-        failures = 0
+        failures = fetched = 0
         for number in range(points[0].segment if points else catalog.first_segment, catalog.open_segment + 1):
             try:
                 await self._check(number)
                 failures = 0
                 if number < catalog.first_local:
                     self._found, self._unfetched = self._found + self._unfetched, []
+                    fetched = number
             except NotFetchedError:
                 self.unchecked += 1
                 self._intact_ms = max(self._intact_ms, catalog.stored_ms)
@@ -116,6 +115,38 @@ class _Check:
                 findings = self._found if isinstance(error, BackupError) else self._unfetched
                 findings.append(Damage(number, self._intact_ms, error.text))
             await trio.to_thread.run_sync(self._archive.discard_copies)
+        if fetched and self._unfetched:
+            await self._confirm_last(fetched)
+        if catalog.stored_backup:
+            await self._check_stored_index()
+        if lost := catalog.index.lost_end(points):
+            self.damage.append(lost)
+
+    async def _confirm_last(self, fetched: int) -> None:
+        """The last segments have no later one, so they must fail again after the store returns `fetched`."""
+        if await self._is_readable(fetched):
+            again = [each for each in self._unfetched if not await self._is_readable(each.segment)]
+            self._found, self._unfetched = self._found + again, []
+
+    async def _is_readable(self, number: int) -> bool:
+        self._lineages.clear()
+        with suppress(CtlError):
+            await self._check(number)
+            return True
+        return False
+
+    async def _check_stored_index(self) -> None:
+        catalog = self._archive.catalog
+        try:
+            await self._archive.stored_catalog(CHANGES)
+            if (await self._archive.stored_catalog(catalog.name)).index_number < catalog.index_number:
+                self.damage.append("the store lacks the latest index, so the latest changes need this folder")
+        except NotFetchedError:
+            return  # its segments count as unchecked
+        except CtlError as error:
+            self.damage.append(
+                f"the store's index cannot be read, so restores need this folder: {error.text}"
+            )
 
     async def _check(self, number: int) -> None:
         for point in self._archive.index.starting_points:

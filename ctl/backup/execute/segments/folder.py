@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, contextmanager
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
 
 from ctl.backup.execute.files import write_atomically, write_error
@@ -17,6 +17,8 @@ from ctl.backup.plan.archive.catalog import (
     decode_catalog,
     decode_damage,
     encode_catalog,
+    encode_damage,
+    previous_archive_note,
 )
 from ctl.backup.plan.archive.index import CHANGES, ArchiveIndex, Damage, StartingPoint
 from ctl.backup.plan.archive.records import Record
@@ -95,8 +97,22 @@ def usable_points(folder: Path, index: ArchiveIndex, *, stored_only: bool = Fals
 
 
 def read_damage(folder: Path) -> list[Damage]:
-    """What the last --verify found. Raises CtlError."""
+    """What the last --verify found, and the uploads since. Raises CtlError."""
     return decode_damage(read_file(folder / CHANGES / DAMAGE) or b"[]")
+
+
+def write_damage(folder: Path, damaged: Sequence[Damage]) -> None:
+    """Raises CtlError."""
+    with writing(folder / CHANGES):
+        write_atomically(folder / CHANGES / DAMAGE, encode_damage(damaged))
+
+
+def earlier_archives(folder: Path) -> list[str]:
+    """A note if the store had an archive before the folder's, as after the loss of a cluster and its disk."""
+    with suppress(CtlError):  # the backups do not depend on the index
+        if (catalog := read_catalog(folder)) and catalog.previous:
+            return [previous_archive_note(catalog.previous)]
+    return []
 
 
 def scan_open_segment(

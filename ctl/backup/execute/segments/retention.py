@@ -20,7 +20,7 @@ from ctl.backup.execute.series import FolderLockedError, read_all
 from ctl.backup.execute.store import ObjectStore
 from ctl.backup.plan.archive.catalog import oldest_needed
 from ctl.backup.plan.archive.index import ArchiveIndex, StartingPoint
-from ctl.backup.plan.series import PARTLY_REMOVED, SavedBackup
+from ctl.backup.plan.series import PARTLY_REMOVED, SavedBackup, latest_good
 
 
 def needed_backups(folder: Path, keep_changes_s: float | None, covered_s: float) -> set[str]:
@@ -32,7 +32,9 @@ def needed_backups(folder: Path, keep_changes_s: float | None, covered_s: float)
         return set()
     points = usable_points(folder, catalog.index)
     needed = [each for each in points if each == points[-1] or each.backup == catalog.stored_backup]
-    now_ms = round(time.time() * 1000)
+    now_ms, latest = round(time.time() * 1000), latest_good(read_all(folder)[0])
+    if latest and points and points[-1].backup == latest.name:  # this clock may be ahead of the archive's
+        now_ms = min(now_ms, catalog.index.periods[-1].last_ms)
     since_ms = (
         catalog.kept_since_ms(keep_changes_s, now_ms) if keep_changes_s else now_ms - round(covered_s * 1000)
     )

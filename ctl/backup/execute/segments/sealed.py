@@ -10,9 +10,10 @@ and before the removal of those that it drops.
 from __future__ import annotations
 
 import secrets
+import shutil
 import time
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -20,8 +21,15 @@ from pathlib import Path
 import trio
 
 from ctl.backup.execute.files import DiskFullError, write_atomically
-from ctl.backup.execute.segments.folder import SEGMENTS, read_damage, usable_points, write_catalog, writing
-from ctl.backup.execute.segments.stored_index import latest_catalog
+from ctl.backup.execute.segments.folder import (
+    SEGMENTS,
+    read_damage,
+    usable_points,
+    write_catalog,
+    write_damage,
+    writing,
+)
+from ctl.backup.execute.segments.stored_index import Fetch, latest_catalog, unless_absent
 from ctl.backup.execute.store import ObjectStore
 from ctl.backup.plan.archive.catalog import (
     FIRST_INDEX,
@@ -35,7 +43,7 @@ from ctl.backup.plan.archive.catalog import (
     previous_archive_note,
     signposts,
 )
-from ctl.backup.plan.archive.index import CHANGES, ArchiveIndex, StartingPoint
+from ctl.backup.plan.archive.index import CHANGES, ArchiveIndex, Damage, StartingPoint
 from ctl.backup.plan.archive.segment import segment_name
 from ctl.errors import CtlError
 from ctl.text import count
@@ -43,6 +51,9 @@ from ctl.text import count
 Report = Callable[[str], None]
 PADDING_BYTES = 251
 """Varies the size of indexes, since some commands replace a shortcut only by one of another size."""
+OLD_COPY = "old-copy"
+"""Marks a folder that the store is ahead of. It fills its disk in the end, and can then fetch no index."""
+SEGMENT_ROOM_BYTES = 64 << 20
 
 
 class SealedSegments:
@@ -56,6 +67,8 @@ class SealedSegments:
         self._store = store
         self._report = report
         self._stored_index: ArchiveIndex | None = None
+        self._probe = self._directory / f"probe-{secrets.token_hex(4)}"
+        self._lost_indexes = range(0)
         self._is_old_copy = self._keeps_shortcuts = self._is_store_checked = self._is_linked = False
         self._committing, self._uploading, self._pruning = trio.Lock(), trio.Lock(), trio.Lock()
 
@@ -103,6 +116,9 @@ class SealedSegments:
                 await self._store.put_file(self.catalog.name, file, self._directory / file)
             else:  # waiting for it would keep all later changes out of the store
                 self._report(f"{CHANGES}/{file} is missing, and was not stored.")
+                with suppress(CtlError):
+                    if await self._lacks(file):
+                        self._record_loss([segment], self.catalog.stored_ms, f"{CHANGES}/{file} is missing")
 
         last = self._directory / segment_name(segment)
         if not self._is_store_checked and await trio.Path(last).exists():
@@ -145,6 +161,9 @@ class SealedSegments:
     async def _put_next_index(self) -> None:
         path = self._next_index_path()
         stored = decode_catalog(await trio.Path(path).read_bytes(), f"Remove {path}.")
+        for number in sorted(signposts(stored.index_number).intersection(self._lost_indexes)):
+            await self._put_shortcut(stored.name, numbered_index(number), path)
+        self._lost_indexes = range(0)
         await self._store.put_file(stored.name, path.name, path)
         if stored.previous and not stored.stored_backup:
             await self._store.put_file(stored.previous, NEXT_INDEX, path)
@@ -197,6 +216,12 @@ class SealedSegments:
         """None if it cannot be had, which usually means that there is none."""
         if not self._store.fetch:
             return None
+        with suppress(CtlError), self._fetching() as fetch:
+            return await latest_catalog(fetch, name)
+        return None
+
+    @contextmanager
+    def _fetching(self) -> Iterator[Fetch]:
         path = self._directory / f".fetched-{INDEX}"
 
         async def fetch(directory: str, file: str) -> Path:
@@ -205,11 +230,35 @@ class SealedSegments:
             return path
 
         try:
-            return await latest_catalog(fetch, name)
-        except CtlError:
-            return None
+            yield fetch
         finally:
             path.unlink(missing_ok=True)
+
+    async def _lacks(self, file: str) -> bool:
+        """False without a command or the room to fetch it. Raises CtlError during an outage."""
+        if not self._store.fetch or shutil.disk_usage(self._directory).free < SEGMENT_ROOM_BYTES:
+            return False
+        with self._fetching() as fetch:
+            name = self.catalog.name
+            return await unless_absent(partial(fetch, name, file), fetch, name) is None
+
+    def _record_loss(self, segments: Iterable[int], intact_ms: int, text: str) -> None:
+        """Makes them a gap, which the archiver closes with a backup."""
+        known = read_damage(self._folder)
+        if new := sorted(set(segments) - {each.segment for each in known}):
+            write_damage(self._folder, [*known, *(Damage(each, intact_ms, text) for each in new)])
+            self._report(f"New changes need a new backup: {text}.")
+
+    async def _find_losses(self, stored: ArchiveCatalog) -> None:
+        """The store may have been emptied before the last run, or be an old copy itself."""
+        catalog, first = self.catalog, stored.index.starting_points[0].segment
+        for point in catalog.index.starting_points:
+            if point.segment < first and await self._lacks(segment_name(point.segment)):
+                self.lost_before = point.segment + 1
+        unindexed = range(max(stored.open_segment, catalog.first_segment), catalog.first_local)
+        if unindexed and await self._lacks(segment_name(unindexed[-1])):
+            self._lost_indexes = range(stored.index_number + 1, catalog.index_number + 1)
+            self._record_loss(unindexed, stored.index.periods[-1].last_ms, "the store lacks some uploads")
 
     async def _note_previous(self) -> None:
         stored = await self._fetch_catalog(CHANGES)
@@ -223,11 +272,20 @@ class SealedSegments:
     async def _refuse_old_copy(self) -> None:
         """A folder that was restored from a disk snapshot would overwrite the later segments in the store."""
         if self._stored_index is None and self._store.fetch and not self._is_old_copy:
-            stored = await self._own_stored_catalog()
-            self._is_old_copy = stored is not None and (
+            mark = self._directory / OLD_COPY
+            if (stored := await self._own_stored_catalog()) is None:
+                self._is_old_copy = mark.exists()
+            elif (
                 stored.open_segment > self.catalog.first_local
                 or stored.index_number > self.catalog.index_number + 1
-            )
+            ):
+                self._is_old_copy = True
+                with writing(self._directory):
+                    mark.touch(0o600)
+            else:
+                with writing(self._directory):
+                    mark.unlink(missing_ok=True)
+                    await self._find_losses(stored)
         if self._is_old_copy:
             raise CtlError(f"{self._folder} is an old copy of the archive in the store; use an empty folder")
 
@@ -248,8 +306,11 @@ class SealedSegments:
         return stored
 
     async def _require_store(self) -> None:
-        """Tells an outage from an emptied store, by a file whose upload overwrites nothing."""
-        path = self._directory / f"probe-{secrets.token_hex(4)}"
+        """Tells an outage from an emptied store, by a file that no restore needs."""
+        path = self._probe
+        with suppress(CtlError):  # an earlier attempt may have stored it
+            if await self._store.read(self.catalog.name, path.name) == path.name.encode():
+                return
         try:
             with writing(self._directory):
                 await trio.to_thread.run_sync(write_atomically, path, path.name.encode())

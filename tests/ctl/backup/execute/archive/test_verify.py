@@ -170,3 +170,15 @@ def test_an_archive_that_ends_in_the_future_fails_max_lag(ctl: Any, tmp_path: Pa
     assert "ahead of this machine's clock" in ctl(
         "backup", "--list", str(tmp_path), "--max-lag", "1m", status=1
     )
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("lost", ["changes*/*.json", "changes/*.json", "*/*4.log"])
+def test_verify_finds_what_the_store_has_lost(ctl: Any, tmp_path: Path, lost: str) -> None:
+    folder, store = tmp_path / "folder", DirectoryStore(root=tmp_path / "store")
+    trio.run(fill, folder, store)
+    for path in store.root.glob(lost):
+        path.unlink()
+    fetch = f'cp "{store.root}/$BACKUP_NAME" "$BACKUP_FILE"'
+    ctl("backup", "--verify", str(folder), "--fetch-with", fetch, status=1)
+    ctl("history", str(folder), status=int(lost.endswith(".log")))

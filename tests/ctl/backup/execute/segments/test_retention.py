@@ -132,3 +132,9 @@ async def test_a_repaired_backup_still_has_its_changes(folder: Path) -> None:
     assert await restorable(folder) == [3, 4, 5, 6]
     write_record(folder / "at-1", BackupStatus())
     assert await restorable(folder) == [1, 2, 3, 4, 5, 6]
+
+
+async def test_a_clock_that_is_ahead_does_not_shorten_daily_retention(folder: Path) -> None:
+    settings = schedule.Schedule(folder, Retention(daily=7), NO_STORE, None, 0)
+    await schedule.remove_old(series_of(read_all(folder)[0], ["node"]), settings, print)
+    assert await restorable(folder) == [1, 2, 3, 4, 5, 6]

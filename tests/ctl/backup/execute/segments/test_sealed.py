@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import itertools
 import json
 import shutil
@@ -21,6 +22,8 @@ from archive_folders import (
 )
 from ctl.backup.execute.archive.reader import open_archive
 from ctl.backup.execute.archive.writer import ArchiveSettings, open_writer
+from ctl.backup.execute.segments.retention import prune_stopped_archive
+from ctl.backup.execute.series import read_all
 from ctl.backup.plan.backup import checksum_of
 from ctl.errors import CtlError, UsageError
 from waiting import wait_until_async
@@ -330,3 +333,83 @@ async def test_a_copy_from_before_the_first_upload_does_not_overwrite_the_store(
         await resync(writer)
     assert await restorable(tmp_path / "lost", store) == [1, 2, 3, 4]
     assert "is an old copy" in warnings[0]
+
+
+async def test_a_broken_fetch_command_leaves_one_probe(tmp_path: Path) -> None:
+    def refuse(verb: str) -> None:
+        if verb == "fetch" and is_broken:
+            raise CtlError("access denied")
+
+    is_broken = False
+    store = DirectoryStore(root=tmp_path / "store", before=refuse, on_existing="refuse")
+    await fill(tmp_path / "folder", store, 1, 2)
+    is_broken = True
+    async with open_writer(tmp_path / "folder", store, print) as writer:
+        await advance(writer)
+        for _ in range(3):
+            with pytest.raises(CtlError):
+                await writer.upload()
+        is_broken = False
+    assert len(list(store.root.glob("*/probe-*"))) == 1
+    assert await restorable(tmp_path / "lost", store) == [1, 2, 3]
+
+
+async def test_a_restart_does_not_list_what_an_emptied_store_has_lost(tmp_path: Path) -> None:
+    folder, store = tmp_path / "folder", DirectoryStore(root=tmp_path / "store")
+    await fill(folder, store, 1, 2)
+    old = store.root.rename(tmp_path / "old")
+    for expected in ([3], [3, 4]):
+        async with open_writer(folder, store, print) as writer:
+            await back_up(writer, folder, store)
+        assert await restorable(tmp_path / "lost", store) == expected
+    shutil.copytree(old, store.root, dirs_exist_ok=True, ignore=shutil.ignore_patterns("index.json"))
+    async with open_writer(folder, store, print) as writer:
+        await advance(writer)
+    assert await restorable(tmp_path / "lost", store) == [1, 2, 3, 4, 5]
+
+
+@pytest.mark.parametrize("on_existing", ["replace", "skip"])
+async def test_a_store_that_lacks_the_last_uploads_needs_a_backup(tmp_path: Path, on_existing: str) -> None:
+    """As when a bucket was copied while the archiver ran."""
+    folder, store = tmp_path / "folder", DirectoryStore(root=tmp_path / "store", on_existing=on_existing)
+    await fill(folder, store, 1, 2)
+    copy = replace(store, root=shutil.copytree(store.root, tmp_path / "copy"))
+    for each in (store, store, copy):
+        async with open_writer(folder, each, print) as writer:
+            await advance(writer)
+    assert writer.is_store_behind
+    async with open_writer(folder, copy, print) as writer:
+        await back_up(writer, folder, copy)
+    assert await restorable(tmp_path / "lost", copy) == [1, 2, 6]
+
+
+async def test_a_segment_that_is_lost_before_its_upload_needs_a_backup(tmp_path: Path) -> None:
+    folder, store = tmp_path / "folder", DirectoryStore(root=tmp_path / "store")
+    await fill(folder, store, 1, 2)
+    async with open_writer(folder, store, print) as writer:
+        await advance(writer)
+        await writer.seal()
+        min(folder.glob("changes/*.log")).unlink()
+    assert writer.is_store_behind
+    async with open_writer(folder, store, print) as writer:
+        await back_up(writer, folder, store)
+    assert await restorable(tmp_path / "lost", store) == [1, 2, 4]
+
+
+async def test_an_old_copy_is_still_refused_once_it_has_filled_the_disk(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def no_room(operation: object) -> None:
+        if operation == "fetch":
+            raise CtlError("no space left on device")
+        if operation != "store":
+            raise OSError(errno.ENOSPC, "No space left on device")
+
+    store = DirectoryStore(root=tmp_path / "store")
+    copy = await old_copy(tmp_path, store)
+    async with open_writer(copy, store, print) as writer:
+        await resync(writer)
+    with monkeypatch.context() as patch, suppress(CtlError):
+        patch.setattr("os.fsync", no_room)
+        await prune_stopped_archive(copy, read_all(copy)[0], replace(store, before=no_room), print, None)
+    assert await restorable(tmp_path / "lost", store) == [1, 2, 3, 4]
