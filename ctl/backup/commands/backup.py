@@ -177,7 +177,7 @@ def _only_look(where: Path, test: RestoreTest | None, store: ObjectStore, option
     if html is not None:
         require_writable([html])
     limits = AgeLimits(options["max_age"], options["max_lag"])
-    if options["list_only"]:
+    if not options["verify_only"] and test is None:
         list_folder(where, limits, as_json=as_json)
     elif is_folder:
         check_folder(where, store, test, limits, as_json=as_json)

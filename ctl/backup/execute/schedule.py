@@ -37,6 +37,7 @@ from ctl.backup.execute.take import BackupRequest, take_backup
 from ctl.backup.plan.backup import MANIFEST, BackupError, Manifest, TransferProgress
 from ctl.backup.plan.series import (
     PARTLY_REMOVED,
+    BackupStatus,
     Retention,
     SavedBackup,
     ScheduleResult,
@@ -56,6 +57,8 @@ from node.resp.client import LinkError, ReplyError
 
 OnProgress = Callable[[TransferProgress], None]
 RETRY_S = 600.0
+NAMING_S = 10.0
+"""How long a store that hangs may delay the start of a backup."""
 LEFT = "The backup is complete here, and the next run stores it. No older backup was removed."
 
 
@@ -76,7 +79,7 @@ class RestoreTest:
             try:
                 if taken.record.stored:
                     directory = stack.enter_context(partial_directory(directory))
-                    await self._get(folder, taken, directory)
+                    await _fetch(self.store, folder, taken, directory)
                 compared = await try_restore(directory, taken.manifest, self.server, on_progress)
             except (trio.Cancelled, StoppedByUserError):
                 raise StoppedByUserError(
@@ -89,29 +92,25 @@ class RestoreTest:
         record = record_check(folder / taken.name, "", tested_at)
         return replace(taken, record=record), compared
 
-    async def check_stored(self, folder: Path, taken: SavedBackup) -> None:
-        """Raises CtlError unless the store returns the backup unchanged."""
-        with partial_directory(folder / taken.name) as directory:
-            await self._get(folder, taken, directory)
 
-    async def _get(self, folder: Path, taken: SavedBackup, directory: Path) -> None:
-        """Fetches a backup from the store.
+async def _fetch(store: ObjectStore, folder: Path, taken: SavedBackup, directory: Path) -> None:
+    """Fetches a backup from the store.
 
-        Raises BackupError if the store returns files that differ from the originals, else CtlError. If the
-        originals are still here, any failure marks them to be stored again and is a plain CtlError.
-        """
-        try:
-            await self.store.get(taken.name, directory, taken.manifest)
-            await trio.to_thread.run_sync(verify, directory, taken.manifest)
-        except CtlError as error:
-            if not is_here(folder, taken):
-                raise
-            write_record(folder / taken.name, replace(taken.record, stored=False))
-            if not isinstance(error, BackupError):
-                raise
-            raise CtlError(
-                f"the file fetched from the store differs from the one stored: {error.text}", LEFT
-            ) from error
+    Raises BackupError if the store returns files that differ from the originals, else CtlError. If the
+    originals are still here, any failure marks them to be stored again and is a plain CtlError.
+    """
+    try:
+        await store.get(taken.name, directory, taken.manifest)
+        await trio.to_thread.run_sync(verify, directory, taken.manifest)
+    except CtlError as error:
+        if not is_here(folder, taken):
+            raise
+        write_record(folder / taken.name, replace(taken.record, stored=False))
+        if not isinstance(error, BackupError):
+            raise
+        raise CtlError(
+            f"the file fetched from the store differs from the one stored: {error.text}", LEFT
+        ) from error
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,7 +158,7 @@ async def add_backup(
     with locked(folder):
         left = remove_abandoned(folder)
         there, damaged = read_all(folder)
-        name = name_at(round(time.time() * 1000), (each.name for each in folder.iterdir()))
+        name = await _free_name(schedule)
         ask = replace(ask, directory=folder / name, number=next_number(there))
         notes: list[str] = []
         try:
@@ -176,6 +175,7 @@ async def add_backup(
         added.notes += [f"Removed {path}, left by an interrupted run." for path in left]
         added.notes += [f"Damaged, and left alone: {each}." for each in damaged]
         series = series_of([*there, SavedBackup(name, added.manifest)], added.manifest.nodes)
+        checked = {name} if schedule.test else _unstored(series)
         if schedule.store.store:
             series = [await _store(each, schedule, on_progress) for each in series]
         if schedule.test is not None:
@@ -186,12 +186,41 @@ async def add_backup(
                     f"the restore test of {name} failed: {error.text}",
                     "Restore will use the previous backup. No older backup was removed.",
                 ) from error
-        added.notes += await _drop_stored(folder, series, schedule.test, tested=name)
+        added.notes += await _drop_stored(series, schedule, checked)
         if not manifest.is_inexact:
             added.notes += await _notify_nodes(ask, added.manifest, schedule.max_age_s)
         added.removed = await remove_old(series, schedule, added.notes.append)
         added.kept = len(series) - len(added.removed)
         return added
+
+
+async def _free_name(schedule: Schedule) -> str:
+    now_ms, taken = round(time.time() * 1000), {each.name for each in schedule.folder.iterdir()}
+    with trio.move_on_after(NAMING_S):
+        while (name := name_at(now_ms, taken)) not in taken and await schedule.store.manifest_of(name):
+            taken.add(name)
+    return name_at(now_ms, taken)
+
+
+def _unstored(series: Sequence[SavedBackup]) -> set[str]:
+    return {each.name for each in series if not each.record.stored}
+
+
+async def _check_latest(folder: Path, series: Sequence[SavedBackup]) -> list[SavedBackup]:
+    """Marks the damaged local backups down to the first intact one, which is to replace those before it."""
+    checked = list(series)
+    for at, each in enumerate(series):
+        if each.record.failure:
+            continue
+        try:
+            if not each.record.stored:
+                await trio.to_thread.run_sync(verify, folder / each.name, each.manifest)
+            break
+        except BackupError as error:
+            checked[at] = replace(each, record=BackupStatus(failure=error.text))
+            with suppress(DiskFullError):
+                record_check(folder / each.name, error.text)
+    return checked
 
 
 async def make_room(schedule: Schedule, snapshot: ClusterSnapshot, report: Report) -> bool:
@@ -203,11 +232,13 @@ async def make_room(schedule: Schedule, snapshot: ClusterSnapshot, report: Repor
     remove_abandoned(folder)
     series = series_of(read_all(folder)[0], (member.node_id for member in snapshot.members))
     if series:
+        series = await _check_latest(folder, series)
+        checked = set() if schedule.test else _unstored(series)
         with suppress(DiskFullError):  # the backups may yet make room
             await prune_stopped_archive(folder, series, schedule.store, report, schedule.keep_changes_s)
         if schedule.store.store:
             series = [await _store(each, schedule, lambda _: None) for each in series]
-        for note in await _drop_stored(folder, series, schedule.test):
+        for note in await _drop_stored(series, schedule, checked):
             report(note)
         await remove_old(series, schedule, report)
     if removed := before - set(folder.glob("*/*")):
@@ -234,7 +265,8 @@ async def _notify_nodes(ask: BackupRequest, manifest: Manifest, max_age_s: float
                 return  # this node is down; the others have the record
 
         snapshot = await gather(fleet, ask.seeds)
-        await concurrently(partial(notify, view.address) for view in snapshot.views)
+        ours = (view for view in snapshot.views if view.myself.node_id in manifest.nodes)
+        await concurrently(partial(notify, view.address) for view in ours)
     return refusals
 
 
@@ -255,20 +287,21 @@ async def _store(taken: SavedBackup, schedule: Schedule, on_progress: OnProgress
     return stored
 
 
-async def _drop_stored(
-    folder: Path, series: Sequence[SavedBackup], test: RestoreTest | None, tested: str = ""
-) -> list[str]:
+async def _drop_stored(series: Sequence[SavedBackup], schedule: Schedule, checked: set[str]) -> list[str]:
     """Deletes the local files of good, stored backups, and returns a note for each that keeps them.
 
-    `test` has just fetched `tested`. Those that earlier runs left here must come back unchanged too.
+    This run has `checked` some uploads. The others must come back unchanged, whatever their records say.
     """
-    notes = []
+    if not schedule.store.store:
+        return []
+    folder, notes = schedule.folder, []
     for each in (each for each in series if each.record.stored and not each.record.failure):
-        if test is not None and each.name != tested and is_here(folder, each):
+        if each.name not in checked and any((folder / each.name).glob("shard-*.rdb")):
             try:
-                await test.check_stored(folder, each)
+                with partial_directory(folder / each.name) as directory:
+                    await _fetch(schedule.store, folder, each, directory)
             except CtlError as error:
-                notes.append(f"{each.name} stays here, and the next run stores it again: {error.text}")
+                notes.append(f"{each.name} stays here until the store has it: {error.text}")
                 continue
         drop_files(folder, each)
     return notes
@@ -301,6 +334,8 @@ async def remove_old(series: Sequence[SavedBackup], schedule: Schedule, report: 
     for each in going:
         if each.record.stored and not store.remove:
             report(f"The files of {each.name} stay in the store: there is no --remove-with.")
+        elif each.record.stored and await store.manifest_of(each.name) not in (None, each.manifest):
+            report(f"The store has another backup under the name {each.name}, which is left alone.")
         elif each.record.stored and each.record.failure:
             errors = await store.take_away_rest(each.name, each.manifest)
             if not command_works and len(errors) > len(each.manifest.shards):  # the manifest too

@@ -65,6 +65,8 @@ def require_folder(folder: Path) -> None:
         raise UsageError(f"{folder.parent} is not a directory", "Create it first.")
     if os.path.lexists(folder) and not folder.is_dir():
         raise UsageError(f"{folder} is a file", "Backups need a folder.")
+    if os.path.exists(folder / MANIFEST) and not is_folder_of_backups(folder):
+        raise UsageError(f"{folder} is a single backup", "Give a series a folder of its own.")
     if not os.access(folder if folder.is_dir() else folder.parent, os.W_OK | os.X_OK):
         raise CtlError(f"cannot write to {folder}: permission denied, or read-only", "No backup was taken.")
 
@@ -77,7 +79,10 @@ def require_unlocked(folder: Path) -> None:
 
 
 def is_folder_of_backups(path: Path) -> bool:
-    return path.is_dir() and not (path / MANIFEST).exists() and any(read_all(path))
+    """Earlier releases could begin a series inside a single backup, which is then the older."""
+    if (path / MANIFEST).exists():
+        return (path / LOCK).exists() and any(each.manifest.number for each in read_all(path)[0])
+    return path.is_dir() and any(read_all(path))
 
 
 def read_all(folder: Path) -> tuple[list[SavedBackup], list[str]]:
@@ -93,10 +98,20 @@ def read_all(folder: Path) -> tuple[list[SavedBackup], list[str]]:
                 wrong.append(f"{name}: {MANIFEST} is missing")
             continue
         try:
-            found.append(SavedBackup(name, read_manifest(folder / name), read_record(folder / name)))
+            found.append(_read_backup(folder / name))
         except BackupError as error:
             wrong.append(f"{name}: {error.text}")
     return found, wrong
+
+
+def _read_backup(directory: Path) -> SavedBackup:
+    """One that lacks a file has failed. The record is read last, since an upload writes it first."""
+    manifest = read_manifest(directory)
+    missing = [shard.file for shard in manifest.shards if not (directory / shard.file).exists()]
+    record = read_record(directory)
+    if missing and not (record.stored or record.failure):
+        record = BackupStatus(failure=f"{missing[0]} is missing")
+    return SavedBackup(directory.name, manifest, record)
 
 
 def read_record(directory: Path) -> BackupStatus:

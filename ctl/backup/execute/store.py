@@ -28,7 +28,7 @@ from ctl.errors import CtlError, UsageError
 from ctl.execute.shell import run_shell
 
 FILE_TIMEOUT_S = 3600.0
-OWN_PREFIX = "Give each cluster its own prefix in the store."
+OWN_PREFIX = "Give each folder of backups its own prefix in the store."
 
 
 class FetchError(CtlError):
@@ -46,19 +46,20 @@ class ObjectStore:
 
     async def put(self, directory: Path, manifest: Manifest) -> None:
         """Copies a backup to the store. Raises CtlError."""
-        if await self._has_foreign(directory.name, manifest):
-            raise CtlError(f"the store has a backup {directory.name} of another cluster", OWN_PREFIX)
+        there = await self.manifest_of(directory.name)
+        if there is not None and there != manifest:
+            hint = f"{OWN_PREFIX} Otherwise rename {directory}."
+            owner = "cluster" if set(there.nodes).isdisjoint(manifest.nodes) else "folder"
+            raise CtlError(f"the store has a backup {directory.name} of another {owner}", hint)
         for file in _files(manifest):
             await self.put_file(directory.name, file, directory / file)
 
-    async def _has_foreign(self, name: str, manifest: Manifest) -> bool:
-        if not self.fetch:
-            return False
-        try:
-            there = from_json((await self.read(name, MANIFEST)).decode(errors="replace"))
-        except CtlError:
-            return False
-        return there != manifest and set(there.nodes).isdisjoint(manifest.nodes)
+    async def manifest_of(self, name: str) -> Manifest | None:
+        """None if it is absent or damaged, or cannot be fetched."""
+        with suppress(CtlError):
+            if self.fetch:
+                return from_json((await self.read(name, MANIFEST)).decode(errors="replace"))
+        return None
 
     async def has_any(self, names: Iterable[str]) -> bool:
         """Whether it returns the manifest of one of these backups."""

@@ -27,9 +27,11 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
 
-from ctl.backup.plan.backup import BackupError, Manifest
+from ctl.backup.plan.archive.intervals import cached_slots
+from ctl.backup.plan.backup import BackupError, Manifest, ShardFile
 from ctl.errors import CtlError
 from ctl.text import count
+from gossip.slots import SlotSet
 
 RECORD = "record.json"
 PARTLY_REMOVED = "partly removed"
@@ -137,12 +139,28 @@ def superseded_by(earlier: SavedBackup, later: SavedBackup) -> bool:
     is_old = new.started_ms - old.started_ms > LOSS_NOTICED_MS
     if new.keys and is_old and (not old.number or new.number - old.number > LOSS_NOTICED_BACKUPS):
         return True
-    keys, by_database = {shard.slots: shard.keys for shard in new.shards}, _keys_by_database(new)
+    by_database = _keys_by_database(new)
     return (
         2 * new.keys >= old.keys
-        and all(2 * keys.get(shard.slots, shard.keys) >= shard.keys for shard in old.shards)
+        and all(2 * _keys_left(shard, old, new) >= shard.keys for shard in old.shards)
         and all(2 * by_database[db] >= number for db, number in _keys_by_database(old).items())
     )
+
+
+def _keys_left(shard: ShardFile, old: Manifest, new: Manifest) -> float:
+    """How many keys `new` has in the slots of a shard of `old`.
+
+    Once slots have moved, that is an estimate: the keys of their new owners, less those that the other old
+    shards would have given them if keys were spread evenly.
+    """
+    if same := [each for each in new.shards if each.slots == shard.slots]:
+        return same[0].keys
+    own = cached_slots(shard.slots)
+    owners = [each for each in new.shards if cached_slots(each.slots) & own]
+    other_slots = SlotSet.joined(cached_slots(each.slots) for each in owners) - own
+    givers = ((each.keys, cached_slots(each.slots)) for each in old.shards)
+    other_keys = sum(keys * len(slots & other_slots) / len(slots) for keys, slots in givers)
+    return max(0, sum(each.keys for each in owners) - other_keys)
 
 
 def _keys_by_database(manifest: Manifest) -> Counter[str]:
@@ -203,8 +221,7 @@ def choose_for_restore(folder: Path, backups: Sequence[SavedBackup]) -> tuple[Sa
             f"every backup in {folder} is damaged", "`ctl cluster backup --list` shows the damage."
         )
     own = {latest.name, *(each.name for each in series_of(backups, latest.manifest.nodes))}
-    other = latest_good(each for each in backups if each.manifest.number and each.name not in own)
-    notes = [f"The folder also has backups of another cluster, up to {other.name}."] if other else []
+    notes = other_clusters(backups, latest.manifest.nodes)
     for earlier in before_losses(backups):
         is_foreign = bool(earlier.manifest.number) and earlier.name not in own
         text = loss_text(earlier, latest) + (" of another cluster" if is_foreign else "")
@@ -212,6 +229,13 @@ def choose_for_restore(folder: Path, backups: Sequence[SavedBackup]) -> tuple[Sa
             raise CtlError(text, f"Name the backup that you want, such as {folder / earlier.name}.")
         notes.append(f"Keys may have been lost: {text}.")
     return latest, [*notes, *passed_over(backups, latest.manifest.started_ms)]
+
+
+def other_clusters(backups: Sequence[SavedBackup], nodes: Iterable[str]) -> list[str]:
+    """A note if the folder has a series of another cluster than that of these nodes."""
+    own = {each.name for each in series_of(backups, nodes)}
+    other = latest_good(each for each in backups if each.manifest.number and each.name not in own)
+    return [f"The folder also has backups of another cluster, up to {other.name}."] if other else []
 
 
 def passed_over(backups: Iterable[SavedBackup], time_ms: int) -> list[str]:

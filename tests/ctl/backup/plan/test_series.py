@@ -129,6 +129,14 @@ def test_a_backup_with_less_than_half_the_keys_supersedes_none(
     assert [each.manifest.number for each in before_losses(backups)] == days
 
 
+@pytest.mark.parametrize(("keys", "is_loss"), [(150, False), (120, True)])
+def test_a_removed_shard_is_a_loss_only_if_its_keys_did_not_move(keys: int, is_loss: bool) -> None:
+    new = with_keys(2)
+    shards = tuple(replace(shard_file("", 0), slots=slots, keys=keys) for slots in ("0-1", "2-3"))
+    new = replace(new, manifest=replace(new.manifest, shards=shards))
+    assert bool(before_losses([with_keys(1, 100, 50, 100, 50), new])) == is_loss
+
+
 def test_a_restore_from_a_folder_does_not_pass_over_a_loss_in_silence() -> None:
     good, rebuilt = with_keys(1, 100), ("w", "x", "y", "z")
     for latest in (with_keys(2, 0), with_keys(2, 3, nodes=rebuilt)):
