@@ -17,6 +17,7 @@ from ctl.backup.execute.archive.reader import Archive, open_archive
 from ctl.backup.execute.rebuild import Rebuilder, ReplayOptions
 from ctl.backup.execute.restore.run import RestoreTarget, check_cluster
 from ctl.backup.execute.restore.trial import temporary_folder
+from ctl.backup.execute.segments.folder import earlier_archives
 from ctl.backup.execute.series import read_all
 from ctl.backup.plan.archive.moment import blind_spots
 from ctl.backup.plan.archive.times import (
@@ -28,7 +29,7 @@ from ctl.backup.plan.archive.times import (
 )
 from ctl.backup.plan.restore import RestoreSource
 from ctl.backup.plan.selection import KeySelection
-from ctl.backup.plan.series import passed_over
+from ctl.backup.plan.series import other_clusters, passed_over
 from ctl.backup.render import report as show
 from ctl.backup.render.archive import print_store_only
 from ctl.commands.common import ENDS, run
@@ -85,7 +86,7 @@ def rebuilt(
             has_more = (wants_end or archive.is_store_only) and await archive.has_unindexed_changes()
             if archive.is_store_only:
                 print_store_only(folder, archive.catalog, has_unindexed_changes=has_more)
-            if has_more and wants_end:
+            if wants_end and (has_more or await archive.has_successor()):
                 raise _not_latest(archive)
             at_ms = None if options["at"] is None else parse_time(options["at"], now_ms, archive.index)
             flush = (
@@ -97,9 +98,11 @@ def rebuilt(
             await check_cluster(into, selection)
             rebuilder = Rebuilder(archive, point, scratch, replay, on_progress)
             if flush is None:
-                is_latest = is_recent and not archive.is_store_only
-                notes = passed_over(read_all(folder)[0], time_ms) if is_latest else []
-                source = await rebuilder.at(time_ms)
+                source, notes = await rebuilder.at(time_ms), []
+                if is_recent and not archive.is_store_only:
+                    backups = read_all(folder)[0]
+                    notes = [*passed_over(backups, time_ms), *other_clusters(backups, source.nodes)]
+                    notes += earlier_archives(folder)
                 return replace(source, notes=(*source.notes, *notes))
             # Where nothing was flushed, a live cluster's keys were changed or deleted on purpose.
             source = await rebuilder.before(flush, now_ms, only_flushed=into.existing != "refuse")

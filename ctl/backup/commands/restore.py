@@ -16,6 +16,7 @@ from ctl.backup.commands.point_in_time import is_point_in_time, point_in_time_op
 from ctl.backup.commands.selection import selection_of, selection_options
 from ctl.backup.execute.restore.dry_run import Prediction, predict_restore
 from ctl.backup.execute.restore.run import RestoreTarget, look_at, restore, with_selection
+from ctl.backup.execute.segments.folder import earlier_archives
 from ctl.backup.execute.series import is_folder_of_backups, read_all
 from ctl.backup.execute.store import ObjectStore
 from ctl.backup.plan.archive.index import CHANGES
@@ -76,7 +77,7 @@ def command(where: Path, replace: bool, skip_existing: bool, dry_run: bool, **op
     if selection != EVERYTHING:
         with show.transfer_progress(quiet=as_json) as on_progress:
             source = run(lambda: with_selection(source, selection, on_progress), ends=ENDS)
-    plan = run(lambda: look_at(into, source, selection))
+    into, plan = run(lambda: look_at(into, source, selection))
     if dry_run:
         show_dry_run(plan, partial(predict_restore, into, source, selection), "restore", as_json=as_json)
         return
@@ -103,7 +104,7 @@ def _checked_backup(where: Path, store: ObjectStore, *, as_json: bool) -> Restor
         notes.append(
             "The folder also has an archive of changes. To include them, add --at TIME or --at latest."
         )
-    return dataclasses.replace(source, notes=(*source.notes, *notes))
+    return dataclasses.replace(source, notes=(*source.notes, *notes, *earlier_archives(where)))
 
 
 def chosen(where: Path) -> tuple[Path, list[str]]:

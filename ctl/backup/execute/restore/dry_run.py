@@ -159,6 +159,11 @@ class DryRunLoader(KeyLoader):
         may_be_restricted = self.routes.fleet.credentials.user is not None
         if may_be_restricted or (self._target.has_keys and self._existing != "replace"):
             found = await self.routes.send(slots, [("EXISTS", entry.key) for entry in entries], db=db)
+        if may_be_restricted:  # the syntax is refused after the ACL check, so nothing is written
+            writes = [("SET", entry.key, "", "NX", "XX") for entry in entries]
+            for at, each in enumerate(await self.routes.send(slots, writes, db=db)):
+                if isinstance(each.reply, ReplyError) and "permissions to access" in each.reply.text:
+                    found[at] = each
         answers = [
             RoutedReply(self._reply_to(entry, exists.reply), again=False)
             for entry, exists in zip(entries, found, strict=True)

@@ -49,9 +49,11 @@ from ctl.snapshot import Address
 from ctl.text import name_of
 from gossip.slots import key_slot
 from node.base.tokens import split_args
+from node.engine.hashes.object import Hash
+from node.formats.rdb.errors import RdbError
 from node.formats.rdb.foreign import ModuleAux
 from node.formats.rdb.primitives import RdbDialect, Reader
-from node.formats.rdb.value import dump_payload
+from node.formats.rdb.value import dump_payload, load_payload
 from node.resp.client import Reply, ReplyError
 
 BATCH_KEYS = 500
@@ -87,7 +89,7 @@ class KeyLoader:
         self.routes = routes
         self.outcome = outcome
         self.expiring = Counter[int]()  # written keys, by the step of time in which they may expire
-        self.keeps_expired = self.was_empty = False
+        self.keeps_expired = self.was_empty = self.never_deletes = False
         self.clock_offset_ms = 0  # how far the cluster's clock is ahead of ours
         self.series = RuleTracker()
         self._existing = existing
@@ -127,7 +129,9 @@ class KeyLoader:
         now_ms = self.expired_until_ms()
         outcome = self.outcome
         for entry in entries:
-            if entry.expire_at_ms is not None and entry.expire_at_ms <= now_ms:
+            if (entry.expire_at_ms is not None and entry.expire_at_ms <= now_ms) or (
+                entry.kind == EXPIRING_FIELDS and await self._would_delete(entry, int(now_ms))
+            ):
                 outcome.expired += 1
                 continue
             if entry.key == KEY:
@@ -148,6 +152,14 @@ class KeyLoader:
             batch.size_bytes += _size_bytes(entry)
             if len(batch.entries) >= BATCH_KEYS or batch.size_bytes >= BATCH_BYTES:
                 await self._flush(address, entry.db)
+
+    async def _would_delete(self, entry: Entry, now_ms: int) -> bool:
+        """Replacing a key with a hash whose fields have all expired deletes it."""
+        if not self.never_deletes or self._existing != "replace":
+            return False
+        if len(entry.payload) > BATCH_BYTES:
+            return await trio.to_thread.run_sync(_has_expired, entry.payload, now_ms)
+        return _has_expired(entry.payload, now_ms)
 
     async def _flush(self, address: Address, db: int) -> None:
         batch = self._batches.pop((address, db))
@@ -239,6 +251,15 @@ class KeyLoader:
         else:
             self.outcome.conflict(entry.key)
         return False
+
+
+def _has_expired(payload: bytes, now_ms: int) -> bool:
+    """Whether a hash has no field left. RESTORE judges a payload that cannot be decoded."""
+    try:
+        value = load_payload(payload, relaxed=True)
+    except RdbError:
+        return False
+    return isinstance(value, Hash) and not any(value.steps(now_ms))
 
 
 def _size_bytes(entry: Entry) -> int:

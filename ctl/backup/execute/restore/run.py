@@ -104,14 +104,17 @@ def keys_in(file: SourceFile, on_bytes: Callable[[int], None]) -> Iterator[tuple
         raise unreadable(file.path, error) from error
 
 
-async def look_at(into: RestoreTarget, source: RestoreSource, selection: KeySelection) -> RestorePlan:
-    """Plans the restore. Raises CtlError if it is not possible."""
+async def look_at(
+    into: RestoreTarget, source: RestoreSource, selection: KeySelection
+) -> tuple[RestoreTarget, RestorePlan]:
+    """Plans the restore, and ties the target to the nodes that answered. Raises CtlError."""
     async with Fleet(into.credentials) as fleet:
         snapshot = await gather(fleet, into.seeds)
         databases = await databases_of(fleet, snapshot, selection)
         plan = plan_restore(source, snapshot, into.existing, 0, databases)
-        there = await shared_users(fleet, [view.address for view in snapshot.views])
-        return replace(plan, risks=(*plan.risks, *absent_users(source, there)))
+        nodes = tuple(view.address for view in snapshot.views)
+        there = await shared_users(fleet, nodes)
+        return replace(into, seeds=nodes), replace(plan, risks=(*plan.risks, *absent_users(source, there)))
 
 
 async def restore(
@@ -162,6 +165,7 @@ async def load_source(
     """Reads all files into the loaders. Raises CtlError."""
     if (cluster_ms := median_time_ms(snapshot)) is not None:  # its clock decides which keys have expired
         loader.clock_offset_ms = cluster_ms - steady_ms()
+    loader.never_deletes = True
     reads = (partial(_read, file, RdbFeeder(loader, functions, databases), meter) for file in source.files)
     await loader.run(partial(concurrently, reads))
 

@@ -327,6 +327,8 @@ def test_a_dry_run_of_a_restore_refuses_what_the_run_refuses(
     ctl("backup", str(backup := tmp_path / "backup"), "--addr", source.address)
     target.call("ACL", "SETUSER", "limited", "on", ">secret", "~*", "+@all", "-restore")
     assert all("NOPERM" in each for each in refusals("--user", "limited", "--password", "secret"))
+    target.call("ACL", "SETUSER", "limited", "resetkeys", "%R~*", "+@all")
+    assert all("NOPERM" in each for each in refusals("--user", "limited", "--password", "secret"))
     for name, code in (("maxmemory", "OOM"), ("min-replicas-to-write", "NOREPLICAS")):
         target.call("CONFIG", "SET", name, 1)
         assert all(code in each for each in refusals())
@@ -424,3 +426,15 @@ def test_a_fence_holds_back_transactions_until_its_lease_ends() -> None:
         with Redis(cluster.nodes[0].host, cluster.proxy_port) as client:
             assert client.pipeline().incr("a").incr("b").execute() == [1, 1]
         assert holder.call("REPLCONF", "FENCE", 0) == 0
+
+
+def test_a_full_disk_does_not_cost_the_last_intact_backup(
+    ctl: Any, source: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    folder = tmp_path / "backups"
+    good, damaged = (back_up(ctl, source, folder, "--keep-last", "9") for _ in range(2))
+    (folder / damaged / "shard-00.rdb").write_bytes(b"")
+    source.call("SET", "key", random.randbytes(100_000))
+    limit_disk(monkeypatch, folder, 0)
+    ctl("backup", str(folder), "--addr", source.address, "--keep-last", "1", status=1)
+    assert good in names(folder)

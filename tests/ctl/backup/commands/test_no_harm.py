@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 import trio
+from redis import Redis
 
 import archive_folders
 from archiving import Archiver, now_ms
@@ -411,3 +412,171 @@ def test_an_archiver_gives_a_new_store_a_backup(ctl: Any, source: Server, folder
     source.call("FLUSHALL")
     restore(ctl, source, folder.with_name("lost"), "--at", "latest")
     assert source.call("GET", "later") == b"1"
+
+
+@pytest.mark.usefixtures("store")
+def test_uploads_that_a_failed_test_left_unchecked_keep_their_local_files(
+    ctl: Any, source: Server, folder: Path
+) -> None:
+    old = back_up(ctl, source, folder, "--store-with", "")
+    back_up(ctl, source, folder, "--store-with", "true", "--test-restore", status=1)
+    back_up(ctl, source, folder)
+    restore(ctl, source, folder / old, "--replace")
+
+
+@pytest.mark.parametrize("options", [(), ("--store-with", "", "--fetch-with", "")])
+def test_files_that_were_moved_back_from_the_store_stay(
+    ctl: Any, source: Server, folder: Path, store: Path, options: tuple[str, ...]
+) -> None:
+    old = back_up(ctl, source, folder)
+    (store / old / "shard-00.rdb").rename(folder / old / "shard-00.rdb")
+    back_up(ctl, source, folder, *options)
+    restore(ctl, source, folder / old, "--replace")
+
+
+def test_retention_spares_another_backup_of_the_same_name(
+    ctl: Any, source: Server, other: Server, folder: Path, store: Path
+) -> None:
+    """As when the commands lead to the prefix of another cluster with the same schedule."""
+    stored = store / back_up(ctl, source, folder)
+    shutil.rmtree(stored)
+    ctl("backup", str(stored), "--addr", other.address, SHOAL_STORE_WITH="")
+    back_up(ctl, source, folder, keep=1)
+    ctl("backup", "--verify", str(stored))
+
+
+@pytest.mark.usefixtures("store")
+def test_a_second_series_of_the_cluster_overwrites_no_stored_backup(
+    ctl: Any, source: Server, folder: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("ctl.backup.execute.schedule.name_at", lambda *_: "2026-07-01T030000Z")
+    back_up(ctl, source, folder)
+    back_up(ctl, source, folder.with_name("hourly"), status=1)
+    ctl("backup", "--verify", str(folder))
+
+
+def test_a_lost_shard_is_a_loss_though_another_has_taken_its_slots(ctl: Any, folder: Path) -> None:
+    with Cluster(shards=2, replicas=0) as cluster:
+        kept, lost = map(cluster.primary_of, "ab")
+        kept.call("SET", "a", 1)
+        lost.call("SET", "b", 1)
+        good, node_id = back_up(ctl, kept, folder, keep=1), lost.call("CLUSTER", "MYID")
+        lost.kill()
+        kept.call("CLUSTER", "FORGET", node_id)
+        kept.call("CLUSTER", "ADDSLOTSRANGE", 0, 8191)
+        back_up(ctl, kept, folder, keep=1)
+    assert good in names(folder)
+
+
+def test_a_single_backup_hides_no_series(ctl: Any, source: Server, folder: Path) -> None:
+    ctl("backup", str(single := folder.with_name("single")), "--addr", source.address)
+    source.call("SET", "key", "later")
+    back_up(ctl, source, folder)
+    shutil.copytree(single, folder, dirs_exist_ok=True)  # earlier releases began a series there
+    back_up(ctl, source, folder)
+    restore(ctl, source, folder, "--replace")
+    assert source.call("GET", "key") == b"later"
+    for options in ((), ("--dry-run",)):
+        assert "is a single backup" in back_up(ctl, source, single, *options, status=2)
+
+
+def test_a_backup_without_its_files_does_not_count(ctl: Any, source: Server, folder: Path) -> None:
+    good, emptied = (back_up(ctl, source, folder) for _ in range(2))
+    (folder / emptied / "shard-00.rdb").unlink()
+    back_up(ctl, source, folder, keep=2)
+    assert good in names(folder)
+    assert "missing" in ctl("backup", "--list", str(folder), status=1)
+
+
+@pytest.mark.parametrize("option", ["--verify", "--test-restore"])
+def test_list_does_not_turn_a_check_off(ctl: Any, source: Server, folder: Path, option: str) -> None:
+    (folder / back_up(ctl, source, folder) / "shard-00.rdb").write_bytes(b"")
+    ctl("backup", "--list", option, str(folder), status=1)
+
+
+def test_a_hash_whose_fields_have_expired_deletes_no_key(ctl: Any, source: Server, folder: Path) -> None:
+    source.call("DEBUG", "SET-ACTIVE-EXPIRE", 0)
+    source.call("HSETEX", "hash", "PX", 500, "FIELDS", 1, "old", 1)
+    back_up(ctl, source, folder)
+    source.call("DEBUG", "SET-ACTIVE-EXPIRE", 1)
+    wait_until(lambda: not source.call("HGET", "hash", "old"))
+    source.call("HSET", "hash", "new", 1)
+    restore(ctl, source, folder, "--replace")
+    assert source.call("HGET", "hash", "new") == b"1"
+
+
+def become_another_cluster(node: Server) -> None:
+    node.call("CLUSTER", "RESET", "HARD")
+    node.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
+    wait_until(lambda: b"cluster_state:ok" in node.call("CLUSTER", "INFO"))
+
+
+def test_a_restore_writes_only_to_the_cluster_that_was_confirmed(
+    ctl: Any, source: Server, folder: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    back_up(ctl, source, folder)
+    with Cluster(shards=1, replicas=0) as cluster:
+        [node] = cluster.nodes
+        monkeypatch.setattr(
+            "ctl.backup.commands.restore.confirm", lambda *_, **__: become_another_cluster(node)
+        )
+        ctl("restore", str(folder), "--addr", node.address, "--replace", status=None)
+        assert node.call("DBSIZE") == 0
+
+
+def test_a_backup_is_not_recorded_on_another_cluster(
+    ctl: Any, folder: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def take_and_switch(*arguments: Any) -> Any:
+        manifest = await take.take_backup(*arguments)
+        become_another_cluster(node)
+        return manifest
+
+    with Cluster(shards=1, replicas=0) as cluster:
+        [node] = cluster.nodes
+        before = node.call("CONFIG", "GET", "cluster-last-backup")
+        monkeypatch.setattr("ctl.backup.execute.schedule.take_backup", take_and_switch)
+        back_up(ctl, node, folder)
+        assert node.call("CONFIG", "GET", "cluster-last-backup") == before
+
+
+def test_a_flush_that_is_read_from_a_promoted_replica_keeps_its_database(ctl: Any, folder: Path) -> None:
+    with Cluster(shards=1, replicas=1, config={"cluster-databases": 2}) as cluster:
+        primary, [replica] = cluster.primary_of("key"), cluster.replicas_of("key")
+        with (
+            Archiver(folder, "--addr", primary.address) as running,
+            Redis(primary.host, primary.port, db=1) as client,
+        ):
+            client.set("key", "value")
+            running.moment()
+            running.stop()
+            client.flushdb()
+            wait_until(lambda: client.wait(1, 100))
+            replica.call("CLUSTER", "FAILOVER", "TAKEOVER")
+            wait_until(lambda: primary.call("ROLE")[0] == b"slave")
+            running.start()
+            running.moment()
+        assert "1 key written" in restore(ctl, replica, folder, "--before-flush", "--skip-existing")
+
+
+def test_the_archive_of_a_rebuilt_cluster_names_the_earlier_backups(
+    ctl: Any, source: Server, other: Server, folder: Path
+) -> None:
+    earlier = back_up(ctl, source, folder)
+    with Archiver(folder, "--addr", other.address) as running:
+        running.stop()
+    assert f"another cluster, up to {earlier}" in restore(ctl, other, folder, "--at", "latest")
+
+
+@pytest.mark.usefixtures("store")
+def test_a_folder_does_not_hide_the_other_archives_in_its_store(
+    ctl: Any, source: Server, folder: Path
+) -> None:
+    for each in (folder, new := folder.with_name("new")):
+        with Archiver(each, "--addr", source.address, "--store-every", "0.5s") as running:
+            wait_until(lambda: read_catalog(running.folder).stored_backup)
+            running.stop()
+    latest = ("--at", "latest", "--replace")
+    assert "is not the latest" in restore(ctl, source, folder, *latest, status=1)
+    for options in (latest, ("--replace",)):
+        assert read_catalog(folder).name in restore(ctl, source, new, *options)
