@@ -14,6 +14,7 @@ import json
 import statistics
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass, field
+from functools import lru_cache
 from typing import Any, TypeAlias
 
 from ctl.errors import CtlError
@@ -247,6 +248,7 @@ def cluster_of(snapshot: ClusterSnapshot) -> str:
     return hashlib.sha256("".join(ids).encode()).hexdigest()[:16]
 
 
+@lru_cache(maxsize=1024)
 def slots_of(text: str) -> SlotSet:
     """Parses `0-5460,6000`. Raises ValueError."""
     pairs = (part.partition("-") for part in text.split(",") if part)

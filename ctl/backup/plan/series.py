@@ -27,8 +27,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
 
-from ctl.backup.plan.archive.intervals import cached_slots
-from ctl.backup.plan.backup import BackupError, Manifest, ShardFile
+from ctl.backup.plan.backup import BackupError, Manifest, ShardFile, slots_of
 from ctl.errors import CtlError
 from ctl.text import count
 from gossip.slots import SlotSet
@@ -155,10 +154,10 @@ def _keys_left(shard: ShardFile, old: Manifest, new: Manifest) -> float:
     """
     if same := [each for each in new.shards if each.slots == shard.slots]:
         return same[0].keys
-    own = cached_slots(shard.slots)
-    owners = [each for each in new.shards if cached_slots(each.slots) & own]
-    other_slots = SlotSet.joined(cached_slots(each.slots) for each in owners) - own
-    givers = ((each.keys, cached_slots(each.slots)) for each in old.shards)
+    own = slots_of(shard.slots)
+    owners = [each for each in new.shards if slots_of(each.slots) & own]
+    other_slots = SlotSet.joined(slots_of(each.slots) for each in owners) - own
+    givers = ((each.keys, slots_of(each.slots)) for each in old.shards)
     other_keys = sum(keys * len(slots & other_slots) / len(slots) for keys, slots in givers)
     return max(0, sum(each.keys for each in owners) - other_keys)
 

@@ -15,10 +15,10 @@ from typing import Any, NamedTuple
 import hiredis
 
 from ctl.backup.plan.archive.index import Period
-from ctl.backup.plan.archive.intervals import KEYLESS, Interval, LoggedCommand, StreamMap, cached_slots
+from ctl.backup.plan.archive.intervals import KEYLESS, Interval, LoggedCommand, StreamMap
 from ctl.backup.plan.archive.records import Checkpoint, Chunk, Position, Record, ShardState
 from ctl.backup.plan.archive.segment import DAMAGED
-from ctl.backup.plan.backup import BackupError, ShardFile
+from ctl.backup.plan.backup import BackupError, ShardFile, slots_of
 from ctl.backup.plan.stream import Argv, database
 from node.formats.stream_marks import FLUSHED_SLOT
 from node.resp.request import RequestParser
@@ -191,7 +191,7 @@ class LogScanner:
         return ends
 
     def _has_slot(self, state: ShardState) -> bool:
-        return self._query.slot is not None and self._query.slot in cached_slots(state.slots)
+        return self._query.slot is not None and self._query.slot in slots_of(state.slots)
 
     def _everything_of(self, checkpoint: Checkpoint | None) -> dict[str, int]:
         shards = dict(self._streams.states(checkpoint)) if checkpoint else {}

@@ -6,8 +6,9 @@ from collections import deque
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
-from ctl.backup.plan.archive.intervals import Interval, LoggedCommand, cached_slots
+from ctl.backup.plan.archive.intervals import Interval, LoggedCommand
 from ctl.backup.plan.archive.records import Checkpoint, Position
+from ctl.backup.plan.backup import slots_of
 from ctl.backup.plan.stream import FLUSHING, database
 from gossip.slots import SlotSet
 
@@ -94,14 +95,14 @@ def slot_ranges(args: Iterable[bytes]) -> SlotSet:
 
 def _owned(command: LoggedCommand, interval: Interval, checkpoint: Checkpoint) -> SlotSet:
     states = interval.streams.states(checkpoint)
-    return SlotSet.joined(cached_slots(state.slots) for shard, state in states if shard == command.shard)
+    return SlotSet.joined(slots_of(state.slots) for shard, state in states if shard == command.shard)
 
 
 def _moved_slots(before: Checkpoint, interval: Interval) -> SlotSet:
     """A slot stays in its shard through a failover, and through a restart that begins a new stream."""
     later = interval.streams.states(interval.after or interval.before)
     return SlotSet.joined(
-        cached_slots(old.slots) & cached_slots(new.slots)
+        slots_of(old.slots) & slots_of(new.slots)
         for old_shard, old in interval.streams.states(before)
         for new_shard, new in later
         if old_shard != new_shard and old.node_id != new.node_id

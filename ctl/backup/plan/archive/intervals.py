@@ -5,17 +5,14 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from functools import lru_cache
 from typing import NamedTuple
 
 from ctl.backup.plan.archive.records import Branch, Checkpoint, Position, Record, Resync, ShardState
-from ctl.backup.plan.backup import ShardFile, slots_of
+from ctl.backup.plan.backup import ShardFile
 from ctl.backup.plan.stream import FLUSHING, SLOT_DELETING, Argv
 
 KEYLESS = FLUSHING | SLOT_DELETING | {b"swapdb"}
 """The commands that can change or move a key without naming it."""
-
-cached_slots = lru_cache(maxsize=1024)(slots_of)
 
 
 class LoggedCommand(NamedTuple):

@@ -13,8 +13,9 @@ from itertools import takewhile
 from typing import NamedTuple
 
 from ctl.backup.plan.archive.flushes import flushed_databases, flushed_slots, slot_ranges
-from ctl.backup.plan.archive.intervals import KEYLESS, Interval, LoggedCommand, cached_slots
+from ctl.backup.plan.archive.intervals import KEYLESS, Interval, LoggedCommand
 from ctl.backup.plan.archive.records import Checkpoint
+from ctl.backup.plan.backup import slots_of
 from ctl.backup.plan.stream import FLUSHING, SLOT_DELETING, Argv, databases
 from gossip.slots import SlotSet
 
@@ -86,8 +87,8 @@ class KeyTracker:
     def _holders(self, interval: Interval, checkpoint: Checkpoint) -> tuple[str, set[str]]:
         """The slot's owner, and the shards that import it key by key."""
         states = interval.streams.states(checkpoint)
-        owner = next((shard for shard, state in states if self._slot in cached_slots(state.slots)), "")
-        return owner, {shard for shard, state in states if self._slot in cached_slots(state.importing)}
+        owner = next((shard for shard, state in states if self._slot in slots_of(state.slots)), "")
+        return owner, {shard for shard, state in states if self._slot in slots_of(state.importing)}
 
     def _without_copies(
         self, commands: Sequence[LoggedCommand], interval: Interval, held: bool, serves: bool, is_moving: bool
@@ -145,5 +146,5 @@ def _import_mark(argv: Argv) -> tuple[bytes, SlotSet]:
         case [b"SYNCSLOTS", b"CONF", b"ASM-TASK", task]:  # Redis 8
             name, _, _, operation, state, ranges = task.split(b":")[:6]
             is_running = operation == b"import" and state not in (b"completed", b"failed", b"canceled")
-            return name, cached_slots(ranges.decode().replace(" ", ",") if is_running else "")
+            return name, slots_of(ranges.decode().replace(" ", ",") if is_running else "")
     return b"", SlotSet()
