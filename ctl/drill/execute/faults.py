@@ -18,7 +18,6 @@ from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.local.cluster import LocalCluster
 from ctl.execute.local.processes import Process, send_signal
 from ctl.execute.local.proxy_port import leave_shared_port
-from ctl.execute.local.save_state import save_state
 from ctl.execute.restart import local_node, run_command, start_again, variables_of
 from ctl.execute.shell import DeadMansSwitch
 from ctl.snapshot import Address, Member
@@ -47,9 +46,7 @@ class KillFault:
         self._port = 0
 
     async def check(self) -> None:
-        node = local_node(self._cluster, self._member)
-        await save_state(self._cluster, [node], self._fleet)  # so that the drill loses no ACL users
-        self._port = node.port
+        self._port = local_node(self._cluster, self._member).port
 
     async def inject(self) -> None:
         process = local_node(self._cluster, self._member).process

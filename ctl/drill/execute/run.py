@@ -37,6 +37,7 @@ from ctl.execute.change import ChangeTarget
 from ctl.execute.fleet import Credentials, Fleet, primary_exception
 from ctl.execute.local.cluster import LocalCluster
 from ctl.execute.local.node_files import save_data
+from ctl.execute.local.save_state import save_state
 from ctl.execute.restart import LocalRestarter, Restarter, StopStartCommands, run_id_of
 from ctl.execute.rolling import RollingRestart, until_well
 from ctl.plan.steps import Note, OnEvent, StageDone, StageStarted, Waiting
@@ -153,6 +154,11 @@ class DrillRunner:
 
     async def _stages(self) -> None:
         opts = self._opts
+        if (cluster := opts.cluster) and self._drill.kind in ("kill", "restart-rolling"):
+            victims = {member.address for member in self._drill.victims}
+            nodes = [node for node in cluster.nodes if cluster.address(node) in victims]
+            for note in await save_state(cluster, nodes, self._fleet):
+                self._records.add(VerdictNote(note))
         for view in (member.view for member in self._drill.saved_first if member.view):
             await self._stage(f"save {view.address}", save_data(self._fleet, view.address))
         await self._stage("clients write to all shards", self._warm_up())

@@ -136,7 +136,7 @@ def _plan(
         victim = _one_primary(snapshot, named)
         title = f"kill {victim.name}, and start it again after {lasts_s:g} s"
         fears = _fears(snapshot, victim, by_sentinels=by_sentinels)
-        saved = (victim,) if _returns_to_snapshot(snapshot, victim) else ()
+        saved = (victim,) if _returns_to_snapshot(snapshot, victim, by_sentinels=by_sentinels) else ()
         fears += tuple(
             f"{each.name} has no AOF, so it is saved first; later writes may be lost." for each in saved
         )
@@ -176,14 +176,18 @@ def _one_primary(snapshot: ClusterSnapshot, named: list[Member]) -> Member:
     return next((each for each in owners if snapshot.replicas_of(each.node_id)), owners[0])
 
 
-def _returns_to_snapshot(snapshot: ClusterSnapshot, victim: Member) -> bool:
-    """Whether a kill can set the shard back to its last snapshot. A drill may end before the election."""
+def _returns_to_snapshot(snapshot: ClusterSnapshot, victim: Member, *, by_sentinels: bool) -> bool:
+    """Whether a kill can set the shard back to its last snapshot. A drill may end before the election.
+
+    The replicas of a Shoal cluster refuse to copy a primary only if it returns empty.
+    """
     if victim.view is None or not victim.view.key_count or victim.view.info.get("aof_enabled") == "1":
         return False
-    is_copied = any(
-        not replica.server.startswith("shoal") for replica in snapshot.replicas_of(victim.node_id)
-    )
-    return is_copied or bool(without_replica(snapshot, [victim]))
+    info, replicas = victim.view.info, snapshot.replicas_of(victim.node_id)
+    history = [info.get(name) for name in ("rdb_saves", "rdb_last_load_keys_loaded", "second_repl_offset")]
+    has_no_file = history == ["0", "0", "-1"]
+    would_refuse = replicas and not by_sentinels and all(each.server.startswith("shoal") for each in replicas)
+    return bool(victim.line.slots) and not (has_no_file and would_refuse)
 
 
 _LOSS = "Writes that it acknowledged but had not sent to a replica are lost."

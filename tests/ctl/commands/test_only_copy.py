@@ -91,12 +91,14 @@ def test_a_drill_restarts_no_lone_node_without_files(ctl: Any, create: Create, k
     assert "a restart would lose its data" in said
 
 
-@pytest.mark.parametrize(("server", "replicas"), [("shoal", 0), ("redis-server", 1)])
+@pytest.mark.parametrize(("server", "replicas"), [("shoal", 0), ("shoal", 1), ("redis-server", 1)])
 def test_a_drill_kills_no_keys_that_were_there_before(
     ctl: Any, create: Create, server: str, replicas: int
 ) -> None:
-    """Nobody is elected, so a replica of Redis copies what its primary has loaded."""
+    """Nobody is elected, so a replica copies what its primary has loaded."""
     port = create(1 + replicas, replicas, "--server", server if server == "shoal" else program(server))
+    if (server, replicas) == ("shoal", 1):  # it would not copy an empty primary
+        send(port, "SET a old", "SAVE", "SET a kept", "WAIT 1 0")
     replace(ctl, group="drill")("kill", "--duration", "0.1", *BRIEFLY, status=None)
     assert send(port, "GET a") == "kept"
 
