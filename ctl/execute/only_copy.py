@@ -5,14 +5,17 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
+from ctl.execute.call import call_each
 from ctl.execute.fleet import Fleet
 from ctl.execute.hidden_keys import count_hidden
-from ctl.execute.inspection import inspection_of
+from ctl.execute.inspection import count_keys_in, inspection_of
+from ctl.inspection import parse_functions
 from ctl.plan.change import Step
 from ctl.plan.findings.slots import AWAIT_HANDOVER, strays
 from ctl.plan.only_copy import FIX_FIRST, given_up, only_copy, require_not_ahead, require_other_copy
-from ctl.snapshot import ClusterSnapshot
+from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import count, slots_named
+from gossip.slots import SlotSet
 
 
 async def require_other_copies(fleet: Fleet, snapshot: ClusterSnapshot, steps: Sequence[Step]) -> None:
@@ -24,6 +27,11 @@ async def require_other_copies(fleet: Fleet, snapshot: ClusterSnapshot, steps: S
         if not member.line.slots:
             require_other_copy(snapshot, member)
             require_not_ahead(member, snapshot.member(member.line.primary_id or ""))
+        else:
+            for replica in snapshot.replicas_of(member.node_id):  # they follow its last slot
+                require_not_ahead(replica, member)
+    if any(member.line.slots for member in members):
+        await _require_other_libraries(fleet, snapshot, members)
     if views := tuple(m.view for m in members if m.is_primary and m.view and m.view.key_count):
         looked = await inspection_of(fleet, ClusterSnapshot(views))
         for member, by_slot in strays(replace(looked, snapshot=snapshot)).items():
@@ -31,3 +39,29 @@ async def require_other_copies(fleet: Fleet, snapshot: ClusterSnapshot, steps: S
     for member in members:
         if member.is_primary and member.view and (keys := await count_hidden(fleet, member.view)):
             raise only_copy(member, f"{count(keys, 'key')} in other nodes' slots", FIX_FIRST)
+
+
+async def _require_other_libraries(
+    fleet: Fleet, snapshot: ClusterSnapshot, leaving: Sequence[Member]
+) -> None:
+    """Function libraries do not move with slots."""
+    primaries = {member.view.address: member for member in snapshot.primaries if member.view}
+    answers = await call_each(fleet, [*primaries], ("FUNCTION", "LIST"))
+    names = {primaries[each.node]: {*(parse_functions(each.reply) or ())} for each in answers}
+    staying = [each for m, each in names.items() if m not in leaving and m not in snapshot.witnesses]
+    for member in (member for member in leaving if member.line.slots and member in names):
+        if lost := names[member].difference(*staying):
+            hint = "Load it on the other primaries, or remove it with FUNCTION DELETE."
+            raise only_copy(member, f"the function library {min(lost)}", hint)
+
+
+async def require_no_other_keys(fleet: Fleet, giver: Member, slots: SlotSet, hint: str = FIX_FIRST) -> None:
+    """Raises PlanError if `slots` include the node's last one, and it has keys elsewhere. Raises LinkError.
+
+    Redis and Valkey would become replicas of the receiver, and drop those keys. Shoal stays a primary.
+    """
+    view, own = giver.view, giver.line.slots
+    if view and view.key_count and own and not (own - slots or giver.server.startswith("shoal")):
+        counts = await count_keys_in(fleet, view.address, SlotSet.all() - slots) or {}
+        if keys := sum(counts.values()) or await count_hidden(fleet, view):
+            raise only_copy(giver, f"{count(keys, 'key')}, which it would drop with its last slot", hint)

@@ -27,6 +27,7 @@ from ctl.execute.duplicate_keys import asking, compare, keys_of
 from ctl.execute.gather import refused
 from ctl.execute.hidden_keys import count_hidden, find_hidden
 from ctl.execute.inspection import count_keys_in
+from ctl.execute.only_copy import require_no_other_keys
 from ctl.execute.runner import run
 from ctl.execute.slots.slot_move import (
     CALL_TIMEOUT_S,
@@ -51,6 +52,7 @@ from node.resp.client import LinkError, ReplyError
 
 KEYS_AT_ONCE = 500
 ADD_AT_ONCE = 1000
+_SETTLE_FIRST = "Settle them first: run `ctl cluster fix` again, with --keep if they have two values."
 
 
 DbKey = tuple[int, bytes]
@@ -150,6 +152,7 @@ class Repairer:
         """Finishes moves to the target. Returns the slots that wait for a decision about a key."""
         if source.view is None:
             raise UnreachableError(f"{source.name} does not answer: {source.reason}")
+        await require_no_other_keys(self._fleet, source, slots, _SETTLE_FIRST)
         route = route_between(snapshot, source.node_id, target.node_id)
         await require_databases(self._fleet, route.source, route.target)
         mover = KeyMover(

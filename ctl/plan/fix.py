@@ -178,7 +178,7 @@ class _Planner:
         steps += [Leave(member.node_id, member.address) for member in self._forgotten]
         steps += self._introductions()
         steps += self._bumps()
-        settles = [*self._open(), *self._uncovered(), *self._foreign(), *self._hidden()]
+        settles = self._ordered([*self._open(), *self._uncovered(), *self._foreign(), *self._hidden()])
         for member in self._snapshot.slot_owners:
             if not (member.reachable or member in self._forgotten) and member.node_id in owners(
                 self._snapshot
@@ -271,6 +271,14 @@ class _Planner:
         return bool(losers)
 
     # slots
+
+    def _ordered(self, settles: Sequence[AssignSlots]) -> list[AssignSlots]:
+        """A primary's last slots leave at the end, since it then becomes a replica and drops its keys."""
+        opened, last = SlotSet(open_anywhere(self._snapshot)), SlotSet()
+        for member in self._snapshot.slot_owners:
+            if member.reachable and not member.line.slots - opened:
+                last |= member.line.slots
+        return sorted(settles, key=lambda step: bool(step.slots & last))
 
     def _open(self) -> list[AssignSlots]:
         groups: dict[tuple[str, str], list[int]] = {}

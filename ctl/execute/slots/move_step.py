@@ -22,6 +22,7 @@ from ctl.errors import CtlError, UnreachableError
 from ctl.execute.context import ChangeContext, addresses, primary_addresses
 from ctl.execute.fleet import concurrently
 from ctl.execute.gather import gather_only
+from ctl.execute.only_copy import require_no_other_keys
 from ctl.execute.slots.atomic_import import IMPORT, ImportMover, mover_class
 from ctl.execute.slots.atomic_move import AtomicMover, knows_atomic
 from ctl.execute.slots.estimate import count_keys
@@ -128,6 +129,7 @@ class MoverSelector:
         self._backward = backward
         self._at_start = ClusterSnapshot(())
         self._method_lock = MethodLock()
+        self._given: defaultdict[str, SlotSet] = defaultdict(SlotSet)
 
     async def run(
         self,
@@ -150,7 +152,9 @@ class MoverSelector:
         completer = mover_for(lambda _: None) if self._backward else mover
         by_giver: dict[str, list[NumberedMove]] = {}
         for each in moves:
-            by_giver.setdefault(each.move.target if self._backward else each.move.source, []).append(each)
+            giver = each.move.target if self._backward else each.move.source
+            by_giver.setdefault(giver, []).append(each)
+            self._given[giver] |= each.move.slots
 
         running = trio.Semaphore(MOVES_MAX)
         taking: defaultdict[str, trio.Semaphore] = defaultdict(lambda: trio.Semaphore(MOVES_PER_TARGET_MAX))
@@ -183,6 +187,8 @@ class MoverSelector:
         owner = self._context.primary(snapshot, taker).node_id
         if left := self._left(snapshot, move):
             route = route_between(snapshot, self._context.primary(snapshot, giver).node_id, owner)
+            if self._resumed:  # otherwise the start of the change has checked this
+                await self._require_no_other_keys(self._context.primary(snapshot, giver), left, giver)
             ends = (route.source, route.target)
             # An atomic import fails rather than evict, so a cache that is meant to evict gets single keys.
             evicts = self._context.ignore_maxmemory and may_evict(snapshot, owner)
@@ -200,6 +206,11 @@ class MoverSelector:
         await agreed(
             self._context.fleet, addresses(snapshot), dict.fromkeys(move.slots, owner), self._context.say
         )
+
+    async def _require_no_other_keys(self, giver: Member, slots: SlotSet, planned_id: str) -> None:
+        """Ignores the slots of the giver's other moves: it may still be deleting their keys."""
+        if not giver.line.slots - slots:
+            await require_no_other_keys(self._context.fleet, giver, slots | self._given[planned_id])
 
     async def _look_at(self, move: Move) -> ClusterSnapshot:
         """The views of all nodes; in a large cluster, only those of the move's two shards."""
@@ -244,6 +255,7 @@ class MoverSelector:
         source, target = (self._context.primary(snapshot, node) for node in (move.source, move.target))
         returning = opened & await self._returning(source, target)
         for giver, taker, slots in ((target, source, returning), (source, target, opened - returning)):
+            await self._require_no_other_keys(giver, slots, giver.node_id)
             for group in groups(slots):
                 await trio.lowlevel.checkpoint()
                 with trio.CancelScope(shield=True):
