@@ -28,6 +28,7 @@ from ctl.execute.deployment import Deployment
 from ctl.execute.fleet import Credentials, Fleet, as_ctl_errors
 from ctl.execute.journal import AUTOPILOT, Journal, UnfinishedChange, journals_of, read, unfinished
 from ctl.execute.local.cluster import LocalCluster
+from ctl.execute.local.old_files import require_spare_files
 from ctl.execute.lock import locked, require_unlocked
 from ctl.execute.only_copy import require_other_copies
 from ctl.execute.settings import current_settings
@@ -222,7 +223,7 @@ async def _go_on(
         if found.path and (now := read(found.path)) and (now.begun, now.done) != (found.begun, found.done):
             raise CtlError("another ctl has continued this change meanwhile", "Run the command again.")
         if where.local is not None:
-            await revive(where.local, found.change, found.begun - found.done, where.credentials)
+            await revive(where.local, found.change, found.begun - found.done, where.credentials, on_event)
         async with locked_context(where, found.change, on_event) as context:
             run = ChangeRunner(context, journal, found.change, on_event, found)
             journal.direction(direction)
@@ -289,6 +290,7 @@ class ChangeRunner:
         found: UnfinishedChange | None = None,
     ) -> None:
         self._context = context
+        context.shown_notes.update(change.risks)
         self._journal = journal
         self._change = change
         self._on_event = on_event
@@ -352,6 +354,9 @@ class ChangeRunner:
         left = [(number, step) for number, step in enumerate(self._change.steps) if number not in self._done]
         if removals := [step for _, step in left if isinstance(step, Move | Leave)]:
             await require_other_copies(self._context.fleet, await self._context.look(), removals)
+            for step in removals:
+                if isinstance(step, Leave) and step.stop and self._context.local:
+                    await require_spare_files(self._context.local, step.address, self._context.fleet)
         await self._check_capacity([step for _, step in left], backward=False)
         await self._expect(left, backward=False)
         for group in _stages(left):

@@ -34,6 +34,7 @@ from ctl.execute.local.node_files import (
     settings_files,
     translate,
 )
+from ctl.execute.local.old_files import protect_replicas
 from ctl.execute.local.save_state import save_state
 from ctl.execute.local.versions import servers_of, version_of
 from ctl.execute.restart import RestartCommand
@@ -44,7 +45,7 @@ from ctl.plan.bus_contact import STEADY_S, BusContact
 from ctl.plan.change import Change, Restart
 from ctl.plan.findings.stopped import NOT_RUNNING
 from ctl.plan.rolling import PERSISTENCE, outage, require_persistence, require_settled_slots, without_replica
-from ctl.plan.steps import PlanError
+from ctl.plan.steps import Event, Note, OnEvent, PlanError
 from ctl.plan.users import Users, is_changed
 from ctl.plan.voters import SWITCH_BACK
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
@@ -79,7 +80,7 @@ async def restart(context: ChangeContext, step: Restart) -> None:
 
 
 async def revive(
-    cluster: LocalCluster, change: Change, numbers: Iterable[int], credentials: Credentials
+    cluster: LocalCluster, change: Change, numbers: Iterable[int], credentials: Credentials, on_event: OnEvent
 ) -> None:
     """Starts the nodes that the steps `numbers` left stopped, since their slots may be needed.
 
@@ -92,8 +93,9 @@ async def revive(
     }
     down = [node for node in cluster.nodes if node.port in ports and not node.running]
     if down:
-        cluster = local.launch(cluster, down)
         async with Fleet(credentials) as fleet:
+            await protect_replicas(cluster, down, fleet, on_event)
+            cluster = local.launch(cluster, down)
             await local.wait_ready(cluster, [n for n in cluster.nodes if n.port in ports], fleet)
 
 
@@ -125,7 +127,11 @@ class _NodeUpgrade:
             users = await users_of(self._context.fleet, member.view.address) or {}
             if self._step.server:
                 await self._keep()
+                self._files().forget()  # a killed ctl may have left some, which a revert would load
             only_copy = await self._secure_only_copy(snapshot)
+        elif self._step.server:
+            cluster, node = self._local()
+            await protect_replicas(cluster, [] if node.running else [node], self._context.fleet, self._note)
         context, seen = self._context, self._context.interruption
         async with out_of_service(
             context.fleet, snapshot, member.node_id, context.say, seen, context.timeout_s
@@ -161,6 +167,14 @@ class _NodeUpgrade:
         raise CtlError(
             f"{self._name} is not a process that ctl has started here", "Name the local cluster with --dir."
         )
+
+    def _files(self) -> DataFiles:
+        cluster, node = self._local()
+        return DataFiles(cluster.node_directory(node), data_files(read_directives(cluster.conf_path(node))))
+
+    def _note(self, event: Event) -> None:
+        if isinstance(event, Note):
+            self._context.note(event.text)
 
     async def _keep(self) -> None:
         cluster, node = self._local()
@@ -238,8 +252,7 @@ class _NodeUpgrade:
             raise CtlError(
                 f"{step.server[0]} is no longer {step.after}: {now}", f"Install {step.after} again."
             )
-        cluster, node = self._local()
-        files = DataFiles(cluster.node_directory(node), data_files(read_directives(cluster.conf_path(node))))
+        files = self._files()
         await self._stop()
         hearing = BusContact(step.node, await self._others())
         try:
@@ -291,12 +304,29 @@ class _NodeUpgrade:
         snapshot = await self._context.look()
         return bool(lines) and all((m := snapshot.member(p or "")) and m.reachable for p in primaries)
 
+    async def _has_outlived_primary(self) -> bool:
+        """Whether the node restarted as a replica, and now has keys but no primary to copy them from."""
+        if len(self._context.roster.shard_of(self._step.node)) == 1:
+            return False
+        try:
+            snapshot = await self._context.look()
+        except UnreachableError:
+            return False
+        own = snapshot.member(self._step.node)
+        primary = snapshot.member(own.line.primary_id or "") if own else None
+        return bool(own and own.view and own.view.key_count) and not (primary and primary.reachable)
+
     async def _put_back(self, why: CtlError, files: DataFiles) -> NoReturn:
         """Restarts the old program. Raises RevertedError, or CtlError if that one fails too."""
         step = self._step
         name = step.after or step.server[0]
         if step.former in ((), step.server):
             raise CtlError(f"{self._name} does not work with {name}: {why.text}", why.hint) from why
+        if await self._has_outlived_primary():
+            raise CtlError(
+                f"{why.text}; {self._name} keeps running {name}, as it may have the only copy of its shard",
+                "Bring the shard's other nodes back first.",
+            ) from why
         self._context.say(f"{why.text}; reverting {self._name} to {step.before}")
         try:
             await self._stop(kill=True)

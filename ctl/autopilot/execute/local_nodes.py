@@ -14,13 +14,14 @@ from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster
 from ctl.execute.local.node_conf import quoted
-from ctl.execute.local.old_files import require_current_files
+from ctl.execute.local.old_files import protect_replicas
 from ctl.execute.local.ports import require_free
 from ctl.execute.local.prefork import OWN_SERVER
 from ctl.execute.local.proxy_port import require_for_start
 from ctl.execute.local.reservations import reserved_directory, reserved_ports
 from ctl.execute.local.start import drop_lost
 from ctl.execute.lock import LockedError
+from ctl.plan.steps import OnEvent
 from ctl.snapshot import Address, ClusterSnapshot
 from ctl.text import count, listed
 
@@ -83,7 +84,9 @@ def stopped_by_operator(cluster: LocalCluster | None, snapshot: ClusterSnapshot)
     return f"an operator has stopped {nodes}; `ctl cluster start` ends the pause" if ports else ""
 
 
-async def restart(cluster: LocalCluster, nodes: Collection[Address], fleet: Fleet, timeout_s: float) -> None:
+async def restart(
+    cluster: LocalCluster, nodes: Collection[Address], fleet: Fleet, on_event: OnEvent, timeout_s: float
+) -> None:
     """Starts crashed nodes from their files, unless another ctl has done so. Raises CtlError."""
     ports = {address.port for address in nodes}
     async with reserved_ports(lambda _: sorted(ports)):
@@ -91,7 +94,7 @@ async def restart(cluster: LocalCluster, nodes: Collection[Address], fleet: Flee
         down = [n for n in cluster.nodes if n.port in ports and not (n.running or n.is_stopped)]
         require_for_start(cluster)
         require_free(cluster.host, [node.port for node in down])
-        await require_current_files(cluster, down, fleet, unattended=True)
+        await protect_replicas(cluster, down, fleet, on_event, unattended=True)
         cluster = local.launch(cluster, down)
         started = [node for node in cluster.nodes if node.port in ports]
         await local.wait_ready(cluster, started, fleet, timeout_s=timeout_s)

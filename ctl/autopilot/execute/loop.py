@@ -257,7 +257,7 @@ class Autopilot:
         crashed = [s.address for s in change.steps if isinstance(s, Start) and s.address in observation.own]
         if where.local and len(crashed) == len(change.steps):
             async with self._action(change.title, act.reason, change):
-                await local_nodes.restart(where.local, crashed, self._fleet, where.timeout_s)
+                await local_nodes.restart(where.local, crashed, self._fleet, self._on_event, where.timeout_s)
             return
 
         async def objection(snapshot: ClusterSnapshot) -> str:

@@ -307,18 +307,19 @@ def _cannot(what: str, path: str, error: OSError) -> CtlError:
 
 
 def _original(directory: Path, record: dict[str, Any]) -> Path | None:
-    """The original's directory, if the record names another directory that still has a record too."""
-    home = Path(record.get("directory") or _directory_in_conf(directory, record) or directory)
-    if home == directory or not (home / STATE_FILE).exists() or home.samefile(directory):
-        return None
-    return home
+    """Another directory with a record, if this one's record or nodes name it."""
+    for home in map(Path, filter(None, (record.get("directory"), _directory_in_conf(directory, record)))):
+        if home != directory and (home / STATE_FILE).exists() and not home.samefile(directory):
+            return home
+    return None
 
 
 def _directory_in_conf(directory: Path, record: dict[str, Any]) -> Path | None:
-    """Older records do not name their directory, but the nodes' configuration files do."""
+    """Older records name no directory, and a moved one names the new directory once it is saved."""
     for node in record["nodes"]:
         with suppress(OSError):
-            if home := directory_of((directory / str(node["port"]) / "node.conf").read_text()):
+            text = (directory / str(node["port"]) / "node.conf").read_text(errors="surrogateescape")
+            if home := directory_of(text):
                 return home.parent
     return None
 

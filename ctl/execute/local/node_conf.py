@@ -6,6 +6,7 @@ CONFIG REWRITE has a file to write to; and passwords do not show in the process 
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass
@@ -17,6 +18,7 @@ from ctl.execute.fleet import Credentials
 from ctl.execute.tls import TlsOptions
 from ctl.plan import proxy
 from ctl.snapshot import Address
+from node.base.tokens import split_args
 
 ZONE = "availability-zone"
 OWN_DIRECTIVES = {
@@ -44,6 +46,7 @@ _SINGLE_ARG = frozenset(
 _USUAL_USER = {"user", "default", "on", "nopass", "sanitize-payload", "~*", "&*", "alldbs", "+@all"}
 _PORTS = ("metrics-port", "cluster-announce-port", "cluster-announce-tls-port", "cluster-announce-bus-port")
 _ROLE = ("replicaof", "slaveof")
+_QUOTED = r'"([^"\\]|\\.)*"'
 _SIZE = re.compile(r"(\d+)(kb?|mb?|gb?|b)")
 _UNITS = {"b": 1, "k": 10**3, "kb": 2**10, "m": 10**6, "mb": 2**20, "g": 10**9, "gb": 2**30}
 
@@ -79,7 +82,7 @@ def _from_option(option: str) -> Directive:
 
 def _single_arg(value: str) -> str:
     """Quotes `value` as a single argument for redis.conf, unless it is already in double quotes."""
-    is_quoted = len(value) > 1 and re.fullmatch(r'"([^"\\]|\\.)*"', value)
+    is_quoted = re.fullmatch(_QUOTED, value)
     return value if is_quoted else quoted(value)
 
 
@@ -233,13 +236,13 @@ def _tls_directives(port: int, tls: TlsOptions) -> list[Directive]:
 
 
 _ANNOUNCED = re.compile(r"(cluster|replica)-announce-(ip|hostname|port|tls-port|bus-port|client-ipv[46])")
-_DIRECTORY = re.compile(r'^dir "?(/.*?)"?$', re.MULTILINE)
+_DIRECTORY = re.compile(r"""^dir (["']?/.*)$""", re.MULTILINE)
 
 
 def directory_of(text: str) -> Path | None:
     """The `dir` of a redis.conf; it is absolute in the files that ctl writes."""
     found = _DIRECTORY.search(text)
-    return Path(re.sub(r"\\(.)", r"\1", found[1])) if found else None
+    return Path(unquoted(found[1])) if found else None
 
 
 def relocated(text: str, old: Address, new: Address, directory: Path, proxy_ports: Mapping[int, int]) -> str:
@@ -261,9 +264,10 @@ def relocated(text: str, old: Address, new: Address, directory: Path, proxy_port
             value = str(proxy_ports.get(int(value), value))
         elif name.lower() == "bind":
             value = " ".join(new.host if arg == old.host else arg for arg in value.split())
+        plain = quoted(unquoted(value)) if re.fullmatch(_QUOTED, value) else value
         for before, after in moves:
-            if before in value:
-                value = value.replace(before, after)
+            if before in plain:
+                value = plain.replace(before, after)
                 break
         lines.append(f"{name} {value}".rstrip())
     if _needs_announcing(new.host):
@@ -280,6 +284,11 @@ def quoted(text: str) -> str:
     """Returns `text` quoted as one argument for redis.conf."""
     escaped = text.replace("\\", "\\\\").replace('"', '\\"')
     return f'"{escaped}"'
+
+
+def unquoted(value: str) -> str:
+    """The one argument in `value`. CONFIG REWRITE escapes every byte that is not printable ASCII."""
+    return os.fsdecode(b" ".join(split_args(os.fsencode(value)) or ()))
 
 
 def reconciled(edited: str, rewritten: str, edits: Set[str]) -> tuple[str, list[str]]:

@@ -14,7 +14,7 @@ import trio
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import refused
-from ctl.execute.local.node_conf import Directive, directory_of
+from ctl.execute.local.node_conf import Directive, directory_of, unquoted
 from ctl.plan.users import understood
 from ctl.snapshot import Address
 from node.resp.client import LinkError, ReplyError
@@ -54,7 +54,7 @@ def parse_directives(text: str) -> list[Directive]:
 
 def users_file(home: Path, directives: Sequence[Directive]) -> Path | None:
     """Where the node keeps its users; None where they are in its node.conf."""
-    name = dict(directives).get("aclfile", "").strip("\"'")
+    name = unquoted(dict(directives).get("aclfile", ""))
     return home / name if name else None
 
 
@@ -95,7 +95,7 @@ def put(path: Path, text: str) -> None:
 def data_files(directives: Sequence[Directive]) -> list[str]:
     """The names under which a node keeps its data, in its directory."""
     given = dict(directives)
-    return [given.get(name, usual).strip("\"'") for name, usual in DATA_NAMES.items()]
+    return [unquoted(given.get(name, usual)) for name, usual in DATA_NAMES.items()]
 
 
 def loaded_file(directives: Sequence[Directive]) -> str:
@@ -126,10 +126,13 @@ def files_in(path: Path) -> list[Path]:
 def keep_copy(path: Path) -> Path:
     """Keeps a snapshot or an AOF under a new name beside it, which it returns. Raises CtlError.
 
-    Hard links suffice, because a full sync writes new files.
+    Hard links suffice, because a full sync writes new files. Repeated starts share one copy.
     """
     kept = path.with_name(f"kept-{datetime.now():%Y%m%dT%H%M%S.%f}-{path.name}")
     try:
+        for earlier in path.parent.glob("kept-*"):
+            if _inodes(earlier) == _inodes(path):
+                return earlier
         if path.is_dir():
             shutil.copytree(path, kept, copy_function=_link_or_copy)
         else:
@@ -137,6 +140,10 @@ def keep_copy(path: Path) -> Path:
     except OSError as error:
         raise CtlError(f"cannot keep a copy of {path}: {error}") from error
     return kept
+
+
+def _inodes(path: Path) -> set[int]:
+    return {file.stat().st_ino for file in files_in(path)}
 
 
 def _link_or_copy(source: str | Path, target: str | Path) -> None:

@@ -8,6 +8,9 @@ its `stop_record`. There are three outcomes:
   primary has had no backlog. Under another ID, a lower one therefore counts only if the data is also older,
   or empty. A primary that has keys and has lost none since its last start is never refused.
 - Neither is known. The start goes on, but the replica's data is kept under another name.
+
+An unattended start must end an outage. So it keeps a Shoal replica's data instead of refusing, and goes on
+if a copy cannot be made.
 """
 
 from __future__ import annotations
@@ -22,7 +25,7 @@ from typing import NamedTuple
 
 from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet, concurrently
-from ctl.execute.local.cluster import LocalCluster, LocalNode, is_own
+from ctl.execute.local.cluster import LocalCluster, LocalNode, is_own, load
 from ctl.execute.local.node_files import (
     data_paths,
     files_in,
@@ -34,11 +37,14 @@ from ctl.execute.local.node_files import (
 from ctl.execute.local.stop_record import final_position, info_of
 from ctl.plan.durable import CONFIRMED
 from ctl.plan.steps import Note, OnEvent
-from ctl.snapshot import keys_by_database
+from ctl.snapshot import Address, keys_by_database
 from node.formats.rdb.errors import RdbError
 from node.formats.rdb.file import Aux, End, RdbReader, ResizeDb
+from node.resp.client import encode_command
 
 READ_BYTES = 4096
+HANDOVER_BYTES = len(encode_command(["CLUSTER", "FAILOVER", "FORCE", "REPLICAID", "0" * 40]))
+"""A Shoal primary that hands over at its shutdown sends this request after its last save."""
 
 
 class _Data(NamedTuple):
@@ -76,10 +82,15 @@ _SILENT = _Data(math.inf, math.inf, None)
 
 
 async def protect_replicas(
-    cluster: LocalCluster, nodes: Sequence[LocalNode], fleet: Fleet, on_event: OnEvent
+    cluster: LocalCluster,
+    nodes: Sequence[LocalNode],
+    fleet: Fleet,
+    on_event: OnEvent,
+    *,
+    unattended: bool = False,
 ) -> None:
     """Keeps the data that the start of `nodes` may overwrite. Raises CtlError, as `require_current_files`."""
-    for replica in await require_current_files(cluster, nodes, fleet):
+    for replica in await require_current_files(cluster, nodes, fleet, unattended=unattended):
         path = loaded_path(conf := cluster.conf_path(replica))[1]
         doubt = f"replica {replica.port} may have writes that its primary lacks"
         try:
@@ -88,22 +99,42 @@ async def protect_replicas(
                 path = data_paths(conf)[0]
             kept = keep_copy(path)
         except CtlError as error:
+            if unattended:
+                on_event(Note(f"The {doubt}, and {error.text}."))
+                continue
             hint = f"Promote it. To give up its keys, delete {loaded_path(conf)[1]} while it is stopped."
             raise CtlError(f"{doubt}, and {error.text}", hint) from error
         on_event(Note(f"The {doubt}. Its data is kept as {kept}; delete that if nothing is missing."))
+    for node in nodes:
+        if not (node.is_sentinel or _is_shoal(cluster, node)) and cluster.has_files(node):
+            _keep_ignored_snapshot(cluster.conf_path(node), on_event)
+
+
+def _keep_ignored_snapshot(conf: Path, on_event: OnEvent) -> None:
+    """Redis and Valkey start empty if their AOF is missing, and their next save overwrites the snapshot."""
+    snapshot = data_paths(conf)[0]
+    with suppress(OSError):
+        if not files_in(loaded_path(conf)[1]) and _snapshot_data(snapshot).keys != 0:
+            empty = f"Node {conf.parent.name} has appendonly on but no AOF, so it starts empty."
+            on_event(Note(f"{empty} Its snapshot is kept as {keep_copy(snapshot)}."))
+
+
+async def require_spare_files(cluster: LocalCluster, address: Address | None, fleet: Fleet) -> None:
+    """Raises CtlError if the node to delete is a crashed replica that is ahead of its primary."""
+    cluster = load(cluster.directory) or cluster
+    for node in (n for n in cluster.nodes if cluster.address(n) == address and cluster.has_files(n)):
+        if not (node.running or node.is_stopped or final_position(cluster, node)):
+            await require_current_files(cluster, [node], fleet)
 
 
 async def require_current_files(
     cluster: LocalCluster, nodes: Sequence[LocalNode], fleet: Fleet, *, unattended: bool = False
 ) -> list[LocalNode]:
     """Raises CtlError if one of `nodes` is a primary behind its replica, or a replica ahead of its running
-    primary. Returns the other replicas that may lose data. An `unattended` start must end an outage, so it
-    leaves Shoal nodes to their own rules.
+    primary. Returns the other replicas that may lose data.
     """
     starting = {node.port for node in nodes}
-    servers = [
-        n for n in cluster.servers if cluster.has_files(n) and not (unattended and _is_shoal(cluster, n))
-    ]
+    servers = filter(cluster.has_files, cluster.servers)
     named = {str(n.port) if cluster.watched else cluster.node_id(n): n for n in cluster.servers}
     ahead: list[tuple[_Data, LocalNode, LocalNode]] = []
     undecided: list[LocalNode] = []
@@ -128,7 +159,9 @@ async def require_current_files(
         if await _primary_name(cluster, replica, fleet) != name:  # a failover has ended meanwhile
             return
         is_trusted = old.keys and (old.is_complete or primary.running or primary.process is None)
-        if own.is_ahead_of(old) and not (is_trusted or _starts_after_crash(cluster, replica)):
+        is_handover = _is_shoal(cluster, primary) and own.offset - old.offset == HANDOVER_BYTES
+        goes_on = (unattended and _is_shoal(cluster, replica)) or _starts_after_crash(cluster, replica)
+        if own.is_ahead_of(old) and not (is_trusted or (is_handover and not cluster.watched) or goes_on):
             ahead.append((own, primary, replica))
         elif will_run:
             undecided.append(replica)

@@ -10,8 +10,10 @@ import click
 from ctl.commands.addresses import node_name
 from ctl.commands.common import Verb, confirm, json_option, run, yes_option
 from ctl.errors import CtlError
+from ctl.execute.fleet import Fleet
 from ctl.execute.gather import require_own_addresses
 from ctl.execute.local.cluster import kept_files
+from ctl.execute.local.old_files import require_spare_files
 from ctl.plan.steps import Note, OnEvent
 from ctl.render.progress import progress
 from ctl.sentinel.commands.common import SentinelTarget, sentinel_target, watch_options
@@ -57,6 +59,9 @@ def command(node: str, timeout: float, yes: bool, as_json: bool, **options: Any)
 async def _remove(
     target: SentinelTarget, before: SentinelSnapshot, leaver: Removal, on_event: OnEvent, timeout_s: float
 ) -> SentinelSnapshot:
+    if target.local is not None and not leaver.is_sentinel:
+        async with Fleet(target.watch.server_credentials) as fleet:
+            await require_spare_files(target.local, leaver.address, fleet)
     if target.local is not None and await end_local(target.local, leaver):
         for note in kept_files(target.local, [leaver.address.port]):
             on_event(Note(note))

@@ -1,0 +1,175 @@
+"""Every verb that starts a local node starts it from its own files, and overwrites no later data."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import signal
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+from redis import Redis
+
+from ctl.errors import CtlError
+from ctl.execute import upgrade
+from ctl.execute.local import cluster as local
+from programs import program
+from small_clusters import Create, send
+from waiting import wait_until
+
+pytestmark = pytest.mark.extended
+
+
+def end(ctl: Any, index: int, number: int = signal.SIGKILL) -> None:
+    os.kill(ctl.cluster.nodes[index].process.pid, number)
+    wait_until(lambda: not ctl.cluster.nodes[index].running, "it has ended")
+
+
+def fail(*_: object) -> None:
+    raise CtlError("interrupted")
+
+
+def test_a_resumed_upgrade_starts_no_crashed_primary(
+    ctl: Any, create: Create, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    port = create(2, 1, "--server", program("redis-server"))
+    with monkeypatch.context() as patch:
+        patch.setattr("ctl.execute.rolling.promote", fail)
+        ctl("upgrade", str(port), "--yes", status=1)
+    send(port, "SET b unsaved", "WAIT 1 0")
+    end(ctl, 0)
+    for verb in ("resume", "rollback"):
+        said = ctl(verb, "--yes", status=None)
+        assert send(port + 1, "KEYS b") == ["b"]
+        assert "may have the only copy" in said
+
+
+def test_an_upgrade_reverts_no_node_that_has_taken_over(
+    ctl: Any, create: Create, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    port = create(2, 1, "--server", program("redis-server"), "--node-option=save=")
+    wait = upgrade._NodeUpgrade._until_believed
+
+    async def lose_primary(*arguments: Any) -> None:
+        monkeypatch.setattr(upgrade._NodeUpgrade, "_until_believed", wait)
+        await wait(*arguments)
+        end(ctl, 0)
+        send(port + 1, "CLUSTER FAILOVER TAKEOVER", "SET b later")
+        fail()  # as when the wait for a hung primary times out
+
+    monkeypatch.setattr(upgrade._NodeUpgrade, "_until_believed", lose_primary)
+    said = ctl("upgrade", str(port + 1), "--server=shoal", "--yes", status=1)
+    assert send(port + 1, "KEYS b") == ["b"]
+    assert "may have the only copy" in said
+
+
+def test_an_upgrade_brings_back_no_files_of_an_earlier_one(
+    ctl: Any, create: Create, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    port, wait = create(1, 0, "--server", program("redis-server")), upgrade._NodeUpgrade._until_believed
+    send(port, "SAVE", "SET b later")
+    (aside := ctl.directory / str(port) / "set-aside").mkdir()  # left by a ctl that was killed
+    shutil.copy(aside.with_name("dump.rdb"), aside)
+
+    def fail_once(*_: object) -> None:
+        monkeypatch.setattr(upgrade._NodeUpgrade, "_until_believed", wait)
+        fail()
+
+    monkeypatch.setattr(upgrade._NodeUpgrade, "_until_believed", fail_once)
+    ctl("upgrade", "--server=shoal", "--allow-outage", "--yes", status=1)
+    assert send(port, "KEYS b") == ["b"]
+
+
+def test_a_primary_starts_after_a_signal_whose_handover_failed(ctl: Any, create: Create) -> None:
+    port = create(2, 1, "--node-option=shutdown-on-sigterm=failover")
+    send(port, "SET a kept", "WAIT 1 0")
+    end(ctl, 0, signal.SIGTERM)
+    ctl("stop")
+    ctl("start")
+    assert send(port, "KEYS a") == ["a"]
+
+
+def test_the_autopilot_keeps_a_later_snapshot_after_a_power_failure(ctl: Any, create: Create) -> None:
+    port = create(2, 1)
+    send(port, "SAVE", "SET b later", "WAIT 1 0")
+    send(port + 1, "SAVE")
+    end(ctl, 1)
+    end(ctl, 0)
+    said = ctl("autopilot", "--once", "--yes")
+    [kept] = (ctl.directory / str(port + 1)).glob("kept-*")
+    assert kept.name in "".join(said.split())
+    assert b"later" in kept.read_bytes()
+
+
+def test_a_crashed_replica_is_not_deleted_while_it_is_ahead(ctl: Any, create: Create) -> None:
+    port = create(2, 1, "--server", program("redis-server"))
+    send(port, "SET a kept", "WAIT 1 0")
+    send(port + 1, "SAVE")
+    end(ctl, 1)
+    end(ctl, 0)
+    (ctl.directory / str(port) / "dump.rdb").unlink(missing_ok=True)
+    local.launch(ctl.cluster, ctl.cluster.nodes[:1])
+    wait_until(
+        lambda: "state:ok" in ctl("call", f"--node={port}", "CLUSTER", "INFO", status=None), "it is up"
+    )
+    for option in ("--dry-run", "--yes"):
+        assert "may have the only copy" in ctl("remove-node", str(port + 1), option, status=1)
+    ctl("stop", str(port + 1))
+    ctl("remove-node", str(port + 1), "--yes")
+
+
+def test_a_snapshot_outlives_an_aof_that_was_turned_on_in_the_file(ctl: Any, create: Create) -> None:
+    home = ctl.directory / str(create(1, 0, "--server", program("redis-server")))
+    ctl("stop")
+    with (home / "node.conf").open("a") as conf:
+        conf.write("appendonly yes\n")
+    ctl("start")
+    ctl("stop")
+    assert any(b"kept" in file.read_bytes() for file in home.glob("*.rdb"))
+
+
+def test_a_copy_from_a_folder_with_an_accent_has_its_own_files(
+    ctl: Any, free_run: Any, tmp_path: Path
+) -> None:
+    original, port = replace(ctl, directory=tmp_path / "données"), free_run(2)
+    try:
+        original("create", "--nodes=1", "--replicas=0", f"--base-port={port}")
+        original("stop")  # the node rewrites its file, with escapes
+        shutil.copytree(original.directory, ctl.directory)
+        ctl("adopt-copy", f"--base-port={port + 1}", "--yes")
+        ctl("start")
+        with Redis(port=port + 1) as client:
+            assert client.config_get("dir") == {"dir": str(ctl.directory / str(port + 1))}
+    finally:
+        original("destroy", "--yes")
+
+
+def test_a_moved_cluster_does_not_start_from_its_successors_files(
+    ctl: Any, create: Create, tmp_path: Path
+) -> None:
+    port = create(1, 0)
+    moved = replace(ctl, directory=ctl.directory.rename(tmp_path / "old"))
+    try:
+        moved("stop")
+        ctl("create", "--nodes=1", "--replicas=0", f"--base-port={port}")
+        ctl("stop")
+        assert "adopt-copy" in moved("start", status=1)
+    finally:
+        moved("destroy", "--yes")
+
+
+def test_sentinels_keep_a_crashed_replica_that_is_ahead(watched: Any, free_run: Any) -> None:
+    port = free_run(3)
+    shape = f"--replicas 1 --sentinels 1 --quorum 1 --base-port {port} --sentinel-port {port + 2}"
+    watched("create", *shape.split(), "--down-after=120000")
+    send(port, "SET a kept", "WAIT 1 0")
+    send(port + 1, "SAVE")
+    end(watched, 1)
+    end(watched, 0)
+    (watched.directory / str(port) / "dump.rdb").unlink(missing_ok=True)
+    local.launch(watched.cluster, watched.cluster.servers[:1])
+    removal = ("remove", str(port + 1), "--yes")
+    wait_until(lambda: "answer" not in watched(*removal, status=None), "the primary is back")
+    assert (watched.directory / str(port + 1) / "dump.rdb").exists()
