@@ -181,10 +181,11 @@ def parse_functions(reply: Value) -> dict[str, str] | None:
     }
 
 
-def parse_library_codes(reply: Value) -> dict[str, str]:
+def parse_library_codes(reply: Value) -> dict[str, bytes]:
     """Like `parse_functions`, but with the source code, ready for FUNCTION LOAD."""
     libraries = map(parse_map, reply) if isinstance(reply, list) else ()
-    return {text_of(each.get("library_name")): text_of(each.get("library_code")) for each in libraries}
+    codes = {text_of(each.get("library_name")): each.get("library_code") for each in libraries}
+    return {name: code for name, code in codes.items() if isinstance(code, bytes)}
 
 
 def parse_users(reply: Value) -> dict[str, str] | None:

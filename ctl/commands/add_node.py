@@ -74,7 +74,7 @@ def command(
             [at] = await resolve([where])
             view = await view_of(fleet, at)
             if (member := snapshot.member(view.myself.node_id)) is not None:
-                check_role(snapshot, member, replica_of)
+                check_role(snapshot, member, replica_of, replica=replica)
                 if witness and member not in snapshot.witnesses:
                     raise PlanError(
                         f"{at} is already a member of the cluster, but not a witness",

@@ -32,6 +32,7 @@ from ctl.plan.failover import (
     plan_failover,
     possible_loss,
 )
+from ctl.plan.only_copy import require_filled
 from ctl.plan.steps import OnEvent, StageStarted, Waiting
 from ctl.plan.voters import FORCE_WARNING, lost_majority, voter_risks, voter_steps
 from ctl.render import json_output
@@ -104,7 +105,9 @@ def command(
             warn(stderr(), f"{planned.replica.name}: {possible_loss(snapshot, planned.replica)}")
         question = f"Promote {planned.replica.name} {_in_place_of(planned)}? Writes may be lost."
         confirm(question, yes=yes, as_json=as_json)
-        if planned.voters is not None and not lost_majority(run(lambda: look(where))):
+        now = snapshot if yes and planned.voters is None else run(lambda: look(where))
+        _require_same_shard(planned, now)
+        if planned.voters is not None and not lost_majority(now):
             raise CtlError(
                 "a majority of the voters is back, so nothing was done", "See `ctl cluster check`."
             )
@@ -113,6 +116,15 @@ def command(
     if planned.stays_down:
         _require_serving(run(lambda: look(where)), planned.replica, overridden=planned.voters is not None)
     _show(planned, report, as_json=as_json)
+
+
+def _require_same_shard(planned: Failover, now: ClusterSnapshot) -> None:
+    """During the question, another replica may have been elected, or this one may have restarted empty."""
+    replica = now.member(planned.replica.node_id)
+    if replica and (primary := now.member(replica.line.primary_id or "")):
+        if primary.node_id != planned.primary.node_id:
+            raise CtlError(f"{primary.name} has taken over meanwhile, so nothing was done")
+        require_filled(now, replica, primary)
 
 
 def _in_place_of(planned: Failover) -> str:

@@ -194,7 +194,9 @@ class PasswordRotator:
             return
         if commands[0][:2] == ("ACL", "SETUSER"):
             await self._mark(node)
-        directives = (command[2] for command in commands if command[0] == "CONFIG")
+        await self._save(node, [command[2] for command in commands if command[0] == "CONFIG"])
+
+    async def _save(self, node: Address, directives: Sequence[str] = ()) -> None:
         try:
             await self._context.save(node, {f"user {self._step.user}", *directives})
         except CtlError as error:
@@ -317,6 +319,8 @@ class PasswordRotator:
         if commands or wanted != {*(holding.passwords or ())}:
             rules = (f"#{each}" for each in sorted(wanted))
             await self._change(node, [*commands, ("ACL", "SETUSER", user, "resetpass", *rules)])
+        else:  # an earlier attempt may have ended between its change and its save
+            await self._save(node)
 
     async def _bring_back_if_refused(
         self, found: RoundResult, started: float, suspects: set[ClientIdentity]

@@ -12,6 +12,7 @@ from ctl.execute.context import ChangeContext, addresses
 from ctl.execute.default_user import set_password
 from ctl.execute.durable import directives_for, write_alone
 from ctl.execute.gather import gather_only, refused, view_of
+from ctl.execute.inspection import inspection_of
 from ctl.execute.local import membership as local_growth
 from ctl.execute.local.cluster import LocalCluster, kept_files, wait_ready
 from ctl.execute.local.ports import require_free
@@ -44,6 +45,7 @@ from ctl.plan.change import (
     Stop,
     TrialStart,
 )
+from ctl.plan.copy_users import plan_user_copy
 from ctl.plan.create import require_empty
 from ctl.plan.durable import CONFIRMED, POLICY
 from ctl.plan.failover import find_one
@@ -185,8 +187,21 @@ async def _join(context: ChangeContext, step: Join) -> None:
         require_empty([newcomer])
     await _make_durable(context, newcomer, members)
     await _run(context, plan_join(members, newcomer, must_serve=not context.joins_replica))
-    witnesses = {member.address for member in snapshot.witnesses}
-    await _copy_functions(context, [view for view in members if view.address not in witnesses], newcomer)
+    await _copy_functions(context, [view for view in members if view.myself.slots], newcomer)
+    await _note_differences(context, members, newcomer)
+
+
+async def _note_differences(context: ChangeContext, members: list[NodeView], newcomer: NodeView) -> None:
+    """Reports what the node lacks, unless the plan has: the members may have changed since."""
+    looked = await inspection_of(context.fleet, ClusterSnapshot((*members, newcomer)), count_keys=False)
+    left = plan_user_copy(looked, newcomer)
+    for risk in left.risks:
+        context.note_once(risk)
+    if left.users:
+        context.note(f"These ACL users are missing or differ on {newcomer.address}: {', '.join(left.users)}.")
+    for command, field in (("ACL LIST", "users"), ("FUNCTION LIST", "functions")):
+        if all(getattr(looked.facts_of(view), field) is None for view in members):
+            context.note(f"{newcomer.address} may lack the others' {field}, because {command} is refused.")
 
 
 async def _make_durable(context: ChangeContext, newcomer: NodeView, members: list[NodeView]) -> None:
@@ -243,13 +258,13 @@ async def restore_roles(context: ChangeContext, nodes: Collection[str]) -> None:
 
 
 async def _copy_functions(context: ChangeContext, members: list[NodeView], newcomer: NodeView) -> None:
-    """Loads the function libraries that are identical on all other primaries into the new node, since clients
+    """Loads the function libraries that are identical on all `members` into the new node, since clients
     will call them there once it has slots.
     """
     phrases = []
     for view in members:
         [reply] = await context.fleet.pipeline(view.address, [("FUNCTION", "LIST", "WITHCODE")])
-        if view.myself.is_primary and not isinstance(reply, ReplyError):
+        if not isinstance(reply, ReplyError):
             phrases.append(parse_library_codes(reply))
     for name, code in phrases[0].items() if phrases else ():
         if all(each.get(name) == code for each in phrases):

@@ -66,9 +66,13 @@ def _new_primaries(snapshot: ClusterSnapshot, leaving: Member) -> list[Member]:
     return [chosen[at] for at in range(len(replicas))]
 
 
-def check_role(snapshot: ClusterSnapshot, member: Member, replica_of: str | None) -> None:
-    """For adding a node that is already a member: raises PlanError unless it follows `replica_of`, if set."""
-    if replica_of is not None and member.line.primary_id != find_one(snapshot, replica_of).node_id:
+def check_role(snapshot: ClusterSnapshot, member: Member, replica_of: str | None, *, replica: bool) -> None:
+    """For adding a node that is already a member: raises PlanError unless it follows `replica_of`, if set.
+
+    A `replica` may have been promoted since, but then it has slots.
+    """
+    is_unattached = replica and member.is_primary and not member.line.slots
+    if is_unattached or (replica_of and member.line.primary_id != find_one(snapshot, replica_of).node_id):
         followed = snapshot.member(member.line.primary_id or "")
         role = f"a replica of {followed.name}" if followed else "a primary"
         raise PlanError(

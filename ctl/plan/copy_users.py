@@ -58,15 +58,17 @@ def plan_user_copy(inspection: Inspection, view: NodeView | None) -> UsersToCopy
     same, unsure = _compared(inspection, members, lambda facts: facts.users)
     facts = inspection.facts.get(newcomer)
     has = (facts.users if facts else None) or {}
-    primaries = [m for m in members if m.is_primary and m not in inspection.snapshot.witnesses]
-    _, libraries = _compared(inspection, primaries, lambda facts: facts.functions)
+    owners = [member for member in members if member.line.slots]
+    shared, libraries = _compared(inspection, owners, lambda facts: facts.functions)
+    extra = sorted({*((facts.functions if facts else None) or ())} - {*shared, *libraries})
     own = sorted(has.keys() - same.keys() - {*unsure})
     risks = [
         f"ACL users that differ between nodes are not copied: {_list(unsure)}; {WHERE}.",
         f"Function libraries that differ between primaries are not copied: {_list(libraries)}; {WHERE}.",
         f"It has ACL users that the others lack: {_list(own)}.",
+        f"It has function libraries that the others lack, and loses them as a replica: {_list(extra)}.",
     ]
-    present = [risk for risk, names in zip(risks, (unsure, libraries, own), strict=True) if names]
+    present = [risk for risk, names in zip(risks, (unsure, libraries, own, extra), strict=True) if names]
     others = [Settings(member.server, inspection.facts_of(member).config or {}) for member in members]
     drift = (
         [*other_settings(others, Settings(server_name(view.info), facts.config or {}))]

@@ -21,6 +21,7 @@ from ctl.sentinel.execute.membership import (
     start_one_more,
     take_in,
     until_joined,
+    user_risks,
 )
 from ctl.sentinel.plan.membership import AlreadyMemberError
 from ctl.sentinel.render import show
@@ -76,12 +77,17 @@ async def _add(
     async with target.watch.party() as party:
         if where is None:
             assert target.local is not None, "checked above"
-            _, where = await start_one_more(target.local, before, is_sentinel=is_sentinel)
+            _, where = await start_one_more(target.local, before, on_event, is_sentinel=is_sentinel)
         else:
             await take_in(party, before, where, on_event, is_sentinel=is_sentinel)
             for risk in () if is_sentinel else await setting_risks(party.servers, before, where):
                 on_event(Note(risk))
         if is_sentinel:
             await share_sentinel_users(party.sentinels, before, where)
+            risks = await user_risks(party.sentinels, [where, *(view.address for view in before.sentinels)])
+        else:
+            risks = await user_risks(party.servers, [where, *(view.address for view in before.servers.views)])
+        for risk in risks:
+            on_event(Note(risk))
         snapshot = await until_joined(party, before, on_event, is_sentinel=is_sentinel, timeout_s=timeout_s)
         return where, snapshot

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 import trio
 
 from ctl.errors import CtlError, UnreachableError, UsageError
@@ -14,10 +16,11 @@ from ctl.execute.local.node_conf import MonitorConfig, quoted, render_sentinel, 
 from ctl.execute.local.node_files import read_directives
 from ctl.execute.local.save_state import save_state
 from ctl.execute.settings import CONFIG, settings_of
-from ctl.execute.users import give_users, save, shared_users
+from ctl.execute.users import give_users, save, shared_users, users_of
 from ctl.inspection import parse_config
 from ctl.plan.copy_users import Settings, other_settings
 from ctl.plan.steps import Note, OnEvent, StageDone, StageStarted, Waiting
+from ctl.plan.users import shared
 from ctl.sentinel.execute.convergence import wait_for_convergence
 from ctl.sentinel.execute.deployment import save_sentinel
 from ctl.sentinel.execute.gather import NOT_ONE, SentinelConnections, ask_sentinel, reason_of
@@ -48,14 +51,15 @@ def watching_of(snapshot: SentinelSnapshot) -> MonitorConfig:
 
 
 async def start_one_more(
-    cluster: LocalCluster, snapshot: SentinelSnapshot, *, is_sentinel: bool
+    cluster: LocalCluster, snapshot: SentinelSnapshot, on_event: OnEvent, *, is_sentinel: bool
 ) -> tuple[LocalCluster, Address]:
     """Starts a new local replica or sentinel. Raises CtlError if it does not start."""
     node = LocalNode(next_port(cluster, is_sentinel=is_sentinel), is_sentinel=is_sentinel)
     home, given = cluster.node_directory(node), cluster.credentials
     if not is_sentinel:
         async with Fleet(given) as fleet:
-            await save_state(cluster, [pattern(cluster)], fleet)
+            for note in await save_state(cluster, [pattern(cluster)], fleet):
+                on_event(Note(note))
     watching = watching_of(snapshot)
     if is_sentinel:
         own = cluster.sentinel_credentials.password
@@ -100,6 +104,7 @@ async def take_in(
     else:
         fleet = party.servers
         require_unused(snapshot, address, await _info(fleet, address))
+        await _share_users(fleet, snapshot, address)  # first: a retry leaves a replica alone
         primary = watching.primary
         login = await _replication_login(fleet, snapshot)
         commands = [("CONFIG", "SET", name, value) for name, value in login.items()]
@@ -118,7 +123,6 @@ async def take_in(
         except LinkError as error:
             raise UnreachableError(str(error)) from error
     if not is_sentinel:
-        await _share_users(party.servers, snapshot, address)
         try:
             await save(fleet, address)
         except CtlError as error:
@@ -164,6 +168,15 @@ async def share_sentinel_users(fleet: Fleet, snapshot: SentinelSnapshot, address
     users = await shared_users(fleet, (view.address for view in snapshot.sentinels))
     if await give_users(fleet, address, server_name(parse_info(await _info(fleet, address))), users):
         await save_sentinel(fleet, address)
+
+
+async def user_risks(fleet: Fleet, nodes: Iterable[Address]) -> list[str]:
+    """A sentence if the ACL users of these servers or sentinels may differ. Raises CtlError."""
+    found = [await users_of(fleet, node) for node in nodes]
+    if None in found:
+        return ["It may lack the others' users, because ACL LIST is refused."]
+    names = shared(filter(None, found))[1]
+    return [f"These ACL users differ between the nodes: {', '.join(names)}."] if names else []
 
 
 async def setting_risks(fleet: Fleet, snapshot: SentinelSnapshot, address: Address) -> list[str]:
