@@ -7,18 +7,23 @@ when a batch is released, and whether an error replaces its replies.
 
 A forwarded request has a batch of its own with an empty reply, which the real one replaces (`node.proxy.forwarding.reply_order`).
 So does the count of a PUBLISH (`node.cluster.receipts`), which may lie within the held reply to an EXEC.
+
+All of this is exempt from maxmemory, and needs the node's lock.
 """
 
 from libc.string cimport memmove, memset
 
 from node.client.output cimport append_output, move_output, share_output
-from node.client.topics cimport drop_interests
+from node.client.topics cimport Interest, drop_interests
 from node.engine.core.blob cimport SHARED_BYTES_MIN, new_blob, release_blob
-from node.engine.core.buffer cimport append, close, reserve
-from node.engine.core.memory cimport give_block, take_block
+from node.engine.core.buffer cimport append, close, exempt_buffer, reserve
+from node.engine.core.memory cimport block_bytes, give_block, take_block
+from node.engine.core.transit cimport count_transit
 
 cdef enum:
     INSERTED = -1  # as the `writes` of a batch: its replacement is from `insert_before_last`
+
+cdef size_t _transit_bytes
 
 
 cdef struct Write:  # its reply in the held output
@@ -28,16 +33,46 @@ cdef struct Write:  # its reply in the held output
     ReplyBatch* batch
 
 
+cdef inline Py_ssize_t _batch_bytes(const ReplyBatch* batch) noexcept nogil:
+    """Its share of `_transit_bytes`. Long and inserted replacements are exempt by themselves."""
+    if not batch.is_released:
+        return sizeof(ReplyBatch) + block_bytes(sizeof(Interest))
+    if batch.writes == INSERTED or batch.replacement.size >= SHARED_BYTES_MIN:
+        return sizeof(ReplyBatch)
+    return sizeof(ReplyBatch) + batch.replacement.capacity
+
+
+cdef inline void _mark_released(ReplyBatch* batch) noexcept nogil:
+    cdef Py_ssize_t before = _batch_bytes(batch)
+    batch.is_released = True
+    count_transit(&_transit_bytes, _batch_bytes(batch) - before)
+
+
+cdef inline Write* _reserve_write(HeldOutput* held) noexcept nogil:
+    cdef size_t before = held.writes.capacity
+    cdef Write* write = <Write*> reserve(&held.writes, sizeof(Write))
+    count_transit(&_transit_bytes, held.writes.capacity - before)
+    return write
+
+
+cdef inline void _close_writes(HeldOutput* held) noexcept nogil:
+    cdef Py_ssize_t size = held.writes.capacity
+    if size:
+        close(&held.writes)
+        count_transit(&_transit_bytes, -size)
+
+
 cdef ReplyBatch* new_batch() noexcept nogil:
     cdef ReplyBatch* batch = <ReplyBatch*> take_block(sizeof(ReplyBatch))
     memset(batch, 0, sizeof(ReplyBatch))
     batch.uses = 1
+    count_transit(&_transit_bytes, _batch_bytes(batch))
     return batch
 
 
 cdef void release_batch(ReplyBatch* batch) noexcept nogil:
     """The caller has scheduled its clients, and must not use it again."""
-    batch.is_released = True
+    _mark_released(batch)
     drop_interests(&batch.clients.interests)
     _drop_reference(batch)
 
@@ -45,13 +80,14 @@ cdef void release_batch(ReplyBatch* batch) noexcept nogil:
 cdef void _drop_reference(ReplyBatch* batch) noexcept nogil:
     batch.uses -= 1
     if not batch.uses:
+        count_transit(&_transit_bytes, -_batch_bytes(batch))
         close(&batch.replacement)
         give_block(<char*> batch, sizeof(ReplyBatch))
 
 
 cdef bint hold_reply(HeldOutput* held, ReplyBatch* batch, size_t offset, size_t size, bint is_error) noexcept nogil:
     """Holds the reply that starts `offset` bytes into what is written next; True if it is the client's first of the batch."""
-    cdef Write* write = <Write*> reserve(&held.writes, sizeof(Write))
+    cdef Write* write = _reserve_write(held)
     cdef uint64_t start = held.output.consumed + held.output.size + offset
     cdef bint is_first = not held.writes.size or (write - 1).batch != batch
     while write > <Write*> held.writes.start + held.first and (write - 1).start > start:
@@ -78,12 +114,14 @@ cdef void insert_before_last(HeldOutput* held, const char* data, size_t size) no
     """Adds output right before the last held reply. It does not wait for that reply, nor does any output before it."""
     cdef Write* last = <Write*> (held.writes.start + held.writes.size) - 1
     if last == <Write*> held.writes.start + held.first or (last - 1).start != last.start or (last - 1).batch.writes != INSERTED:
-        last = <Write*> reserve(&held.writes, sizeof(Write))
+        last = _reserve_write(held)
         held.writes.size += sizeof(Write)
         last[0] = (last - 1)[0]
         (last - 1)[0] = Write(last.start, 0, False, new_batch())
-        (last - 1).batch.is_released, (last - 1).batch.writes = True, INSERTED
+        (last - 1).batch.writes = INSERTED
+        _mark_released((last - 1).batch)
     if size:
+        exempt_buffer(&(last - 1).batch.replacement)
         append(&(last - 1).batch.replacement, data, size)
 
 
@@ -100,7 +138,7 @@ cdef void release_held(HeldOutput* held, Output* output) noexcept nogil:
         at += 1
     if at == count:
         move_output(&held.output, output, held.output.size)
-        close(&held.writes)
+        _close_writes(held)
         at = 0
     elif at > held.first:
         move_output(&held.output, output, max(writes[at].start, held.output.consumed) - held.output.consumed)
@@ -153,5 +191,5 @@ cdef void drop_held(HeldOutput* held) noexcept nogil:
     for at in range(held.first, held.writes.size // sizeof(Write)):
         _drop_reference((<Write*> held.writes.start)[at].batch)
     held.first = 0
-    close(&held.writes)
+    _close_writes(held)
     move_output(&held.output, NULL, held.output.size)

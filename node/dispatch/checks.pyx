@@ -22,7 +22,7 @@ from node.base.state cimport (
 )
 from node.client.client cimport Client
 from node.client.modes cimport NO_SLOT, Transaction
-from node.dispatch.memory_limit cimport adds_data, incoming_bytes, is_eviction_due, set_eviction_due
+from node.dispatch.memory_limit cimport incoming_bytes, is_eviction_due, may_evict, set_eviction_due
 from node.dispatch.reservations cimport reserves_for_writing
 from node.dispatch.snapshot_waits cimport AwaitedKey, find_awaited_key
 from node.engine.core.buffer cimport append
@@ -190,7 +190,7 @@ cdef class Checks:
         """Whether `node.memory.eviction` has to check the memory. It cannot evict while a long script serves others."""
         cdef Py_ssize_t counted = counted_bytes(), incoming = incoming_bytes(call)
         if counted + incoming > <Py_ssize_t> peek_size(<size_t*> &self.state.memory_alarm_bytes):
-            if incoming or adds_data(call.command.flags):
+            if incoming or may_evict(call.command.flags):
                 set_eviction_due(self.state, True)
             if is_eviction_due(self.state):
                 return not self.state.flags & BUSY

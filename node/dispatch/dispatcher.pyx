@@ -29,30 +29,35 @@ from node.dispatch.call cimport NOT_LOCATED, Serve, borrow_command
 from node.dispatch.checks cimport ADMITTED, BLOCKED, REJECTED, RUN_ON_MAIN, TAKEN
 from node.dispatch.holding cimport guard_reply, may_write, note_block, note_refusal, note_shown
 from node.dispatch.lock_set cimport GRANTED, STOPPED, record_queued_slots
-from node.dispatch.memory_limit cimport adds_data, check_after_write
+from node.dispatch.memory_limit cimport MAY_GROW, check_after_write, may_evict
 from node.dispatch.observers cimport Observers
 from node.dispatch.worker_eviction cimport WorkerEviction
-from node.engine.core.buffer cimport append, close, exempt_buffer
-from node.engine.core.memory cimport begin_read, end_read
+from node.engine.core.buffer cimport KEPT_BYTES, append, close, exempt_buffer
+from node.engine.core.memory cimport begin_read, end_read, is_exempt
 from node.engine.core.numbers cimport parse_integer
-from node.registry.command cimport BLOCKING, CLIENT, MAY_REPLICATE, READONLY, SELECT, WRITE, Command
-from node.resp.request cimport COMPLETE, INCOMPLETE, parse
+from node.registry.command cimport BLOCKING, CLIENT, DENYOOM, MAY_REPLICATE, READONLY, SELECT, WRITE, Command
+from node.resp.request cimport COMPLETE, INCOMPLETE, parse, parse_encoded
 from node.workers.exclusion cimport COMMAND, EVICTION
 
 from contextlib import contextmanager
 
 from node.base.errors import CommandError
 from node.workers.exclusion import pause_workers
+from node.observe.python_heap import exempted
 from node.observe.redaction import WITH_SECRETS
 
 cdef enum:
-    COUNTED_QUEUE_BYTES = 4096  # a longer transaction is exempt from maxmemory
+    COUNTED_QUEUE_BYTES = 4096  # a longer transaction or postponed read is exempt from maxmemory
     COMMIT_BYTES = 65536  # replies are given to the client when they reach this size, and its limit is checked
     INTERCEPTED_BYTES = 16384  # of the requests in one list for `intercept_many`
     EVICTION_BATCHES_MAX = 4  # for one request: others may take the room, or still refer to the evicted values
 
 cdef tuple _HTTP = (b"POST", b"HOST:")  # from a browser that was tricked into talking to us
 cdef tuple _REDIRECTS = (b"MOVED ", b"ASK ", b"TRYAGAIN ", b"CROSSSLOT ", b"CLUSTERDOWN ", b"REDIRECT")
+cdef frozenset _GROWING = frozenset(  # but not DENYOOM in Redis
+    b"EXPIRE EXPIREAT PEXPIRE PEXPIREAT HEXPIRE HEXPIREAT HPEXPIRE HPEXPIREAT MOVE RENAME RENAMENX SMOVE VSETATTR "
+    b"JSON.NUMINCRBY JSON.NUMMULTBY JSON.NUMPOWBY TS.CREATERULE SCRIPT|LOAD".split()
+)
 
 # For catching an exception: see `raise_pending`
 ctypedef int (*Invoking)(Dispatcher dispatcher, Call call) noexcept nogil
@@ -93,6 +98,8 @@ cdef class Dispatcher(CallStack):
                 if not command.number:
                     self._known.append(command)
                     command.number, command.has_secrets = len(self._known), command.name in WITH_SECRETS
+                    if command.name in _GROWING or (command.spec.module and command.is_write):
+                        command.flags |= MAY_GROW
 
     # A client's requests
 
@@ -183,6 +190,9 @@ cdef class Dispatcher(CallStack):
         arguments, call.client.postponed = call.client.postponed, None
         call.client.is_postponed_by_snapshot = False
         call.use_args(arguments)
+        if not arguments[0]:  # see `_to_postpone`
+            call.encoded, call.request_bytes = call.argv[1], call.sizes[1]
+            parse_encoded(call, call.encoded, &call.request_bytes)
         self.process(call)
         return self.checks.reservations.retried(call.client)
 
@@ -252,7 +262,7 @@ cdef class Dispatcher(CallStack):
             return RUN_ON_MAIN
         if client.block != NULL and (<Block> client.block).retry:
             with gil:
-                client.postponed, client.asking = call.arguments(), asking
+                client.postponed, client.asking = _to_postpone(call), asking
             borrow_command(call, None)
             return 0
         if client.block != NULL and call.out_bytes == start:
@@ -364,6 +374,8 @@ cdef class Dispatcher(CallStack):
         cdef Transaction* transaction = call.client.transaction
         cdef int64_t index
         cdef int arg, flags
+        cdef size_t capacity = transaction.encoded.copied.capacity
+        cdef size_t start = call.out_bytes
         call.reply(b"+QUEUED\r\n", 9)
         if call.command.identity == SELECT and parse_integer(call.argv[1], call.sizes[1], &index):
             if 0 <= index < list_len(call.client.databases):
@@ -371,7 +383,7 @@ cdef class Dispatcher(CallStack):
         if transaction.is_broken or (not is_parallel and call.client.is_touched and not transaction.ignores_watch):
             return 0  # a worker would need the node's lock to see a touch
         flags = self.checks.flags_of(call)
-        if transaction.encoded.copied.size < COUNTED_QUEUE_BYTES <= transaction.encoded.copied.size + call.size_on_wire():
+        if max(capacity, call.size_on_wire()) >= COUNTED_QUEUE_BYTES and not is_exempt(transaction.commands.start):
             exempt_buffer(&transaction.encoded.copied)
             exempt_buffer(&transaction.commands)
             exempt_buffer(&transaction.slots)
@@ -387,6 +399,10 @@ cdef class Dispatcher(CallStack):
         if call.key_count != NOT_LOCATED and call.slot != NO_SLOT:
             transaction.is_cross_slot |= call.is_cross_slot or transaction.slot not in (NO_SLOT, call.slot)
             transaction.slot = call.slot
+        if capacity != transaction.encoded.copied.capacity and call.client.is_connected and not call.client.moves_slots:
+            if not call.has_memory(transaction.encoded.copied.capacity * (2 if list_len(self.log.sinks) else 1)):
+                call.drop_reply(start)
+                self._reject(call)
         if call.client.is_connected and transaction.size_bytes > call.client.main_loop.query_limit_bytes:
             ensure_node_lock()
             with gil:
@@ -403,11 +419,15 @@ cdef class Dispatcher(CallStack):
         cdef int64_t start_ns = self.observers.begin(call) if is_observed else 0
         if call.command.runs_script and is_observed and list_len(self.observers.monitors):
             self.observers.feed_monitors(call)  # before its commands
-        cdef bint is_exempt = is_parallel and self.checks.state.flags & MAXMEMORY and call.command.flags & READONLY
-        if is_exempt:
+        cdef bint is_read = is_parallel and self.checks.state.flags & MAXMEMORY and (
+            call.command.flags & READONLY or call.command.flags & (WRITE | DENYOOM) == WRITE  # a deletion is treated alike
+        )
+        if is_read:
             begin_read()
         cdef int result = (<Invoking> Dispatcher._invoke)(self, call)
-        if is_exempt:
+        if is_read:
+            if call.rewritten.copied.capacity > KEPT_BYTES:
+                exempt_buffer(&call.rewritten.copied)
             end_read()
         if result < 0:
             ensure_node_lock()
@@ -425,8 +445,14 @@ cdef class Dispatcher(CallStack):
         if call.lru_flag and call.command.touches_keys and not has_failed and not call.db.uses.counts_only_writes:
             self.effects.touch_keys(call)
         if call.change_count or self._has_removals() or self.effects.changes.has_logged():
-            self.effects.apply(call, call.client)
-            if self.checks.state.flags & MAXMEMORY and adds_data(call.command.flags):
+            if is_read:
+                begin_read()
+            try:
+                self.effects.apply(call, call.client)
+            finally:
+                if is_read:
+                    end_read()
+            if self.checks.state.flags & MAXMEMORY and may_evict(call.command.flags):
                 check_after_write(self.checks.state)
         if self.effects.guard.is_on:
             note_shown(self.effects.guard, call)
@@ -588,6 +614,15 @@ cdef bint _process_after_evicting(Dispatcher dispatcher, Call call) except -1 no
         if call.deferral == GRANTED and dispatcher._process(call, call.client) != RUN_ON_MAIN:
             return True
     return False
+
+
+cdef list _to_postpone(Call call):
+    """The request's arguments. A long read or deletion stays encoded instead, after an empty name, to be exempt from maxmemory."""
+    if call.encoded == NULL or call.request_bytes < COUNTED_QUEUE_BYTES or call.command is None:
+        return call.arguments()
+    if call.command.engine_handler == NULL or call.command.flags & DENYOOM:  # a service may know its arguments by identity
+        return call.arguments()
+    return [b"", exempted(call.encoded[:call.request_bytes])]
 
 
 cdef int _reword_as_execabort(Call call) except -1 with gil:

@@ -6,9 +6,16 @@ from node.dispatch.call cimport Call
 from node.engine.core.memory cimport counted_bytes
 from node.registry.command cimport DENYOOM, WRITE
 
+cdef enum:
+    MAY_GROW = 1 << 30  # a flag that the dispatcher gives to commands which add data, but run on a full node too
+
 
 cdef inline bint adds_data(int flags) noexcept nogil:
     return flags & DENYOOM and flags & WRITE
+
+
+cdef inline bint may_evict(int flags) noexcept nogil:
+    return adds_data(flags) or flags & MAY_GROW
 
 
 cdef inline Py_ssize_t incoming_bytes(Call call) noexcept nogil:

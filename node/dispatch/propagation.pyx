@@ -20,7 +20,7 @@ from libc.string cimport memcmp, memcpy
 from node.base.borrowed cimport is_instance, list_item, list_len, raise_pending
 from node.base.parallel cimport assert_node_locked, ensure_node_lock
 from node.dispatch.call cimport append_bulk, append_length
-from node.engine.core.buffer cimport Buffer, append
+from node.engine.core.buffer cimport KEPT_BYTES, Buffer, append, exempt_buffer
 from node.engine.core.spliced cimport Run, append_range, clear_spliced, close_spliced, joined, lend_if_long, run_at, run_count
 
 cdef enum:
@@ -137,6 +137,8 @@ cdef class PropagationLog:
         if self.depth:
             size = self._unit.copied.size - self._last - sizeof(Entry)
             memcpy(self._unit.copied.start + self._last, &size, sizeof(size))
+            if self._unit.copied.capacity > KEPT_BYTES:  # other workers may evict meanwhile
+                exempt_buffer(&self._unit.copied)
         elif self._pending.copied.size >= DRAIN_BYTES or self._pending.splices.size:
             self.drain()
         return 0
@@ -225,6 +227,8 @@ cdef class PropagationLog:
             if pending == NULL and count > 1:
                 append(&self._pending_for(entry.db, targets).copied, _MULTI, MULTI_BYTES)
             pending = self._pending_for(entry.db, targets)
+            if pending.copied.capacity <= KEPT_BYTES < self._unit.copied.size:
+                exempt_buffer(&pending.copied)
             append_range(pending, &self._unit, at - entry.size, at, &passed)
         if count > 1:
             append(&pending.copied, b"*1\r\n$4\r\nEXEC\r\n", 14)

@@ -25,6 +25,7 @@ from libc.stdlib cimport free, malloc
 from libc.string cimport memcpy, memmove, strerror
 from posix.unistd cimport close
 
+from node.base.free_memory cimport can_allocate
 from node.base.parallel cimport assert_node_locked, is_parallel, resume_node_lock, suspend_node_lock, this_thread
 from node.client.blocks cimport Block
 from node.client.client cimport MUTED, READABLE, WRITABLE
@@ -55,6 +56,7 @@ cdef enum:
     LONG_READ_BYTES = 1 << 20  # at most, in one turn
     MISSING_BYTES_MIN = 4096  # an argument that lacks so much is probably on its way: the socket is read again at once
     AHEAD_BYTES = 4096
+    ARGUMENT_BYTES = 96  # about the memory for each argument of a running request
     PARTS_MAX = 16
     PACED_BYTES = 65536
 
@@ -266,6 +268,9 @@ cdef class Connections(ClientLoop):
         expect_bytes(input, missing)
         if input.capacity < input.size + size:
             more = min(missing, 3 * input.size + size) if missing > READ_BYTES or is_ending(&client.parser) else input.size + missing
+            if input.size > LONG_READ_BYTES and client.parser.max_bulk_bytes != INT64_MAX and not client.is_link:
+                if not can_allocate(more + (client.parser.remaining * ARGUMENT_BYTES if client.parser.scanned else 0)):
+                    return _close_for_input(client)
             input.capacity = input.size + READ_BYTES + more
             input.start = <char*> resized(input.start, input.capacity)
         got = self._receive(client, input.start + input.size, size)
@@ -371,9 +376,7 @@ cdef class Connections(ClientLoop):
 
     cdef int _check_input(self, Client client) except -1 nogil:
         if client.input.size > client.main_loop.query_limit_bytes and client.parser.max_bulk_bytes != INT64_MAX:
-            with gil:
-                client.main_loop.server.query_limit_exceeded(client)
-            client.main_loop.disconnect(client, "the query buffer limit was exceeded")
+            _close_for_input(client)
         return 0
 
     # Output
@@ -475,6 +478,11 @@ cdef class Connections(ClientLoop):
     def uncork(self, Client client not None):
         if client.socket is None:
             send_corked(client.fd)
+
+
+cdef int _close_for_input(Client client) except -1 with gil:
+    client.main_loop.server.query_limit_exceeded(client)
+    return client.main_loop.disconnect(client, "the query buffer limit was exceeded")
 
 
 cdef inline size_t _read_size(Client client, size_t received) noexcept nogil:

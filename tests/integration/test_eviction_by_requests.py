@@ -78,8 +78,9 @@ def test_the_intermediate_result_of_another_worker(client: Redis) -> None:
     [
         b"*9999\r\n$3\r\nDEL\r\n" + b"$999\r\n%0999d\r\n" % 0 * 4000,
         b"MULTI\r\n" + b"DEL %0999d\r\n" % 0 * 4000,
+        b"MULTI\r\nDEL %04085d\r\n" % 0 + b"DEL %0999d\r\n" % 0 * 4000,
     ],
-    ids=["arriving", "queued"],
+    ids=["arriving", "queued", "longer once queued"],
 )
 def test_a_long_deletion_before_it_runs(client: Redis, requests: bytes) -> None:
     nearly_fill(client)
@@ -87,6 +88,34 @@ def test_a_long_deletion_before_it_runs(client: Redis, requests: bytes) -> None:
         other.sendall(requests)
         wait_until(lambda: any(int(each["tot-mem"]) > 3_900_000 for each in client.client_list()))
         assert_a_write_evicts_nothing(client)
+
+
+def test_the_deletions_that_another_worker_has_yet_to_log(client: Redis) -> None:
+    client.config_set("appendonly", "yes", "auto-aof-rewrite-percentage", 0)
+    wait_until(lambda: not any(map(client.info().get, ["aof_rewrite_in_progress", "aof_rewrite_scheduled"])))
+    script = "for i = 1, 500 do redis.call('SREM', KEYS[1], i, ARGV[1]) end for _ = 1, 3e6 do end"
+    with client.client() as other, ThreadPoolExecutor() as pool:
+        nearly_fill(client)
+        for _ in range(4):
+            client.sadd("set", *range(500))
+            running = pool.submit(other.eval, script, 1, "set", bytes(10_000))
+            while not running.done():
+                client.set("other", 1)
+            running.result()
+    assert_a_write_evicts_nothing(client)
+
+
+@pytest.mark.parametrize(
+    "request_text", ['VSETATTR v {0} "{1}"', "RENAME {0} {0}{1}", "SCRIPT LOAD --{0}{1}"]
+)
+def test_data_from_commands_that_a_full_node_accepts_evicts(client: Redis, request_text: str) -> None:
+    client.config_set("maxmemory-policy", "volatile-random")
+    client.expire("pages", 9999)
+    client.eval("for i = 0, 29 do redis.call('SET', i, 1) redis.call('VADD', 'v', 'VALUES', 1, 1, i) end", 0)
+    nearly_fill(client)
+    for number in range(30):
+        client.execute_command(*request_text.format(number, "x" * 100_000).split())
+    assert not client.exists("pages")
 
 
 def test_only_a_write_evicts_for_memory_that_reads_keep(client: Redis) -> None:

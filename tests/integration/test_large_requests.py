@@ -261,3 +261,37 @@ def test_a_subscriber_is_closed_before_its_messages_exhaust_the_memory():
                     "EVAL", "for _ = 1, 100 do redis.call('PUBLISH', 'news', ARGV[1]) end", 0, bytes(10_000)
                 )
             wait_until(lambda: b"client_output_buffer_limit_disconnections:1" in node.call("INFO", "stats"))
+
+
+@pytest.mark.parametrize(
+    ("head", "part", "count"),
+    [
+        (b"MULTI\r\n", b"DEL %010000d\r\n" % 0, 10_000),
+        (b"*10001\r\n$3\r\nDEL\r\n", b"$10000\r\n%010000d\r\n" % 0, 10_000),
+        (b"*2000001\r\n$6\r\nEXISTS\r\n", b"$1\r\nk\r\n", 2_000_000),
+    ],
+    ids=["transaction", "long request", "many arguments"],
+)
+def test_a_request_of_small_parts_is_refused_before_it_exhausts_the_memory(head, part, count):
+    with testing.Node() as node:
+        node.call("SET", "k", 1)
+        _limit(node.pid, 48 * MB)
+        with socket.create_connection(("127.0.0.1", node.port), 60) as client, suppress(ConnectionError):
+            client.sendall(head + part * count + b"QUIT\r\n")
+            while client.recv(MB):
+                pass
+        assert node.call("GET", "k") == b"1"
+
+
+def test_a_client_is_closed_before_the_old_values_in_its_replies_exhaust_the_memory():
+    write = "for key = 1, ARGV[1] do redis.call('SET', key, ARGV[2]) end"
+    with testing.Node() as node:
+        node.call("EVAL", write, 0, 800, bytes(100_000))
+        with socket.create_connection(("127.0.0.1", node.port), 60) as slow:
+            slow.sendall(b"MGET %b\r\n" % b" ".join(b"%d" % key for key in range(800, 0, -1)))
+            assert slow.recv(1)
+            _limit(node.pid, 48 * MB)
+            node.call("EVAL", write, 0, 200, bytes(100_000))
+            wait_until(lambda: b"evicted_clients:1" in node.call("INFO", "stats"))
+            node.call("EVAL", write, 0, 800, bytes(100_000))
+        assert node.call("DBSIZE") == 800

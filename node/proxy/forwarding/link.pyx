@@ -10,7 +10,7 @@ long replies *pauses* while its client has a backlog. Short replies are copies a
 A client may write all its requests before it reads. So its input is buffered while a link is paused, even if it is stalled.
 If that input grows too long, the links resume, and only the client's output limit bounds the backlog.
 
-**Memory.** Long requests are exempt from maxmemory, and so are long replies from here to the client's socket. A reply that
+**Memory.** Requests are exempt from maxmemory, and so are replies from here to the client's socket. A reply that
 outgrows the free memory is discarded as it arrives, and an error takes its place. One above the output limit closes the client.
 """
 
@@ -26,6 +26,7 @@ from node.client.queue cimport dequeue, enqueue, has_items
 from node.engine.core.blob cimport SHARED_BYTES_MIN, exempt_copy, new_blob, release_blob
 from node.engine.core.buffer cimport append, close, exempt_buffer
 from node.engine.core.memory cimport give_block, is_exempt, resized, take_block
+from node.engine.core.transit cimport count_transit
 from node.engine.request cimport LARGE_BYTES
 from node.net.connections cimport Connections
 from node.net.streams cimport Stream
@@ -40,11 +41,14 @@ cdef enum:
     COPIED_BYTES_MAX = 16384  # a longer reply is given away with its buffer
     BACKLOG_BYTES_MAX = 1 << 18
     READ_AHEAD_BYTES_MAX = 32 << 20
+    COUNTED_BYTES_MAX = 512  # a longer reply is exempt while the session holds it
+    KEPT_FRAME_BYTES_MAX = 4096  # an idle link's buffer counts toward maxmemory
     SPARE_COUNT_MAX = 1024
     SPARE_BYTES_MAX = 256
 
 cdef Buffer[SPARE_COUNT_MAX] _spare_buffers  # for requests; the node's lock guards them
 cdef int _spare_count
+cdef size_t _transit_bytes  # of the requests that links have sent
 cdef bytes _TOO_LARGE = TOO_LARGE
 
 # How the replies begin among which node.proxy.peers.refusals finds refusals
@@ -73,7 +77,8 @@ cdef class Link(Client):
 
     def __dealloc__(self):
         cdef Sent* sent
-        while (sent := <Sent*> dequeue(&self._sent)) != NULL:
+        while has_items(&self._sent):
+            sent = _take_oldest(self)
             if sent.place != NULL:
                 abandon(sent.place)
             _free(sent)
@@ -88,6 +93,7 @@ cdef class Link(Client):
         enqueue(&self._sent, sent)
         if sent.request.size >= SHARED_BYTES_MIN:
             sent.blob = new_blob(sent.request.start, sent.request.capacity, False)
+        count_transit(&_transit_bytes, _sent_bytes(sent))
         if self.is_connected:
             share_output(self.open_output(), sent.request.start, sent.request.size, sent.blob)
 
@@ -96,6 +102,7 @@ cdef class Link(Client):
         cdef Sent* sent = new_sent()
         sent.reply_count = reply_count
         enqueue(&self._sent, sent)
+        count_transit(&_transit_bytes, _sent_bytes(sent))
         if self._callbacks is None:
             self._callbacks = deque()
         self._callbacks.append(callback)
@@ -120,7 +127,7 @@ cdef class Link(Client):
         """Reports the requests of a link that has been closed."""
         self._clear_frames()
         while has_items(&self._sent):
-            self._hand_over(<Sent*> dequeue(&self._sent), False)
+            self._hand_over(_take_oldest(self), False)
 
     cdef size_t take_replies(self, const char* data, size_t size) except? 0 nogil:
         cdef size_t at = 0, more
@@ -184,7 +191,7 @@ cdef class Link(Client):
         return can_allocate(REPLY_COPIES * size if is_copied else size // 2 + LARGE_BYTES)
 
     cdef void _clear_frames(self) noexcept nogil:
-        if is_exempt(self._frames.start) or self._frames.capacity > 2 * SHARED_BYTES_MIN:
+        if is_exempt(self._frames.start) or self._frames.capacity > KEPT_FRAME_BYTES_MAX:
             close(&self._frames)
         self._frames.size = self._frame_at = self._frame_count = 0
 
@@ -244,7 +251,7 @@ cdef class Link(Client):
         if self._frame_count < sent.reply_count:
             self._frame_at = self._frames.size
             return 0
-        dequeue(&self._sent)
+        _take_oldest(self)
         cdef void* order = NULL if sent.place == NULL else order_of(sent.place)
         if order == NULL or (<ReplyOrder> order).is_recovering or _is_suspect(frame, size):
             self._hand_over(sent, True)
@@ -271,7 +278,7 @@ cdef class Link(Client):
     cdef int _hand_over(self, Sent* sent, bint is_answered) except -1 with gil:
         cdef bytes frames = self._frames.start[:self._frames.size] if is_answered else None
         cdef void* order = _awaiting(self.origin)
-        if is_exempt(self._frames.start) and order != NULL:
+        if self._frames.size > COUNTED_BYTES_MAX and self.on_long_reply is None and order != NULL:
             (<ReplyOrder> order).keep(self._frames.size)
         self._clear_frames()
         cdef list replies = None if frames is None else [frames] if sent.reply_count == 1 else split(frames)
@@ -283,6 +290,17 @@ cdef class Link(Client):
             self._callbacks.popleft()(replies)
             return 0
         return give_back(sent, replies)
+
+
+cdef inline Py_ssize_t _sent_bytes(const Sent* sent) noexcept nogil:
+    """A blob is exempt by itself."""
+    return sizeof(Sent) + (sent.request.capacity if sent.blob == NULL else 0)
+
+
+cdef inline Sent* _take_oldest(Link link) noexcept nogil:
+    cdef Sent* sent = <Sent*> dequeue(&link._sent)
+    count_transit(&_transit_bytes, -_sent_bytes(sent))
+    return sent
 
 
 cdef inline void* _awaiting(Client client) noexcept nogil:

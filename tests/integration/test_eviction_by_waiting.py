@@ -1,0 +1,73 @@
+"""Reads that wait for another node evict no keys, nor do their replies."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Iterator
+from contextlib import ExitStack
+
+import pytest
+from redis import Redis
+
+from node.resp.encode import command
+from shoal.testing import Cluster
+from waiting import wait_until
+
+pytestmark = pytest.mark.extended
+
+ROOM_BYTES = 1 << 20
+
+
+@pytest.fixture
+def cluster(free_port) -> Iterator[Cluster]:
+    """The nodes have b, c and a. The first has a proxy port."""
+    config = {"cluster-node-timeout": 120_000, "cluster-proxy-timeout": 120_000}
+    first = {"cluster-proxy-port": free_port(), "maxmemory-policy": "allkeys-random"}
+    with Cluster(shards=3, replicas=0, config=config, node_config=[first, {}, {}]) as cluster:
+        yield cluster
+
+
+def counted_bytes(client: Redis) -> int:
+    client.config_set("maxmemory", 0)
+    client.config_set("maxmemory", "1gb")  # measures
+    info = client.info()
+    return info["used_memory"] - info["mem_not_counted_for_evict"]
+
+
+@pytest.mark.parametrize(
+    ("count", "requests"),
+    [
+        (1, b"DEL a\r\n" + b"GET c\r\n" * 300),
+        (1, command([b"HDEL", b"a", bytes(10_000)]) * 300),
+        (16, b"DEL a\r\n" * 1000),
+        (1, b"DEL a\r\n" + command([b"EXISTS", *[b"%0100d" % number for number in range(30_000)]])),
+    ],
+    ids=["short replies", "short requests", "many requests", "stalled request"],
+)
+def test_behind_a_slow_shard(cluster: Cluster, count: int, requests: bytes) -> None:
+    cluster.primary_of("c").call("SET", "c", bytes(10_000))
+    with Redis(port=cluster.primary_of("b").port, socket_timeout=60) as client, ExitStack() as stack:
+        address = "127.0.0.1", int(client.config_get("cluster-proxy-port")["cluster-proxy-port"])
+        readers = [
+            stack.enter_context(
+                wait_until(lambda: socket.create_connection(address, 60), not_yet=ConnectionRefusedError)
+            )
+            for _ in range(count)
+        ]
+        for reader in readers:
+            reader.sendall(b"EXISTS a b c\r\n")  # opens the links
+            assert reader.recv(4) == b":1\r\n"
+        client.set("b", 1)
+        before = counted_bytes(client)
+        cluster.primary_of("a").call("CLIENT", "PAUSE", 120_000, "WRITE")
+        for reader in readers:
+            reader.sendall(requests)
+        wait_until(lambda: client.info()["used_memory"] > before + 2 * ROOM_BYTES)
+        if b"EXISTS" in requests:  # until it has arrived
+            wait_until(lambda: any("b" in each["flags"] for each in client.client_list()))
+        client.config_set("maxmemory", before + ROOM_BYTES)
+        client.set("b", 2)
+        assert client.info()["evicted_keys"] == 0
+        cluster.primary_of("a").call("CLIENT", "UNPAUSE")
+        stack.close()
+        wait_until(lambda: client.info()["mem_not_counted_for_evict"] < 100_000, "the exemptions end")
