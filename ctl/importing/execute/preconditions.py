@@ -33,6 +33,7 @@ from ctl.snapshot import Address
 from ctl.sources.execute.clocks import read_clocks
 from ctl.sources.execute.defaults import check_defaults
 from ctl.sources.plan.origin import DataSource
+from ctl.text import listed
 from ctl.verify.execute.run import VerifyOptions, comparing
 from node.resp.client import LinkError
 
@@ -105,12 +106,22 @@ async def inspect_target(order: ImportOptions, origin: DataSource) -> RestorePla
             await require_commands(fleet, node, _NEEDED_AT_TARGET[order.mode], "import", _HINTS)
         await require_writes(fleet, snapshot)
         risks = await _check_source(source, order, origin)
+        if order.follows:
+            risks += await _earlier_import_mode(fleet, [view.address for view in snapshot.views])
         if resumes and order.leftovers != "keep":  # the run must be able to list them
             await leftover_definitions(order, origin, journal.definitions)
         if resumes and order.leftovers is None:
             await check_leftovers(order, LiveSource(source, order, origin, lambda _: None), journal)
         risks += (await read_clocks(source, origin.nodes, fleet, primaries)).notes(origin.nodes)
     return replace(plan, risks=(*plan.risks, *risks))
+
+
+async def _earlier_import_mode(fleet: Fleet, nodes: Sequence[Address]) -> list[str]:
+    """No node says whether an operator or a killed import has turned it on."""
+    answers = await call_each(fleet, nodes, ("CONFIG", "GET", "import-mode"))
+    if found := [str(each.node) for each in answers if each.reply == [b"import-mode", b"yes"]]:
+        return [f"{listed(found, 'is')} in import mode already. This import ends it, so keys expire again."]
+    return []
 
 
 async def _has_import_mode(fleet: Fleet, primaries: Sequence[Address]) -> bool:

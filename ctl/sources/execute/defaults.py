@@ -1,4 +1,4 @@
-"""Compares the defaults of new filters and time series: Redis propagates commands that depend on them."""
+"""Compares the defaults of new filters, time series and streams, on which propagated commands depend."""
 
 from __future__ import annotations
 
@@ -34,12 +34,12 @@ async def check_defaults(
 async def defaults_of(seeds: Sequence[Address], credentials: Credentials) -> dict[str, str]:
     """The cluster's defaults for new values, with which a file's commands are replayed."""
     async with Fleet(credentials) as fleet:
-        return dict(sorted(await _settings(fleet, seeds, "stream-idmp-*")))
+        return dict(sorted(await _settings(fleet, seeds)))
 
 
-async def _settings(fleet: Fleet, nodes: Sequence[Address], *more: str) -> set[tuple[str, str]]:
+async def _settings(fleet: Fleet, nodes: Sequence[Address]) -> set[tuple[str, str]]:
     found: set[tuple[str, str]] = set()
-    for answer in await call_each(fleet, nodes, ("CONFIG", "GET", *TYPE_DEFAULTS, *more)):
+    for answer in await call_each(fleet, nodes, ("CONFIG", "GET", *TYPE_DEFAULTS, "stream-idmp-*")):
         if isinstance(answer.reply, list):
             texts = [_normalized(each) for each in answer.reply]
             found.update(zip(texts[::2], texts[1::2], strict=True))

@@ -120,3 +120,17 @@ def test_import_mode_ends_although_its_reply_was_lost(
         [node] = cluster.nodes
         ctl("import", start("redis-server").address, "--addr", node.address, "--cutover", "--yes")
         assert (lost, node.call("CONFIG", "GET", "import-mode")) == ([b"OK"], [b"import-mode", b"no"])
+
+
+def test_new_streams_must_get_the_same_settings(start: Any, target: Side, ctl: Any) -> None:
+    server = start("shoal", "--stream-idmp-duration", "3600")
+    said = ctl("import", server.address, "--addr", target.address, "--live", "--dry-run", status=1)
+    assert "stream-idmp-duration is '3600'" in said
+
+
+def test_the_plan_says_that_an_earlier_import_mode_ends(source: Side, target: Side, ctl: Any) -> None:
+    node = target.nodes[1]
+    node.ask([["CONFIG", "SET", "import-mode", value] for value in ("no", "yes")])
+    said = ctl("import", source.address, "--addr", target.address, "--cutover", "--yes")
+    assert "in import mode already" in " ".join(said.split())
+    assert node.call("CONFIG", "GET", "import-mode")[1] == b"no"
