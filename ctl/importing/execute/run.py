@@ -119,10 +119,10 @@ async def inspect_server(order: ImportOptions, node: Address) -> DataSource:
             raise UnreachableError(str(error), hint_for(error.reason)) from error
         except ReplyError as error:
             raise refused(node, "INFO", error) from error
-    if order.follows and "proxy_node" in info:
+    if order.follows and "proxy_missing_shards" in info:
         raise PlanError(
-            f"{node} is a proxy port, which hides a shard's loss of data, and its nodes do not answer",
-            "Run ctl where it reaches the nodes. Or stop the clients, and copy once with --scan.",
+            f"{node} is a proxy port, which hides a shard's loss of data",
+            "Name a node; ctl must reach them all. Or stop the clients, and copy once with --scan.",
         )
     if order.cuts_over and info.get("role") == "slave":
         primary = Address(info["master_host"], int(info["master_port"]))
@@ -239,10 +239,9 @@ def owned_by(origin: DataSource, node: Address) -> OwnedKeyFilter | None:
     """The keys that a cluster's primary serves. An abandoned move may have left old copies of others."""
     if origin.snapshot is None:
         return None
-    slots = next(
-        each.line.slots for each in origin.snapshot.primaries if each.address == node and each.line.slots
-    )
-    return OwnedKeyFilter(slots, has_unsharded=bool(origin.snapshot.unsharded))
+    line = origin.line_of(node)
+    assert line is not None, node
+    return OwnedKeyFilter(line.slots, has_unsharded=bool(origin.snapshot.unsharded))
 
 
 class ShiftingCutter(Cutter):
@@ -313,8 +312,9 @@ async def copy_by_scan(
     with link_errors(node, ""):
         for library in await _libraries(fleet, node):
             await functions.load(library)
-        keyspace = parse_info(_bulk(await fleet.call(node, "INFO", "keyspace")).decode())
-        for db, keys in keys_by_database(keyspace).items():
+        info = parse_info(_bulk(await fleet.call(node, "INFO")).decode(errors="replace"))
+        require_data_server(node, info)
+        for db, keys in keys_by_database(info).items():
             if (goal := databases.goal(db)) is not None:
                 await copy_database(db, goal)
             else:

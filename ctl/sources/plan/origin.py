@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from ctl.plan.optional_types import TypeCount
-from ctl.snapshot import Address, ClusterSnapshot
+from ctl.snapshot import Address, ClusterSnapshot, NodeLine
 from gossip.slots import slot_in
 
 STALE = "The source is a replica with no link to its primary, so it may lack data."
@@ -56,11 +56,19 @@ class DataSource:
         views = self.snapshot.views if self.snapshot else ()
         return any(view.info.get("server_name") == "shoal" for view in views)
 
+    def line_of(self, node: Address) -> NodeLine | None:
+        """The slots and the epoch of a cluster's primary."""
+        primaries = self.snapshot.primaries if self.snapshot else ()
+        return next((each.line for each in primaries if each.address == node and each.line.slots), None)
+
+    def slot_of(self, db: int, key: bytes) -> int:
+        return slot_in(db, key, has_unsharded=bool(self.snapshot and self.snapshot.unsharded))
+
     def owner_of(self, db: int, key: bytes) -> Address | None:
         """The one of `nodes` that has the key."""
         if self.snapshot is None:
             return self.node
-        slot = slot_in(db, key, has_unsharded=bool(self.snapshot.unsharded))
+        slot = self.slot_of(db, key)
         return next(member.address for member in self.snapshot.primaries if slot in member.line.slots)
 
     @property

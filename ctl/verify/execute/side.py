@@ -158,7 +158,9 @@ class ServerReader:
             raise NodeLostError(f"{node} has restarted, so the scan may have missed keys", "Try again.")
 
     async def _scan_node(self, node: Address, wants: Callable[[int], bool], on_keys: OnKeys) -> None:
-        for db in filter(wants, keys_by_database(await self._info(["keyspace"], node))):
+        info = await self._info([], node)
+        require_data_server(node, info)
+        for db in filter(wants, keys_by_database(info)):
             async for keys in Scan(partial(self.call, node, db=db), SCAN_KEYS):
                 await on_keys(db, keys)
 

@@ -11,7 +11,8 @@ from typing import Any
 import pytest
 
 from ctl.errors import CtlError
-from ctl.importing.execute import cutover, follower, live
+from ctl.importing.execute import cutover, follower, live, run
+from ctl.snapshot import parse_info
 from ctl.verify.execute.side import ServerReader
 from gossip.slots import key_slot
 from live_imports import SYNC_AT_ONCE, Import, Side, started
@@ -169,6 +170,31 @@ def test_a_proxy_port_alone_is_not_followed(target: Side, ctl: Any, monkeypatch:
         )
         ctl(*command)
         assert "is a proxy port" in ctl(*command, "--live", status=1)
+        monkeypatch.setattr(run, "parse_info", lambda text: parse_info(text.replace("proxy_node:", "")))
+        assert "is a proxy port" in ctl(*command, "--live", status=1), "0.10 does not name its node"
+
+
+@pytest.mark.parametrize(
+    ("verb", "module", "step"),
+    [(("import", "--scan", "--yes"), run, "read_servers"), (("verify",), ServerReader, "scan")],
+    ids=["import", "verify"],
+)
+def test_a_shard_that_a_proxy_port_misses_is_not_empty(
+    verb: tuple[str, ...], module: Any, step: str, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    read = getattr(module, step)
+
+    async def after_a_crash(*args: Any) -> None:
+        source.nodes[1].kill()
+        await read(*args)
+
+    monkeypatch.setattr(module, step, after_a_crash)
+    monkeypatch.setattr("ctl.execute.gather.behind_proxy", lambda *_, **__: None)
+    with testing.Cluster(shards=2, replicas=0, proxy=True, config={"cluster-node-timeout": 60_000}) as source:
+        source.nodes[1].call("SET", "a", 1)
+        command = (*verb, f"127.0.0.1:{source.proxy_port}", "--addr", target.address)
+        for lost in ("during the run", "before it"):
+            assert "does not reach all its shards" in ctl(*command, status=1), lost
 
 
 def test_a_source_without_statistics_may_have_been_flushed(
