@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Literal, NamedTuple
 
+from ctl.backup.plan.backup import slots_of
 from ctl.backup.plan.restore import CHOOSE_DATABASE, DatabaseMap, Existing, RestorePlan, at_risk, check_target
 from ctl.plan.findings.finding import count
 from ctl.plan.optional_types import left_out
 from ctl.plan.steps import PlanError
 from ctl.snapshot import ClusterSnapshot
 from ctl.sources.plan.origin import STALE, DataSource
+from gossip.slots import SlotSet
 
 Mode = Literal["copy", "scan", "live", "cutover", "scan live", "scan cutover"]
 Leftovers = Literal["keep", "remove"]
@@ -43,6 +45,8 @@ class History(NamedTuple):
     reset: str = ""
     calls: int = 0
     has_statistics: bool = True
+    slots: str = ""
+    config_epoch: int = 0
 
     def continues(self, old: History) -> bool:
         """Whether its stream has all writes that `old` had."""
@@ -96,6 +100,18 @@ def possible_loss(before: Sequence[History], now: Sequence[History]) -> str | No
         if new.may_hide_flush(old) or new.calls < old.calls:
             return f"{new.node} has been a replica or reset its statistics, which can hide a flush"
     return next((f"{old.node} no longer has slots" for old in earlier.values()), None)
+
+
+def moved_slots(before: Sequence[History], now: Sequence[History]) -> SlotSet:
+    """A primary with a new epoch and no new slot may have given any slot away and got it back."""
+    earlier, moved = {old.run_id: old for old in before}, SlotSet()
+    for new in now:
+        old, slots = earlier.get(new.run_id), slots_of(new.slots)
+        if old is not None and (gained := slots - slots_of(old.slots)):
+            moved |= gained
+        elif old is None or new.config_epoch != old.config_epoch:
+            moved |= slots
+    return moved
 
 
 def plan_import(

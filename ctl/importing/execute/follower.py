@@ -201,12 +201,14 @@ class SourceFollower(Follower):
     """Replicates from one shard.
 
     `_received` and `_settled` are offsets in the stream: the cluster has all writes up to `_settled`.
+    A key that moves to another shard appears as a DEL, so the stream is applied only up to `_unmoved`, an
+    offset after which the shard was seen with all its slots.
     """
 
     def __init__(self, shard: FollowedShard) -> None:
         super().__init__(shard)
         self._applier = StreamApplier(shard.into, self._find_keys, shard.shift.by_ms, self._owned)
-        self._received = self._settled = self._applied = 0
+        self._received = self._settled = self._applied = self._unmoved = 0
         self._replication_id = ""
         self._link: tuple[Address, BufferedStream] | None = None
         self._observed: deque[tuple[History, float]] = deque(maxlen=OBSERVATIONS_MAX)
@@ -227,6 +229,8 @@ class SourceFollower(Follower):
             self._link[1].cut()
         if history.replication_id != self._replication_id:
             return False
+        if self._observed:  # a look reads the slots before the offset
+            self._unmoved = max(self._unmoved, self._observed[-1][0].offset)
         self._observed.append((history, asked_at))
         return True
 
@@ -321,7 +325,7 @@ class SourceFollower(Follower):
             return node, link.stream
 
     def _start_at(self, offset: int) -> None:
-        self._received = self._applied = self._applier.recent.offset = offset
+        self._received = self._applied = self._unmoved = self._applier.recent.offset = offset
         self._applier.recent.forget()
         self._applier.reset_stream()
         self._pass_observations()
@@ -407,7 +411,11 @@ class SourceFollower(Follower):
                     raise _ForkedError
                 self._more = trio.Event()
                 await self._more.wait()
-            pieces, left = [], min(offset - self._applied, CHUNK_BYTES)
+            if self._unmoved <= self._applied:
+                received = self._received
+                await self._source.require_unmoved(self.node)
+                self._unmoved = received
+            pieces, left = [], min(min(offset, self._unmoved) - self._applied, CHUNK_BYTES)
             while left and self._waiting:
                 piece = self._waiting.popleft()
                 if len(piece) > left:

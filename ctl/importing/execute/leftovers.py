@@ -16,12 +16,13 @@ from ctl.execute.fleet import Fleet
 from ctl.importing.execute.journal import ImportJournal, Removal
 from ctl.importing.execute.run import ImportOptions
 from ctl.importing.execute.source import LiveSource
-from ctl.importing.plan import DECIDE
+from ctl.importing.plan import DECIDE, moved_slots
 from ctl.snapshot import Address
 from ctl.sources.plan.origin import DataSource
 from ctl.text import count, name_of
 from ctl.verify.execute.reading import BATCH_KEYS, ask_keys, read_listing
 from ctl.verify.execute.side import ServerReader, open_cluster, open_source
+from gossip.slots import SlotSet
 
 _SUBJECTS = {
     b"FUNCTION": "function library",
@@ -36,21 +37,25 @@ async def check_leftovers(order: ImportOptions, source: LiveSource, journal: Imp
     doubt = (
         "there has been a cut-over" if journal.is_finished else await source.doubt_since(journal.histories())
     )
-    if doubt is None:
+    moved = SlotSet() if doubt else moved_slots(journal.histories(), await source.look())
+    if not (doubt or moved):
         return
     leftovers: list[bytes] = []
     async with Fleet(order.credentials) as fleet:
         reader = await open_source(fleet, source.origin.nodes[0], order.timeout_s)
-        for db, keys in (await imported_keys(order, journal)).items():
-            leftovers += keys - await _existing(reader, order.selection.source_db(db) or 0, keys)
+        for goal, keys in (await imported_keys(order, journal)).items():
+            db = order.selection.source_db(goal) or 0
+            at_risk = keys if doubt else {key for key in keys if source.origin.slot_of(db, key) in moved}
+            leftovers += at_risk - await _existing(reader, db, at_risk)
     if leftovers:
         what = f"{count(len(leftovers), 'imported key')}, such as {name_of(min(leftovers))!r}"
-    elif definitions := await leftover_definitions(order, source.origin, journal.definitions):
+    elif doubt and (definitions := await leftover_definitions(order, source.origin, journal.definitions)):
         first = max(definitions)
         example = f"the {_SUBJECTS[first[0]]} {name_of(first[-1])!r}"
         what = f"{count(len(definitions), 'imported definition')}, such as {example}"
     else:
         return
+    doubt = doubt or "slots may have moved without all their keys"
     raise CtlError(f"{doubt}, and the source lacks {what}: the cluster may have the only copy", DECIDE)
 
 

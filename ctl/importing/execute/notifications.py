@@ -163,6 +163,7 @@ class NotifiedFollower(Follower):
             self._fleet, self.node, loader, into.functions, self._order, into.databases, meter,
             shift=self._shift, owned=self._owned,
         )  # fmt: skip
+        await self._source.require_unmoved(self.node)
         await self._check_history()
 
     async def _run_pass(self) -> None:

@@ -13,7 +13,7 @@ from functools import partial
 
 import trio
 
-from ctl.backup.plan.backup import changed, opened
+from ctl.backup.plan.backup import changed, opened, slots_text
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.call import call_each
 from ctl.execute.fleet import Fleet, concurrently
@@ -22,7 +22,7 @@ from ctl.importing.execute.cutover import replicas_of
 from ctl.importing.execute.run import ImportOptions, inspect_server
 from ctl.importing.execute.target import ResyncError
 from ctl.importing.plan import FLUSHES, History, calls_in, lost_data, possible_loss
-from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info
+from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_cluster_nodes, parse_info
 from ctl.sources.plan.origin import DataSource, is_stale
 from ctl.text import count
 from node.resp.client import LinkError, ReplyError
@@ -66,6 +66,18 @@ class LiveSource:
                 await trio.sleep(RETRY_S)
                 if found := await find_source(self._order, self.origin):
                     self._adopt(found)
+
+    async def require_unmoved(self, node: Address) -> None:
+        """Raises like `look` if slots are leaving this primary or have left, but usually asks no other."""
+        if self.origin.snapshot is None:
+            return
+        [answer] = await call_each(self.fleet, [node], ("CLUSTER", "NODES"))
+        lines = answer.reply.decode(errors="replace").splitlines() if isinstance(answer.reply, bytes) else ()
+        own = parse_cluster_nodes(next((line for line in lines if " myself," in line), ""))
+        old = self.origin.line_of(node)
+        now = [(each.slots, each.config_epoch) for each in own if not each.migrating]
+        if old is None or now != [(old.slots, old.config_epoch)]:
+            await self.look()
 
     async def loss_since(self, before: Sequence[History]) -> str | None:
         """How the source has evidently lost data since `before`. Raises UnreachableError."""
@@ -134,7 +146,7 @@ class LiveSource:
             raise UnreachableError(f"{node} has become a replica")
         if self.origin.snapshot is None:
             self._add_replicas(replicas_of(info))
-        counts = keys_by_database(info).items()
+        counts, line = keys_by_database(info).items(), self.origin.line_of(node)
         return History(
             str(node),
             info.get("run_id", ""),
@@ -148,6 +160,8 @@ class LiveSource:
             reset="".join(info.get(f"cmdstat_{name}", "") for name in _HIDING),
             calls=calls_in(info, (name.removeprefix("cmdstat_") for name in info if "cmdstat_" in name)),
             has_statistics=any(name.startswith("cmdstat_") for name in info),
+            slots=slots_text(line.slots) if line else "",
+            config_epoch=line.config_epoch if line else 0,
         )
 
     def _add_replicas(self, nodes: Sequence[Address]) -> None:

@@ -330,3 +330,36 @@ def test_a_library_that_only_one_shard_deletes_is_reported(target: Side) -> None
             run(source, "FUNCTION DELETE lib")
             running.process.send_signal(signal.SIGINT)
             assert "library 'lib': missing" in running.result(1)["error"]
+
+
+def test_a_slot_move_at_the_source_deletes_no_imported_key(target: Side) -> None:
+    config, slot = {**SYNC_AT_ONCE, "cluster-node-timeout": 60_000}, key_slot(b"a")
+    cluster = testing.Cluster(shards=2, replicas=0, config=config, server=program("redis-server"))
+
+    def set_slot(node: Any, state: str, peer: Any) -> None:
+        node.call("CLUSTER", "SETSLOT", slot, state, peer.call("CLUSTER", "MYID"))
+
+    def hand_over_early(old: Any, new: Any) -> None:
+        set_slot(new, "NODE", new)
+        wait_until(lambda: not old.call("CLUSTER", "COUNTKEYSINSLOT", slot), "it has dropped the other keys")
+        old.call("CLUSTER", "SETSLOT", slot, "STABLE")
+
+    with started(cluster) as source:
+        owner, other = source.owner("a"), source.owner("b")
+        owner.call("MSET", "{a}moved", 1, "{a}dropped", 1)
+        with Import(source.address, target, "--live") as running:
+            running.catch_up(source)
+            set_slot(other, "IMPORTING", owner)
+            set_slot(owner, "MIGRATING", other)
+            owner.call("MIGRATE", "127.0.0.1", other.server.port, "{a}moved", 0, 60_000)
+            wait_until(lambda: "starts over" in running.output)
+            assert target.call("EXISTS", "{a}moved")
+            hand_over_early(owner, other)
+            wait_until(lambda: not running.is_running or not target.call("EXISTS", "{a}dropped"))
+            assert target.call("EXISTS", "{a}dropped")
+            assert "lacks 1 imported key" in running.result(1)["error"]
+        set_slot(owner, "IMPORTING", other)
+        hand_over_early(other, owner)
+        assert "lacks 2 imported keys" in imported(source, target, *CUTOVER, status=1)["error"]
+        imported(source, target, *CUTOVER, "--leftovers", "keep")
+    assert target.call("EXISTS", "{a}moved", "{a}dropped") == 2
