@@ -253,6 +253,8 @@ class LiveLoader(KeyLoader):
     lacks are deleted only once all of it has arrived. `existing` applies to the cluster's own keys.
     """
 
+    never_deletes = False
+
     def __init__(
         self,
         target: LiveTarget,

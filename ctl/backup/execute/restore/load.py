@@ -79,6 +79,8 @@ class KeyLoader:
     Any number of tasks may `add` keys inside `run`; all are written when `run` returns.
     """
 
+    never_deletes = True
+
     def __init__(
         self,
         routes: SlotRouter,
@@ -89,7 +91,7 @@ class KeyLoader:
         self.routes = routes
         self.outcome = outcome
         self.expiring = Counter[int]()  # written keys, by the step of time in which they may expire
-        self.keeps_expired = self.was_empty = self.never_deletes = False
+        self.keeps_expired = self.was_empty = False
         self.clock_offset_ms = 0  # how far the cluster's clock is ahead of ours
         self.series = RuleTracker()
         self._existing = existing

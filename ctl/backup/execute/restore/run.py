@@ -165,7 +165,6 @@ async def load_source(
     """Reads all files into the loaders. Raises CtlError."""
     if (cluster_ms := median_time_ms(snapshot)) is not None:  # its clock decides which keys have expired
         loader.clock_offset_ms = cluster_ms - steady_ms()
-    loader.never_deletes = True
     reads = (partial(_read, file, RdbFeeder(loader, functions, databases), meter) for file in source.files)
     await loader.run(partial(concurrently, reads))
 
