@@ -168,16 +168,14 @@ def _only_look(where: Path, test: RestoreTest | None, store: ObjectStore, option
     as_json, option = options["as_json"], "--list" if options["list_only"] else "--verify"
     if options["from_replicas"] or options["dry_run"] or options["every"] or keep_of(options):
         raise UsageError(f"{option} does not take a backup", "Leave out the options for taking one.")
-    html, is_folder = (
-        options["html"],
-        options["list_only"] or is_folder_of_backups(where) or has_archive(where),
-    )
+    lists = not options["verify_only"] and test is None
+    html, is_folder = options["html"], lists or is_folder_of_backups(where) or has_archive(where)
     if html is not None and is_folder:
         raise UsageError("--html shows one backup", f"Name it: ctl cluster backup --verify {where}/NAME")
     if html is not None:
         require_writable([html])
     limits = AgeLimits(options["max_age"], options["max_lag"])
-    if not options["verify_only"] and test is None:
+    if lists:
         list_folder(where, limits, as_json=as_json)
     elif is_folder:
         check_folder(where, store, test, limits, as_json=as_json)

@@ -6,7 +6,7 @@ import shutil
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
@@ -16,7 +16,7 @@ from ctl.backup.execute.archive.verify import summarize, verify_archive
 from ctl.backup.execute.files import partial_directory, read_manifest, verify
 from ctl.backup.execute.schedule import RestoreTest
 from ctl.backup.execute.segments.folder import has_archive
-from ctl.backup.execute.series import is_here, read_all, read_record, record_check
+from ctl.backup.execute.series import is_here, read_all, read_record, record_check, write_record
 from ctl.backup.execute.store import HINTS, FetchError, ObjectStore
 from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.archive.summary import ArchiveSummary
@@ -48,7 +48,7 @@ def check(where: Path, *, as_json: bool) -> Manifest:
 def files_of(where: Path, store: ObjectStore) -> Iterator[Path]:
     """The directory with the backup's files: `where`, or a copy from the store. Raises CtlError."""
     taken = _saved(where) if where.is_dir() else None
-    if not (_is_elsewhere(where.parent, taken) if taken else store.fetch):
+    if not (_is_elsewhere(where.parent, taken, store) if taken else store.fetch):
         yield where
         return
     if not store.fetch:
@@ -62,8 +62,11 @@ def _saved(where: Path) -> SavedBackup:
     return SavedBackup(where.name, read_manifest(where), read_record(where))
 
 
-def _is_elsewhere(folder: Path, taken: SavedBackup) -> bool:
-    return taken.record.stored and not is_here(folder, taken)
+def _is_elsewhere(folder: Path, taken: SavedBackup, store: ObjectStore) -> bool:
+    """Asks the store too, since the record may have been lost."""
+    return not is_here(folder, taken) and (
+        taken.record.stored or run(partial(store.manifest_of, taken.name), ends=ENDS) == taken.manifest
+    )
 
 
 def check_one(where: Path, store: ObjectStore, test: RestoreTest | None, *, as_json: bool) -> Manifest:
@@ -71,7 +74,8 @@ def check_one(where: Path, store: ObjectStore, test: RestoreTest | None, *, as_j
     manifest, compared = read_manifest(where), None
     record = _record_of(where)
     error = _check_files(where, store, as_json=as_json)
-    if manifest.number and record and record == _record_of(where) and not isinstance(error, FetchError):
+    is_current = not error or record == _record_of(where)
+    if manifest.number and record and is_current and not isinstance(error, FetchError):
         _record_files(where, record, error)
     if error:
         raise error
@@ -170,7 +174,7 @@ def check_folder(
     for where in (folder / each.name for each in backups):
         if (record := _record_of(where)) is None:
             continue
-        if not store.fetch and _is_elsewhere(folder, _saved(where)):
+        if not store.fetch and _is_elsewhere(folder, _saved(where), store):
             say(f"ctl: {where.name} is in the store and was not checked: --fetch-with gets it", err=True)
             is_complete = False
             continue
@@ -212,6 +216,8 @@ def _check_files(where: Path, store: ObjectStore, *, as_json: bool) -> BackupErr
     try:
         with files_of(where, store) as directory:
             check(directory, as_json=as_json)
+            if directory != where and (record := _record_of(where)) and not record.stored:
+                write_record(where, replace(record, stored=True))
     except (BackupError, FetchError) as error:
         return error
     return None

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 import click
 import trio
 
-from ctl.backup.execute.schedule import RETRY_S, Schedule, add_backup, due_in_s
+from ctl.backup.execute.schedule import RETRY_S, Schedule, add_backup, due_in_s, retry_upload
 from ctl.backup.execute.take import BackupRequest
 from ctl.backup.plan.backup import Manifest
 from ctl.backup.render import report as show
@@ -50,18 +51,20 @@ class BackupLoop:
         if self.every_s is None:
             require_exact(self._once(), as_json=self.as_json)
             return
-        wait_s = due_in_s(self.schedule.folder, self.every_s)
+        wait_s, is_retry = due_in_s(self.schedule.folder, self.every_s), False
         while True:
             if wait_s and not self._wait(wait_s):
                 return
             try:
+                if is_retry:
+                    run(partial(retry_upload, self.schedule, self.every_s), ends=ENDS)
                 self._once()
-                wait_s = due_in_s(self.schedule.folder, self.every_s)
+                wait_s, is_retry = due_in_s(self.schedule.folder, self.every_s), False
             except UsageError:
                 raise
             except CtlError as error:
                 self._report_failure(error)
-                wait_s = min(self.every_s, RETRY_S)
+                wait_s, is_retry = min(self.every_s, RETRY_S), True
 
     def _wait(self, seconds: float) -> bool:
         """Returns False if a signal interrupted the wait."""

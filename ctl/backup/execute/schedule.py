@@ -24,6 +24,7 @@ from ctl.backup.execute.restore.trial import try_restore
 from ctl.backup.execute.segments.retention import needed_backups, prune_stopped_archive
 from ctl.backup.execute.segments.sealed import Report
 from ctl.backup.execute.series import (
+    check_local,
     drop_files,
     is_here,
     locked,
@@ -37,16 +38,17 @@ from ctl.backup.execute.take import BackupRequest, take_backup
 from ctl.backup.plan.backup import MANIFEST, BackupError, Manifest, TransferProgress
 from ctl.backup.plan.series import (
     PARTLY_REMOVED,
-    BackupStatus,
     Retention,
     SavedBackup,
     ScheduleResult,
     before_losses,
+    latest_good,
     loss_text,
     name_at,
     next_number,
     outdated,
     series_of,
+    superseded_by,
 )
 from ctl.errors import CtlError, StoppedByUserError
 from ctl.execute.fleet import Fleet, concurrently
@@ -178,6 +180,13 @@ async def add_backup(
         checked = {name} if schedule.test else _unstored(series)
         if schedule.store.store:
             series = [await _store(each, schedule, on_progress) for each in series]
+            if failure := series[0].record.failure:
+                raise CtlError(f"{name} is damaged: {failure}", "No older backup was removed.")
+            added.notes += [
+                f"{each.name} is damaged, and was not stored: {each.record.failure}."
+                for each in series
+                if each.record.failure and not each.record.stored
+            ]
         if schedule.test is not None:
             try:
                 series[0], added.compared = await schedule.test.run(folder, series[0], on_progress)
@@ -189,7 +198,7 @@ async def add_backup(
         added.notes += await _drop_stored(series, schedule, checked)
         if not manifest.is_inexact:
             added.notes += await _notify_nodes(ask, added.manifest, schedule.max_age_s)
-        added.removed = await remove_old(series, schedule, added.notes.append)
+        added.removed = await remove_old(series, schedule, added.notes.append, new=name)
         added.kept = len(series) - len(added.removed)
         return added
 
@@ -206,21 +215,22 @@ def _unstored(series: Sequence[SavedBackup]) -> set[str]:
     return {each.name for each in series if not each.record.stored}
 
 
-async def _check_latest(folder: Path, series: Sequence[SavedBackup]) -> list[SavedBackup]:
-    """Marks the damaged local backups down to the first intact one, which is to replace those before it."""
-    checked = list(series)
-    for at, each in enumerate(series):
-        if each.record.failure:
-            continue
-        try:
-            if not each.record.stored:
-                await trio.to_thread.run_sync(verify, folder / each.name, each.manifest)
-            break
-        except BackupError as error:
-            checked[at] = replace(each, record=BackupStatus(failure=error.text))
-            with suppress(DiskFullError):
-                record_check(folder / each.name, error.text)
-    return checked
+async def _move_to_store(series: Sequence[SavedBackup], schedule: Schedule) -> list[str]:
+    """Returns notes. Raises CtlError."""
+    checked = set() if schedule.test else _unstored(series)
+    stored = [await _store(each, schedule, lambda _: None) for each in series if schedule.store.store]
+    return await _drop_stored(stored, schedule, checked)
+
+
+async def retry_upload(schedule: Schedule, every_s: float) -> None:
+    """Stores the latest backup, unless the next one is due. Raises CtlError.
+
+    A retry begins with this, or each would add a backup to the disk while the store is down.
+    """
+    if schedule.store.store and due_in_s(schedule.folder, every_s):
+        with locked(schedule.folder):
+            if latest := latest_good(each for each in read_all(schedule.folder)[0] if each.manifest.number):
+                await _move_to_store([latest], schedule)
 
 
 async def make_room(schedule: Schedule, snapshot: ClusterSnapshot, report: Report) -> bool:
@@ -230,17 +240,14 @@ async def make_room(schedule: Schedule, snapshot: ClusterSnapshot, report: Repor
     folder = schedule.folder
     before = set(folder.glob("*/*"))
     remove_abandoned(folder)
-    series = series_of(read_all(folder)[0], (member.node_id for member in snapshot.members))
-    if series:
-        series = await _check_latest(folder, series)
-        checked = set() if schedule.test else _unstored(series)
+    nodes = [member.node_id for member in snapshot.members]
+    if series := series_of(read_all(folder)[0], nodes):
         with suppress(DiskFullError):  # the backups may yet make room
             await prune_stopped_archive(folder, series, schedule.store, report, schedule.keep_changes_s)
-        if schedule.store.store:
-            series = [await _store(each, schedule, lambda _: None) for each in series]
-        for note in await _drop_stored(series, schedule, checked):
-            report(note)
-        await remove_old(series, schedule, report)
+        with suppress(DiskFullError):  # there is no room to record an upload
+            for note in await _move_to_store(series, schedule):
+                report(note)
+        await remove_old(series_of(read_all(folder)[0], nodes), schedule, report)
     if removed := before - set(folder.glob("*/*")):
         report(f"The disk was full: removed {count(len(removed), 'file')}, stored or no longer retained.")
     return bool(removed)
@@ -271,11 +278,13 @@ async def _notify_nodes(ask: BackupRequest, manifest: Manifest, max_age_s: float
 
 
 async def _store(taken: SavedBackup, schedule: Schedule, on_progress: OnProgress) -> SavedBackup:
-    """Stores the backup unless it is stored already, and returns it updated. Raises CtlError."""
+    """Stores the backup unless it is stored already or damaged, and returns it updated. Raises CtlError."""
     if taken.record.stored or taken.record.failure:
         return taken
     folder, store = schedule.folder, schedule.store
     on_progress(TransferProgress(f"storing {taken.name}", 0, None, 0, 0.0))
+    if (taken := await check_local(folder, taken)).record.failure:  # the store may have an intact copy
+        return taken
     try:
         await store.put(folder / taken.name, taken.manifest)
         if schedule.test is None:  # which would fetch every file
@@ -323,13 +332,57 @@ def _going(series: Sequence[SavedBackup], schedule: Schedule, report: Report) ->
     return [each for each in going if each.name not in reasons]
 
 
-async def remove_old(series: Sequence[SavedBackup], schedule: Schedule, report: Report) -> list[str]:
+async def _doubt_about(taken: SavedBackup, schedule: Schedule) -> str:
+    """Reads a backup, and says why it cannot be relied on. Without a fetch command, an upload is trusted."""
+    folder = schedule.folder
+    if not taken.record.stored or is_here(folder, taken):
+        return (await check_local(folder, taken)).record.failure
+    try:
+        if schedule.store.fetch:
+            with partial_directory(folder / taken.name) as directory:
+                await _fetch(schedule.store, folder, taken, directory)
+    except CtlError as error:
+        return error.text
+    return ""
+
+
+async def _replaced(
+    series: Sequence[SavedBackup], schedule: Schedule, report: Report, new: str
+) -> list[SavedBackup]:
+    """Those of `_going` whose replacement is intact, oldest first.
+
+    That is usually the `new` backup. After a loss or on a full disk it is an earlier one, which is read.
+    """
+    going, doubts = {each.name for each in _going(series, schedule, report)}, {new: ""}
+    kept: list[SavedBackup] = []
+    for each in series:
+        if each.name in going and each.record.failure != PARTLY_REMOVED:
+            doubt = ""
+            for later in (later for later in kept if superseded_by(each, later)):
+                if later.name not in doubts:
+                    doubts[later.name] = await _doubt_about(later, schedule)
+                if not (doubt := doubts[later.name]):
+                    break
+            if doubt:
+                report(f"{each.name} is kept, because {later.name} failed a check: {doubt}.")
+                going.remove(each.name)
+        if each.name not in going and not each.record.failure:
+            kept.append(each)
+    return [each for each in reversed(series) if each.name in going]
+
+
+async def remove_old(
+    series: Sequence[SavedBackup], schedule: Schedule, report: Report, new: str = ""
+) -> list[str]:
     """Removes the backups that are no longer retained, and returns their names. Raises CtlError.
+
+    Local backups come first, since their removal needs no room.
 
     Damaged backups and interrupted removals come last. A failure there probably means that the file is gone,
     but that is believed only if the command has worked for some other file in this run.
     """
-    going = sorted(_going(series, schedule, report), key=lambda each: bool(each.record.failure))
+    going = await _replaced(series, schedule, report, new)
+    going.sort(key=lambda each: (each.record.stored, bool(each.record.failure)))
     store, command_works = schedule.store, False
     for each in going:
         if each.record.stored and not store.remove:

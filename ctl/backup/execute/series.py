@@ -15,11 +15,13 @@ import shutil
 import socket
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import IO
 
-from ctl.backup.execute.files import read_manifest, write_atomically, write_error
+import trio
+
+from ctl.backup.execute.files import DiskFullError, read_manifest, verify, write_atomically, write_error
 from ctl.backup.plan.backup import MANIFEST, BackupError
 from ctl.backup.plan.series import PARTLY_REMOVED, RECORD, BackupStatus, SavedBackup
 from ctl.errors import CtlError, UsageError
@@ -93,6 +95,8 @@ def read_all(folder: Path) -> tuple[list[SavedBackup], list[str]]:
     except OSError as error:
         raise CtlError(f"cannot read {folder}: {(error.strerror or str(error)).lower()}") from error
     for name in names:
+        if (folder / name).is_symlink() and Path(os.path.realpath(folder / name)).parent == folder.resolve():
+            continue  # a second name, such as `latest`
         if not (folder / name / MANIFEST).exists():
             if (folder / name / RECORD).exists() or (folder / name / "shard-00.rdb").exists():
                 wrong.append(f"{name}: {MANIFEST} is missing")
@@ -110,24 +114,25 @@ def _read_backup(directory: Path) -> SavedBackup:
     missing = [shard.file for shard in manifest.shards if not (directory / shard.file).exists()]
     record = read_record(directory)
     if missing and not (record.stored or record.failure):
-        record = BackupStatus(failure=f"{missing[0]} is missing")
+        record = record.after_check(f"{missing[0]} is missing")
     return SavedBackup(directory.name, manifest, record)
 
 
 def read_record(directory: Path) -> BackupStatus:
     """Whether the backup was stored and tested; without a record it was neither. Raises BackupError."""
     try:
-        fields = json.loads((directory / RECORD).read_bytes())
+        fields = {"passed_before": False} | json.loads((directory / RECORD).read_bytes())
         return BackupStatus(*(kind(fields[name]) for name, kind in _FIELDS.items()))
     except FileNotFoundError:
         return BackupStatus()
     except OSError as error:
         raise BackupError(f"cannot read {directory / RECORD}: {error.strerror}") from error
     except (ValueError, KeyError, TypeError) as error:
-        raise BackupError(f"{directory / RECORD} is damaged ({error})", "Remove the file.") from error
+        hint = "Remove the file. If the backup is in a store, --verify with --fetch-with records that again."
+        raise BackupError(f"{directory / RECORD} is damaged ({error})", hint) from error
 
 
-_FIELDS = {"stored": bool, "tested_at": str, "failure": str}
+_FIELDS = {"stored": bool, "tested_at": str, "failure": str, "passed_before": bool}
 
 
 def write_record(directory: Path, record: BackupStatus) -> None:
@@ -142,9 +147,22 @@ def record_check(directory: Path, failure: str, tested_at: str = "") -> BackupSt
     """Reads the record again, since a check takes no lock and may overlap an upload. Raises CtlError."""
     record = read_record(directory)
     if record.failure != PARTLY_REMOVED:
-        record = BackupStatus(record.stored, tested_at, failure)
+        record = record.after_check(failure, tested_at)
         write_record(directory, record)
     return record
+
+
+async def check_local(folder: Path, taken: SavedBackup) -> SavedBackup:
+    """Reads the files in the folder, and returns the backup with any damage recorded. Raises CtlError."""
+    try:
+        await trio.to_thread.run_sync(
+            verify, folder / taken.name, taken.manifest, lambda _: trio.from_thread.check_cancelled()
+        )
+    except BackupError as error:
+        with suppress(DiskFullError):
+            record_check(folder / taken.name, error.text)
+        return replace(taken, record=taken.record.after_check(error.text))
+    return taken
 
 
 def is_here(folder: Path, taken: SavedBackup) -> bool:

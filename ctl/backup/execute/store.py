@@ -15,19 +15,20 @@ from __future__ import annotations
 
 import shutil
 import tempfile
-from collections.abc import Iterable
-from contextlib import suppress
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 import trio
 
-from ctl.backup.execute.files import read_manifest, write_error
+from ctl.backup.execute.files import DiskFullError, read_manifest, write_error
 from ctl.backup.plan.backup import MANIFEST, BackupError, Manifest, from_json
 from ctl.errors import CtlError, UsageError
 from ctl.execute.shell import run_shell
 
 FILE_TIMEOUT_S = 3600.0
+SPARE_BYTES = 1 << 20
 OWN_PREFIX = "Give each folder of backups its own prefix in the store."
 
 
@@ -70,25 +71,18 @@ class ObjectStore:
         return False
 
     async def require_copy(self, name: str, path: Path) -> None:
-        """Raises CtlError if there is a command to fetch this small file, and it does not return it.
-
-        A full disk skips the check, because it may take uploads to make room.
-        """
-        if not self.fetch or _free_in_tmpdir() < 2 * (await trio.Path(path).stat()).st_size:
+        """Raises CtlError if there is a command to fetch this small file, and it does not return it."""
+        if not self.fetch:
             return
-        if await self.read(name, path.name) != await trio.Path(path).read_bytes():
+        content = await trio.Path(path).read_bytes()
+        if await self.read(name, path.name, len(content)) != content:
             raise CtlError(f"the store returns another {name}/{path.name} than it was given")
 
-    async def read(self, name: str, file: str) -> bytes:
-        """Fetches a small file into TMPDIR, since the backups' disk may be full. Raises CtlError."""
-        try:
-            with tempfile.TemporaryDirectory(prefix="shoal-fetched-") as directory:
-                await self.get_file(name, file, Path(directory, file))
-                return await trio.Path(directory, file).read_bytes()
-        except OSError as error:
-            raise write_error(
-                f"cannot fetch {name}/{file} into TMPDIR", error, "Set it to a folder with room."
-            ) from error
+    async def read(self, name: str, file: str, size_bytes: int = 0) -> bytes:
+        """Fetches a small file. Raises CtlError."""
+        with scratch_directory(size_bytes) as directory:
+            await self.get_file(name, file, directory / file)
+            return await trio.Path(directory, file).read_bytes()
 
     async def take_away(self, name: str, manifest: Manifest) -> None:
         """Removes a backup from the store. Raises CtlError."""
@@ -146,11 +140,21 @@ HINTS = {
 }
 
 
-def _free_in_tmpdir() -> int:
+@contextmanager
+def scratch_directory(size_bytes: int = 0) -> Iterator[Path]:
+    """Room for a small file. A full disk needs uploads, and those need checks. Raises CtlError."""
+    text, hint = "cannot check the store in TMPDIR", "Set it to a folder with room."
+    for parent in (None, "/dev/shm"):
+        with suppress(OSError):
+            if shutil.disk_usage(parent or tempfile.gettempdir()).free >= size_bytes + SPARE_BYTES:
+                break
+    else:
+        raise DiskFullError(f"{text}: no space left on device", hint)
     try:
-        return shutil.disk_usage(tempfile.gettempdir()).free
-    except OSError:
-        return 0
+        with tempfile.TemporaryDirectory(prefix="shoal-fetched-", dir=parent) as directory:
+            yield Path(directory)
+    except OSError as error:
+        raise write_error(text, error, hint) from error
 
 
 def _files(manifest: Manifest) -> list[str]:

@@ -47,11 +47,16 @@ class BackupStatus:
 
     `stored`: a command has copied the files to a store, so the local files are eventually removed.
     `tested_at`: the time of the test restore. `failure` says what went wrong; empty if nothing did.
+    `passed_before`: it passed a test before the last check.
     """
 
     stored: bool = False
     tested_at: str = ""
     failure: str = ""
+    passed_before: bool = False
+
+    def after_check(self, failure: str, tested_at: str = "") -> BackupStatus:
+        return BackupStatus(self.stored, tested_at, failure, self.passed or self.passed_before)
 
     @property
     def passed(self) -> bool:
@@ -194,11 +199,11 @@ def outdated(series: Sequence[SavedBackup], keep: Retention) -> list[SavedBackup
     if not keep:
         return []
     good = [each for each in series if not each.record.failure]
-    tested = [each for each in good if each.record.passed]
     exact = [each for each in good if not each.manifest.is_inexact]
-    kept = {each.name for each in [*series[:1], *tested[:1]]}
+    kept = {each.name for each in series[:1]}
     for counted in (exact, good, [each for each in series if each.record.failure != PARTLY_REMOVED]):
-        kept.update(each.name for each in counted[: keep.last])
+        tested = [each for each in counted if each.record.passed or each.record.passed_before]
+        kept.update(each.name for each in [*counted[: keep.last], *tested[:1]])
         for number, period_of in ((keep.daily, _day), (keep.weekly, _week), (keep.monthly, _month)):
             kept |= _latest_of_each(counted, number, period_of)
     return [each for each in reversed(series) if each.name not in kept]

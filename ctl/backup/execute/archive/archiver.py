@@ -22,7 +22,7 @@ from ctl.backup.execute.archive.recorder import Recorder
 from ctl.backup.execute.archive.topology import PATIENCE_S, Topology
 from ctl.backup.execute.archive.writer import ArchiveSettings, ArchiveWriter, open_writer
 from ctl.backup.execute.files import DiskFullError, read_manifest
-from ctl.backup.execute.schedule import RETRY_S, Schedule, due_in_s, make_room
+from ctl.backup.execute.schedule import RETRY_S, Schedule, due_in_s, make_room, retry_upload
 from ctl.backup.execute.segments.folder import read_catalog, read_damage
 from ctl.backup.execute.series import locked, read_record
 from ctl.backup.execute.take import BackupRequest
@@ -252,6 +252,8 @@ class Archiver:
             try:
                 if not failures:
                     await self._wait_until_due()
+                elif not await self._needs_early_backup(must_be_stored=False):
+                    await retry_upload(self._job.schedule, self._job.every_s)
                 await self._back_up(launcher)
                 failures = 0
             except CtlError as error:
@@ -266,7 +268,7 @@ class Archiver:
 
     async def _wait_until_due(self) -> None:
         with trio.move_on_after(due_in_s(self._job.schedule.folder, self._job.every_s)):
-            while not await self._needs_early_backup():
+            while not await self._needs_early_backup(must_be_stored=bool(self._job.schedule.store.store)):
                 with trio.move_on_after(60):
                     while not self._is_log_damaged():
                         await trio.sleep(1)
@@ -277,13 +279,13 @@ class Archiver:
         intact_from = max([self._writer.lost_before, *(each.segment + 1 for each in damaged)])
         return any(point.segment < intact_from for point in points)
 
-    async def _needs_early_backup(self) -> bool:
+    async def _needs_early_backup(self, *, must_be_stored: bool) -> bool:
         latest = _latest_backup(self._job.schedule.folder, self._writer.index)
         if latest is None or latest.name not in [each.backup for each in await self._writer.usable_points()]:
             return True
         if self._is_log_damaged():
             return True
-        if self._job.schedule.store.store and not latest.record.stored:
+        if must_be_stored and not latest.record.stored:
             return True  # the stored changes are useless without it
         return await self._have_settings_changed(latest.manifest)
 

@@ -27,6 +27,8 @@ def needed_backups(folder: Path, keep_changes_s: float | None, covered_s: float)
     """The latest starting point, and the latest that the store's index knows. Without them, no new change
     could be restored. Also those that lead to the times of `keep_changes_s`, or without it to the last
     `covered_s`, which a young series would not reach. Raises CtlError.
+
+    The successor of the first one stays too, or none might ever grow old enough to replace it.
     """
     if (catalog := read_catalog(folder)) is None:
         return set()
@@ -41,7 +43,7 @@ def needed_backups(folder: Path, keep_changes_s: float | None, covered_s: float)
     for counted in (points, _present_points(folder, catalog.index)):
         if (keep_changes_s or covered_s) and (first := oldest_needed(counted, counted, since_ms)):
             later = counted[counted.index(first) :]
-            needed += [first, *(each for each in later if each.closes_gap)]
+            needed += [*later[:2], *(each for each in later if each.closes_gap)]
             for damage in read_damage(folder):
                 needed += [each for each in later if each.segment > damage.segment][:1]
     return {each.backup for each in needed}

@@ -10,7 +10,6 @@ and before the removal of those that it drops.
 from __future__ import annotations
 
 import secrets
-import shutil
 import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
@@ -30,7 +29,8 @@ from ctl.backup.execute.segments.folder import (
     writing,
 )
 from ctl.backup.execute.segments.stored_index import Fetch, latest_catalog, unless_absent
-from ctl.backup.execute.store import ObjectStore
+from ctl.backup.execute.series import check_local, read_all
+from ctl.backup.execute.store import ObjectStore, scratch_directory
 from ctl.backup.plan.archive.catalog import (
     FIRST_INDEX,
     INDEX,
@@ -51,9 +51,7 @@ from ctl.text import count
 Report = Callable[[str], None]
 PADDING_BYTES = 251
 """Varies the size of indexes, since some commands replace a shortcut only by one of another size."""
-OLD_COPY = "old-copy"
-"""Marks a folder that the store is ahead of. It fills its disk in the end, and can then fetch no index."""
-SEGMENT_ROOM_BYTES = 64 << 20
+SEGMENT_ROOM_BYTES = 48 << 20
 
 
 class SealedSegments:
@@ -67,7 +65,7 @@ class SealedSegments:
         self._store = store
         self._report = report
         self._stored_index: ArchiveIndex | None = None
-        self._probe = self._directory / f"probe-{secrets.token_hex(4)}"
+        self._probe = f"probe-{secrets.token_hex(4)}"
         self._lost_indexes = range(0)
         self._is_old_copy = self._keeps_shortcuts = self._is_store_checked = self._is_linked = False
         self._committing, self._uploading, self._pruning = trio.Lock(), trio.Lock(), trio.Lock()
@@ -216,31 +214,28 @@ class SealedSegments:
         """None if it cannot be had, which usually means that there is none."""
         if not self._store.fetch:
             return None
-        with suppress(CtlError), self._fetching() as fetch:
+        with self._fetching() as fetch, suppress(CtlError):
             return await latest_catalog(fetch, name)
         return None
 
     @contextmanager
-    def _fetching(self) -> Iterator[Fetch]:
-        path = self._directory / f".fetched-{INDEX}"
-
+    def _fetching(self, size_bytes: int = 0) -> Iterator[Fetch]:
         async def fetch(directory: str, file: str) -> Path:
             path.unlink(missing_ok=True)
             await self._store.get_file(directory, file, path)
             return path
 
-        try:
+        with scratch_directory(size_bytes) as scratch:
+            path = scratch / INDEX
             yield fetch
-        finally:
-            path.unlink(missing_ok=True)
 
     async def _lacks(self, file: str) -> bool:
         """False without a command or the room to fetch it. Raises CtlError during an outage."""
-        if not self._store.fetch or shutil.disk_usage(self._directory).free < SEGMENT_ROOM_BYTES:
-            return False
-        with self._fetching() as fetch:
-            name = self.catalog.name
-            return await unless_absent(partial(fetch, name, file), fetch, name) is None
+        if self._store.fetch:
+            with suppress(DiskFullError), self._fetching(SEGMENT_ROOM_BYTES) as fetch:
+                name = self.catalog.name
+                return await unless_absent(partial(fetch, name, file), fetch, name) is None
+        return False
 
     def _record_loss(self, segments: Iterable[int], intact_ms: int, text: str) -> None:
         """Makes them a gap, which the archiver closes with a backup."""
@@ -272,20 +267,14 @@ class SealedSegments:
     async def _refuse_old_copy(self) -> None:
         """A folder that was restored from a disk snapshot would overwrite the later segments in the store."""
         if self._stored_index is None and self._store.fetch and not self._is_old_copy:
-            mark = self._directory / OLD_COPY
             if (stored := await self._own_stored_catalog()) is None:
-                self._is_old_copy = mark.exists()
-            elif (
+                return
+            self._is_old_copy = (
                 stored.open_segment > self.catalog.first_local
                 or stored.index_number > self.catalog.index_number + 1
-            ):
-                self._is_old_copy = True
-                with writing(self._directory):
-                    mark.touch(0o600)
-            else:
-                with writing(self._directory):
-                    mark.unlink(missing_ok=True)
-                    await self._find_losses(stored)
+            )
+            if not self._is_old_copy:
+                await self._find_losses(stored)
         if self._is_old_copy:
             raise CtlError(f"{self._folder} is an old copy of the archive in the store; use an empty folder")
 
@@ -295,10 +284,7 @@ class SealedSegments:
         if stored is not None:
             self.lost_before = 0
         elif self.catalog.stored_backup and not self.lost_before:
-            try:
-                await self._require_store()
-            except DiskFullError:  # only uploads can make room
-                return await self._fetch_catalog(self.catalog.name)
+            await self._require_store()
             if (stored := await self._fetch_catalog(self.catalog.name)) is None:
                 self.lost_before = self.catalog.first_local
                 self._next_index_path().unlink(missing_ok=True)  # it lists what is lost
@@ -307,17 +293,13 @@ class SealedSegments:
 
     async def _require_store(self) -> None:
         """Tells an outage from an emptied store, by a file that no restore needs."""
-        path = self._probe
         with suppress(CtlError):  # an earlier attempt may have stored it
-            if await self._store.read(self.catalog.name, path.name) == path.name.encode():
+            if await self._store.read(self.catalog.name, self._probe) == self._probe.encode():
                 return
-        try:
-            with writing(self._directory):
-                await trio.to_thread.run_sync(write_atomically, path, path.name.encode())
+        with scratch_directory() as scratch:
+            await trio.Path(path := scratch / self._probe).write_text(self._probe)
             await self._store.put_file(self.catalog.name, path.name, path)
             await self._store.require_copy(self.catalog.name, path)
-        finally:
-            path.unlink(missing_ok=True)
 
     async def _usable_points(self, index: ArchiveIndex) -> list[StartingPoint]:
         return await trio.to_thread.run_sync(
@@ -340,9 +322,7 @@ class SealedSegments:
             await self.upload()  # an interrupted upload may have stored more than the catalog says
             async with self._uploading:
                 index = self.catalog.index
-                present = [each for each in index.starting_points if (self._folder / each.backup).exists()]
-                usable = await self._usable_points(index)
-                if (point := oldest_needed(present, usable, since_ms)) is None:
+                if (point := await self._first_kept(index, since_ms)) is None:
                     return
                 await self._release(lambda catalog: catalog.cut_at(point))
                 await trio.to_thread.run_sync(self._drop_local, point.segment)
@@ -352,6 +332,18 @@ class SealedSegments:
                 if not self._store.remove and point != index.starting_points[0]:
                     self._report("Old changes stay in the store: there is no --remove-with.")
             await self.commit(_without_removed_resyncs)
+
+    async def _first_kept(self, index: ArchiveIndex, since_ms: int) -> StartingPoint | None:
+        """Its backup replaces the changes before it, so a local one is checked first."""
+        present = [each for each in index.starting_points if (self._folder / each.backup).exists()]
+        usable = await self._usable_points(index)
+        while (point := oldest_needed(present, usable, since_ms)) and point in present[1:]:
+            saved = next((each for each in read_all(self._folder)[0] if each.name == point.backup), None)
+            if saved and (saved.record.stored or not (await check_local(self._folder, saved)).record.failure):
+                break
+            self._report(f"The changes before {point.backup} are kept, because it is damaged.")
+            usable.remove(point)
+        return point
 
     async def _remove_stored(self) -> None:
         """Many commands fail for a file that an interrupted run has removed. So a failure is tolerated if a

@@ -130,6 +130,16 @@ def test_a_series_makes_room_on_a_full_disk(
     assert len(names(folder)) == (4 if has_store else 2)
 
 
+def test_a_disk_without_room_to_record_an_upload_is_pruned(
+    ctl: Any, source: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    folder = tmp_path / "backups"
+    for _ in range(4):
+        back_up(ctl, source, folder, "--keep-last", "9")
+    limit_disk(monkeypatch, folder, 0)
+    assert [back_up(ctl, source, folder, "--keep-last", "1", "--store-with", "true")] == names(folder)
+
+
 def archive_while(
     node: Server,
     folder: Path,

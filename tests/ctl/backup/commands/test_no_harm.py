@@ -502,6 +502,7 @@ def test_a_hash_whose_fields_have_expired_deletes_no_key(ctl: Any, source: Serve
     wait_until(lambda: not source.call("HGET", "hash", "old"))
     source.call("HSET", "hash", "new", 1)
     restore(ctl, source, folder, "--replace")
+    ctl("import", str(next(folder.glob("*/*.rdb"))), "--addr", source.address, "--replace", "--yes")
     assert source.call("HGET", "hash", "new") == b"1"
 
 
@@ -580,3 +581,87 @@ def test_a_folder_does_not_hide_the_other_archives_in_its_store(
     assert "is not the latest" in restore(ctl, source, folder, *latest, status=1)
     for options in (latest, ("--replace",)):
         assert read_catalog(folder).name in restore(ctl, source, new, *options)
+
+
+@pytest.mark.parametrize("has_record", [False, True])
+def test_a_torn_download_does_not_overwrite_the_stored_backup(
+    ctl: Any, source: Server, folder: Path, store: Path, has_record: bool
+) -> None:
+    old = back_up(ctl, source, folder)
+    (folder / old / "shard-00.rdb").write_bytes(b"REDIS")
+    if has_record:
+        back_up(ctl, source, folder, "--fetch-with", "")
+    else:
+        (folder / old / "record.json").unlink()
+    back_up(ctl, source, folder)
+    restore(ctl, source, store / old, "--replace")
+
+
+def test_a_lost_record_does_not_hide_the_upload(ctl: Any, source: Server, folder: Path, store: Path) -> None:
+    old = back_up(ctl, source, folder)
+    (folder / old / "record.json").unlink()
+    restore(ctl, source, folder / old, "--replace")
+    ctl("backup", "--verify", str(folder))
+    back_up(ctl, source, folder, keep=1)
+    assert not any((store / old).iterdir())
+
+
+def test_a_link_to_a_backup_is_no_other_backup(ctl: Any, source: Server, folder: Path, store: Path) -> None:
+    (folder / "latest").symlink_to(old := back_up(ctl, source, folder))
+    options = ("--addr", source.address, "--remove-with", f'rm -f "{store}/$BACKUP_NAME"')
+    for keep in "23":
+        ctl("backup", str(folder), *options, "--keep-last", keep, status=None)
+    restore(ctl, source, folder / old, "--replace")
+
+
+@pytest.mark.parametrize("is_stored", [False, True])
+def test_after_a_loss_only_an_intact_backup_replaces_the_earlier_ones(
+    ctl: Any, source: Server, folder: Path, store: Path, is_stored: bool
+) -> None:
+    options = () if is_stored else ("--store-with", "")
+    oldest, good, damaged = (back_up(ctl, source, folder, *options) for _ in range(3))
+    ((store if is_stored else folder) / damaged / "shard-00.rdb").write_bytes(b"")
+    source.call("FLUSHALL")
+    back_up(ctl, source, folder, *options, keep=2)
+    assert names(folder) & {oldest, good} == {good}
+
+
+@pytest.mark.usefixtures("store")
+def test_a_check_that_is_at_fault_does_not_cost_the_tested_backup(
+    ctl: Any, source: Server, folder: Path
+) -> None:
+    tested = back_up(ctl, source, folder, "--test-restore")
+    ctl("backup", "--verify", str(folder), "--fetch-with", 'echo access denied >"$BACKUP_FILE"', status=1)
+    back_up(ctl, source, folder, keep=1)
+    ctl("backup", "--verify", str(folder))
+    back_up(ctl, source, folder, keep=1)
+    assert tested in names(folder)
+
+
+def test_changes_expire_though_they_outlast_the_retained_backups(source: Server, folder: Path) -> None:
+    options = ("--addr", source.address, "--keep-last", 1, "--keep-changes", "3s", "--every", "0.5s")
+    with Archiver(folder, *options):
+        first = read_catalog(folder).index.starting_points[0]
+        wait_until(lambda: read_catalog(folder).first_segment > first.segment)
+
+
+def test_list_does_not_turn_the_check_of_one_backup_off(ctl: Any, source: Server, folder: Path) -> None:
+    backup = folder / back_up(ctl, source, folder)
+    (backup / "shard-00.rdb").write_bytes(b"")
+    ctl("backup", "--list", "--verify", str(backup), status=1)
+
+
+def test_retries_add_no_backups_while_the_store_is_down(
+    ctl: Any, source: Server, folder: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def wait(*_: object) -> bool:
+        counts.append((len(names(folder)), len(list(folder.glob("*/*.rdb")))))
+        if len(counts) == 2:
+            (folder / "up").touch()
+        return len(counts) < 3
+
+    counts: list[tuple[int, int]] = []
+    monkeypatch.setattr(BackupLoop, "_wait", wait)
+    options = ("--every", "1d", "--store-with", f"test -e {folder}/up")
+    ctl("backup", str(folder), "--addr", source.address, *options)
+    assert counts == [(1, 1), (1, 1), (2, 0)]

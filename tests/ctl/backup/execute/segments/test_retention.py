@@ -88,10 +88,23 @@ async def test_keep_changes_keeps_at_least_that_much(folder: Path, keep_s: int, 
 
 
 @pytest.mark.parametrize(("keep_s", "first"), [(1, 5), (2, 3), (4, 1), (99, 1)])
-async def test_keep_changes_keeps_the_one_backup_that_it_needs(folder: Path, keep_s: int, first: int) -> None:
+async def test_keep_changes_keeps_its_backup_and_the_next(folder: Path, keep_s: int, first: int) -> None:
     await keep_last(folder, 1, keep_changes_s=keep_s)
     assert await restorable(folder) == list(range(first, 7))
-    assert {each.name for each in read_all(folder)[0]} == {f"at-{first}", "at-5"}
+    assert {each.name for each in read_all(folder)[0]} == {f"at-{each}" for each in range(first, 6, 2)}
+
+
+async def test_keep_changes_keeps_no_further_backup(folder: Path) -> None:
+    async with open_writer(folder, NO_STORE, pytest.fail) as writer:
+        await back_up(writer, folder)
+    assert (await keep_last(folder, 1, keep_changes_s=99)).removed == ["at-5"]
+
+
+async def test_a_damaged_backup_replaces_no_changes(folder: Path) -> None:
+    (folder / "at-5/shard-00.rdb").write_bytes(b"wrong")
+    async with open_writer(folder, NO_STORE, print, ArchiveSettings(1)) as writer:
+        await writer.prune()
+    assert await restorable(folder) == [3, 4, 5, 6]
 
 
 async def test_an_earlier_backup_stands_in_for_removed_and_failed_ones(folder: Path) -> None:

@@ -396,8 +396,9 @@ async def test_a_segment_that_is_lost_before_its_upload_needs_a_backup(tmp_path:
     assert await restorable(tmp_path / "lost", store) == [1, 2, 4]
 
 
+@pytest.mark.parametrize("outage", [0, 99])
 async def test_an_old_copy_is_still_refused_once_it_has_filled_the_disk(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, outage: int
 ) -> None:
     def no_room(operation: object) -> None:
         if operation == "fetch":
@@ -407,7 +408,7 @@ async def test_an_old_copy_is_still_refused_once_it_has_filled_the_disk(
 
     store = DirectoryStore(root=tmp_path / "store")
     copy = await old_copy(tmp_path, store)
-    async with open_writer(copy, store, print) as writer:
+    async with open_writer(copy, with_outage(store, 0, outage), print) as writer:
         await resync(writer)
     with monkeypatch.context() as patch, suppress(CtlError):
         patch.setattr("os.fsync", no_room)
