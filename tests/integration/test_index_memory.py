@@ -78,6 +78,8 @@ def for_each_document(client, count, statements):
 
 WORDS = "local t = '' for j = 1, 30 do t = t .. ' w' .. math.floor(i / 20) * 20 + j end "
 NUMBERS = "redis.call('HSET', i" + "".join(f", {field}, i" for field in range(1, 21)) + ")"
+EARLY_FIELDS = "for j = 1, i < 50 and 20 or 1 do redis.call('HSET', i, j, 'four') end"
+FLAT = "VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2"
 
 
 @pytest.mark.parametrize(
@@ -90,8 +92,10 @@ NUMBERS = "redis.call('HSET', i" + "".join(f", {field}, i" for field in range(1,
             22_000,
             "redis.call('HSET', i, 'v', struct.pack('f', i))",
         ),
+        (" ".join(f"{j} TAG SORTABLE" for j in range(1, 21)), 12_000, EARLY_FIELDS),
+        (" ".join(f"{j} {FLAT}" for j in range(1, 21)), 12_000, EARLY_FIELDS),
     ],
-    ids=["neighbours share words", "ascending numbers", "saved graph"],
+    ids=["neighbours share words", "ascending numbers", "saved graph", "early sort keys", "early vectors"],
 )
 def test_an_index_fits_again_after_a_restart(ready_node, schema, count, write):
     node = ready_node(*CACHE)

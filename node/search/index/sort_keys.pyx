@@ -29,10 +29,10 @@ cdef class SortKeys:
     cdef int add(self, uint32_t doc, bytes text) except -1:
         """Stores the value of a new document; None if it has none."""
         cdef char* record = NULL
+        while self._records.size <= doc * sizeof(record):  # even without one: a copy has the documents in another order
+            append(&self._records, &record, sizeof(record))
         if text is None:
             return 0
-        while self._records.size <= doc * sizeof(record):
-            append(&self._records, &record, sizeof(record))
         if self._folds:
             text = fold(text)
         record = new_record(text, len(text), TRUE, NULL, 0, 0, NULL)

@@ -186,7 +186,7 @@ cdef class Vectors:
             (<Owner**> self._first.start)[old] = NULL
         elif self._unclaimed.count:
             left = _claim(self, key, len(key))
-        while count and self._first.size <= doc * sizeof(owner):
+        while doc != NO_DOC and self._first.size <= doc * sizeof(owner):  # even without vectors, as in `SortKeys.add`
             append(&self._first, &owner, sizeof(owner))
         for at in range(count):
             point = Point(<const char*> (vectors + at * self.graph.dimensions), 0)
