@@ -22,7 +22,7 @@ import math
 import random
 import time
 from collections.abc import Callable, Iterable, Iterator
-from itertools import chain
+from itertools import chain, product
 
 from node.base.state import StateFlag
 from node.client.blocks import POSTPONED, Block
@@ -47,7 +47,7 @@ _CYCLE_PERIOD_S = 1.0  # or keys that are rewritten all the time would be compre
 _CATCH_UP_S = 0.02
 _BUSY_PAUSE_MS = 100
 _POLL_MS = 10
-_RESCUE_TRIALS = 8
+_RESCUE_TRIALS = (False, True, False) * 4  # whether each is varied
 _ADOPTED_SHARE = 0.9  # a new dictionary costs a walk that compresses everything
 _ADOPTED_SHARE_IN_RESCUE = 0.99
 
@@ -214,9 +214,9 @@ class Compression:
             if self._is_forced:
                 yield from self._try_dictionary(db, math.inf)
             yield from self._compress(db)
-        for db in self._filled() * _RESCUE_TRIALS:
+        for is_varied, db in product(_RESCUE_TRIALS, self._filled()):
             if self.is_making_room:
-                yield from self._try_dictionary(db, _ADOPTED_SHARE_IN_RESCUE)
+                yield from self._try_dictionary(db, _ADOPTED_SHARE_IN_RESCUE, is_varied=is_varied)
                 if needs_walk(db):
                     yield from self._compress(db)
 
@@ -237,8 +237,8 @@ class Compression:
         if walk.has_left_some:
             yield from _run(CompressionWalk(self._parts(db), may_grow=True))
 
-    def _try_dictionary(self, db: int, adopted_share: float) -> Iterator[float]:
-        trial = DictionaryTrial(self._parts(db), random.getrandbits(64))
+    def _try_dictionary(self, db: int, adopted_share: float, *, is_varied: bool = False) -> Iterator[float]:
+        trial = DictionaryTrial(self._parts(db), random.getrandbits(64), is_varied)
         yield from _run(trial)
         trial.decide(adopted_share)
 

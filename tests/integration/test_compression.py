@@ -202,6 +202,25 @@ def test_a_nearly_full_node_restarts_without_evicting(file: str) -> None:
         assert_fits(connect(node), 40_000)
 
 
+def test_pages_of_rare_layouts_fit_again_after_a_restart() -> None:
+    """The first dictionary has every layout. A random sample would mostly repeat the common one."""
+    rng = random.Random(0)
+    layouts = [rng.randbytes(1500).hex() for _ in range(16)]
+    order = [number // 8 for number in range(128)] + rng.choices(range(16), [30] + [1] * 15, k=3000)
+    with Node(config=ON) as node:
+        with (client := connect(node)).pipeline(transaction=False) as pipeline:
+            for number, layout in enumerate(order):
+                page = layouts[layout] + rng.randbytes(100).hex()
+                pipeline.restore(key(number), 0, dump_payload(page.encode(), compress=False))
+            pipeline.execute()
+        client.delete(*map(key, range(1, 128)))
+        limit_bytes = counted_bytes(at_rest(client)) + 200_000
+        client.config_set("maxmemory", limit_bytes, "maxmemory-policy", "allkeys-random")
+        client.config_rewrite()
+        node.restart()
+        assert_fits(connect(node), 3001)
+
+
 def test_a_nearly_full_node_syncs_and_reshards_without_evicting(new_cluster) -> None:
     cluster = new_cluster(1, ON)
     (first,) = cluster.nodes

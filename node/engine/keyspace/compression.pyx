@@ -17,10 +17,16 @@ from node.engine.strings.compressed cimport (
     Context, compress_entry, context_of, dictionary_bytes, eligible_text, is_compressed, is_due,
 )
 
+cdef extern from "<string.h>":
+    void* memmem(const void* text, size_t size, const void* part, size_t part_size)
+
 cdef enum:
     UNTIMED_STEPS = 64  # the clock is read after this many keys that need no work
     TRIAL_STRINGS = 512
     TRIAL_EVERY_WORK = 16 << 20
+    SKIPPED_SAMPLES_MAX = 1024
+    PROBES = 8  # in a sample
+    PROBE_BYTES = 16
 
 
 def needs_walk(int db):
@@ -102,10 +108,22 @@ cdef class CompressionWalk(Walk):
         return True
 
 
+cdef bint _is_repeat(const Buffer* samples, size_t start) noexcept:
+    """Whether the samples before `start` have about half of the last one, or more."""
+    cdef size_t size = samples.size - start, found = 0, probe
+    cdef const char* earlier = samples.start + size  # the first sample of a full dictionary is just beyond LZ4's reach
+    if not PROBE_BYTES <= size < start:
+        return False
+    for probe in range(<size_t> PROBES):
+        found += memmem(earlier, start - size, samples.start + start + (size - PROBE_BYTES) * probe // PROBES, PROBE_BYTES) != NULL
+    return 2 * found >= PROBES
+
+
 cdef class DictionaryTrial(Walk):
     """Samples a new dictionary, and compares it with the current one on further samples.
 
     All keys are equally likely, old and new. So the data ends up in about the same memory, in whichever order it arrives.
+    But few long samples fit, and chance decides which kinds of values they cover. A trial that `is_varied` skips repeats.
     """
 
     cdef uint64_t _random
@@ -113,9 +131,9 @@ cdef class DictionaryTrial(Walk):
     cdef Buffer _samples
     cdef Dictionary* _candidate
     cdef const void* _rival  # the dictionary at the start; after SWAPDB or a flush, the samples are of other data
-    cdef size_t _draws_left, _count, _current_bytes, _candidate_bytes
+    cdef size_t _draws_left, _skips_left, _count, _current_bytes, _candidate_bytes
 
-    def __init__(self, parts, uint64_t seed):
+    def __init__(self, parts, uint64_t seed, bint is_varied):
         super().__init__(parts)
         cdef Table* table
         cdef size_t keys = 0
@@ -125,6 +143,7 @@ cdef class DictionaryTrial(Walk):
             keys += 0 if table == NULL else table.count
             self._keys_up_to[slot] = keys
         self._random, self._draws_left, self._is_done = seed, keys, not keys
+        self._skips_left = min(keys // 2, <size_t> SKIPPED_SAMPLES_MAX) if is_varied else 0
         self._rival = context_of(self._db).dictionary
 
     def __dealloc__(self):
@@ -148,10 +167,13 @@ cdef class DictionaryTrial(Walk):
         cdef const char* text
         cdef const char* value
         cdef size_t size = 0 if record == NULL else eligible_text(record, &text), most = size - size // 4, shrunk
+        cdef size_t start = self._samples.size
         if not size:
             return False
         if self._candidate == NULL:
             add_sample(&self._samples, text, size)
+            if self._skips_left and _is_repeat(&self._samples, start):
+                self._samples.size, self._skips_left = start, self._skips_left - 1
             if self._samples.size >= dictionary_bytes():
                 self._candidate = new_dictionary(&self._samples)
             return True
