@@ -130,3 +130,21 @@ def test_the_rules_hold_for_many_similar_keys(pair: Pair, kind: str) -> None:
         excess = SPARSE_BYTES if kind.startswith("hashes") and has_lost_half(pair.source) else 0
         for name, copied in pair.copies():
             assert fits(copied - (excess if name == "RESTORE" else 0), thinned), f"seed {seed}: {name}"
+
+
+SHORT = {
+    "empty streams": ["XGROUP CREATE @ g 0 MKSTREAM"],
+    "streams of one entry": ["XADD @ 1 body " + "x" * 1000],
+    "streams of one node": [f"XADD @ {number} body {'x' * 100}" for number in range(1, 22)],
+    "lists in one record": ["RPUSH @" + " 1234567" * 500],
+    "edited lists of two chunks": ["RPUSH @" + f" {'x' * 100}" * 42, "LSET @ -1 " + "y" * 100],
+}
+
+
+@pytest.mark.parametrize("kind", SHORT)
+def test_any_copy_of_short_values_fits_in_the_place_of_any_other(pair: Pair, kind: str) -> None:
+    """A node that has restarted may move its slots next."""
+    pair.reset(None)
+    lines = [line.replace("@", f"key:{key}") for key in range(50) for line in SHORT[kind]]
+    original, copies = pair.send([line.encode().split() for line in lines]), dict(pair.copies())
+    assert fits(max(copies.values()), min(original, *copies.values())), (original, copies)

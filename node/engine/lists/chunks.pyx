@@ -36,6 +36,7 @@ cdef enum:
     JOINED_ITEMS = 128  # two neighbours are merged if together they have no more than this
     JOINED_BYTES = 2048
     LIKELY_ITEMS = 32  # initial capacity of a chunk that is added next to a full one
+    SHORT_CHUNKS = 4  # up to so many, that capacity would be a large share of the list
     SPARE_ITEMS = 16
     SPARE_BYTES = 64
     SPARSE_CAPACITY = 16  # chunks; a larger array shrinks when it is three quarters empty
@@ -190,7 +191,8 @@ cdef Chunk* _begin_chunk(BigList* big, uint32_t text, bint left) noexcept nogil:
         neighbour = chunk + 1 if left else chunk - 1
         chunk.number = neighbour.number + (0 if left else neighbour.count)
         _fit(big, neighbour)
-        slots, capacity = LIKELY_ITEMS, capacity + (min(neighbour.capacity, <uint32_t> CHUNK_BYTES) >> 3)
+        if big.size > SHORT_CHUNKS:
+            slots, capacity = LIKELY_ITEMS, capacity + (min(neighbour.capacity, <uint32_t> CHUNK_BYTES) >> 3)
     chunk.memory = <char*> allocate_movable(slots + capacity)
     chunk.slots, chunk.capacity, chunk.count, chunk.state = slots, capacity, 0, PLAIN
     chunk.first = slots if left else 0

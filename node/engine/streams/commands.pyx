@@ -27,7 +27,7 @@ from node.engine.streams.trimming cimport (
     DELREF, Trimming, begin_trimming, check_trimming, read_trimming, rewrite_bound, trim,
 )
 from node.engine.streams.value cimport (
-    Cursor, Entry, Stream, append_entry, entry_before, last_entry_id, open_behind, open_cursor, stream_of,
+    Cursor, Entry, Stream, append_entry, entry_before, fit_last_node, last_entry_id, open_behind, open_cursor, stream_of,
 )
 
 from node.registry.keyspec import key as key_at
@@ -314,6 +314,7 @@ cdef int xsetid(Request request) noexcept nogil:
         stream.entries_added = entries_added
     if max_deleted_id:
         stream.max_deleted_id = max_deleted_id
+    fit_last_node(stream)  # XSETID follows the entries of a stream that is rebuilt from commands
     request.changed(&key, c"t", b"xsetid")
     return request.reply(b"+OK\r\n", 5)
 

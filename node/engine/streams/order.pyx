@@ -143,6 +143,9 @@ cdef void take_first(Order* order, uint64_t count) noexcept nogil:
     if count:
         order.chunks[0].first += <uint16_t> count
         order.chunks[0].count -= <uint16_t> count
+    if not order.size:
+        free(order.chunks)
+        open_order(order, order.width)
 
 
 cdef void copy_order(const Order* order, Order* other) noexcept nogil:

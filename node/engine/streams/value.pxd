@@ -88,6 +88,7 @@ cdef int64_t removed_in(const Node* node) noexcept nogil
 cdef void append_entry(
     Stream* stream, StreamId id, const char** argv, const size_t* sizes, int count, size_t text_bytes, const Limits* limits
 ) noexcept nogil
+cdef void fit_last_node(Stream* stream) noexcept nogil
 cdef bint remove_entry(Stream* stream, StreamId id) noexcept nogil
 cdef int64_t trim_to_length(Stream* stream, int64_t length, int64_t limit, bint whole_nodes) noexcept nogil
 cdef int64_t trim_below(Stream* stream, StreamId id, int64_t limit, bint whole_nodes) noexcept nogil

@@ -271,6 +271,14 @@ cdef void _fit(Node* node) noexcept nogil:
         node.capacity = node.size
 
 
+cdef void fit_last_node(Stream* stream) noexcept nogil:
+    """Leaves the stream as compact as a loaded one."""
+    cdef Node* node = <Node*> last_entry(&stream.nodes)
+    if node != NULL:
+        _unshare(stream, node)
+        _fit(node)
+
+
 cdef Node* _begin_node(
     Stream* stream, StreamId base, const char** argv, const size_t* sizes, int count, size_t text_bytes
 ) noexcept nogil:

@@ -17,7 +17,7 @@ from node.engine.core.doubles cimport DOUBLE_BYTES_MAX, write_double
 from node.engine.core.memory cimport allocate
 from node.engine.core.name_lists cimport NAMES_MAX
 from node.engine.core.numbers cimport write_integer
-from node.engine.core.records cimport KIND, TIMED, TYPE, expiry_of, value_of
+from node.engine.core.records cimport KIND, TIMED, TYPE, expiry_of, is_big, value_of
 from node.engine.core.templates cimport HAS_TEMPLATE, SMALL_HASH, TEMPLATES_MAX, Template, head_of, names_of, template_of
 from node.engine.core.values cimport Saving
 from node.engine.files.crc64 cimport sum_of
@@ -133,6 +133,8 @@ cdef void _open(ValueWalk* walk, const char* record, Saving* to) noexcept nogil:
             walk.per_command = NAMES_MAX
     elif lists.is_list(record):
         walk.phase, walk.left = LIST, lists.list_length(record)
+        if not is_big(record):  # a second push would add spare capacity
+            walk.per_command = walk.left
     elif sets.is_set(record):
         walk.phase, walk.left = SET, sets.set_length(record)
         sets.open_cursor(&walk.members, record)
@@ -197,10 +199,15 @@ cdef void _put_field(ValueWalk* walk, const char* record, Saving* to) noexcept n
 
 
 cdef void _put_field_expiry(ValueWalk* walk, const char* record, Saving* to) noexcept nogil:
-    """Writes the first expiry time in `expiring` for all fields that have it, and removes them."""
+    """Writes the earliest expiry time in `expiring` for all fields that have it, and removes them.
+
+    In any other order, the times would leave stale entries in the reader's `FieldExpiries`.
+    """
     cdef int64_t expire_at_ms = walk.expiring[0].expire_at_ms
     cdef size_t at, count = 0, kept = 0
     for at in range(walk.expiring_count):
+        if walk.expiring[at].expire_at_ms < expire_at_ms:
+            expire_at_ms, count = walk.expiring[at].expire_at_ms, 0
         count += walk.expiring[at].expire_at_ms == expire_at_ms
     begin_command(to, b"HPEXPIREAT", record, 3 + count)
     put_number(to, expire_at_ms)

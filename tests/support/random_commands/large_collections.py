@@ -47,6 +47,7 @@ CHANGES = {
         "'XDEL', k, '1-' .. n",
         "'XTRIM', k, 'MINID', '1-' .. n",
         "'XTRIM', k, 'MAXLEN', n + r",
+        f"'XSETID', k, '1-' .. {LENGTH} + n",
         "'XREADGROUP', 'GROUP', 'g', r % 3, 'COUNT', 1, 'STREAMS', k, '>'",
         "'XACK', k, 'g', '1-' .. n",
     ),

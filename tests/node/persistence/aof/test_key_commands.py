@@ -170,3 +170,11 @@ def test_an_older_server_gets_streams_as_its_replication_stream_would_have_them(
     assert {b"XNACK", b"XIDMPRECORD", b"RESTORE"} <= {args[0] for args in newest}
     translated = filter(None, map(known_to_older, newest))
     assert [*map(sorted, older)] == [*map(sorted, translated)]  # options come in another order
+
+
+def test_the_earliest_field_expiry_comes_first(client: Any) -> None:
+    """Each earlier time that followed would take memory in the reader's index."""
+    for field in (2, 0, 1):
+        client.call("HSETEX", "hash", "PXAT", LATER_MS + field, "FIELDS", 1, field, "v")
+    requests = RequestParser().feed(b"".join(command_steps(client.node.databases)))
+    assert [each[-1] for each in requests if each[0] == b"HPEXPIREAT"] == [b"0", b"1", b"2"]
