@@ -39,7 +39,8 @@ memory: the allocator leaves them out of its total (`node.engine.core.memory`). 
 allocation is subtracted here: the backlog, a snapshot's shadows, and search queries (`node.search.budget`).
 
 A key from before an LRU or LFU policy grows when its first use is recorded. What reads add in this way is
-*deferred*: each later change makes one key's share of it count, so only writes evict for it.
+*deferred*: each later change makes one key's share of it count, so only writes evict for it. A load
+adds the same to all such keys, so an excess of that size is deferred after a start or a promotion too.
 
 Source: https://redis.io/docs/reference/eviction/
 """
@@ -115,6 +116,10 @@ class DeferredUses:
         self._counted_bytes = min(self._counted_bytes + share_bytes, self._seen_bytes)
         self._seen_bytes, self._change_count = first_use_bytes(), self._changes.total
 
+    def add(self, size_bytes: int) -> None:
+        self._counted_bytes -= size_bytes
+        self._change_count = self._changes.total
+
     def size_bytes(self) -> int:
         return first_use_bytes() - self._counted_bytes
 
@@ -164,13 +169,15 @@ class Eviction:
         self._evicts = False
         self._spared_until_s = 0.0
         self._goes_on = False
+        self._databases = context.databases
+        self._is_new_copy = True
         context.config.on_change(directives.MAXMEMORY, self._follow_limit)
         context.config.on_change_of(
             (directives.MAXMEMORY_POLICY, directives.MAXMEMORY_PROTECTED_DATABASES, directives.IMPORT_MODE),
             self._follow_policy,
         )
         context.config.on_change(directives.MAXMEMORY_EVICTION_TENACITY, self._follow_tenacity)
-        replication.on_role_change.append(self.start_afresh)
+        replication.on_role_change.append(self._follow_role)
         if migrations is not None:
             migrations.target.memory = self
         self._follow_policy()
@@ -198,7 +205,12 @@ class Eviction:
             self._count_time(is_exceeded=False)
             self._compression.follow_memory(0, may_evict=True)
 
+    def _follow_role(self) -> None:
+        self._is_new_copy = True
+        self.start_afresh()
+
     def _follow_limit(self, limit_bytes: int) -> None:
+        self._is_new_copy = False
         self._set_limit(limit_bytes)
         if limit_bytes and (used_bytes := self._watch.measure().used_bytes) > limit_bytes:
             self._left_bytes = used_bytes - limit_bytes
@@ -290,6 +302,8 @@ class Eviction:
         if not self._limit_bytes:
             return
         self._deferred.count_some()
+        if self._is_new_copy and self.is_allowed():
+            self._defer_loaded_uses()
         not_counted_bytes = self.not_counted_bytes() - incoming_bytes
         over_bytes, is_full = self._over_bytes(not_counted_bytes), False
         self._compression.follow_memory(over_bytes, may_evict=self._is_own_data())
@@ -313,6 +327,14 @@ class Eviction:
         state.memory_alarm_bytes = counted + _WAIT_BYTES if over_bytes > 0 else counted - over_bytes
         self._recheck_after_sending(not_counted_bytes)
 
+    def _defer_loaded_uses(self) -> None:
+        self._is_new_copy = False
+        self._watch.measure()
+        over_bytes = self._over_bytes(self.not_counted_bytes())
+        uses_bytes = _USE_BYTES * sum(each.count for each in self._databases)
+        if self._accesses.usage() and 0 < over_bytes <= uses_bytes:
+            self._deferred.add(min(over_bytes + self._margin_bytes, uses_bytes))
+
     def worker_quota(self) -> tuple[int, int, int] | None:
         """Decides how a worker evicts; None if the main thread must call `relieve` instead.
 
@@ -320,6 +342,8 @@ class Eviction:
         the node's lock, but other workers are running commands.
         """
         if not self._evicts or self._left_bytes or not self._lazyfree.is_idle or not self.is_allowed():
+            return None
+        if self._is_new_copy:
             return None
         if self._has_imported_keys() or time.monotonic() < self._spared_until_s or self._waits_for_snapshot():
             return None

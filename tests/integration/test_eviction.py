@@ -178,3 +178,24 @@ def test_info_shows_at_once_what_is_freed_without_a_change(ready_node):
     client.send(b"INFO memory\r\nSCRIPT FLUSH SYNC\r\nINFO memory\r\n")
     before, after = map(int, re.findall(rb"used_memory:(\d+)", b"".join(client.reply() for _ in range(3))))
     assert after < before - MB // 2
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("appendonly", ["no", "yes"])
+def test_keys_from_before_an_lru_policy_survive_a_restart(ready_node, tmp_path, appendonly):
+    files = ("--dir", str(tmp_path), "--appendonly", appendonly)
+    fill = "for i = 1, 1e4 do redis.call('SET', ARGV[1]..i, 1) end"
+    node = ready_node(*files)
+    client = node.connect()
+    for prefix in range(10, 40):
+        client.call("EVAL", fill, 0, prefix)
+    limit = int(int(info(client, "used_memory")) / 0.95)
+    client.call("SAVE")
+    node.process.terminate()
+    node.process.wait(60)
+    client = ready_node(*files, "--maxmemory", str(limit), "--maxmemory-policy", "allkeys-lru").connect()
+    assert client.call("DBSIZE") == 300_000
+    assert int(info(client, "used_memory")) > limit
+    for _ in range(31):
+        client.call("EVAL", fill, 0, 10)
+    wait_until(lambda: client.call("SET", "new", 1) and int(info(client, "used_memory")) <= limit)
