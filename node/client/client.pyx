@@ -314,7 +314,9 @@ cdef class Client:
         if self.depth:
             append(&self.pending_pushes, data, size)
             return
-        if not self.is_holding():
+        if self.unsent_bytes() + size > UNREAD_BYTES and not can_allocate(size):
+            self.has_overflowed = True
+        elif not self.is_holding():
             append_output(&self.output, data, size)
         elif self.blocks_remotely:
             insert_before_last(&self.held, data, size)
@@ -325,7 +327,7 @@ cdef class Client:
             enqueue(&self.worker.with_pushes, <void*> self)
             if self.main_loop.is_parked:
                 self.main_loop.wake()
-        if (size > LONG_PUSH_BYTES and self.is_over_output_limit()) or (self.unsent_bytes() > UNREAD_BYTES and not can_allocate(size)):
+        if self.has_overflowed or (size > LONG_PUSH_BYTES and self.is_over_output_limit()):
             self.has_overflowed = True
             self.proceed()
 

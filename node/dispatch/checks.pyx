@@ -293,8 +293,9 @@ cdef class Checks:
         return _reject_with(call, b"REDIRECT %b:%d" % (primary[0].encode(), primary[1]))
 
     cdef int _pause(self, Call call, int flags) except -1 with gil:
+        """A write also waits for the timer of a pause that has expired: until then, maxmemory is not enforced."""
         pause = self.deps.clients.paused()
-        if pause is None or not (pause.all_commands or flags & MAY_WRITE or pause.reads and flags & READONLY):
+        if not flags & MAY_WRITE and (pause is None or not (pause.all_commands or pause.reads and flags & READONLY)):
             return ADMITTED
         return self._postpone(call, self.deps.clients.postpone(call.client))
 

@@ -29,12 +29,13 @@ from node.dispatch.call cimport NOT_LOCATED, Serve, borrow_command
 from node.dispatch.checks cimport ADMITTED, BLOCKED, REJECTED, RUN_ON_MAIN, TAKEN
 from node.dispatch.holding cimport guard_reply, may_write, note_block, note_refusal, note_shown
 from node.dispatch.lock_set cimport GRANTED, STOPPED, record_queued_slots
-from node.dispatch.memory_limit cimport MAY_GROW, check_after_write, may_evict
+from node.dispatch.memory_limit cimport MAY_GROW, check_after_write, may_evict, was_postponed
 from node.dispatch.observers cimport Observers
 from node.dispatch.worker_eviction cimport WorkerEviction
 from node.engine.core.buffer cimport KEPT_BYTES, append, close, exempt_buffer
 from node.engine.core.memory cimport begin_read, end_read, is_exempt
 from node.engine.core.numbers cimport parse_integer
+from node.engine.request cimport LARGE_BYTES
 from node.registry.command cimport BLOCKING, CLIENT, DENYOOM, MAY_REPLICATE, READONLY, SELECT, WRITE, Command
 from node.resp.request cimport COMPLETE, INCOMPLETE, parse, parse_encoded
 from node.workers.exclusion cimport COMMAND, EVICTION
@@ -47,7 +48,7 @@ from node.observe.python_heap import exempted
 from node.observe.redaction import WITH_SECRETS
 
 cdef enum:
-    COUNTED_QUEUE_BYTES = 4096  # a longer transaction or postponed read is exempt from maxmemory
+    COUNTED_QUEUE_BYTES = 4096  # a longer transaction or postponed request is exempt from maxmemory
     COMMIT_BYTES = 65536  # replies are given to the client when they reach this size, and its limit is checked
     INTERCEPTED_BYTES = 16384  # of the requests in one list for `intercept_many`
     EVICTION_BATCHES_MAX = 4  # for one request: others may take the room, or still refer to the evicted values
@@ -194,6 +195,7 @@ cdef class Dispatcher(CallStack):
             call.encoded, call.request_bytes = call.argv[1], call.sizes[1]
             parse_encoded(call, call.encoded, &call.request_bytes)
         self.process(call)
+        call.drop_lists()
         return self.checks.reservations.retried(call.client)
 
     cdef int _end_for_protocol_error(self, Call call) except -1 with gil:
@@ -262,7 +264,7 @@ cdef class Dispatcher(CallStack):
             return RUN_ON_MAIN
         if client.block != NULL and (<Block> client.block).retry:
             with gil:
-                client.postponed, client.asking = _to_postpone(call), asking
+                client.postponed, client.asking = _to_postpone(call, verdict == ADMITTED), asking
             borrow_command(call, None)
             return 0
         if client.block != NULL and call.out_bytes == start:
@@ -399,8 +401,11 @@ cdef class Dispatcher(CallStack):
         if call.key_count != NOT_LOCATED and call.slot != NO_SLOT:
             transaction.is_cross_slot |= call.is_cross_slot or transaction.slot not in (NO_SLOT, call.slot)
             transaction.slot = call.slot
-        if capacity != transaction.encoded.copied.capacity and call.client.is_connected and not call.client.moves_slots:
-            if not call.has_memory(transaction.encoded.copied.capacity * (2 if list_len(self.log.sinks) else 1)):
+        cdef size_t needed_bytes = call.request_bytes  # a long request stays in its own buffer
+        if capacity != transaction.encoded.copied.capacity:
+            needed_bytes = transaction.encoded.copied.capacity * (2 if list_len(self.log.sinks) else 1)
+        if needed_bytes > LARGE_BYTES and call.client.is_connected and not call.client.moves_slots:
+            if not call.has_memory(needed_bytes):
                 call.drop_reply(start)
                 self._reject(call)
         if call.client.is_connected and transaction.size_bytes > call.client.main_loop.query_limit_bytes:
@@ -616,13 +621,11 @@ cdef bint _process_after_evicting(Dispatcher dispatcher, Call call) except -1 no
     return False
 
 
-cdef list _to_postpone(Call call):
-    """The request's arguments. A long read or deletion stays encoded instead, after an empty name, to be exempt from maxmemory."""
-    if call.encoded == NULL or call.request_bytes < COUNTED_QUEUE_BYTES or call.command is None:
+cdef list _to_postpone(Call call, bint has_run):
+    """The request's arguments. A long one stays encoded instead, after an empty name, to be exempt from maxmemory."""
+    if has_run or call.encoded == NULL or call.request_bytes < COUNTED_QUEUE_BYTES:  # a handler may know them by identity
         return call.arguments()
-    if call.command.engine_handler == NULL or call.command.flags & DENYOOM:  # a service may know its arguments by identity
-        return call.arguments()
-    return [b"", exempted(call.encoded[:call.request_bytes])]
+    return call._given if was_postponed(call) else [b"", exempted(call.encoded[:call.request_bytes])]
 
 
 cdef int _reword_as_execabort(Call call) except -1 with gil:

@@ -1,6 +1,7 @@
 """Which requests make a node evict: see node.memory.eviction."""
 
 from node.base.atomics cimport peek_int, poke_int, poke_size
+from node.base.borrowed cimport bytes_data, list_item, list_len
 from node.base.state cimport ServerState
 from node.dispatch.call cimport Call
 from node.engine.core.memory cimport counted_bytes
@@ -18,9 +19,16 @@ cdef inline bint may_evict(int flags) noexcept nogil:
     return adds_data(flags) or flags & MAY_GROW
 
 
+cdef inline bint was_postponed(Call call) noexcept nogil:
+    """Whether the request is one that the dispatcher has kept encoded."""
+    return call._given is not None and list_len(call._given) == 2 and call.encoded == bytes_data(<bytes> list_item(call._given, 1))
+
+
 cdef inline Py_ssize_t incoming_bytes(Call call) noexcept nogil:
     """The room that a long write, or a transaction with a write, needs beforehand. A copy of another node's data asks for none."""
-    cdef Py_ssize_t size = min(call.client.input.size, call.request_bytes) if adds_data(call.command.flags) else 0
+    cdef Py_ssize_t size = 0
+    if adds_data(call.command.flags):
+        size = call.request_bytes if was_postponed(call) else min(call.client.input.size, call.request_bytes)
     if call.client.transaction != NULL and adds_data(call.client.transaction.any_flags):
         size += call.client.transaction.size_bytes
     return 0 if size and (call.from_primary or call.client.moves_slots) else size

@@ -18,6 +18,7 @@ from libc.string cimport memcpy
 
 from node.base.borrowed cimport bytes_data, bytes_len, list_item, list_len
 from node.base.clock cimport time_of_day, timespec
+from node.base.free_memory cimport can_allocate
 from node.base.parallel cimport add_count, ensure_node_lock
 from node.base.quoting cimport QUOTED_BYTES_MAX, write_quoted
 from node.client.client cimport Client
@@ -124,6 +125,11 @@ cdef class Observers:
         cdef char[20] digits
         cdef Py_ssize_t at
         if call.command.flags & ADMIN:
+            return
+        if call.size_on_wire() > KEPT_BYTES and not can_allocate(2 * QUOTED_BYTES_MAX * call.request_bytes):
+            for at in range(list_len(self.monitors)):
+                (<Client> list_item(self.monitors, at)).has_overflowed = True
+                (<Client> list_item(self.monitors, at)).proceed()
             return
         line.size = 0
         append(line, b"+", 1)

@@ -142,6 +142,32 @@ def test_a_long_write_needs_room_beforehand(client: Redis, count: int) -> None:
     assert client.dbsize() == 2
 
 
+def test_a_paused_script_needs_no_room_but_a_paused_write_does(client: Redis) -> None:
+    nearly_fill(client)
+    with ThreadPoolExecutor() as pool:
+        client.client_pause(120_000, all=False)
+        script = pool.submit(client.eval, "return #ARGV[1]", 0, bytes(3 << 20))
+        wait_until(lambda: client.info()["blocked_clients"])
+        client.client_unpause()
+        assert script.result() == 3 << 20
+        assert_a_write_evicts_nothing(client)
+        client.config_set("maxmemory-policy", "noeviction")
+        client.client_pause(120_000, all=False)
+        write = pool.submit(client.set, "long", bytes(3 << 20))
+        wait_until(lambda: client.info()["blocked_clients"])
+        client.client_unpause()
+        assert isinstance(write.exception(), OutOfMemoryError)
+
+
+def test_a_full_node_refuses_a_write_just_as_a_pause_ends(client: Redis) -> None:
+    client.config_set("maxmemory-policy", "noeviction", "maxmemory", 1)
+    pipeline = client.pipeline(transaction=False)
+    for _ in range(10):
+        pipeline.client_pause(1, all=False).eval_ro("for _ = 1, 5e5 do end", 0).set("other", bytes(100_000))
+        with pytest.raises(OutOfMemoryError):
+            pipeline.execute()
+
+
 def test_the_documentation_that_redis_cli_asks_for(client: Redis) -> None:
     client.set_response_callback("COMMAND DOCS", len)
     before = measured_bytes(client)

@@ -34,6 +34,14 @@ def counted_bytes(client: Redis) -> int:
     return info["used_memory"] - info["mem_not_counted_for_evict"]
 
 
+def connect_to_proxy(client: Redis) -> socket.socket:
+    address = "127.0.0.1", int(client.config_get("cluster-proxy-port")["cluster-proxy-port"])
+    reader = wait_until(lambda: socket.create_connection(address, 60), not_yet=ConnectionRefusedError)
+    reader.sendall(b"EXISTS a b c\r\n")  # opens the links
+    assert reader.recv(4) == b":1\r\n"
+    return reader
+
+
 @pytest.mark.parametrize(
     ("count", "requests"),
     [
@@ -41,33 +49,48 @@ def counted_bytes(client: Redis) -> int:
         (1, command([b"HDEL", b"a", bytes(10_000)]) * 300),
         (16, b"DEL a\r\n" * 1000),
         (1, b"DEL a\r\n" + command([b"EXISTS", *[b"%0100d" % number for number in range(30_000)]])),
+        (1, b"DEL a c\r\n" + command([b"EVAL_RO", b"return 1", b"1", b"a", bytes(3 << 20)])),
+        (1, b"DEL a c\r\n" + command([b"SET", b"a", bytes(3 << 20)])),
     ],
-    ids=["short replies", "short requests", "many requests", "stalled request"],
+    ids=["short replies", "short requests", "many requests", "stalled request", "script", "write"],
 )
 def test_behind_a_slow_shard(cluster: Cluster, count: int, requests: bytes) -> None:
     cluster.primary_of("c").call("SET", "c", bytes(10_000))
     with Redis(port=cluster.primary_of("b").port, socket_timeout=60) as client, ExitStack() as stack:
-        address = "127.0.0.1", int(client.config_get("cluster-proxy-port")["cluster-proxy-port"])
-        readers = [
-            stack.enter_context(
-                wait_until(lambda: socket.create_connection(address, 60), not_yet=ConnectionRefusedError)
-            )
-            for _ in range(count)
-        ]
-        for reader in readers:
-            reader.sendall(b"EXISTS a b c\r\n")  # opens the links
-            assert reader.recv(4) == b":1\r\n"
+        readers = [stack.enter_context(connect_to_proxy(client)) for _ in range(count)]
         client.set("b", 1)
         before = counted_bytes(client)
         cluster.primary_of("a").call("CLIENT", "PAUSE", 120_000, "WRITE")
         for reader in readers:
             reader.sendall(requests)
         wait_until(lambda: client.info()["used_memory"] > before + 2 * ROOM_BYTES)
-        if b"EXISTS" in requests:  # until it has arrived
+        if b"EXISTS" in requests or requests.startswith(b"DEL a c"):  # until it has arrived
             wait_until(lambda: any("b" in each["flags"] for each in client.client_list()))
         client.config_set("maxmemory", before + ROOM_BYTES)
         client.set("b", 2)
         assert client.info()["evicted_keys"] == 0
         cluster.primary_of("a").call("CLIENT", "UNPAUSE")
         stack.close()
+        wait_until(lambda: client.info()["mem_not_counted_for_evict"] < 100_000, "the exemptions end")
+
+
+@pytest.mark.parametrize("count", [1, 300])
+def test_until_a_shard_serves_again(cluster: Cluster, count: int) -> None:
+    owner = cluster.primary_of("a")
+    with Redis(port=cluster.primary_of("b").port, socket_timeout=60) as client:
+        client.set("b", 1)
+        with connect_to_proxy(client) as reader, Redis(port=owner.port, socket_timeout=60) as other:
+            before, slot = counted_bytes(client), owner.call("CLUSTER", "KEYSLOT", "a")
+            owner.call("CLIENT", "PAUSE", 120_000, "WRITE")
+            reader.sendall(command([b"HDEL", b"a", bytes(3_000_000 // count)]) * count + b"DBSIZE\r\n")
+            wait_until(lambda: any("b" in each["flags"] for each in client.client_list()))
+            owner.call("CLUSTER", "DELSLOTS", slot)
+            owner.call("CLIENT", "UNPAUSE")
+            wait_until(lambda: other.info()["total_error_replies"] > count, "the first is repeated")
+            client.config_set("maxmemory", before + ROOM_BYTES)
+            client.set("b", 2)
+            assert client.info()["evicted_keys"] == 0
+            owner.call("CLUSTER", "ADDSLOTS", slot)
+            with reader.makefile("rb") as replies:
+                assert replies.read(4 * count) == b":0\r\n" * count
         wait_until(lambda: client.info()["mem_not_counted_for_evict"] < 100_000, "the exemptions end")

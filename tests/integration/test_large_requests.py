@@ -267,10 +267,11 @@ def test_a_subscriber_is_closed_before_its_messages_exhaust_the_memory():
     ("head", "part", "count"),
     [
         (b"MULTI\r\n", b"DEL %010000d\r\n" % 0, 10_000),
+        (b"MULTI\r\n", b"*3\r\n$3\r\nDEL\r\n" + b"$530000\r\n%b\r\n" % bytes(530_000) * 2, 100),
         (b"*10001\r\n$3\r\nDEL\r\n", b"$10000\r\n%010000d\r\n" % 0, 10_000),
         (b"*2000001\r\n$6\r\nEXISTS\r\n", b"$1\r\nk\r\n", 2_000_000),
     ],
-    ids=["transaction", "long request", "many arguments"],
+    ids=["transaction", "transaction of long requests", "long request", "many arguments"],
 )
 def test_a_request_of_small_parts_is_refused_before_it_exhausts_the_memory(head, part, count):
     with testing.Node() as node:
@@ -295,3 +296,30 @@ def test_a_client_is_closed_before_the_old_values_in_its_replies_exhaust_the_mem
             wait_until(lambda: b"evicted_clients:1" in node.call("INFO", "stats"))
             node.call("EVAL", write, 0, 800, bytes(100_000))
         assert node.call("DBSIZE") == 800
+
+
+@pytest.mark.parametrize("listen", [["MONITOR"], ["SUBSCRIBE", "news"]], ids=lambda listen: listen[0])
+def test_listeners_are_closed_before_one_long_message_exhausts_the_memory(ready_node, listen):
+    node = ready_node("--save", "")
+    client, listeners = node.connect(), [node.connect() for _ in range(20)]
+    for listener in listeners:
+        listener.call(*listen)
+    _limit(node.process.pid, 48 * MB)
+    assert isinstance(client.call("PUBLISH", "news", bytes(10 * MB)), int)
+    wait_until(lambda: b"client_output_buffer_limit_disconnections:0" not in client.call("INFO", "stats"))
+
+
+def test_a_proxy_port_refuses_what_it_cannot_copy_or_merge(free_port):
+    port = free_port()
+    first = {"cluster-proxy-port": port, "worker-threads": 1}  # a worker's arena has address space to spare
+    with testing.Cluster(shards=2, replicas=0, node_config=[first, {}]) as cluster:
+        node, other = cluster.nodes  # the other has a
+        other.call("EVAL", "for i = 1, 3e5 do redis.call('SET', '{a}'..i, 1) end", 1, "a")
+        client = wait_until(lambda: Wire(port, node.directory / "node.log"), not_yet=ConnectionRefusedError)
+        with client.socket:
+            assert client.call(b"EXISTS", b"a", b"b") == b":0\r\n"
+            _limit(node.pid, 40 * MB)
+            assert client.call(b"KEYS", b"*").startswith(b"-OOM ")
+            _limit(node.pid, 104 * MB)
+            assert client.call(b"HDEL", b"a", *[bytes(10 * MB)] * 5).startswith(b"-OOM ")
+            assert client.call(b"EXISTS", b"{a}1") == b":1\r\n"

@@ -17,7 +17,7 @@ from node.proxy.forwarding.frames import elements, text
 from node.proxy.forwarding.routing import slot_tag
 from node.proxy.peers.requests import DISABLED
 from node.proxy.peers.retries import SlotRequest
-from node.proxy.sessions.gathering import ClusterClient, PartFailedError
+from node.proxy.sessions.gathering import ClusterClient, PartFailedError, check_room
 from node.proxy.sessions.handlers import gathers
 from node.resp.encode import array, bulk
 
@@ -57,6 +57,7 @@ async def _step(cluster: ClusterClient, cursor: bytes, options: list[bytes]) -> 
         is_unknown = reply.startswith(b"-ERR unknown command") and DISABLED not in reply
         raise PartFailedError(_NEEDS_SHOAL if is_unknown else reply)
     following, keys = elements(reply)
+    check_room([keys])
     return text(following), elements(keys)
 
 

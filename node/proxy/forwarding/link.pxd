@@ -23,7 +23,8 @@ cdef struct Sent:  # a request that awaits its replies
 
 
 cdef class Forwarded(Place):
-    cdef readonly bytes request
+    cdef char* _request
+    cdef size_t _request_bytes
     cdef readonly uint64_t number, key
     cdef readonly int slot, reply_count
     cdef readonly bint is_write, blocks

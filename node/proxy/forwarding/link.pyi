@@ -5,7 +5,6 @@ from node.net.connections import Connections
 from node.proxy.forwarding.reply_order import Place
 
 class Forwarded(Place):
-    request: bytes
     number: int
     key: int
     slot: int
@@ -13,6 +12,7 @@ class Forwarded(Place):
     is_write: bool
     blocks: bool
     replies: list[bytes] | None
+    def take_request(self) -> bytes: ...
 
 class Link(Client):
     on_push: Callable[[bytes], None] | None

@@ -14,7 +14,7 @@ If that input grows too long, the links resume, and only the client's output lim
 outgrows the free memory is discarded as it arrives, and an error takes its place. One above the output limit closes the client.
 """
 
-from libc.string cimport memcmp, memset, strlen
+from libc.string cimport memcmp, memcpy, memset, strlen
 
 from node.base.borrowed cimport bytes_data, bytes_len
 from node.base.free_memory cimport can_allocate
@@ -25,7 +25,7 @@ from node.client.output cimport append_output, share_output
 from node.client.queue cimport dequeue, enqueue, has_items
 from node.engine.core.blob cimport SHARED_BYTES_MIN, exempt_copy, new_blob, release_blob
 from node.engine.core.buffer cimport append, close, exempt_buffer
-from node.engine.core.memory cimport give_block, is_exempt, resized, take_block
+from node.engine.core.memory cimport allocate_exempt, count_exempt, free_exempt, give_block, is_exempt, resized, take_block
 from node.engine.core.transit cimport count_transit
 from node.engine.request cimport LARGE_BYTES
 from node.net.connections cimport Connections
@@ -35,6 +35,7 @@ from node.proxy.forwarding.reply_order cimport ReplyOrder, abandon, fill, order_
 
 from collections import deque
 
+from node.observe.python_heap import exempted
 from node.proxy.forwarding.frames import TOO_LARGE
 
 cdef enum:
@@ -43,6 +44,7 @@ cdef enum:
     READ_AHEAD_BYTES_MAX = 32 << 20
     COUNTED_BYTES_MAX = 512  # a longer reply is exempt while the session holds it
     KEPT_FRAME_BYTES_MAX = 4096  # an idle link's buffer counts toward maxmemory
+    FORWARDED_BYTES = 128  # a `Forwarded`, and its entries in the session's lists
     SPARE_COUNT_MAX = 1024
     SPARE_BYTES_MAX = 256
 
@@ -59,6 +61,20 @@ cdef const char** _SUSPECT = [
 
 cdef class Forwarded(Place):
     """A client's request, with the fields of `Sent`. `replies` is None if its link was lost, and empty if it had none."""
+
+    def __cinit__(self):
+        count_exempt(FORWARDED_BYTES)
+
+    def __dealloc__(self):
+        count_exempt(-FORWARDED_BYTES)
+        free_exempt(self._request)
+
+    def take_request(self):
+        """Returns the encoded request, once."""
+        request = exempted(self._request[:self._request_bytes])
+        free_exempt(self._request)
+        self._request, self._request_bytes = NULL, 0
+        return request
 
 
 cdef class Link(Client):
@@ -342,7 +358,8 @@ cdef int give_back(Sent* sent, list replies) except -1:
     cdef void* owner = order_of(sent.place)
     cdef Forwarded forwarded = Forwarded.__new__(Forwarded)
     cdef ReplyOrder order
-    forwarded.batch, forwarded.request, forwarded.replies = sent.place, sent.request.start[:sent.request.size], replies
+    forwarded.batch, forwarded._request_bytes, forwarded.replies = sent.place, sent.request.size, replies
+    forwarded._request = <char*> memcpy(allocate_exempt(sent.request.size), sent.request.start, sent.request.size)
     forwarded.number, forwarded.key, forwarded.slot, forwarded.reply_count = sent.number, sent.key, sent.slot, sent.reply_count
     forwarded.is_write, forwarded.blocks = sent.is_write, sent.blocks
     _free(sent)

@@ -21,6 +21,7 @@ from node.engine.core.buffer cimport append
 from node.engine.core.crc16 cimport tag_of
 from node.engine.core.spliced cimport run_at, spliced_bytes
 from node.engine.keyspace.slots cimport SLOTS
+from node.engine.request cimport LARGE_BYTES
 from node.proxy.forwarding.link cimport Link, Sent, give_back, has_backlog, new_sent, wait_for_reader
 from node.proxy.forwarding.reply_order cimport Place, ReplyOrder
 from node.proxy.forwarding.splitting cimport Part, Pieces
@@ -37,7 +38,7 @@ cdef enum:
     SENT_BYTES_MAX = 4 << 20
     BITMAP_BYTES = 2048  # a bit for each slot
     KEY_BYTES = 128  # about the memory for each key of a request that is split
-    COPIES = 3  # of such a request, at most
+    COPIES = 3  # of a request that is split or waits for a link, at most
 
 cdef const char* _BROKEN = b"-EXECABORT Transaction discarded because of previous errors.\r\n"
 
@@ -230,6 +231,9 @@ cdef class Routing(ReplyOrder):
         cdef PyObject* link = self._link_for(slot)
         if self.awaited and (link == NULL or self._is_full()):
             return self.stall(call)
+        cdef size_t size = call.request_bytes if self.client.transaction == NULL else spliced_bytes(&self.client.transaction.encoded)
+        if size > LARGE_BYTES and not call.has_memory(COPIES * size if link == NULL else size + size // 2):
+            return REJECTED
         self.is_exclusive = self.client.blocks_remotely = blocks
         self.on_links += 1
         return self._send(self._take(call), slot, link)

@@ -16,6 +16,7 @@ import trio
 from node.client.client import Client
 from node.config import table as directives
 from node.config.config import Config
+from node.observe.python_heap import exempted
 from node.proxy.peers.pool import LinkPool, NoLinkError, PoolLink
 from node.proxy.peers.refusals import Refusal, outcome, refusal_in
 from node.proxy.peers.topology import Address, Topology
@@ -95,7 +96,7 @@ class RetryingSender:
                     slot_request = slot_request._replace(
                         request=request, reply_count=slot_request.reply_count - 1
                     )
-                request = pool.requests.asking * asks + slot_request.request
+                request = exempted(pool.requests.asking * asks + slot_request.request)
                 replies = await link.call(request, asks + slot_request.reply_count)
                 if replies is None and slot_request.is_write:
                     return SlotReply(UNKNOWN)

@@ -10,11 +10,15 @@ from typing import NamedTuple
 
 import trio
 
-from node.proxy.forwarding.frames import elements
+from node.base.free_memory import can_allocate
+from node.proxy.forwarding.frames import TOO_LARGE, elements
 from node.proxy.peers.pool import LinkPool
 from node.proxy.peers.retries import RetryingSender, SlotRequest
 from node.proxy.peers.topology import Topology
 from node.resp.encode import Encoder, array, command
+
+_ELEMENT_BYTES = 160  # its object, and its entries in a list and a dict or a join
+_UNCHECKED_BYTES_MAX = 1 << 20
 
 
 class ClusterClient(NamedTuple):
@@ -70,7 +74,16 @@ def _number(reply: bytes) -> int:
     return int(reply[1:])
 
 
+def check_room(arrays: list[bytes]) -> None:
+    """Raises PartFailedError unless there is memory to take these arrays apart and join them."""
+    size_bytes = sum(int(each[1 : each.index(b"\r")]) * _ELEMENT_BYTES + 3 * len(each) for each in arrays)
+    if size_bytes > _UNCHECKED_BYTES_MAX and not can_allocate(size_bytes):
+        raise PartFailedError(TOO_LARGE)
+
+
 def union_of(replies: list[bytes]) -> bytes:
+    """Raises PartFailedError."""
+    check_room(replies)
     return array(list(dict.fromkeys([name for reply in replies for name in elements(reply)])))
 
 

@@ -136,7 +136,9 @@ class Session(BaseSession):
 
     async def _repeat(self, request: Forwarded) -> bytes:
         refusal = request.replies and refusal_in(outcome(request.replies), request.slot)
-        slot_request = SlotRequest(request.slot, request.request, request.is_write, request.reply_count)
+        slot_request = SlotRequest(
+            request.slot, request.take_request(), request.is_write, request.reply_count
+        )
         reply = await self.deliver(slot_request, refusal or None)
         return self._unknown(request) if reply is UNKNOWN else reply
 
