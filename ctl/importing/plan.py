@@ -30,7 +30,8 @@ class History(NamedTuple):
 
     Up to `former_offset` its stream had `former_id`. `flushes` counts the calls of FLUSHALL and the like, and
     `keys` those in the selected databases. `reset` changes with CONFIG RESETSTAT and REPLICAOF, and `calls`
-    counts all commands, if the server `has_statistics`.
+    counts all commands, if the server `has_statistics`. In a cluster, `migrates` and `setslots` count
+    MIGRATE and CLUSTER SETSLOT, which may be the only trace of a move that was abandoned or undone.
     """
 
     node: str
@@ -47,6 +48,8 @@ class History(NamedTuple):
     has_statistics: bool = True
     slots: str = ""
     config_epoch: int = 0
+    migrates: int = 0
+    setslots: int = 0
 
     def continues(self, old: History) -> bool:
         """Whether its stream has all writes that `old` had."""
@@ -99,6 +102,8 @@ def possible_loss(before: Sequence[History], now: Sequence[History]) -> str | No
             return f"{new.node} is a replica, whose full sync can hide a flush"
         if new.may_hide_flush(old) or new.calls < old.calls:
             return f"{new.node} has been a replica or reset its statistics, which can hide a flush"
+        if (new.migrates, new.setslots) != (old.migrates, old.setslots):
+            return f"{new.node} has run MIGRATE or CLUSTER SETSLOT, which can lose keys"
     return next((f"{old.node} no longer has slots" for old in earlier.values()), None)
 
 

@@ -202,7 +202,7 @@ class SourceFollower(Follower):
 
     `_received` and `_settled` are offsets in the stream: the cluster has all writes up to `_settled`.
     A key that moves to another shard appears as a DEL, so the stream is applied only up to `_unmoved`, an
-    offset after which the shard was seen with all its slots.
+    offset after which the shard was seen with all its slots and no new MIGRATE.
     """
 
     def __init__(self, shard: FollowedShard) -> None:

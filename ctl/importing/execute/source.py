@@ -6,7 +6,7 @@ continue. Moved slots need a new copy, since the streams of two shards have no c
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -44,6 +44,8 @@ class LiveSource:
         self._order = order
         self.on_notice = on_notice
         self._running: set[str] = set()
+        self._streams: set[str] = set()  # the replication IDs that the primaries have had
+        self._migrates: dict[Address, int] = {}
         self._looking = trio.Lock()
 
     async def look(self) -> list[History]:
@@ -68,16 +70,27 @@ class LiveSource:
                     self._adopt(found)
 
     async def require_unmoved(self, node: Address) -> None:
-        """Raises like `look` if slots are leaving this primary or have left, but usually asks no other."""
+        """Raises like `look` if keys are leaving this primary or have left, but usually asks no other."""
         if self.origin.snapshot is None:
             return
-        [answer] = await call_each(self.fleet, [node], ("CLUSTER", "NODES"))
-        lines = answer.reply.decode(errors="replace").splitlines() if isinstance(answer.reply, bytes) else ()
+        lines: list[str] = []
+        with suppress(LinkError, ReplyError):
+            match await self.fleet.pipeline(node, [("CLUSTER", "NODES"), ("INFO", "commandstats")]):
+                case [bytes(nodes), bytes(statistics)]:
+                    self._require_no_migrate(node, parse_info(statistics.decode(errors="replace")))
+                    lines = nodes.decode(errors="replace").splitlines()
         own = parse_cluster_nodes(next((line for line in lines if " myself," in line), ""))
         old = self.origin.line_of(node)
         now = [(each.slots, each.config_epoch) for each in own if not each.migrating]
         if old is None or now != [(old.slots, old.config_epoch)]:
             await self.look()
+
+    def _require_no_migrate(self, node: Address, info: Mapping[str, str]) -> None:
+        """A move may begin and be abandoned between two looks."""
+        calls = calls_in(info, ["migrate"])
+        if calls > self._migrates.get(node, calls):
+            raise ResyncError(f"the source has changed: {node} has moved keys with MIGRATE")
+        self._migrates[node] = calls
 
     async def loss_since(self, before: Sequence[History]) -> str | None:
         """How the source has evidently lost data since `before`. Raises UnreachableError."""
@@ -146,6 +159,9 @@ class LiveSource:
             raise UnreachableError(f"{node} has become a replica")
         if self.origin.snapshot is None:
             self._add_replicas(replicas_of(info))
+        else:
+            self._require_no_migrate(node, info)
+            self._streams.add(info.get("master_replid", ""))
         counts, line = keys_by_database(info).items(), self.origin.line_of(node)
         return History(
             str(node),
@@ -162,6 +178,8 @@ class LiveSource:
             has_statistics=any(name.startswith("cmdstat_") for name in info),
             slots=slots_text(line.slots) if line else "",
             config_epoch=line.config_epoch if line else 0,
+            migrates=self._migrates.get(node, 0),
+            setslots=calls_in(info, ["cluster|setslot"]),
         )
 
     def _add_replicas(self, nodes: Sequence[Address]) -> None:
@@ -171,7 +189,8 @@ class LiveSource:
     def _adopt(self, found: DataSource) -> None:
         before = self.origin
         if before.snapshot is not None and found.snapshot is not None:
-            found = replace(found, nodes=_successors(before.nodes, before.snapshot, found.snapshot))
+            nodes = _successors(before.nodes, before.snapshot, found.snapshot, self._streams)
+            found = replace(found, nodes=nodes)
         for old, new in zip(before.nodes, found.nodes, strict=True):
             if old != new:
                 self.on_notice(f"{new} has taken over from {old}")
@@ -179,20 +198,24 @@ class LiveSource:
 
 
 def _successors(
-    nodes: Sequence[Address], before: ClusterSnapshot, now: ClusterSnapshot
+    nodes: Sequence[Address], before: ClusterSnapshot, now: ClusterSnapshot, streams: Collection[str]
 ) -> tuple[Address, ...]:
     """The primaries that now have the slots of `nodes`. Raises ResyncError if slots have moved.
 
-    A primary with a new epoch may have given slots away and got them back.
+    A primary with a new epoch may have given slots away and got them back. Another node has got them by
+    a move, unless it continues one of the `streams` that were followed so far.
     """
     successors = []
     for node in nodes:
         old = next(member for member in before.primaries if member.address == node and member.line.slots)
         new = next((member for member in now.primaries if member.line.slots == old.line.slots), None)
+        info = new.view.info if new and new.view else {}
+        continues = any(info.get(name, "") in streams for name in ("master_replid", "master_replid2"))
         if (
             new is None
             or new.address is None
             or (new.node_id == old.node_id and new.line.config_epoch != old.line.config_epoch)
+            or (new.node_id != old.node_id and streams and not continues)
         ):
             raise ResyncError(f"the source's slot map changed: {changed(before, now)}")
         successors.append(new.address)
