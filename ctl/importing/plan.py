@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from typing import Literal, NamedTuple
 
 from ctl.backup.plan.backup import slots_of
@@ -16,7 +16,6 @@ from gossip.slots import SlotSet
 
 Mode = Literal["copy", "scan", "live", "cutover", "scan live", "scan cutover"]
 Leftovers = Literal["keep", "remove"]
-FLUSHES = frozenset({"flushall", "flushdb", "sflush", "cluster|flushslot"})
 RESUME = "To resume, run the import again with --replace."
 DECIDE = (
     "The imported keys stay. --replace overwrites those that the source has. For the others, add "
@@ -64,12 +63,6 @@ class History(NamedTuple):
         """Another process has its own counters, and one that was a replica meanwhile may have other data."""
         was_replica = self.former_id != old.former_id and bool(self.former_id.strip("0"))
         return was_replica or (self.run_id, self.reset) != (old.run_id, old.reset)
-
-
-def calls_in(info: Mapping[str, str], commands: Iterable[str]) -> int:
-    """Counts the calls of `commands` in INFO commandstats."""
-    lines = (info.get(f"cmdstat_{name}", "calls=0") for name in commands)
-    return sum(int(line.partition(",")[0].removeprefix("calls=")) for line in lines)
 
 
 def lost_data(before: Sequence[History], now: Sequence[History], running: Collection[str] = ()) -> str | None:

@@ -15,6 +15,7 @@ from ctl.backup.plan.restore import RestoreResult
 from ctl.execute.routes import SlotRouter
 from ctl.importing.execute.run import GO_ON, ImportOptions
 from ctl.sources.execute.clocks import read_clocks
+from ctl.sources.execute.losses import requiring_no_loss
 from ctl.sources.plan.origin import DataSource
 
 
@@ -34,9 +35,10 @@ async def import_files(
         reading = RdbFeeder(loader, FunctionLoader(routes, order.into.existing, outcome), databases)
 
         async def work() -> None:
-            if contents.snapshot:
-                await loader.run(partial(reading.feed, pieces_of(contents.snapshot, meter)))
-            await require_writes_kept(routes, target, outcome)
+            async with requiring_no_loss(routes.fleet, routes.primaries, order.selection, outcome.notes):
+                if contents.snapshot:
+                    await loader.run(partial(reading.feed, pieces_of(contents.snapshot, meter)))
+                await require_writes_kept(routes, target, outcome)
 
         await stoppable(work, outcome, GO_ON)
         outcome.commands, outcome.torn = contents.commands, contents.torn

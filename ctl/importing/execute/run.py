@@ -49,6 +49,7 @@ from ctl.plan.steps import PlanError
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info
 from ctl.sources.execute.clocks import Shift, read_clocks
 from ctl.sources.execute.hints import require_data_server
+from ctl.sources.execute.losses import requiring_no_loss
 from ctl.sources.plan.origin import DataSource, is_keydb, is_stale
 from ctl.text import count, name_of
 from ctl.verify.execute.reading import read_index
@@ -188,10 +189,14 @@ async def run_import(
         functions = FunctionLoader(routes, order.into.existing, outcome)
 
         async def work() -> None:
-            await read_servers(fleet, order, origin, loader, functions, databases, meter)
-            await unmoved(fleet, origin)
-            await copy_users(order.users, fleet, origin, routes, order.into.existing, outcome)
-            await require_writes_kept(routes, target, outcome)
+            async with (
+                requiring_no_loss(routes.fleet, routes.primaries, order.selection, outcome.notes),
+                requiring_no_loss(fleet, origin.nodes if order.scans else (), order.selection, outcome.notes),
+            ):
+                await read_servers(fleet, order, origin, loader, functions, databases, meter)
+                await unmoved(fleet, origin)
+                await copy_users(order.users, fleet, origin, routes, order.into.existing, outcome)
+                await require_writes_kept(routes, target, outcome)
 
         await stoppable(work, outcome, GO_ON)
         outcome.took_ms = round((trio.current_time() - meter.started) * 1000)

@@ -35,9 +35,10 @@ from ctl.execute.scan import Scan
 from ctl.execute.slots.slot_move import Command
 from ctl.importing.execute.import_mode import end_import_mode
 from ctl.importing.execute.journal import ImportJournal, Removal
-from ctl.importing.plan import DECIDE, FLUSHES, calls_in
+from ctl.importing.plan import DECIDE
 from ctl.plan.optional_types import EXPIRING_FIELDS
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info
+from ctl.sources.plan.origin import FLUSHES, OF_SOME_DATABASES, calls_in
 from node.formats.rdb.search_commands import was_done_before
 from node.resp.client import Client, LinkError, Reply, ReplyError
 
@@ -46,7 +47,6 @@ CLIENT_NAME = "shoal-ctl-import"
 CHANGING = (*REDIRECTS, "READONLY", "UNCONFIRMED", *PASSING_ERRORS)
 """The errors of a cluster that is resharding or failing over."""
 SCAN_KEYS = 5000
-_OF_SOME_DATABASES = frozenset({"flushdb", "swapdb"})
 _IMPORTING_CLIENT = re.compile(rb"^id=(\d+) .* name=%b " % CLIENT_NAME.encode(), re.MULTILINE)
 
 
@@ -146,11 +146,11 @@ class LiveTarget(SlotRouter):
                 continue
             now = parse_info(answer.reply.decode(errors="replace"))
             before, self._infos[answer.node] = self._infos.get(answer.node, now), now
-            names = FLUSHES | _OF_SOME_DATABASES
+            names = FLUSHES | OF_SOME_DATABASES
             if called := {name for name in names if calls_in(now, [name]) > calls_in(before, [name])}:
                 had, has = keys_by_database(before), keys_by_database(now)
                 has_shrunk = any(2 * has.get(db, 0) < had.get(db, 0) for db in selected)
-                if has_shrunk or not selected or called - _OF_SOME_DATABASES:
+                if has_shrunk or not selected or called - OF_SOME_DATABASES:
                     raise ResyncError(f"the cluster was flushed on {answer.node}")
                 self.needs_comparison = True
 

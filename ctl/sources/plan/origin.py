@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -10,6 +10,8 @@ from ctl.plan.optional_types import TypeCount
 from ctl.snapshot import Address, ClusterSnapshot, NodeLine
 from gossip.slots import slot_in
 
+FLUSHES = frozenset({"flushall", "flushdb", "sflush", "cluster|flushslot"})
+OF_SOME_DATABASES = frozenset({"flushdb", "swapdb"})
 STALE = "The source is a replica with no link to its primary, so it may lack data."
 
 
@@ -75,6 +77,12 @@ class DataSource:
     def reopening(self) -> str:
         """The ctl command that lets the source accept writes again."""
         return f"ctl cluster import {self.node} --reopen"
+
+
+def calls_in(info: Mapping[str, str], commands: Iterable[str]) -> int:
+    """Counts the calls of `commands` in INFO commandstats."""
+    lines = (info.get(f"cmdstat_{name}", "calls=0") for name in commands)
+    return sum(int(line.partition(",")[0].removeprefix("calls=")) for line in lines)
 
 
 def is_keydb(info: Mapping[str, str]) -> bool:

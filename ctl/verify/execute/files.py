@@ -24,6 +24,7 @@ from ctl.execute.fleet import Fleet
 from ctl.sources.execute.clocks import read_clocks
 from ctl.sources.execute.defaults import defaults_of
 from ctl.sources.execute.files import KEEP_EXPIRED, files_of, inspect_files
+from ctl.sources.execute.losses import requiring_no_loss
 from ctl.verify.execute.reading import read_definitions, read_documents
 from ctl.verify.execute.run import VerifyOptions
 from ctl.verify.execute.side import ClusterReader, ServerReader, open_cluster, open_server
@@ -39,7 +40,11 @@ async def verify_path(job: VerifyOptions, path: Path, on_progress: OnProgress) -
         # It refuses clocks that disagree: the latest would hide the keys of the other nodes.
         await read_clocks(fleet, (), fleet, cluster.nodes)
         verify = _verify_backup if (path / MANIFEST).is_file() else _verify_files
-        return await verify(job, cluster, path, on_progress)
+        notes: list[str] = []
+        async with requiring_no_loss(fleet, cluster.nodes, job.selection, notes):
+            report = await verify(job, cluster, path, on_progress)
+    report.notes += notes
+    return report
 
 
 async def _verify_files(

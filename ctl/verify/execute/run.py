@@ -17,6 +17,7 @@ from ctl.execute.gather import gather, some_are_silent
 from ctl.snapshot import Address
 from ctl.sources.execute.clocks import AGREEING_MS, read_clocks
 from ctl.sources.execute.hints import at_source
+from ctl.sources.execute.losses import requiring_no_loss
 from ctl.sources.plan.origin import STALE, DataSource, is_keydb, is_stale
 from ctl.text import listed
 from ctl.verify.execute.comparison import Comparison
@@ -98,8 +99,12 @@ async def verify_server(
     """Compares the cluster with a server or another cluster. Raises CtlError."""
     async with comparing(job, node, credentials) as comparison:
         await _allow_for_clocks(comparison, job, credentials)
-        await comparison.run(on_progress)
-        await _settle(comparison, job.pause_s)
+        async with (
+            Fleet(job.credentials) as fleet,
+            requiring_no_loss(fleet, comparison.copy.nodes, job.selection, comparison.report.notes),
+        ):
+            await comparison.run(on_progress)
+            await _settle(comparison, job.pause_s)
         infos = (await comparison.source.infos()).values()
         if any(map(is_stale, infos)):
             comparison.report.notes.append(STALE)

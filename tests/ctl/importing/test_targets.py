@@ -9,7 +9,9 @@ from typing import Any
 
 import pytest
 
+from ctl.backup.execute.restore.load import KeyLoader
 from ctl.execute.fleet import Fleet
+from ctl.verify.execute.comparison import Comparison
 from live_imports import SYNC_AT_ONCE, Import, Side, started
 from node.resp.client import LinkError, encode_command
 from programs import program
@@ -134,3 +136,45 @@ def test_the_plan_says_that_an_earlier_import_mode_ends(source: Side, target: Si
     said = ctl("import", source.address, "--addr", target.address, "--cutover", "--yes")
     assert "in import mode already" in " ".join(said.split())
     assert node.call("CONFIG", "GET", "import-mode")[1] == b"no"
+
+
+def after(monkeypatch: pytest.MonkeyPatch, owner: type, name: str, event: Any) -> None:
+    original = getattr(owner, name)
+
+    async def followed(*arguments: Any) -> None:
+        await original(*arguments)
+        event()
+
+    monkeypatch.setattr(owner, name, followed)
+
+
+@pytest.mark.parametrize("way", ["server", "file", "scanned source", "other database"])
+def test_a_flush_during_a_single_copy_is_reported(
+    way: str, source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    source.nodes[0].ask([["SET", "a", 1], ["SAVE"]])
+    flushed = (source if way == "scanned source" else target).owner("a")
+    is_other = way == "other database"
+    flush = [["SELECT", int(is_other)], ["FLUSHDB"], ["SELECT", 0]]
+    after(monkeypatch, KeyLoader, "run", lambda: flushed.ask(flush))
+    origin = str(source.nodes[0].server.directory / "dump.rdb") if way == "file" else source.address
+    options = {"scanned source": ["--scan"], "other database": ["--db", "0"]}.get(way, [])
+    said = ctl("import", origin, "--addr", target.address, "--yes", *options, status=int(not is_other))
+    assert "FLUSHDB" in said
+
+
+@pytest.mark.parametrize("way", ["server", "file"])
+def test_keys_that_a_restart_loses_during_a_verification_are_not_equal(
+    way: str, source: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def crash() -> None:
+        node.kill()
+        node.restart()
+
+    source.nodes[0].ask([["SET", "a", 1], ["SAVE"]])
+    origin = str(source.nodes[0].server.directory / "dump.rdb") if way == "file" else source.address
+    after(monkeypatch, Comparison, "compare_definitions", crash)
+    with testing.Cluster(shards=1, replicas=0) as cluster:
+        [node] = cluster.nodes
+        node.call("SET", "a", 1)
+        assert "restarted" in ctl("verify", origin, "--addr", node.address, status=1)
