@@ -43,7 +43,7 @@ from ctl.importing.execute.import_mode import guarding
 from ctl.importing.execute.journal import ImportJournal, Removal
 from ctl.importing.execute.leftovers import check_leftovers, leftover_definitions
 from ctl.importing.execute.notifications import NotifiedFollower
-from ctl.importing.execute.run import ImportOptions
+from ctl.importing.execute.run import ImportOptions, report_split_rules
 from ctl.importing.execute.source import LiveSource, find_source
 from ctl.importing.execute.target import CLIENT_NAME, LiveLoader, LiveTarget, ResyncError, SourceLostDataError
 from ctl.importing.execute.users import copy_users, remove_deleted_users
@@ -379,6 +379,7 @@ class SyncSession:
         await loader.run(
             partial(concurrently, [partial(each.load, loader, meter) for each in self._followers])
         )
+        report_split_rules(self._order, loader)
         self._loaded_at = trio.current_time()
         if own := [keys for keys in self._target.own_keys.values() if keys and existing == "replace"]:
             self._outcome.notes.append(

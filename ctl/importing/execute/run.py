@@ -235,9 +235,22 @@ async def read_servers(
                 await link.aclose()
 
     await loader.run(partial(concurrently, [partial(one, *each) for each in enumerate(origin.nodes)]))
+    if order.follows:
+        report_split_rules(order, loader)
     if order.scans and databases.goal(0) == 0:
         with link_errors(origin.nodes[0], ""):
             await _report_aliases_and_words(fleet, origin.nodes[0], loader, order)
+
+
+def report_split_rules(order: ImportOptions, loader: KeyLoader) -> None:
+    """No command names the destination of a compaction rule, so it cannot be followed without its source.
+    The source alone can be followed, but not verified.
+    """
+    matches = order.selection.matches
+    for _, source, destination in loader.series.rules:
+        if matches(source) != matches(destination) and (matches(destination) or order.cuts_over):
+            rule = f"compaction rule from {name_of(source)!r} to {name_of(destination)!r}"
+            loader.outcome.skipped[rule] = "the filters must select both series, or neither"
 
 
 def owned_by(origin: DataSource, node: Address) -> OwnedKeyFilter | None:

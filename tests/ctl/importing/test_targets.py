@@ -178,3 +178,15 @@ def test_keys_that_a_restart_loses_during_a_verification_are_not_equal(
         [node] = cluster.nodes
         node.call("SET", "a", 1)
         assert "restarted" in ctl("verify", origin, "--addr", node.address, status=1)
+
+
+def test_a_filter_that_splits_a_compaction_rule_is_reported(source: Side, target: Side, ctl: Any) -> None:
+    lines = ("TS.CREATE raw{a}", "TS.CREATE sum{a}", "TS.CREATERULE raw{a} sum{a} AGGREGATION sum 10")
+    source.nodes[0].ask([line.split() for line in lines])
+    with Import(source.address, target, "--live", "--exclude", "raw*") as running:
+        running.catch_up(source)
+        running.process.send_signal(signal.SIGINT)
+        assert "compaction rule" in str(running.result(1)["skipped"])
+    command = ("import", source.address, "--addr", target.address, "--replace", "--exclude", "sum*")
+    assert "compaction" in ctl(*command, "--cutover", "--dry-run", status=1)
+    ctl(*command, "--live", "--dry-run")
