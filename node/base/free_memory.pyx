@@ -21,6 +21,7 @@ from node.base.atomics cimport peek_size, poke_size
 
 cdef enum:
     HEADROOM_BYTES = 16 << 20  # large allocations leave this much for all the small ones
+    LARGE_BYTES = 1 << 20
     CREDIT_MIN_BYTES = 256 << 10
     CREDIT_MAX_BYTES = 64 << 20
     PATH_BYTES = 1024
@@ -52,14 +53,14 @@ cpdef bint can_allocate(size_t size_bytes) noexcept nogil:
     """Whether this process can take that much more memory and go on working.
 
     Asking the system is slow, so an answer also covers the next allocations, up to CREDIT_MAX_BYTES in all.
+    Small allocations could take long to spend that much, so their credit stays within the headroom.
     """
     cdef size_t credit_bytes = peek_size(&_credit_bytes)  # workers may spend the same credit; it is an estimate
     if size_bytes <= credit_bytes:
         poke_size(&_credit_bytes, credit_bytes - size_bytes)
         return True
-    if _is_available(size_bytes, HEADROOM_BYTES + CREDIT_MAX_BYTES):
-        credit_bytes = CREDIT_MAX_BYTES
-    else:
+    credit_bytes = CREDIT_MAX_BYTES if size_bytes >= LARGE_BYTES else HEADROOM_BYTES // 2
+    if not _is_available(size_bytes, HEADROOM_BYTES + credit_bytes):
         credit_bytes = CREDIT_MIN_BYTES if _is_available(size_bytes, HEADROOM_BYTES) else 0
     poke_size(&_credit_bytes, credit_bytes)
     return credit_bytes > 0

@@ -26,11 +26,13 @@ from node.cluster.frames cimport (
 from node.cluster.receipts cimport abandon_receipts, add_receipt
 from node.dispatch.channels cimport Message
 from node.engine.core.blob cimport consume
-from node.engine.core.buffer cimport append, close, reserve
+from node.engine.core.buffer cimport append, close, exempt_buffer, reserve
 from node.net.system cimport EPOLLOUT, receive_bytes, send_parts
 from node.tls.openssl cimport CAPACITY_BYTES_MIN, SslHandle, receive as receive_tls, send_all as send_tls, send_encrypted
 
 from socket import socket
+
+from node.observe.python_heap import exempted
 
 cdef enum:
     SCRATCH_BYTES = 65536  # the most that one turn reads from a link
@@ -148,6 +150,7 @@ cdef class BusLink(CompiledSource):
             if not input.size:
                 close(input)
         elif (used := self._split(data, got)) < <size_t> got:
+            exempt_buffer(input)
             append(input, data + used, got - used)
         if self._traffic._counts.size:
             self._queue_receipts()
@@ -196,7 +199,7 @@ cdef class BusLink(CompiledSource):
         return at
 
     cdef int _keep(self, int kind, const char* data, size_t size) except -1 with gil:
-        self._received.append((kind, data[:size]))
+        self._received.append((kind, exempted(data[:size])))
         return 0
 
     cdef Py_ssize_t _take(self, const char* frame, bint is_admitted) except -1 nogil:

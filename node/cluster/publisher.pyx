@@ -25,7 +25,7 @@ from node.cluster.frames cimport (
 )
 from node.cluster.receipts cimport abandon_receipts, await_receipts, expect_receipt
 from node.engine.core.blob cimport SHARED_BYTES_MIN, Blob, consume, lend_buffer
-from node.engine.core.buffer cimport append, close, reserve
+from node.engine.core.buffer cimport append, close, exempt_buffer, reserve
 
 cdef enum:
     CHECK_MS = 250
@@ -79,6 +79,8 @@ cdef class Publisher(TurnWriter):
         cdef Py_ssize_t at
         if not list_len(links):
             return False
+        if call.sizes[2] >= SHARED_BYTES_MIN:
+            exempt_buffer(&self._body)
         _encode_body(&self._body, call)
         cdef Blob* blob = lend_buffer(&self._body) if self._body.size >= SHARED_BYTES_MIN else NULL
         for at in range(list_len(links)):

@@ -20,7 +20,7 @@ from node.client.topics cimport (
 )
 from node.dispatch.call cimport append_bulk, append_length
 from node.dispatch.patterns cimport add_pattern, close_patterns, match_patterns, open_patterns
-from node.engine.core.buffer cimport append, clear, close
+from node.engine.core.buffer cimport KEPT_BYTES, append, clear, close, exempt_buffer
 from node.engine.core.crc16 cimport slot_of
 
 from functools import cache
@@ -170,6 +170,8 @@ cdef class Channels:
             return 0
         cdef Py_ssize_t count = audience.interests.count
         out.size = 0
+        if message.size > KEPT_BYTES:  # other workers may evict meanwhile
+            exempt_buffer(out)
         append(out, _HEADS[<int> kind], strlen(_HEADS[<int> kind]))
         if kind == PATTERN:
             append_bulk(out, audience.name, audience.size)

@@ -268,8 +268,8 @@ cdef class Connections(ClientLoop):
         expect_bytes(input, missing)
         if input.capacity < input.size + size:
             more = min(missing, 3 * input.size + size) if missing > READ_BYTES or is_ending(&client.parser) else input.size + missing
-            if input.size > LONG_READ_BYTES and client.parser.max_bulk_bytes != INT64_MAX and not client.is_link:
-                if not can_allocate(more + (client.parser.remaining * ARGUMENT_BYTES if client.parser.scanned else 0)):
+            if input.size > READ_BYTES:
+                if _lacks_room(client, more + (client.parser.remaining * ARGUMENT_BYTES if client.parser.scanned else 0)):
                     return _close_for_input(client)
             input.capacity = input.size + READ_BYTES + more
             input.start = <char*> resized(input.start, input.capacity)
@@ -310,6 +310,8 @@ cdef class Connections(ClientLoop):
                 got = self._receive(client, self._buffer + end, _read_size(client, end - at))
         finally:
             self._is_buffer_used = False
+        if end > READ_BYTES and (end - at > READ_BYTES or client.postponed is not None) and _lacks_room(client, end):
+            return _close_for_input(client)
         return self._keep(client, self._buffer + at, end - at)
 
     cdef ssize_t _receive(self, Client client, char* data, size_t size) except -2 nogil:
@@ -478,6 +480,11 @@ cdef class Connections(ClientLoop):
     def uncork(self, Client client not None):
         if client.socket is None:
             send_corked(client.fd)
+
+
+cdef inline bint _lacks_room(Client client, size_t size) noexcept nogil:
+    """Whether the client must be closed rather than take that much more memory for its input."""
+    return client.parser.max_bulk_bytes != INT64_MAX and not client.is_link and not can_allocate(size)
 
 
 cdef int _close_for_input(Client client) except -1 with gil:

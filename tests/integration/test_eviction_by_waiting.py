@@ -94,3 +94,31 @@ def test_until_a_shard_serves_again(cluster: Cluster, count: int) -> None:
             with reader.makefile("rb") as replies:
                 assert replies.read(4 * count) == b":0\r\n" * count
         wait_until(lambda: client.info()["mem_not_counted_for_evict"] < 100_000, "the exemptions end")
+
+
+def test_a_long_message_of_another_node(cluster: Cluster) -> None:
+    with Redis(port=cluster.primary_of("b").port, socket_timeout=60) as client, client.pubsub() as listener:
+        listener.subscribe("news")
+        assert listener.get_message(timeout=60)
+        client.config_set("maxmemory", counted_bytes(client) + ROOM_BYTES)
+        with socket.create_connection(("127.0.0.1", cluster.primary_of("a").port), 60) as publisher:
+            publisher.sendall(command([b"PUBLISH", b"news", bytes(12 << 20)]))
+            wait_until(lambda: all(client.set("b", 1) for _ in range(100)) and listener.get_message())
+        assert client.info()["evicted_keys"] == 0
+
+
+def test_a_long_request_for_all_shards(cluster: Cluster) -> None:
+    cluster.primary_of("c").call("SET", "c", 1)
+    with (
+        Redis(port=cluster.primary_of("b").port, socket_timeout=60) as client,
+        connect_to_proxy(client) as reader,
+    ):
+        client.set("b", 1)
+        before = counted_bytes(client)
+        cluster.primary_of("a").call("CLIENT", "PAUSE", 120_000)
+        reader.sendall(command([b"SCRIPT", b"EXISTS", *[bytes(1000)] * 3000]))
+        wait_until(lambda: "cmdstat_script|exists" in client.info("commandstats"))
+        client.config_set("maxmemory", before + ROOM_BYTES)
+        client.set("b", 2)
+        assert client.info()["evicted_keys"] == 0
+        cluster.primary_of("a").kill()

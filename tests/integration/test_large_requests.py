@@ -5,7 +5,7 @@ from __future__ import annotations
 import resource
 import socket
 import struct
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 
 import hiredis
 import pytest
@@ -247,6 +247,19 @@ def test_a_client_is_closed_before_its_unread_replies_exhaust_the_memory(size, t
                 slow.sendall(b"GET page\r\n" * (200 * MB // size))
             wait_until(lambda: b"client_output_buffer_limit_disconnections:1" in node.call("INFO", "stats"))
         assert node.call("STRLEN", "page") == size
+
+
+@pytest.mark.parametrize("keys", [1, 90])
+def test_clients_are_closed_before_their_waiting_requests_exhaust_the_memory(keys):
+    request = hiredis.pack_command(("DEL", *[bytes(900_000 // keys)] * keys))
+    with testing.Node() as node, ExitStack() as stack:
+        _limit(node.pid, 48 * MB)
+        node.call("CLIENT", "PAUSE", 120_000, "WRITE")
+        for _ in range(100):
+            with suppress(ConnectionError):
+                stack.enter_context(socket.create_connection(("127.0.0.1", node.port), 60)).sendall(request)
+        wait_until(lambda: b"client_query_buffer_limit_disconnections:0" not in node.call("INFO", "stats"))
+        node.call("CLIENT", "UNPAUSE")
 
 
 def test_a_subscriber_is_closed_before_its_messages_exhaust_the_memory():

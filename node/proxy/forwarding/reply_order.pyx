@@ -49,7 +49,7 @@ cdef class ReplyOrder(Forwarder):
             self.client.proceed()
 
     cdef void keep(self, size_t size) noexcept nogil:
-        """Exempts a reply that the session holds from maxmemory, until the next place is filled."""
+        """Exempts a request or reply that the session holds from maxmemory, until the next place is filled."""
         self._kept_bytes += size
         count_exempt(size)
 

@@ -18,6 +18,7 @@ from node.client.modes cimport NO_SLOT, Transaction, queued_count
 from node.dispatch.call cimport Call
 from node.dispatch.checks cimport ADMITTED, BLOCKED, QUEUED, REJECTED, SERVED, TAKEN
 from node.engine.core.buffer cimport append
+from node.engine.core.blob cimport SHARED_BYTES_MIN
 from node.engine.core.crc16 cimport tag_of
 from node.engine.core.spliced cimport run_at, spliced_bytes
 from node.engine.keyspace.slots cimport SLOTS
@@ -38,6 +39,7 @@ cdef enum:
     SENT_BYTES_MAX = 4 << 20
     BITMAP_BYTES = 2048  # a bit for each slot
     KEY_BYTES = 128  # about the memory for each key of a request that is split
+    OBJECT_BYTES = 48  # that an argument takes more in Python
     COPIES = 3  # of a request that is split or waits for a link, at most
 
 cdef const char* _BROKEN = b"-EXECABORT Transaction discarded because of previous errors.\r\n"
@@ -373,6 +375,8 @@ cdef class Routing(ReplyOrder):
             call.fail(refused.text)
             return REJECTED
         if work is not None:
+            if call.request_bytes > SHARED_BYTES_MIN:
+                self.keep(call.request_bytes + call.argc * OBJECT_BYTES)
             self.start(work, self.exclusive_place(call))
         return ADMITTED if runs_here else TAKEN
 

@@ -11,6 +11,7 @@ from typing import NamedTuple
 import trio
 
 from node.base.free_memory import can_allocate
+from node.observe.python_heap import exempted
 from node.proxy.forwarding.frames import TOO_LARGE, elements
 from node.proxy.peers.pool import LinkPool
 from node.proxy.peers.retries import RetryingSender, SlotRequest
@@ -33,7 +34,9 @@ class ClusterClient(NamedTuple):
 
     async def ask_slots(self, requests: dict[int, list[bytes]]) -> list[bytes]:
         """Sends each request to the owner of its slot. Raises PartFailedError."""
-        slot_requests = [SlotRequest(slot, command(argv), self.is_write) for slot, argv in requests.items()]
+        slot_requests = [
+            SlotRequest(slot, exempted(command(argv)), self.is_write) for slot, argv in requests.items()
+        ]
         return checked(await self.sender.deliver_all(self.pool, slot_requests))
 
     async def ask_shards(self, argv: list[bytes]) -> list[bytes]:
@@ -45,7 +48,7 @@ class ClusterClient(NamedTuple):
         retry_budget = self.sender.retry_budget()
         while True:
             nodes, began_s = self.topology.everyone(), trio.current_time()
-            replies = await self.sender.try_all(self.pool, nodes, command(argv))
+            replies = await self.sender.try_all(self.pool, nodes, exempted(command(argv)))
             if len(replies) == len(nodes):
                 return replies
             retry_budget.left_s -= trio.current_time() - began_s
