@@ -11,11 +11,13 @@ import trio
 from redis import Redis
 
 from ctl.errors import CtlError
-from ctl.execute.fleet import Credentials
+from ctl.execute.call import call_each
+from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.lock import KEY, LEASE_S, MARK, Lease, Lock, LockedError, LockLostError, LockOwner, locked
 from ctl.snapshot import Address
 from gossip.slots import key_slot
 from node.resp.client import TimedOut
+from small_clusters import Create, send
 from waiting import wait_until_async
 
 
@@ -186,6 +188,33 @@ async def test_a_lock_that_another_has_taken_is_not_taken_back(three: Any) -> No
         with pytest.raises(LockLostError, match=r"lost its lock: .* took it"):
             await lock.regain()
         await three.call((await _keeper(three)), "DEL", KEY)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("removal", [("SHUTDOWN", "NOSAVE"), ("CLUSTER", "RESET")])
+def test_the_lock_is_released_after_its_node_was_removed(
+    create: Create, redis_server_path: str, monkeypatch: pytest.MonkeyPatch, removal: tuple[str, str]
+) -> None:
+    port, slot = create(2, 0, "--server", redis_server_path), key_slot(KEY)
+    old, new = (Address("127.0.0.1", each) for each in sorted((port, port + 1), reverse=slot >= 8192))
+    monkeypatch.setattr(Lock, "keep", AsyncMock())  # a renewal would follow the key
+
+    async def remove() -> None:
+        async with (
+            locked(Credentials(), (old, new), "remove-node", node_count=5000),
+            Fleet(Credentials()) as fleet,
+        ):
+            await fleet.call(new, "CLUSTER", "SETSLOT", slot, "IMPORTING", send(old.port, "CLUSTER MYID"))
+            await fleet.call(old, "MIGRATE", new.host, new.port, KEY, 0, 60_000)
+            await fleet.call(old, "FLUSHALL")
+            await fleet.call(new, "CLUSTER", "FORGET", send(old.port, "CLUSTER MYID"))
+            await call_each(fleet, [old], removal)
+            await fleet.call(new, "CLUSTER", "ADDSLOTSRANGE", *((0, 8191) if slot < 8192 else (8192, 16383)))
+            await wait_until_async(lambda: "state:ok" in send(new.port, "CLUSTER INFO"), "it serves")
+            assert await fleet.call(new, "EXISTS", KEY)
+
+    trio.run(remove)
+    assert not send(new.port, f"EXISTS {KEY.decode()}")
 
 
 async def _keeper(three: Any) -> Any:
