@@ -94,6 +94,7 @@ async def _track(
     if not tracked:
         raise CtlError(
             "no primary can track keys",
-            "HOTKEYS needs Shoal or Redis 8.6. Under an LFU policy `ctl cluster doctor` finds hot keys.",
+            "HOTKEYS needs Shoal or Redis 8.6, and no other session that is limited to some slots. "
+            "Under an LFU policy `ctl cluster doctor` finds hot keys.",
         )
     return snapshot, tracked

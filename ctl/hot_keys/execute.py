@@ -51,6 +51,8 @@ async def track(
                 if isinstance(refused, ReplyError):
                     return
                 before = await _wait_and_end(fleet, address, duration_s)
+            elif any(b"commands-selected-slots" in name for name in before):
+                return  # another client's session, for only some slots
             if not before:  # the node has restarted, or another client has reset the session
                 return
             keys = _costs(member.node_id, before)

@@ -75,10 +75,13 @@ class Script:
                 await self._send_batch()
             return
         await self._send_batch()
+        selected = self._session.transaction.selected if request.spec.name == "exec" else None
         reply = await self._interpreter.run(request, self._line)
         self._require_answers(self._line)
         if isinstance(reply, ReplyError) and request.spec.name in _PREREQUISITES:
             raise CtlError(f"stopped after line {self._line}, because {request.spec.title} failed")
+        if selected not in (None, b"%d" % self._session.router.pool.db):
+            raise CtlError(f"stopped after line {self._line}, because the transaction's SELECT failed")
 
     async def _send_batch(self) -> None:
         batch, self._batch = self._batch, {}

@@ -166,7 +166,7 @@ class Session:
     @property
     def _is_unsharded(self) -> bool:
         """Whether the next command is sure to run in an unsharded database."""
-        return self.router.pool.db in self.topology.unsharded and not self.transaction.selects
+        return self.router.pool.db in self.topology.unsharded and self.transaction.selected is None
 
     async def _route(self, request: Request) -> Value:
         if self._spans_shards(request.spec):

@@ -36,8 +36,9 @@ class Transaction:
         self._queued: list[Request] = []
 
     @property
-    def selects(self) -> bool:
-        return any(spec.name == "select" for spec, _ in self._queued)
+    def selected(self) -> bytes | None:
+        """The argument of the last SELECT that is queued."""
+        return next((argv[-1] for spec, argv in reversed(self._queued) if spec.name == "select"), None)
 
     def mark_incomplete(self) -> None:
         """Notes that a command was not sent, since an open transaction must not run without it."""

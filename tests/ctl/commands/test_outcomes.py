@@ -407,3 +407,17 @@ def test_the_dashboard_changes_the_cluster_that_it_shows(ctl: Any, create: Creat
             assert plan["roster"][0]["node"] == shown[0]["id"] == send(port, "CLUSTER MYID")
         finally:
             other("destroy", "--yes")
+
+
+def test_a_session_for_some_slots_does_not_pass_for_all_hot_keys(ctl: Any, create: Create) -> None:
+    send(create(1, 0), "HOTKEYS START METRICS 1 CPU SLOTS 1 5", "GET a")
+    assert "limited to some slots" in ctl("hot-keys", status=1)
+
+
+def test_a_script_stops_after_a_transaction_whose_select_has_failed(ctl: Any, create: Create) -> None:
+    port = create(1, 0)
+    result = CliRunner().invoke(
+        cli, ["shell"], input="MULTI\nSELECT 99\nEXEC\nFLUSHDB\n", env=ctl.environment
+    )
+    assert send(port, "GET a") == "kept"
+    assert "SELECT failed" in result.output
