@@ -52,6 +52,12 @@ def read_baseline(home: Path, file: Path) -> Baseline | None:
         return None
 
 
+def is_edited(conf: Path, directive: str) -> bool:
+    """Whether a node.conf has changed this directive since its baseline. Raises CtlError."""
+    baseline = read_baseline(conf.parent, conf)
+    return baseline is not None and directive in baseline.edits(read_text(conf))
+
+
 def write_baseline(home: Path, file: Path, text: str, saves: int) -> None:
     """A full disk leaves no baseline, and keeps no node from starting or stopping."""
     with suppress(OSError), open(_place(home, file), "w", opener=partial(os.open, mode=0o600)) as place:

@@ -10,6 +10,7 @@ import os
 import re
 from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass
+from hashlib import sha256
 from itertools import chain
 from pathlib import Path
 
@@ -43,7 +44,8 @@ _SINGLE_ARG = frozenset(
     )
 )  # fmt: skip
 
-_USUAL_USER = {"user", "default", "on", "nopass", "sanitize-payload", "~*", "&*", "alldbs", "+@all"}
+_USUAL_USER = {"user", "default", "on", "~*", "&*", "+@all"}
+_IMPLIED_RULES = {"sanitize-payload", "alldbs"}
 _PORTS = ("metrics-port", "cluster-announce-port", "cluster-announce-tls-port", "cluster-announce-bus-port")
 _ROLE = ("replicaof", "slaveof")
 _QUOTED = r'"([^"\\]|\\.)*"'
@@ -314,14 +316,21 @@ def differing(one: str, other: str) -> list[str]:
 
 
 def without_usual_user(before: str, rewritten: str) -> str:
-    """Drops the unmodified default user, which a node writes even if the file did not have it. That line
-    would stop the next start from loading users from an aclfile.
+    """Drops the default user if it says no more than requirepass. A node writes that line even if the file
+    did not have it. It would override an edit of requirepass, and keep a start from loading an aclfile.
     """
-    if "user default" in lines_by_name(before):
+    if lines_by_name(before).keys() & {"user default", "requirepass"} == {"user default"}:
         return rewritten
-    lines = rewritten.splitlines()
-    kept = [line for line in lines if _name(line) != "user default" or not {*line.split()} <= _USUAL_USER]
+    password = password_in(rewritten)
+    usual = {*_USUAL_USER, f"#{sha256(os.fsencode(password)).hexdigest()}" if password else "nopass"}
+    kept = [line for line in rewritten.splitlines() if {*line.split()} - _IMPLIED_RULES != usual]
     return "\n".join([*kept, ""])
+
+
+def password_in(text: str) -> str:
+    """The requirepass of a redis.conf; empty if it has none."""
+    line = lines_by_name(text).get("requirepass", [""])[-1]
+    return os.fsdecode(b"".join((split_args(os.fsencode(line)) or [])[1:2]))
 
 
 def lines_by_name(text: str) -> dict[str, list[str]]:

@@ -121,7 +121,8 @@ async def _keeping(
         unsure = {name for name in edits if _may_be_outdated(name, lines.get(name, []), is_conf=is_conf)}
     yield
     rewritten = read_text(file)
-    own = without_usual_user(before, rewritten)
+    may_be_old = "user default" in unsure and "requirepass" in edits  # the user's line then overrides it
+    own = rewritten if may_be_old else without_usual_user(before, rewritten)
     text, names = reconciled(before, own, edits - unsure)
     if text != rewritten:
         put(file, text)
@@ -130,6 +131,12 @@ async def _keeping(
         write_baseline(cluster.node_directory(other), file, own, theirs.saves)
     if names:
         on_note(f"{file} was edited after its node started; the file wins for: {', '.join(names)}.")
+    if "requirepass" in names and "user default" in lines_by_name(text):
+        on_note(f"The requirepass in {file} has no effect until you remove its line `user default`.")
+    if "include" in lines_by_name(text):
+        on_note(
+            f"{file} now repeats the settings and users of its included files, and overrides their edits."
+        )
     if users := [name for name in differing(before, own) if name in unsure]:
         on_note(f"{file} was also written by its node; the node wins for: {', '.join(users)}.")
 

@@ -11,8 +11,11 @@ from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather, gather_only, pause_after
 from ctl.execute.local import cluster as local
+from ctl.execute.local.baseline import is_edited
 from ctl.execute.local.cluster import LocalCluster, LocalNode
-from ctl.execute.local.membership import end_node
+from ctl.execute.local.membership import end_node, with_password
+from ctl.execute.local.node_conf import lines_by_name, password_in
+from ctl.execute.local.node_files import read_text
 from ctl.execute.local.old_files import protect_replicas
 from ctl.execute.local.ports import require_free
 from ctl.execute.local.proxy_port import proxy_ports_of, require_for_start, wait_listening
@@ -24,6 +27,7 @@ from ctl.plan.clusters import clusters_in
 from ctl.plan.create import meet_command
 from ctl.plan.durable import unacknowledged
 from ctl.plan.findings.nodes import moved
+from ctl.plan.passwords import DEFAULT
 from ctl.plan.steps import Note, OnEvent, StageDone, StageStarted, Waiting, first_unmet
 from ctl.snapshot import Address, ClusterSnapshot, NodeView
 from ctl.text import count
@@ -55,6 +59,7 @@ async def start_nodes(
     nodes = [node for node in nodes if node.port not in skipped]
     if not (nodes or cluster.running):
         raise CtlError("no node has its files", "`ctl cluster destroy` removes what is left.")
+    cluster = _with_edited_password(cluster, nodes)
     try:
         with trio.fail_after(timeout_s):
             started_at = trio.current_time()
@@ -82,6 +87,19 @@ async def start_nodes(
             f"the nodes are running, but after {timeout_s:g} s {missing}",
             "`ctl cluster check` says what is wrong.",
         ) from None
+
+
+def _with_edited_password(cluster: LocalCluster, nodes: Sequence[LocalNode]) -> LocalCluster:
+    """Records a requirepass that was edited in the files of all nodes, or ctl would be locked out."""
+    if cluster.running or cluster.copied_from or cluster.credentials.user not in (None, DEFAULT):
+        return cluster
+    passwords = set()
+    for conf in map(cluster.conf_path, nodes):
+        text = read_text(conf)
+        if not is_edited(conf, "requirepass") or lines_by_name(text).keys() & {"user default", "aclfile"}:
+            return cluster
+        passwords.add(password_in(text))
+    return with_password(cluster, passwords.pop()) if len(passwords) == 1 else cluster
 
 
 async def _launch(

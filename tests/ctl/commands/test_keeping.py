@@ -14,6 +14,7 @@ import pytest
 from redis import Redis
 
 from programs import program
+from small_clusters import Create, send
 from waiting import wait_until
 
 pytestmark = pytest.mark.extended
@@ -468,3 +469,47 @@ def test_a_user_deleted_at_a_sentinel_stays_deleted(
     watched("stop", str(port + 2))
     watched("start")
     assert node(port + 2).acl_users() == ["default"]
+
+
+@pytest.mark.parametrize(("server", "saved"), [("shoal", False), ("redis-server", True)])
+def test_an_edited_password_wins(ctl: Any, create: Create, server: str, saved: bool) -> None:
+    """A node also saves it as the user `default`, which overrides requirepass."""
+    server = server if server == "shoal" else program(server)
+    conf = (
+        ctl.directory
+        / str(create(1, 0, "--server", server, "--node-option=requirepass=leaked"))
+        / "node.conf"
+    )
+    if saved:
+        ctl("call", "CONFIG", "REWRITE")
+        ctl("stop")
+    conf.write_text(conf.read_text().replace("leaked", "new"))
+    ctl("stop")
+    ctl("start")
+    assert "WRONGPASS" in ctl("call", "--password=leaked", "PING", status=None)
+    ctl("call", "--password=new", "PING")
+
+
+def test_a_password_that_a_node_has_saved_does_not_come_back(ctl: Any, create: Create) -> None:
+    conf = ctl.directory / str(create(1, 0, "--node-option=requirepass=new")) / "node.conf"
+    ctl("call", "CONFIG", "SET", "requirepass", "old")
+    ctl("call", "--password=old", "CONFIG", "REWRITE")
+    ctl("call", "--password=old", "CONFIG", "SET", "requirepass", "new")
+    conf.write_text(conf.read_text() + "timeout 700\n")
+    os.utime(conf, times=(time.time() + 60,) * 2)
+    assert "has no effect" in ctl("stop")
+    ctl("start")
+    ctl("call", "--password=new", "PING")
+
+
+def test_the_default_user_stays_without_keys(ctl: Any, create: Create) -> None:
+    send(create(1, 0), "ACL SETUSER default resetkeys")
+    ctl("stop")
+    ctl("start")
+    assert "NOPERM" in ctl("call", "GET", "a", status=None)
+
+
+def test_stop_says_that_an_included_file_is_overridden(ctl: Any, create: Create, tmp_path: Path) -> None:
+    (shared := tmp_path / "shared.conf").write_text("timeout 500\n")
+    create(1, 0, f"--node-option=include={shared}")
+    assert "overrides their edits" in ctl("stop")
