@@ -268,6 +268,7 @@ async def locked_context(
                 timeout_s=where.timeout_s,
                 check_lock=lock.check,
                 say=say,
+                verb=change.verb,
                 atomic=where.atomic,
                 note=note,
                 regain=lock.regain,

@@ -49,6 +49,7 @@ class ChangeContext:
     timeout_s: float
     check_lock: Callable[[], None]
     say: Callable[[str], None]
+    verb: str = ""
     atomic: bool = True
     note: Callable[[str], None] = lambda _: None
     regain: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint

@@ -58,7 +58,7 @@ from ctl.plan.steps import Event, Plan, Waiting
 from ctl.plan.voters import SWITCH_BACK, before_leaving, is_superseded, voter_steps
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView, server_name
 from ctl.text import listed
-from node.resp.client import LinkError, ReplyError
+from node.resp.client import LinkError, ReplyError, TlsFailed
 
 
 async def do(context: ChangeContext, step: Step) -> None:
@@ -393,10 +393,10 @@ async def _configure(context: ChangeContext, step: Configure, *, backward: bool)
     if snapshot.named_voters and step.values.keys() & {CONFIRMED, POLICY}:
         await await_records(context.fleet, addresses(snapshot), context.say, timeout_s=context.timeout_s)
     if context.local is not None and context.local.credentials.tls is not None:
-        renamed: dict[str, str] = {}
+        renamed: dict[tuple[str, str], str] = {}
         for node, values in wanted.items():
             former = step.values if backward else step.before[node]
-            renamed |= {former[name]: value for name, value in values.items() if name.startswith("tls-")}
+            renamed |= {(name, former[name]): value for name, value in values.items()}
         context.local = local_growth.with_files(context.local, renamed)
 
 
@@ -417,6 +417,21 @@ async def _set_all(context: ChangeContext, step: Configure, nodes: list[Member])
             if isinstance(error.__cause__, LinkError):  # the node may have the new values
                 raise
             raise RevertedError(error.text, "Nothing was changed.", status=error.status) from error
+        if context.verb == "rotate-certificates" and context.local is None and "tls-cert-file" in step.values:
+            await _try_certificate(context, step, nodes[: at + 1])
+
+
+async def _try_certificate(context: ChangeContext, step: Configure, changed: list[Member]) -> None:
+    """Connects to the node that was changed last: ctl cannot read its files, and open connections last."""
+    address = _address_of(changed[-1])
+    try:
+        await (await context.deployment.fleet_of(address).connect(address)).aclose()
+    except TlsFailed as error:
+        await _set_back(context, step, changed)
+        raise RevertedError(
+            f"ctl cannot connect with the new certificate: {error}",
+            "The former paths are set again. For another CA, give --new-cacert, and both CAs as --cacert.",
+        ) from error
 
 
 async def _set_back(context: ChangeContext, step: Configure, nodes: list[Member]) -> None:

@@ -129,15 +129,22 @@ async def end_node(cluster: LocalCluster, port: int, *, remove: bool) -> LocalCl
     return local.update(cluster, lambda now: now.without_node(port))
 
 
-def with_files(cluster: LocalCluster, changed: Mapping[str, str]) -> LocalCluster:
-    """Updates the record: if ctl shares TLS files with the nodes, it uses their new files from now on."""
+def with_files(cluster: LocalCluster, changed: Mapping[tuple[str, str], str]) -> LocalCluster:
+    """Updates the record: if ctl shares TLS files with the nodes, it uses their new files from now on.
+
+    `changed` has the new values by directive and old value.
+    """
+
+    def renamed(path: str | None, *directives: str) -> str | None:
+        return next(filter(None, (changed.get((name, path)) for name in directives if path)), path)
+
     tls = cluster.credentials.tls
     assert tls is not None, "it speaks TLS"
     tls = replace(
         tls,
-        ca_file=changed.get(tls.ca_file or "", tls.ca_file),
-        certificate=changed.get(tls.certificate or "", tls.certificate),
-        key=changed.get(tls.key or "", tls.key),
+        ca_file=renamed(tls.ca_file, "tls-ca-cert-file", "tls-cert-file"),  # the latter if it is self-signed
+        certificate=renamed(tls.certificate, "tls-cert-file", "tls-client-cert-file"),
+        key=renamed(tls.key, "tls-key-file", "tls-client-key-file"),
     )
     cluster = replace(cluster, credentials=replace(cluster.credentials, tls=tls))
     local.save_credentials(cluster)

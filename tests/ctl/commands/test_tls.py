@@ -144,3 +144,38 @@ def test_the_archiver_follows_a_link_to_renewed_certificates(
         archiver.moment()
     assert "SET key value" in ctl("history", str(archiver.folder), "--key", "key")
     assert "value" in ctl("call", "GET", "key")
+
+
+@pytest.mark.extended
+def test_ctl_follows_a_certificate_that_shared_its_file_with_its_key(
+    ctl: Any, free_run: Callable[[int], int], certificates: Path, tmp_path: Path
+) -> None:
+    certificate, key, own = certificates / "node.crt", certificates / "node.key", tmp_path / "tls.pem"
+    own.write_text(certificate.read_text() + key.read_text())
+    tls = ("--tls", f"--cacert={certificates}/ca.crt", f"--cert={own}", f"--key={own}")
+    ctl("create", "--nodes=1", "--replicas=0", f"--base-port={free_run(1)}", *tls)
+    ctl("rotate-certificates", f"--new-cert={certificate}", f"--new-key={key}", "--yes")
+    own.unlink()
+    ctl("call", "PING")
+
+
+@pytest.mark.extended
+def test_other_tls_settings_leave_the_files_of_ctl_alone(
+    ctl: Any, free_run: Callable[[int], int], certificates: Path, tls_arguments: list[str]
+) -> None:
+    tls = ("--tls", f"--cacert={certificates}/ca.crt", "--", *tls_arguments, "--tls-auth-clients", "no")
+    ctl("create", "--nodes=1", "--replicas=0", f"--base-port={free_run(1)}", *tls)
+    ctl("set-config", "tls-protocols", "TLSv1.3", "--yes")
+    ctl("call", "PING")
+
+
+@pytest.mark.extended
+def test_remote_nodes_keep_no_certificate_that_ctl_would_refuse(
+    ctl: Any, files: Any, free_run: Callable[[int], int], certificates: Path
+) -> None:
+    port = free_run(1)
+    ctl("create", "--nodes=1", "--replicas=0", f"--base-port={port}", *files("node"))
+    for name, status in (("foreign", 1), ("other", 1), ("node", 0)):
+        pair = (f"--new-cert={certificates}/{name}.crt", f"--new-key={certificates}/{name}.key")
+        ctl("rotate-certificates", f"--addr={port}", *files("client"), *pair, "--yes", status=status)
+        ctl("call", "PING")
