@@ -356,6 +356,8 @@ async def _plan(
 async def _join(
     layout: Layout, credentials: Credentials, on_event: OnEvent, timeout_s: float | None
 ) -> ClusterSnapshot:
+    async with Fleet(credentials) as fleet:  # another cluster may have taken a node during the question
+        await ask_empty(fleet, [node.address for node in layout.nodes])
     try:
         return await join(layout, credentials, on_event, timeout_s=timeout_s)
     except trio.Cancelled:

@@ -35,6 +35,7 @@ from ctl.execute.settings import current_settings
 from ctl.execute.slots.capacity import find_shortages
 from ctl.execute.slots.move_step import MoveMeter, MoverSelector, NumberedMove
 from ctl.execute.slots.slot_move import agreed
+from ctl.execute.slots.targets import require_begun
 from ctl.execute.upgrade import revive
 from ctl.plan.capacity import require_no_shortages
 from ctl.plan.change import (
@@ -215,21 +216,22 @@ def leftover(snapshot: ClusterSnapshot) -> UnfinishedChange | None:
 async def _go_on(
     where: ChangeTarget, found: UnfinishedChange, on_event: OnChangeEvent, direction: str
 ) -> ChangeResult:
-    if found.path is None:
-        journal = Journal.create(where.journals[0], found.change)
-    else:
-        journal = Journal.reopen(found)
+    journal = Journal.reopen(found) if found.path else None
     try:
         if found.path and (now := read(found.path)) and (now.begun, now.done) != (found.begun, found.done):
             raise CtlError("another ctl has continued this change meanwhile", "Run the command again.")
         if where.local is not None:
             await revive(where.local, found.change, found.begun - found.done, where.credentials, on_event)
         async with locked_context(where, found.change, on_event) as context:
+            if journal is None:
+                await require_begun(context.fleet, await context.look(), found.change.moves)
+                journal = Journal.create(where.journals[0], found.change)
             run = ChangeRunner(context, journal, found.change, on_event, found)
             journal.direction(direction)
             return await run.execute(run.forward if direction == "resume" else run.backward)
     finally:
-        journal.close()
+        if journal is not None:
+            journal.close()
 
 
 async def require_lockable(where: ChangeTarget) -> None:
@@ -357,7 +359,9 @@ class ChangeRunner:
             await require_other_copies(self._context.fleet, await self._context.look(), removals)
             for step in removals:
                 if isinstance(step, Leave) and step.stop and self._context.local:
-                    await require_spare_files(self._context.local, step.address, self._context.fleet)
+                    await require_spare_files(
+                        self._context.local, step.address, self._context.fleet, self._on_event
+                    )
         await self._check_capacity([step for _, step in left], backward=False)
         await self._expect(left, backward=False)
         for group in _stages(left):

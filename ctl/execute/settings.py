@@ -10,10 +10,12 @@ from ctl.errors import CtlError
 from ctl.execute.call import call_each
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import refused
+from ctl.inspection import parse_config
 from ctl.snapshot import Address, ClusterSnapshot, NodeView
 from node.resp.client import LinkError, ReplyError
 
 NODE_TIMEOUT_DEFAULT_MS = 15_000
+REFUSE_EMPTY = "replica-refuse-empty-primary"
 CONFIG = ("CONFIG",)
 _NOT_IDEMPOTENT = ("requirepass", "tls-", "port", "bind")
 _NUMERIC = ("acllog-max-len", "lfu-decay-time", "tcp-keepalive")
@@ -42,6 +44,12 @@ async def settings_of(
             if name in found:
                 current[ids[answer.node]][name] = found[name]
     return current
+
+
+async def readable_settings(fleet: Fleet, node: Address, *names: str) -> dict[str, str]:
+    """The node's values of these directives; empty if it refuses or does not answer."""
+    [answer] = await call_each(fleet, [node], ("CONFIG", "GET", *names))
+    return parse_config(answer.reply) or {}
 
 
 async def require_accepted(fleet: Fleet, snapshot: ClusterSnapshot, values: Mapping[str, str]) -> None:

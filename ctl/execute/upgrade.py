@@ -30,6 +30,7 @@ from ctl.execute.local.node_files import (
     data_files,
     loaded_file,
     read_directives,
+    require_loaded,
     save_data,
     settings_files,
     translate,
@@ -203,11 +204,7 @@ class _NodeUpgrade:
         written = loaded_file([*settings.items()])
         if self._step.server:
             cluster, node = self._local()
-            if (loaded := loaded_file(read_directives(cluster.conf_path(node)))) != written:
-                raise RevertedError(
-                    f"{self._name} has no replica, and would load the {loaded} instead of its {written}",
-                    f"Undo that change in {cluster.conf_path(node)}, or first make it with CONFIG SET too.",
-                )
+            require_loaded(cluster.conf_path(node), written, f"{self._name} has no replica, and")
         elif settings.get("appendonly") == "no":
             self._context.say(f"save {self._name}")  # the command may kill it before its final save ends
             await save_data(self._context.fleet, member.view.address)

@@ -40,6 +40,7 @@ from ctl.plan.findings.slots import (
     strays,
     undecided_handovers,
 )
+from ctl.plan.open_moves import unsent_slots
 from ctl.plan.records import promotion_advice, stranded_replica
 from ctl.plan.repairs import AssignSlots, BumpEpoch, Keep, Meet
 from ctl.plan.steps import PlanError
@@ -487,7 +488,12 @@ class _Planner:
                 "Slots with no known keys become writable. If their old owner returns, its keys in them"
                 " are unreachable, and redis-server and valkey-server delete them."
             )
-        if any(step.reason in (_FOREIGN_KEYS, _HIDDEN_KEYS) for step in settles):
+        sources = [member for member in self._snapshot.slot_owners if member.reachable]
+        if any(
+            step.reason in (_FOREIGN_KEYS, _HIDDEN_KEYS)
+            or any(unsent_slots(source, step.slots) for source in sources if source.node_id != step.owner)
+            for step in settles
+        ):
             yield (
                 "Keys that a slot's owner lacks are taken to be the only copy. If clients have deleted them"
                 " there, they come back."

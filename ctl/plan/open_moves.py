@@ -8,9 +8,16 @@ from __future__ import annotations
 
 from ctl.plan.change import Change, Move, Roster
 from ctl.plan.steps import PlanError
-from ctl.snapshot import ClusterSnapshot
+from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import count, slots_named
 from gossip.slots import SlotSet
+
+
+def unsent_slots(source: Member | None, slots: SlotSet) -> SlotSet:
+    """Those of `slots` that `source` owns and is not migrating. Their keys on another node may be stale: a
+    node that starts from an old file marks such slots as importing, although no move has begun.
+    """
+    return (slots & source.line.slots) - SlotSet(source.line.migrating) if source else SlotSet()
 
 
 def plan_leftover(snapshot: ClusterSnapshot) -> Change | None:

@@ -18,7 +18,7 @@ from ctl.drill.render.report import print_plan
 from ctl.execute.durable import required_replicas
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather, require_own_addresses
-from ctl.execute.settings import CONFIG, node_timeout, settings_of
+from ctl.execute.settings import CONFIG, REFUSE_EMPTY, node_timeout, readable_settings, settings_of
 from ctl.plan.durable import restart_risks
 from ctl.plan.rolling import PERSISTENCE, require_persistence, without_replica
 from ctl.plan.steps import PlanError
@@ -175,7 +175,13 @@ async def _plan(where: ClusterTarget, kind: Kind, planning: dict[str, Any]) -> t
         snapshot = await gather(fleet, where.seeds)
         require_own_addresses(snapshot.members)
         node_timeout_ms = await node_timeout(fleet, [view.address for view in snapshot.views])
-        planned = plan_drill(snapshot, kind, node_timeout_ms=node_timeout_ms, **planning)
+        views = snapshot.views if kind == "kill" else ()
+        refuses = {REFUSE_EMPTY: "no"} not in [
+            await readable_settings(fleet, v.address, REFUSE_EMPTY) for v in views
+        ]
+        planned = plan_drill(
+            snapshot, kind, node_timeout_ms=node_timeout_ms, refuses_empty=refuses, **planning
+        )
         await _require_persistence(fleet, planned)
         if kind == "restart-rolling":
             nodes = {member.node_id for member in planned.victims}

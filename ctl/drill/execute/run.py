@@ -36,10 +36,12 @@ from ctl.execute.autopilot_status import holding_autopilot
 from ctl.execute.change import ChangeTarget
 from ctl.execute.fleet import Credentials, Fleet, primary_exception
 from ctl.execute.local.cluster import LocalCluster
-from ctl.execute.local.node_files import save_data
+from ctl.execute.local.node_files import DATA_NAMES, loaded_file, loaded_path, require_loaded, save_data
 from ctl.execute.local.save_state import save_state
 from ctl.execute.restart import LocalRestarter, Restarter, StopStartCommands, run_id_of
 from ctl.execute.rolling import RollingRestart, until_well
+from ctl.execute.settings import readable_settings
+from ctl.plan.rolling import without_replica
 from ctl.plan.steps import Note, OnEvent, StageDone, StageStarted, Waiting
 from ctl.sentinel.execute.convergence import wait_for_convergence
 from ctl.sentinel.execute.gather import MonitoredPrimary
@@ -152,6 +154,24 @@ class DrillRunner:
         self._read_logs()
         self._reach("end")
 
+    async def _require_same_files(self, cluster: LocalCluster) -> None:
+        """Raises CtlError if an edit of its node.conf would restart a primary without its data."""
+        drill = self._drill
+        for member in (
+            drill.victims if drill.kind == "kill" else without_replica(drill.snapshot, drill.victims)
+        ):
+            for node in (
+                n for n in cluster.nodes if member.is_primary and cluster.address(n) == member.address
+            ):
+                settings = await readable_settings(
+                    self._fleet, cluster.address(node), "appendonly", *DATA_NAMES
+                )
+                conf = cluster.conf_path(node)
+                # Shoal makes a new AOF from its snapshot.
+                converts = member.server.startswith("shoal") and settings.get("appendonly") == "no"
+                if settings and not (converts and loaded_path(conf)[0] == "AOF"):
+                    require_loaded(conf, loaded_file([*settings.items()]), member.name)
+
     async def _stages(self) -> None:
         opts = self._opts
         if (cluster := opts.cluster) and self._drill.kind in ("kill", "restart-rolling"):
@@ -159,6 +179,7 @@ class DrillRunner:
             nodes = [node for node in cluster.nodes if cluster.address(node) in victims]
             for note in await save_state(cluster, nodes, self._fleet):
                 self._records.add(VerdictNote(note))
+            await self._require_same_files(cluster)
         for view in (member.view for member in self._drill.saved_first if member.view):
             await self._stage(f"save {view.address}", save_data(self._fleet, view.address))
         await self._stage("clients write to all shards", self._warm_up())

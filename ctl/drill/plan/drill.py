@@ -107,13 +107,15 @@ def plan_drill(
     node_timeout_ms: int = 15_000,
     sync_delay_ms: int = 0,
     by_sentinels: bool = False,
+    refuses_empty: bool = False,
 ) -> Drill:
     """Plans a drill.
 
-    `nodes` names the victims; without it they are chosen automatically. Raises PlanError, UsageError.
+    `nodes` names the victims; without it they are chosen automatically. `refuses_empty` says that Shoal's
+    replicas would not copy an empty primary. Raises PlanError, UsageError.
     """
     opts = duration_s, node_timeout_ms, sync_delay_ms
-    drill = _plan(snapshot, kind, nodes, sides, *opts, by_sentinels=by_sentinels)
+    drill = _plan(snapshot, kind, nodes, sides, *opts, by_sentinels=by_sentinels, refuses_empty=refuses_empty)
     return replace(drill, lost_max=0) if is_durable(snapshot) and not by_sentinels else drill
 
 
@@ -127,6 +129,7 @@ def _plan(
     sync_delay_ms: int,
     *,
     by_sentinels: bool,
+    refuses_empty: bool,
 ) -> Drill:
     require_health(snapshot, "A drill needs a healthy cluster")
     lasts_s = duration_s if duration_s is not None else max(SHORTEST_S, TIMEOUTS * node_timeout_ms / 1000)
@@ -136,7 +139,7 @@ def _plan(
         victim = _one_primary(snapshot, named)
         title = f"kill {victim.name}, and start it again after {lasts_s:g} s"
         fears = _fears(snapshot, victim, by_sentinels=by_sentinels)
-        saved = (victim,) if _returns_to_snapshot(snapshot, victim, by_sentinels=by_sentinels) else ()
+        saved = (victim,) if _returns_to_snapshot(snapshot, victim, refuses_empty=refuses_empty) else ()
         fears += tuple(
             f"{each.name} has no AOF, so it is saved first; later writes may be lost." for each in saved
         )
@@ -176,7 +179,7 @@ def _one_primary(snapshot: ClusterSnapshot, named: list[Member]) -> Member:
     return next((each for each in owners if snapshot.replicas_of(each.node_id)), owners[0])
 
 
-def _returns_to_snapshot(snapshot: ClusterSnapshot, victim: Member, *, by_sentinels: bool) -> bool:
+def _returns_to_snapshot(snapshot: ClusterSnapshot, victim: Member, *, refuses_empty: bool) -> bool:
     """Whether a kill can set the shard back to its last snapshot. A drill may end before the election.
 
     The replicas of a Shoal cluster refuse to copy a primary only if it returns empty.
@@ -186,7 +189,7 @@ def _returns_to_snapshot(snapshot: ClusterSnapshot, victim: Member, *, by_sentin
     info, replicas = victim.view.info, snapshot.replicas_of(victim.node_id)
     history = [info.get(name) for name in ("rdb_saves", "rdb_last_load_keys_loaded", "second_repl_offset")]
     has_no_file = history == ["0", "0", "-1"]
-    would_refuse = replicas and not by_sentinels and all(each.server.startswith("shoal") for each in replicas)
+    would_refuse = replicas and refuses_empty and all(each.server.startswith("shoal") for each in replicas)
     return bool(victim.line.slots) and not (has_no_file and would_refuse)
 
 

@@ -49,7 +49,7 @@ from ctl.execute.local.processes import Process, is_running, spawn, spawn_forks,
 from ctl.execute.tls import TlsOptions
 from ctl.node_names import Identity, matching
 from ctl.plan.log_lines import parse_line
-from ctl.snapshot import FEW_NODES, Address, Expected
+from ctl.snapshot import FEW_NODES, Address, Expected, parse_info
 from ctl.text import listed
 from node.resp.client import LinkError, ReplyError, TlsFailed
 
@@ -619,18 +619,25 @@ async def stop(
 async def require_ended(cluster: LocalCluster, nodes: Sequence[LocalNode]) -> None:
     """Raises CtlError if one of these stopped nodes answers: it runs in a process that is not recorded."""
 
-    async def ask(address: Address, credentials: Credentials) -> None:
+    async def ask(node: LocalNode, address: Address) -> None:
         try:
-            async with Fleet(credentials) as fleet:
-                await fleet.client(address)
-        except (LinkError, ReplyError, UsageError):  # the last: its certificates are gone
+            async with Fleet(
+                cluster.sentinel_credentials if node.is_sentinel else cluster.credentials
+            ) as fleet:
+                client = await fleet.client(address)
+                if not address.expected:  # a server outside a cluster has no ID
+                    reply = await client.call("INFO", "server")
+                    info = parse_info(os.fsdecode(reply) if isinstance(reply, bytes) else "")
+                    if not cluster.conf_path(node).samefile(info.get("config_file", "")):
+                        return
+        except (LinkError, ReplyError, OSError, UsageError):  # the last: its certificates are gone
             return
         raise CtlError(f"{address} is still running, and ctl did not start it", "Stop it yourself first.")
 
     await concurrently(
-        partial(ask, address, cluster.sentinel_credentials if node.is_sentinel else cluster.credentials)
+        partial(ask, node, address)
         for node, address in zip(nodes, cluster.seeds(nodes), strict=True)
-        if address.expected and not cluster.copied_from
+        if (address.expected or cluster.watched) and not cluster.copied_from
     )
 
 

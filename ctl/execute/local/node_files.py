@@ -11,7 +11,7 @@ from pathlib import Path
 
 import trio
 
-from ctl.errors import CtlError, UnreachableError
+from ctl.errors import CtlError, RevertedError, UnreachableError
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import refused
 from ctl.execute.local.node_conf import Directive, directory_of, unquoted
@@ -105,6 +105,15 @@ def loaded_file(directives: Sequence[Directive]) -> str:
     return f"AOF {folder}/{aof}" if has_aof else f"snapshot {snapshot}"
 
 
+def require_loaded(conf: Path, written: str, subject: str) -> None:
+    """Raises RevertedError unless `written` is the `loaded_file` of this node.conf; also CtlError."""
+    if (loaded := loaded_file(read_directives(conf))) != written:
+        raise RevertedError(
+            f"{subject} would load the {loaded} instead of its {written}",
+            f"Undo that change in {conf}, or first make it with CONFIG SET too.",
+        )
+
+
 def data_paths(conf: Path) -> list[Path]:
     """The paths of the `data_files` of the node with this node.conf. Raises CtlError."""
     home = directory_of(read_text(conf)) or conf.parent
@@ -123,14 +132,14 @@ def files_in(path: Path) -> list[Path]:
     return sorted(filter(Path.is_file, path.iterdir() if path.is_dir() else [path]))
 
 
-def keep_copy(path: Path) -> Path:
-    """Keeps a snapshot or an AOF under a new name beside it, which it returns. Raises CtlError.
+def keep_copy(path: Path, folder: Path | None = None) -> Path:
+    """Keeps a snapshot or an AOF beside it or in `folder`, and returns the new path. Raises CtlError.
 
     Hard links suffice, because a full sync writes new files. Repeated starts share one copy.
     """
-    kept = path.with_name(f"kept-{datetime.now():%Y%m%dT%H%M%S.%f}-{path.name}")
+    kept = (folder or path.parent) / f"kept-{datetime.now():%Y%m%dT%H%M%S.%f}-{path.name}"
     try:
-        for earlier in path.parent.glob("kept-*"):
+        for earlier in kept.parent.glob("kept-*"):
             if _inodes(earlier) == _inodes(path):
                 return earlier
         if path.is_dir():

@@ -25,6 +25,7 @@ from typing import NamedTuple
 
 from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet, concurrently
+from ctl.execute.local.baseline import is_edited
 from ctl.execute.local.cluster import LocalCluster, LocalNode, is_own, load
 from ctl.execute.local.node_files import (
     data_paths,
@@ -35,6 +36,7 @@ from ctl.execute.local.node_files import (
     save_data,
 )
 from ctl.execute.local.stop_record import final_position, info_of
+from ctl.execute.settings import REFUSE_EMPTY, readable_settings
 from ctl.plan.durable import CONFIRMED
 from ctl.plan.steps import Note, OnEvent
 from ctl.snapshot import Address, keys_by_database
@@ -92,7 +94,6 @@ async def protect_replicas(
     """Keeps the data that the start of `nodes` may overwrite. Raises CtlError, as `require_current_files`."""
     for replica in await require_current_files(cluster, nodes, fleet, unattended=unattended):
         path = loaded_path(conf := cluster.conf_path(replica))[1]
-        doubt = f"replica {replica.port} may have writes that its primary lacks"
         try:
             if (await info_of(cluster, replica, fleet)).get("loading") == "0":
                 await save_data(fleet, cluster.address(replica))
@@ -100,44 +101,61 @@ async def protect_replicas(
             kept = keep_copy(path)
         except CtlError as error:
             if unattended:
-                on_event(Note(f"The {doubt}, and {error.text}."))
+                on_event(Note(f"The {_doubt(replica)}, and {error.text}."))
                 continue
             hint = f"Promote it. To give up its keys, delete {loaded_path(conf)[1]} while it is stopped."
-            raise CtlError(f"{doubt}, and {error.text}", hint) from error
-        on_event(Note(f"The {doubt}. Its data is kept as {kept}; delete that if nothing is missing."))
+            raise CtlError(f"{_doubt(replica)}, and {error.text}", hint) from error
+        on_event(_kept_note(replica, kept))
     for node in nodes:
         if not (node.is_sentinel or _is_shoal(cluster, node)) and cluster.has_files(node):
             _keep_ignored_snapshot(cluster.conf_path(node), on_event)
 
 
 def _keep_ignored_snapshot(conf: Path, on_event: OnEvent) -> None:
-    """Redis and Valkey start empty if their AOF is missing, and their next save overwrites the snapshot."""
-    snapshot = data_paths(conf)[0]
+    """Redis and Valkey load only their AOF, even an old or missing one, and then overwrite the snapshot."""
+    snapshot, (kind, aof) = data_paths(conf)[0], loaded_path(conf)
     with suppress(OSError):
-        if not files_in(loaded_path(conf)[1]) and _snapshot_data(snapshot).keys != 0:
-            empty = f"Node {conf.parent.name} has appendonly on but no AOF, so it starts empty."
-            on_event(Note(f"{empty} Its snapshot is kept as {keep_copy(snapshot)}."))
+        is_doubtful = kind == "AOF" and (not files_in(aof) or is_edited(conf, "appendonly"))
+        if is_doubtful and _snapshot_data(snapshot).keys != 0:
+            state = "its AOF may be old" if files_in(aof) else "no AOF, so it starts empty"
+            kept = f"Its snapshot is kept as {keep_copy(snapshot)}."
+            on_event(Note(f"Node {conf.parent.name} has appendonly on but {state}. {kept}"))
 
 
-async def require_spare_files(cluster: LocalCluster, address: Address | None, fleet: Fleet) -> None:
-    """Raises CtlError if the node to delete is a crashed replica that is ahead of its primary."""
+async def require_spare_files(
+    cluster: LocalCluster, address: Address | None, fleet: Fleet, on_event: OnEvent | None = None
+) -> None:
+    """Raises CtlError if the node to delete is a crashed replica that is ahead of its primary. If that is not
+    known, its data is kept in the primary's directory. A mere check has no `on_event`, and keeps nothing.
+    """
     cluster = load(cluster.directory) or cluster
     for node in (n for n in cluster.nodes if cluster.address(n) == address and cluster.has_files(n)):
-        if not (node.running or node.is_stopped or final_position(cluster, node)):
-            await require_current_files(cluster, [node], fleet)
+        if node.running or node.is_stopped or final_position(cluster, node):
+            continue
+        if (primary := (await require_current_files(cluster, [node], fleet)).get(node)) and on_event:
+            kept = keep_copy(loaded_path(cluster.conf_path(node))[1], cluster.node_directory(primary))
+            on_event(_kept_note(node, kept))
+
+
+def _doubt(replica: LocalNode) -> str:
+    return f"replica {replica.port} may have writes that its primary lacks"
+
+
+def _kept_note(replica: LocalNode, kept: Path) -> Note:
+    return Note(f"The {_doubt(replica)}. Its data is kept as {kept}; delete that if nothing is missing.")
 
 
 async def require_current_files(
     cluster: LocalCluster, nodes: Sequence[LocalNode], fleet: Fleet, *, unattended: bool = False
-) -> list[LocalNode]:
+) -> dict[LocalNode, LocalNode]:
     """Raises CtlError if one of `nodes` is a primary behind its replica, or a replica ahead of its running
-    primary. Returns the other replicas that may lose data.
+    primary. Returns the other replicas that may lose data, with their primaries.
     """
     starting = {node.port for node in nodes}
     servers = filter(cluster.has_files, cluster.servers)
     named = {str(n.port) if cluster.watched else cluster.node_id(n): n for n in cluster.servers}
     ahead: list[tuple[_Data, LocalNode, LocalNode]] = []
-    undecided: list[LocalNode] = []
+    undecided: dict[LocalNode, LocalNode] = {}
 
     async def check(replica: LocalNode) -> None:
         name = (
@@ -151,7 +169,7 @@ async def require_current_files(
             return
         old = await _data(cluster, primary, fleet)
         will_run = replica.running or replica.port in starting
-        if not _is_protected(cluster, replica, old, will_run=will_run):
+        if not await _is_protected(cluster, replica, old, fleet, will_run=will_run):
             return
         own = await _data(cluster, replica, fleet)
         if old.contains(own) or await is_replaced(name, replica, own):
@@ -164,7 +182,7 @@ async def require_current_files(
         if own.is_ahead_of(old) and not (is_trusted or (is_handover and not cluster.watched) or goes_on):
             ahead.append((own, primary, replica))
         elif will_run:
-            undecided.append(replica)
+            undecided[replica] = primary
 
     async def is_replaced(name: str, replica: LocalNode, own: _Data) -> bool:
         """Whether another replica has taken over, which this one has not learned yet."""
@@ -184,7 +202,7 @@ async def require_current_files(
         # The hint names each primary's last replica here, which must have the latest data.
         ahead.sort(key=lambda each: each[0].rank)
         raise _refusal(cluster, {primary: replica for _, primary, replica in ahead})
-    return sorted(undecided, key=lambda node: node.port)
+    return dict(sorted(undecided.items(), key=lambda pair: pair[0].port))
 
 
 def _is_shoal(cluster: LocalCluster, node: LocalNode) -> bool:
@@ -196,14 +214,19 @@ def _starts_after_crash(cluster: LocalCluster, replica: LocalNode) -> bool:
     return _is_shoal(cluster, replica) and not (cluster.watched or replica.running or replica.is_stopped)
 
 
-def _is_protected(cluster: LocalCluster, replica: LocalNode, primary: _Data, *, will_run: bool) -> bool:
+async def _is_protected(
+    cluster: LocalCluster, replica: LocalNode, primary: _Data, fleet: Fleet, *, will_run: bool
+) -> bool:
     """Whether ctl guards this replica's data."""
     settings = {name: value.strip("\"'") for name, value in read_directives(cluster.conf_path(replica))}
     if not replica.running and settings.get("save") == "" and settings.get("appendonly") != "yes":
         return False  # its snapshot is left over from a full sync
     if cluster.watched or not _is_shoal(cluster, replica):
         return True
-    takes_over = (primary == _NO_FILE and will_run) or settings.get(CONFIRMED, "0") != "0"
+    if replica.running:
+        settings |= await readable_settings(fleet, cluster.address(replica), REFUSE_EMPTY, CONFIRMED)
+    refuses = primary == _NO_FILE and will_run and settings.get(REFUSE_EMPTY, "").lower() != "no"
+    takes_over = refuses or settings.get(CONFIRMED, "0") != "0"
     return not takes_over
 
 

@@ -36,7 +36,7 @@ from ctl.execute.slots.slot_move import (
     groups,
     route_between,
 )
-from ctl.execute.slots.targets import require_clear_targets
+from ctl.execute.slots.targets import require_begun, require_clear_targets
 from ctl.plan.capacity import may_evict
 from ctl.plan.change import Move
 from ctl.plan.progress import MoveProgress
@@ -253,6 +253,11 @@ class MoverSelector:
         if not opened:
             return opened
         source, target = (self._context.primary(snapshot, node) for node in (move.source, move.target))
+        if self._backward:
+            imported = SlotSet(slot for slot in opened if source.line.importing.get(slot) == target.node_id)
+            await require_begun(
+                self._context.fleet, snapshot, [Move(target.node_id, source.node_id, imported)]
+            )
         returning = opened & await self._returning(source, target)
         for giver, taker, slots in ((target, source, returning), (source, target, opened - returning)):
             await self._require_no_other_keys(giver, slots, giver.node_id)

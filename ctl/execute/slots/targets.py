@@ -1,4 +1,4 @@
-"""Checks that an atomic move destroys no keys on its target."""
+"""Checks that a move neither destroys nor revives keys on its target."""
 
 from __future__ import annotations
 
@@ -9,8 +9,26 @@ from ctl.execute.hidden_keys import count_hidden
 from ctl.execute.slots.estimate import count_keys
 from ctl.plan.change import Move
 from ctl.plan.only_copy import FIX_FIRST, only_copy
+from ctl.plan.open_moves import unsent_slots
+from ctl.plan.steps import PlanError
 from ctl.snapshot import ClusterSnapshot
-from ctl.text import count
+from ctl.text import count, slots_named
+
+
+async def require_begun(fleet: Fleet, snapshot: ClusterSnapshot, moves: Sequence[Move]) -> None:
+    """For moves of open slots. Raises PlanError if a target's keys may be stale."""
+    for move in moves:
+        target, slots = snapshot.member(move.target), unsent_slots(snapshot.member(move.source), move.slots)
+        if (
+            slots
+            and target
+            and target.view
+            and any((await count_keys(fleet, target.view.address, slots)).values())
+        ):
+            raise PlanError(
+                f"{target.name} has keys that may be stale: no node is migrating {slots_named(slots)} to it",
+                "`ctl cluster fix` shows what it would do with them.",
+            )
 
 
 async def require_clear_targets(fleet: Fleet, snapshot: ClusterSnapshot, moves: Sequence[Move]) -> None:

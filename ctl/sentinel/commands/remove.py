@@ -61,7 +61,7 @@ async def _remove(
 ) -> SentinelSnapshot:
     if target.local is not None and not leaver.is_sentinel:
         async with Fleet(target.watch.server_credentials) as fleet:
-            await require_spare_files(target.local, leaver.address, fleet)
+            await require_spare_files(target.local, leaver.address, fleet, on_event)
     if target.local is not None and await end_local(target.local, leaver):
         for note in kept_files(target.local, [leaver.address.port]):
             on_event(Note(note))

@@ -452,3 +452,11 @@ def test_a_replica_keeps_its_later_snapshot_after_a_power_failure(ctl: Any, crea
     wait_until(lambda: not ctl.cluster.running, "they have ended")
     ctl("import", kept_copy(ctl, port + 1), "--skip-existing", "--yes")
     assert send(port, "GET b") == "later"
+
+
+def test_a_drill_saves_a_primary_whose_replica_would_copy_it(ctl: Any, create: Create) -> None:
+    port = create(2, 1)
+    ctl("call", "CONFIG", "SET", "replica-refuse-empty-primary", "no")
+    send(port, "SET b kept", "WAIT 1 0")
+    replace(ctl, group="drill")("kill", "--duration", "0.1", *BRIEFLY, status=None)
+    assert send(port, "GET b") == "kept"

@@ -12,9 +12,10 @@ from redis import Redis
 
 from ctl.errors import CtlError
 from ctl.execute.context import ChangeContext
+from ctl.execute.lock import KEY
 from ctl.plan.passwords import hash_of
 from programs import program
-from small_clusters import Create, send
+from small_clusters import Create, half_move, send
 from waiting import wait_until
 
 pytestmark = pytest.mark.extended
@@ -138,3 +139,28 @@ def test_sentinels_do_not_repeat_a_failover_that_ended_during_the_question(
     monkeypatch.setattr("ctl.sentinel.commands.failover.hands_over", lambda _: False)
     monkeypatch.setattr("ctl.sentinel.commands.failover.confirm", ask)
     assert f"{primary + 1} has taken over meanwhile" in watched("failover", status=1)
+
+
+def test_create_takes_no_node_that_has_joined_a_cluster_during_the_question(
+    ctl: Any, create: Create, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    port = create(3, 0, "--server", program("redis-server"))
+    for spare in (port + 2, port + 1):
+        send(
+            spare, "FLUSHALL", "CLUSTER RESET HARD", f"CLUSTER SET-CONFIG-EPOCH {spare}"
+        )  # as after a removal
+    send(port, "CLUSTER RESET HARD", "CLUSTER ADDSLOTSRANGE 0 16383")
+    wait_until(lambda: "OK" in ctl("call", f"--addr={port}", "SET", "a", "kept", status=None), "it serves")
+    add = f"add-node {port + 2} --addr={port} --replica --yes".split()
+    monkeypatch.setattr("ctl.commands.create.confirm", lambda *_, **__: ctl(*add))
+    said = ctl("create", str(port + 1), str(port + 2), status=None)
+    assert "already in a cluster" in said
+    assert send(port, "GET a") == "kept"
+
+
+def test_a_resume_that_gets_no_lock_leaves_no_journal(ctl: Any, create: Create) -> None:
+    port = create(2, 0)
+    half_move(port + 1, port)
+    ctl("call", "SET", KEY.decode(), "taken", status=None)
+    assert "lock" in ctl("resume", status=1)
+    assert "unfinished-change" not in ctl("check", "--json", status=None)

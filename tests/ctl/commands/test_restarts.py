@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 import signal
+import socket
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -15,8 +16,10 @@ from redis import Redis
 from ctl.errors import CtlError
 from ctl.execute import upgrade
 from ctl.execute.local import cluster as local
+from gossip.slots import key_slot
 from programs import program
 from small_clusters import Create, send
+from verbs import begun
 from waiting import wait_until
 
 pytestmark = pytest.mark.extended
@@ -25,6 +28,11 @@ pytestmark = pytest.mark.extended
 def end(ctl: Any, index: int, number: int = signal.SIGKILL) -> None:
     os.kill(ctl.cluster.nodes[index].process.pid, number)
     wait_until(lambda: not ctl.cluster.nodes[index].running, "it has ended")
+
+
+def is_listening(port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
 def fail(*_: object) -> None:
@@ -173,3 +181,92 @@ def test_sentinels_keep_a_crashed_replica_that_is_ahead(watched: Any, free_run: 
     removal = ("remove", str(port + 1), "--yes")
     wait_until(lambda: "answer" not in watched(*removal, status=None), "the primary is back")
     assert (watched.directory / str(port + 1) / "dump.rdb").exists()
+
+
+@pytest.mark.parametrize("appendonly", ["yes", "no"])
+def test_a_crashed_replica_that_may_be_ahead_leaves_a_copy(ctl: Any, create: Create, appendonly: str) -> None:
+    port = create(2, 1, "--server", program("redis-server"), f"--node-option=appendonly={appendonly}")
+    send(port, "SET a kept", "WAIT 1 0")
+    states = ("aof_rewrite_in_progress", "aof_rewrite_scheduled", "aof_buffer_length")
+    wait_until(lambda: not any(map(send(port + 1, "INFO").get, states)), "its AOF is written")
+    send(port + 1, "SAVE")
+    end(ctl, 1)
+    end(ctl, 0)
+    shutil.rmtree((home := ctl.directory / str(port)) / "appendonlydir", ignore_errors=True)
+    local.launch(ctl.cluster, ctl.cluster.nodes[:1])
+    wait_until(lambda: "OK" in ctl("call", f"--node={port}", "SET", "b", "new", status=None), "it serves")
+    notes = ctl.json("remove-node", str(port + 1), "--yes")["notes"]
+    [kept] = home.glob("kept-*")
+    assert str(kept) in " ".join(notes)
+    ctl("import", str(kept), "--skip-existing", "--yes")
+    assert send(port, "GET a") == "kept"
+
+
+def test_a_snapshot_outlives_an_old_aof(ctl: Any, create: Create) -> None:
+    port = create(1, 0, "--server", program("redis-server"), "--node-option=appendonly=yes")
+    send(port, "CONFIG SET appendonly no", "SET b later")
+    ctl("stop")
+    with ((home := ctl.directory / str(port)) / "node.conf").open("a") as conf:
+        conf.write("appendonly yes\n")
+    ctl("start")
+    ctl("stop")
+    assert any(b"later" in file.read_bytes() for file in home.glob("*.rdb"))
+
+
+@pytest.mark.parametrize("kind", ["kill --duration=0.1", "restart-rolling"])
+def test_a_drill_restarts_no_node_from_other_files(ctl: Any, create: Create, kind: str) -> None:
+    port = create(1, 0, "--server", program("redis-server"))
+    with (ctl.directory / str(port) / "node.conf").open("a") as conf:
+        conf.write("appendonly yes\n")
+    said = replace(ctl, group="drill")(*kind.split(), "--warm-up=0", "--keys=1", "--yes", status=None)
+    assert send(port, "KEYS a") == ["a"]
+    assert "would load" in said
+
+
+@pytest.mark.parametrize("replica", ["running", "stopped"])
+def test_an_empty_primary_does_not_start_if_its_replica_would_copy_it(
+    ctl: Any, create: Create, replica: str
+) -> None:
+    port = create(2, 1)
+    ctl("call", "CONFIG", "SET", "replica-refuse-empty-primary", "no")
+    send(port, "SET a kept", "WAIT 1 0")
+    end(ctl, 0)
+    if replica == "stopped":
+        ctl("stop")
+    assert "may have the only copy" in ctl("start", status=1)
+
+
+def test_a_server_with_sentinels_that_was_started_by_hand_is_not_destroyed(
+    watched: Any, free_run: Any
+) -> None:
+    port = free_run(3)
+    shape = f"--replicas 1 --sentinels 1 --quorum 1 --base-port {port} --sentinel-port {port + 2}"
+    watched("create", *shape.split(), "--down-after=120000")
+    watched("stop")
+    conf = watched.directory / str(port) / "node.conf"
+    with begun(replace(watched, group="node"), "start", str(conf)):
+        wait_until(lambda: is_listening(port), "it listens")
+        for verb in ("stop", "destroy"):
+            assert "did not start it" in watched(verb, "--yes", status=1)
+
+
+@pytest.mark.parametrize(("verb", "has_journal"), [("resume", False), ("rollback", True)])
+def test_stale_keys_of_a_restarted_node_are_no_move(
+    ctl: Any, create: Create, monkeypatch: pytest.MonkeyPatch, verb: str, has_journal: bool
+) -> None:
+    port = create(2, 0, "--server", program("redis-server"))
+    send(port + 1, "SAVE")
+    with monkeypatch.context() as patch:
+        if has_journal:
+            patch.setattr("ctl.execute.change.agreed", fail)
+        ctl(
+            *f"reshard --from {port + 1} --to {port} --slot {key_slot(b'a')} --yes".split(),
+            status=int(has_journal),
+        )
+    send(port, "DEL a")
+    end(ctl, 1)
+    ctl("start")
+    said = ctl(verb, "--yes", status=None)
+    assert "kept" not in ctl("call", "GET", "a", status=None)
+    assert "may be stale" in said
+    assert "they come back" in ctl("fix", "--dry-run", "--json", "--patience=0", status=None)
