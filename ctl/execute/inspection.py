@@ -19,7 +19,7 @@ from ctl.execute.databases import filled_databases
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.gather import gather
 from ctl.execute.hidden_keys import count_hidden
-from ctl.execute.slots import estimate
+from ctl.execute.slots.estimate import count_keys_in
 from ctl.inspection import (
     NO_FACTS,
     Inspection,
@@ -131,11 +131,3 @@ async def _listed(fleet: Fleet, view: NodeView, databases: Iterable[int]) -> dic
             case _:
                 return None
     return found
-
-
-async def count_keys_in(fleet: Fleet, address: Address, slots: SlotSet) -> dict[int, int] | None:
-    """Key counts by slot; None if the node refuses to count. Raises LinkError."""
-    try:
-        return await estimate.count_keys(fleet, address, slots)
-    except CtlError:
-        return None

@@ -8,14 +8,13 @@ from dataclasses import replace
 from ctl.execute.call import call_each
 from ctl.execute.fleet import Fleet
 from ctl.execute.hidden_keys import count_hidden
-from ctl.execute.inspection import count_keys_in, inspection_of
+from ctl.execute.inspection import inspection_of
 from ctl.inspection import parse_functions
 from ctl.plan.change import Step
 from ctl.plan.findings.slots import AWAIT_HANDOVER, strays
 from ctl.plan.only_copy import FIX_FIRST, given_up, only_copy, require_not_ahead, require_other_copy
 from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import count, slots_named
-from gossip.slots import SlotSet
 
 
 async def require_other_copies(fleet: Fleet, snapshot: ClusterSnapshot, steps: Sequence[Step]) -> None:
@@ -53,15 +52,3 @@ async def _require_other_libraries(
         if lost := names[member].difference(*staying):
             hint = "Load it on the other primaries, or remove it with FUNCTION DELETE."
             raise only_copy(member, f"the function library {min(lost)}", hint)
-
-
-async def require_no_other_keys(fleet: Fleet, giver: Member, slots: SlotSet, hint: str = FIX_FIRST) -> None:
-    """Raises PlanError if `slots` include the node's last one, and it has keys elsewhere. Raises LinkError.
-
-    Redis and Valkey would become replicas of the receiver, and drop those keys. Shoal stays a primary.
-    """
-    view, own = giver.view, giver.line.slots
-    if view and view.key_count and own and not (own - slots or giver.server.startswith("shoal")):
-        counts = await count_keys_in(fleet, view.address, SlotSet.all() - slots) or {}
-        if keys := sum(counts.values()) or await count_hidden(fleet, view):
-            raise only_copy(giver, f"{count(keys, 'key')}, which it would drop with its last slot", hint)

@@ -26,9 +26,8 @@ from ctl.execute.databases import filled_databases, require_databases
 from ctl.execute.duplicate_keys import asking, compare, keys_of
 from ctl.execute.gather import refused
 from ctl.execute.hidden_keys import count_hidden, find_hidden
-from ctl.execute.inspection import count_keys_in
-from ctl.execute.only_copy import require_no_other_keys
 from ctl.execute.runner import run
+from ctl.execute.slots.estimate import count_keys_in
 from ctl.execute.slots.slot_move import (
     CALL_TIMEOUT_S,
     MIGRATE_TIMEOUT_MS,
@@ -41,6 +40,7 @@ from ctl.execute.slots.slot_move import (
     of_database,
     route_between,
 )
+from ctl.execute.slots.targets import require_no_other_keys
 from ctl.plan.create import meet_command
 from ctl.plan.findings.slots import open_anywhere
 from ctl.plan.fix import DuplicateKey

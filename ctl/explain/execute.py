@@ -6,7 +6,7 @@ from functools import partial
 
 from ctl.execute.duplicate_keys import asking, keys_of
 from ctl.execute.fleet import Fleet, concurrently
-from ctl.execute.inspection import count_keys_in
+from ctl.execute.slots.estimate import count_keys_in
 from ctl.explain.plan.slot import UNREAD, KeyCopy
 from ctl.snapshot import ClusterSnapshot, Member, NodeView
 from gossip.slots import SlotSet

@@ -12,7 +12,7 @@ import trio
 from ctl.errors import UnreachableError
 from ctl.execute.fleet import Credentials, Fleet, concurrently
 from ctl.execute.gather import gather
-from ctl.execute.inspection import count_keys_in
+from ctl.execute.slots.estimate import count_keys_in
 from ctl.inspection import SlotMigration, parse_migrations
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
 from ctl.watch.plan.events import OpenMove, Sample

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
-from ctl.errors import UnreachableError
+from ctl.errors import CtlError, UnreachableError
 from ctl.execute.databases import filled_databases
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.gather import refused
@@ -84,6 +84,14 @@ async def count_keys(fleet: Fleet, address: Address, slots: SlotSet) -> dict[int
                     raise refused(address, "CLUSTER COUNTKEYSINSLOT", reply)
                 counts[slot] = counts.get(slot, 0) + (reply if isinstance(reply, int) else 0)
     return dict.fromkeys(slots, 0) | counts
+
+
+async def count_keys_in(fleet: Fleet, address: Address, slots: SlotSet) -> dict[int, int] | None:
+    """Key counts by slot; None if the node refuses to count. Raises LinkError."""
+    try:
+        return await count_keys(fleet, address, slots)
+    except CtlError:
+        return None
 
 
 async def slot_stats(fleet: Fleet, address: Address, slots: SlotSet) -> Loads | None:

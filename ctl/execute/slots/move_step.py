@@ -22,7 +22,6 @@ from ctl.errors import CtlError, UnreachableError
 from ctl.execute.context import ChangeContext, addresses, primary_addresses
 from ctl.execute.fleet import concurrently
 from ctl.execute.gather import gather_only
-from ctl.execute.only_copy import require_no_other_keys
 from ctl.execute.slots.atomic_import import IMPORT, ImportMover, mover_class
 from ctl.execute.slots.atomic_move import AtomicMover, knows_atomic
 from ctl.execute.slots.estimate import count_keys
@@ -36,7 +35,7 @@ from ctl.execute.slots.slot_move import (
     groups,
     route_between,
 )
-from ctl.execute.slots.targets import require_begun, require_clear_targets
+from ctl.execute.slots.targets import require_begun, require_clear_targets, require_no_other_keys
 from ctl.plan.capacity import may_evict
 from ctl.plan.change import Move
 from ctl.plan.progress import MoveProgress

@@ -1,4 +1,4 @@
-"""Checks that a move neither destroys nor revives keys on its target."""
+"""Checks that a move neither destroys nor revives keys at either end."""
 
 from __future__ import annotations
 
@@ -6,13 +6,14 @@ from collections.abc import Sequence
 
 from ctl.execute.fleet import Fleet
 from ctl.execute.hidden_keys import count_hidden
-from ctl.execute.slots.estimate import count_keys
+from ctl.execute.slots.estimate import count_keys, count_keys_in
 from ctl.plan.change import Move
 from ctl.plan.only_copy import FIX_FIRST, only_copy
 from ctl.plan.open_moves import unsent_slots
 from ctl.plan.steps import PlanError
-from ctl.snapshot import ClusterSnapshot
+from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import count, slots_named
+from gossip.slots import SlotSet
 
 
 async def require_begun(fleet: Fleet, snapshot: ClusterSnapshot, moves: Sequence[Move]) -> None:
@@ -46,3 +47,15 @@ async def require_clear_targets(fleet: Fleet, snapshot: ClusterSnapshot, moves: 
                 raise only_copy(
                     target, f"{count(keys, 'key')} in other nodes' slots", "--no-atomic keeps them."
                 )
+
+
+async def require_no_other_keys(fleet: Fleet, giver: Member, slots: SlotSet, hint: str = FIX_FIRST) -> None:
+    """Raises PlanError if `slots` include the node's last one, and it has keys elsewhere. Raises LinkError.
+
+    Redis and Valkey would become replicas of the receiver, and drop those keys. Shoal stays a primary.
+    """
+    view, own = giver.view, giver.line.slots
+    if view and view.key_count and own and not (own - slots or giver.server.startswith("shoal")):
+        counts = await count_keys_in(fleet, view.address, SlotSet.all() - slots) or {}
+        if keys := sum(counts.values()) or await count_hidden(fleet, view):
+            raise only_copy(giver, f"{count(keys, 'key')}, which it would drop with its last slot", hint)
