@@ -27,6 +27,7 @@ class Script:
         self._line = 0
         self._batch: dict[int, Request] = {}
         self._unfinished_line = b""
+        self._is_in_wrong_db = False
 
     async def run(self) -> None:
         """Raises CtlError if it stops early."""
@@ -69,6 +70,8 @@ class Script:
         return [b"".join(pieces)] if any(pieces) else []
 
     async def _run(self, request: Request) -> None:
+        if self._is_in_wrong_db:
+            raise CtlError(f"stopped before line {self._line}, because a transaction's SELECT failed")
         if request.spec.name not in LOCAL and self._session.can_pipeline(request):
             self._batch[self._line] = request
             if len(self._batch) == BATCH_MAX:
@@ -81,7 +84,7 @@ class Script:
         if isinstance(reply, ReplyError) and request.spec.name in _PREREQUISITES:
             raise CtlError(f"stopped after line {self._line}, because {request.spec.title} failed")
         if selected not in (None, b"%d" % self._session.router.pool.db):
-            raise CtlError(f"stopped after line {self._line}, because the transaction's SELECT failed")
+            self._is_in_wrong_db = True
 
     async def _send_batch(self) -> None:
         batch, self._batch = self._batch, {}
