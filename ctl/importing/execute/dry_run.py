@@ -34,6 +34,7 @@ async def predict(
         routes, outcome = target.routes, target.prediction.outcome
         databases = await databases_of(routes.fleet, target.snapshot, order.selection)
         loader, functions = DryRunLoader(target, existing, meter), DryRunFunctions(target, existing)
+        functions.indexes.skips_temporary = not order.cuts_over  # which compares the definitions
         if (contents := origin.contents) is None:
             async with Fleet(order.credentials) as source:
                 await read_servers(source, order, origin, loader, functions, databases, meter)

@@ -158,6 +158,13 @@ def test_replacing_an_index_leaves_its_aliases_working(
     assert call("FT._NAMES")[0] == [[b"own", b"notes"]]
 
 
+def test_a_dry_run_knows_that_a_temporary_index_stops_a_cutover(target: Any, start: Any) -> None:
+    source = start("shoal")
+    source.execute_command("FT.CREATE", "notes", "TEMPORARY", 9999, "SCHEMA", "t", "TEXT")
+    assert "TEMPORARY" in target("import", source.address, "--dry-run")
+    assert "TEMPORARY" in target("import", source.address, "--cutover", "--dry-run", status=1)
+
+
 def test_an_existing_index_must_be_the_sources(target: Any, call: Caller, start: Any) -> None:
     source = start("shoal")
     for line in ("FT.CREATE notes SCHEMA t TEXT", "FT.ALIASADD alias notes", "FT.SYNUPDATE notes 1 a1 b1"):

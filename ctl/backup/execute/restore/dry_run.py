@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass, field
+from itertools import pairwise
 
 import trio
 
@@ -250,6 +251,11 @@ class DryRunFunctions(FunctionLoader):
         ]
 
 
+def _is_temporary(argv: Argv) -> bool:
+    pairs = pairwise(argv[2:] if argv[0] == b"FT.CREATE" else ())
+    return any(name.upper() == b"TEMPORARY" and value.isdigit() for name, value in pairs)
+
+
 class _DryRunIndexes(IndexLoader):
     def __init__(self, target: DryRunTarget, existing: Existing) -> None:
         super().__init__(target.routes, existing, target.prediction.outcome, lambda _command: None)
@@ -263,8 +269,11 @@ class _DryRunIndexes(IndexLoader):
             line = argv[0].decode() + " x" * (len(argv) - 1)
             await require_commands(self._routes.fleet, self._routes.owner(0), [line], self._target.verb)
             self._permitted.add(argv[0])
-        if self._target.is_shoal:
-            await super()._send(argv)
+        if not self._target.is_shoal:
+            return
+        if _is_temporary(argv) and self._target.snapshot.views[0].info.get("cluster_enabled") == "1":
+            raise ReplyError("TEMPORARY is not supported in a cluster")  # the stand-in is none
+        await super()._send(argv)
 
     async def _receiver(self) -> tuple[Fleet, Address]:
         return await self._target.stand_in.open()

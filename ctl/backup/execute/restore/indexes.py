@@ -65,6 +65,7 @@ class IndexLoader:
         self._aliases: set[bytes] = set()  # that came from the source
         self._index_of: dict[bytes, bytes] = {}  # by each alias of the source, even if it was left out
         self._words: set[tuple[bytes, bytes]] = set()  # of the source, with their dictionaries
+        self.skips_temporary = True  # such an index is then no failure
         self._lock = trio.Lock()
 
     async def load(self, record: Catalog | ModuleAux) -> None:
@@ -175,7 +176,7 @@ class IndexLoader:
             self._on_created([b"FT.DROPINDEX", name])
             return
         self._left_out.add(name)
-        if "already exists" in why or "TEMPORARY" in why:
+        if "already exists" in why or ("TEMPORARY" in why and self.skips_temporary):
             self._note(f"The search index {shown(name)} was skipped: {why}.")
         else:
             self._outcome.definitions[f"search index {shown(name)}"] = why
