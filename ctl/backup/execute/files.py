@@ -20,7 +20,7 @@ import secrets
 import shutil
 import tempfile
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from ctl.backup.plan.backup import (
@@ -172,11 +172,17 @@ def new_directory(directory: Path) -> Iterator[tuple[Path, Callable[[Manifest], 
 
 
 def write_atomically(path: Path, data: bytes) -> None:
-    """Creates or replaces a private file, durably. Raises OSError."""
+    """Creates or replaces a private file, durably. Raises OSError.
+
+    Root gives it to the directory's owner, whose scheduled runs must read it.
+    """
     descriptor, name = tempfile.mkstemp(prefix=f".{path.name}.", dir=path.parent)
     temporary = Path(name)
     try:
         with open(descriptor, "wb") as file:
+            if os.geteuid() == 0:
+                with suppress(OSError):  # a container or a file system may forbid it
+                    os.fchown(descriptor, path.parent.stat().st_uid, -1)
             file.write(data)
             file.flush()
             os.fsync(descriptor)

@@ -10,8 +10,8 @@ Only a full disk changes the order: the earlier backups are then stored and prun
 from __future__ import annotations
 
 import time
-from collections.abc import Awaitable, Callable, Sequence
-from contextlib import ExitStack, suppress
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import partial
@@ -21,10 +21,11 @@ import trio
 
 from ctl.backup.execute.files import DiskFullError, partial_directory, remove_abandoned, verify
 from ctl.backup.execute.restore.trial import try_restore
-from ctl.backup.execute.segments.retention import needed_backups, prune_stopped_archive
+from ctl.backup.execute.segments.retention import needed_backups, prune_stopped_archive, replaced_points
 from ctl.backup.execute.segments.sealed import Report
 from ctl.backup.execute.series import (
-    check_local,
+    check_backup,
+    doubt_about,
     drop_files,
     is_here,
     locked,
@@ -42,6 +43,7 @@ from ctl.backup.plan.series import (
     SavedBackup,
     ScheduleResult,
     before_losses,
+    in_order_of_time,
     latest_good,
     loss_text,
     name_at,
@@ -81,7 +83,9 @@ class RestoreTest:
             try:
                 if taken.record.stored:
                     directory = stack.enter_context(partial_directory(directory))
-                    await _fetch(self.store, folder, taken, directory)
+                    with _reading_upload(folder, taken):
+                        await self.store.get(taken.name, directory, taken.manifest)
+                        await trio.to_thread.run_sync(verify, directory, taken.manifest)
                 compared = await try_restore(directory, taken.manifest, self.server, on_progress)
             except (trio.Cancelled, StoppedByUserError):
                 raise StoppedByUserError(
@@ -95,15 +99,11 @@ class RestoreTest:
         return replace(taken, record=record), compared
 
 
-async def _fetch(store: ObjectStore, folder: Path, taken: SavedBackup, directory: Path) -> None:
-    """Fetches a backup from the store.
-
-    Raises BackupError if the store returns files that differ from the originals, else CtlError. If the
-    originals are still here, any failure marks them to be stored again and is a plain CtlError.
-    """
+@contextmanager
+def _reading_upload(folder: Path, taken: SavedBackup) -> Iterator[None]:
+    """If the originals are still here, any failure marks them to be stored again and is a plain CtlError."""
     try:
-        await store.get(taken.name, directory, taken.manifest)
-        await trio.to_thread.run_sync(verify, directory, taken.manifest)
+        yield
     except CtlError as error:
         if not is_here(folder, taken):
             raise
@@ -165,11 +165,11 @@ async def add_backup(
         notes: list[str] = []
         try:
             manifest = await take_backup(ask, on_progress)
-        except DiskFullError:
+        except DiskFullError as error:
             async with Fleet(ask.credentials) as fleet:
                 snapshot = await gather(fleet, ask.seeds)
             if not await make_room(schedule, snapshot, notes.append):
-                raise
+                raise DiskFullError(error.text, " ".join([error.hint, *notes])) from error
             there, manifest = read_all(folder)[0], await take_backup(ask, on_progress)
         added = ScheduleResult(name, manifest, notes=notes)
         if on_taken is not None:
@@ -187,6 +187,7 @@ async def add_backup(
                 for each in series
                 if each.record.failure and not each.record.stored
             ]
+        added.notes += await _drop_stored(series[1:], schedule, checked)  # the test needs their room
         if schedule.test is not None:
             try:
                 series[0], added.compared = await schedule.test.run(folder, series[0], on_progress)
@@ -195,7 +196,7 @@ async def add_backup(
                     f"the restore test of {name} failed: {error.text}",
                     "Restore will use the previous backup. No older backup was removed.",
                 ) from error
-        added.notes += await _drop_stored(series, schedule, checked)
+        added.notes += await _drop_stored(series[:1], schedule, checked)
         if not manifest.is_inexact:
             added.notes += await _notify_nodes(ask, added.manifest, schedule.max_age_s)
         added.removed = await remove_old(series, schedule, added.notes.append, new=name)
@@ -283,8 +284,8 @@ async def _store(taken: SavedBackup, schedule: Schedule, on_progress: OnProgress
         return taken
     folder, store = schedule.folder, schedule.store
     on_progress(TransferProgress(f"storing {taken.name}", 0, None, 0, 0.0))
-    if (taken := await check_local(folder, taken)).record.failure:  # the store may have an intact copy
-        return taken
+    if (taken := await check_backup(folder, taken, store)).record.failure:
+        return taken  # the store may have an intact copy
     try:
         await store.put(folder / taken.name, taken.manifest)
         if schedule.test is None:  # which would fetch every file
@@ -307,8 +308,8 @@ async def _drop_stored(series: Sequence[SavedBackup], schedule: Schedule, checke
     for each in (each for each in series if each.record.stored and not each.record.failure):
         if each.name not in checked and any((folder / each.name).glob("shard-*.rdb")):
             try:
-                with partial_directory(folder / each.name) as directory:
-                    await _fetch(schedule.store, folder, each, directory)
+                with _reading_upload(folder, each):
+                    await schedule.store.check(folder / each.name, each.manifest)
             except CtlError as error:
                 notes.append(f"{each.name} stays here until the store has it: {error.text}")
                 continue
@@ -316,34 +317,18 @@ async def _drop_stored(series: Sequence[SavedBackup], schedule: Schedule, checke
     return notes
 
 
-def _going(series: Sequence[SavedBackup], schedule: Schedule, report: Report) -> list[SavedBackup]:
-    """The outdated backups, except for those that nothing else can replace."""
-    reasons = dict.fromkeys(
-        needed_backups(schedule.folder, schedule.keep_changes_s, schedule.keep.covered_s),
-        "the archive of changes starts from it",
-    )
-    exact = [each for each in series if not each.manifest.is_inexact]
-    for each in (*before_losses(series), *before_losses(exact)):
-        reasons[each.name] = f"keys may have been lost: {loss_text(each, series[0])}"
-    going = outdated(series, schedule.keep)
-    for each in going:
-        if each.name in reasons:
-            report(f"{each.name} is kept, because {reasons[each.name]}.")
-    return [each for each in going if each.name not in reasons]
-
-
-async def _doubt_about(taken: SavedBackup, schedule: Schedule) -> str:
-    """Reads a backup, and says why it cannot be relied on. Without a fetch command, an upload is trusted."""
-    folder = schedule.folder
-    if not taken.record.stored or is_here(folder, taken):
-        return (await check_local(folder, taken)).record.failure
-    try:
-        if schedule.store.fetch:
-            with partial_directory(folder / taken.name) as directory:
-                await _fetch(schedule.store, folder, taken, directory)
-    except CtlError as error:
-        return error.text
-    return ""
+def _going(series: Sequence[SavedBackup], keep: Retention, needed: set[str], report: Report) -> set[str]:
+    """The names of the outdated backups, except for those that nothing else can replace."""
+    reasons = dict.fromkeys(needed, "the archive of changes starts from it")
+    going = {each.name for each in series}
+    for ordered in (in_order_of_time(series, time.time() * 1000), series):
+        going -= {each.name for each in ordered} - {each.name for each in outdated(ordered, keep)}
+        exact = [each for each in ordered if not each.manifest.is_inexact]
+        for each in (*before_losses(ordered), *before_losses(exact)):
+            reasons[each.name] = f"keys may have been lost: {loss_text(each, ordered[0])}"
+    for name in sorted(going & reasons.keys()):
+        report(f"{name} is kept, because {reasons[name]}.")
+    return going - reasons.keys()
 
 
 async def _replaced(
@@ -351,20 +336,31 @@ async def _replaced(
 ) -> list[SavedBackup]:
     """Those of `_going` whose replacement is intact, oldest first.
 
-    That is usually the `new` backup. After a loss or on a full disk it is an earlier one, which is read.
+    That is usually the `new` backup. After a loss, on a full disk or as the start of the archive it is an
+    earlier one, which is read.
     """
-    going, doubts = {each.name for each in _going(series, schedule, report)}, {new: ""}
+
+    async def none_intact(replacements: Iterable[SavedBackup]) -> str:
+        reason = ""
+        for later in replacements:
+            if later.name not in doubts:
+                doubts[later.name] = await doubt_about(folder, later, schedule.store)
+            if not doubts[later.name]:
+                return ""
+            reason = f"{later.name} failed a check: {doubts[later.name]}"
+        return reason
+
+    folder, keep, doubts = schedule.folder, schedule.keep, {new: ""}
+    needed = needed_backups(folder, schedule.keep_changes_s, keep.covered_s)
+    starts = replaced_points(folder, needed) if schedule.keep_changes_s or keep.covered_s else {}
+    going = _going(series, keep, needed, report)
     kept: list[SavedBackup] = []
     for each in series:
         if each.name in going and each.record.failure != PARTLY_REMOVED:
-            doubt = ""
-            for later in (later for later in kept if superseded_by(each, later)):
-                if later.name not in doubts:
-                    doubts[later.name] = await _doubt_about(later, schedule)
-                if not (doubt := doubts[later.name]):
-                    break
-            if doubt:
-                report(f"{each.name} is kept, because {later.name} failed a check: {doubt}.")
+            successors = (later for later in kept if superseded_by(each, later))
+            start = (later for later in kept if later.name == starts.get(each.name))
+            if reason := await none_intact(successors) or await none_intact(start):
+                report(f"{each.name} is kept, because {reason}.")
                 going.remove(each.name)
         if each.name not in going and not each.record.failure:
             kept.append(each)

@@ -22,6 +22,7 @@ from typing import IO
 import trio
 
 from ctl.backup.execute.files import DiskFullError, read_manifest, verify, write_atomically, write_error
+from ctl.backup.execute.store import ObjectStore
 from ctl.backup.plan.backup import MANIFEST, BackupError
 from ctl.backup.plan.series import PARTLY_REMOVED, RECORD, BackupStatus, SavedBackup
 from ctl.errors import CtlError, UsageError
@@ -97,12 +98,14 @@ def read_all(folder: Path) -> tuple[list[SavedBackup], list[str]]:
     for name in names:
         if (folder / name).is_symlink() and Path(os.path.realpath(folder / name)).parent == folder.resolve():
             continue  # a second name, such as `latest`
-        if not (folder / name / MANIFEST).exists():
-            if (folder / name / RECORD).exists() or (folder / name / "shard-00.rdb").exists():
-                wrong.append(f"{name}: {MANIFEST} is missing")
-            continue
         try:
-            found.append(_read_backup(folder / name))
+            if (folder / name / MANIFEST).exists():
+                found.append(_read_backup(folder / name))
+            elif (folder / name / RECORD).exists() or (folder / name / "shard-00.rdb").exists():
+                wrong.append(f"{name}: {MANIFEST} is missing")
+        except OSError as error:
+            if name != "lost+found":
+                wrong.append(f"{name}: cannot read it: {error.strerror}")
         except BackupError as error:
             wrong.append(f"{name}: {error.text}")
     return found, wrong
@@ -152,17 +155,33 @@ def record_check(directory: Path, failure: str, tested_at: str = "") -> BackupSt
     return record
 
 
-async def check_local(folder: Path, taken: SavedBackup) -> SavedBackup:
-    """Reads the files in the folder, and returns the backup with any damage recorded. Raises CtlError."""
+async def check_backup(folder: Path, taken: SavedBackup, store: ObjectStore) -> SavedBackup:
+    """Reads its files, and returns the backup with any damage recorded. Without a fetch command, an upload
+    is trusted. Raises CtlError.
+    """
+    was_here = is_here(folder, taken)
     try:
-        await trio.to_thread.run_sync(
-            verify, folder / taken.name, taken.manifest, lambda _: trio.from_thread.check_cancelled()
-        )
+        if was_here or not taken.record.stored:
+            await trio.to_thread.run_sync(
+                verify, folder / taken.name, taken.manifest, lambda _: trio.from_thread.check_cancelled()
+            )
+        elif store.fetch:
+            await store.check(folder / taken.name, taken.manifest)
     except BackupError as error:
+        if was_here and not is_here(folder, taken):
+            raise  # another run has moved it to the store
         with suppress(DiskFullError):
             record_check(folder / taken.name, error.text)
         return replace(taken, record=taken.record.after_check(error.text))
     return taken
+
+
+async def doubt_about(folder: Path, taken: SavedBackup, store: ObjectStore) -> str:
+    """Reads a backup that is to replace other data, and says why it cannot; empty if it can."""
+    try:
+        return (await check_backup(folder, taken, store)).record.failure
+    except CtlError as error:
+        return error.text
 
 
 def is_here(folder: Path, taken: SavedBackup) -> bool:

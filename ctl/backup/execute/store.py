@@ -22,7 +22,7 @@ from pathlib import Path
 
 import trio
 
-from ctl.backup.execute.files import DiskFullError, read_manifest, write_error
+from ctl.backup.execute.files import DiskFullError, partial_directory, read_manifest, verify_file, write_error
 from ctl.backup.plan.backup import MANIFEST, BackupError, Manifest, from_json
 from ctl.errors import CtlError, UsageError
 from ctl.execute.shell import run_shell
@@ -103,12 +103,32 @@ class ObjectStore:
 
     async def get(self, name: str, directory: Path, expected: Manifest | None) -> Manifest:
         """Fills the empty `directory` with the backup, whose manifest may be known. Raises CtlError."""
+        manifest = await self._get_manifest(name, directory, expected)
+        for shard in manifest.shards:
+            await self.get_file(name, shard.file, directory / shard.file)
+        return manifest
+
+    async def check(self, backup: Path, manifest: Manifest) -> None:
+        """Reads the stored copy of `backup` one file at a time, wherever there is room.
+
+        Raises BackupError if it differs, or another CtlError.
+        """
+        size_bytes = max(shard.size_bytes for shard in manifest.shards)
+        has_room = _has_room(backup.parent, size_bytes)
+        with partial_directory(backup) if has_room else scratch_directory(size_bytes) as directory:
+            await self._get_manifest(backup.name, directory, manifest)
+            for shard in manifest.shards:
+                await self.get_file(backup.name, shard.file, path := directory / shard.file)
+                await trio.to_thread.run_sync(
+                    verify_file, path, shard, lambda _: trio.from_thread.check_cancelled()
+                )
+                await trio.Path(path).unlink()
+
+    async def _get_manifest(self, name: str, directory: Path, expected: Manifest | None) -> Manifest:
         await self.get_file(name, MANIFEST, directory / MANIFEST)
         manifest = read_manifest(directory)
         if expected not in (None, manifest):
             raise BackupError(f"the store has another backup under the name {name}", OWN_PREFIX)
-        for shard in manifest.shards:
-            await self.get_file(name, shard.file, directory / shard.file)
         return manifest
 
     async def put_file(self, name: str, file: str, path: Path) -> None:
@@ -142,12 +162,11 @@ HINTS = {
 
 @contextmanager
 def scratch_directory(size_bytes: int = 0) -> Iterator[Path]:
-    """Room for a small file. A full disk needs uploads, and those need checks. Raises CtlError."""
+    """Room for one file. A full disk needs uploads, and those need checks. Raises CtlError."""
     text, hint = "cannot check the store in TMPDIR", "Set it to a folder with room."
     for parent in (None, "/dev/shm"):
-        with suppress(OSError):
-            if shutil.disk_usage(parent or tempfile.gettempdir()).free >= size_bytes + SPARE_BYTES:
-                break
+        if _has_room(parent, size_bytes):
+            break
     else:
         raise DiskFullError(f"{text}: no space left on device", hint)
     try:
@@ -155,6 +174,13 @@ def scratch_directory(size_bytes: int = 0) -> Iterator[Path]:
             yield Path(directory)
     except OSError as error:
         raise write_error(text, error, hint) from error
+
+
+def _has_room(directory: Path | str | None, size_bytes: int) -> bool:
+    """None stands for TMPDIR."""
+    with suppress(OSError):
+        return shutil.disk_usage(directory or tempfile.gettempdir()).free >= size_bytes + SPARE_BYTES
+    return False
 
 
 def _files(manifest: Manifest) -> list[str]:

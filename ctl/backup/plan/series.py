@@ -3,7 +3,7 @@
     2026-07-01T030000Z/manifest.json    what was backed up; written once
     2026-07-01T030000Z/record.json      what has happened to the backup since: Record
 
-Backups are ordered by manifest number (the highest so far plus one), never by time, since a clock may jump. A
+Backups are ordered by manifest number (the highest so far plus one), not by time, since a clock may jump. A
 backup without a number was made by hand and is never removed; neither is a backup of another cluster. A
 cluster's nodes change over time, so the latest backup must share half of its nodes with the cluster, the one
 before it with the latest, and so on.
@@ -23,7 +23,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -127,12 +127,25 @@ def series_of(backups: Iterable[SavedBackup], nodes: Iterable[str]) -> list[Save
     """The series of backups that belongs to the cluster of these nodes, latest first."""
     series: list[SavedBackup] = []
     known = set(nodes)
-    for each in sorted(backups, key=lambda taken: taken.manifest.number, reverse=True):
+    for each in sorted(backups, key=_order, reverse=True):
         theirs = set(each.manifest.nodes)
         if each.manifest.number and 2 * len(theirs & known) >= max(1, min(len(theirs), len(known))):
             series.append(each)
             known = theirs
     return series
+
+
+def in_order_of_time(series: Sequence[SavedBackup], now_ms: float) -> list[SavedBackup]:
+    """The series with its numbers handed out again by time, without the backups from the future.
+
+    Numbers mislead once the backups of two folders are merged, so retention asks both orders.
+    """
+    past = [each for each in series if each.manifest.started_ms <= now_ms]
+    by_time = sorted(past, key=lambda each: each.manifest.started_ms, reverse=True)
+    return [
+        replace(each, manifest=replace(each.manifest, number=place.manifest.number))
+        for each, place in zip(by_time, past, strict=True)
+    ]
 
 
 def superseded_by(earlier: SavedBackup, later: SavedBackup) -> bool:

@@ -49,6 +49,13 @@ def needed_backups(folder: Path, keep_changes_s: float | None, covered_s: float)
     return {each.backup for each in needed}
 
 
+def replaced_points(folder: Path, needed: set[str]) -> dict[str, str]:
+    """Maps each starting point before the `needed` ones to the first of those, which takes its place."""
+    catalog = read_catalog(folder)
+    names = [each.backup for each in usable_points(folder, catalog.index)] if catalog else []
+    return next((dict.fromkeys(names[:at], name) for at, name in enumerate(names) if name in needed), {})
+
+
 def _present_points(folder: Path, index: ArchiveIndex) -> list[StartingPoint]:
     """Includes those whose backups have failed a check, and may yet pass one."""
     present = {each.name for each in read_all(folder)[0] if each.record.failure != PARTLY_REMOVED}

@@ -29,7 +29,7 @@ from ctl.backup.execute.segments.folder import (
     writing,
 )
 from ctl.backup.execute.segments.stored_index import Fetch, latest_catalog, unless_absent
-from ctl.backup.execute.series import check_local, read_all
+from ctl.backup.execute.series import doubt_about, read_all
 from ctl.backup.execute.store import ObjectStore, scratch_directory
 from ctl.backup.plan.archive.catalog import (
     FIRST_INDEX,
@@ -320,10 +320,10 @@ class SealedSegments:
         since_ms = self.catalog.kept_since_ms(keep_changes_s, round(time.time() * 1000), flushed_ms)
         async with self._pruning:
             await self.upload()  # an interrupted upload may have stored more than the catalog says
+            index = self.catalog.index
+            if (point := await self._first_kept(index, since_ms)) is None:
+                return
             async with self._uploading:
-                index = self.catalog.index
-                if (point := await self._first_kept(index, since_ms)) is None:
-                    return
                 await self._release(lambda catalog: catalog.cut_at(point))
                 await trio.to_thread.run_sync(self._drop_local, point.segment)
             if self._store.store:
@@ -334,14 +334,14 @@ class SealedSegments:
             await self.commit(_without_removed_resyncs)
 
     async def _first_kept(self, index: ArchiveIndex, since_ms: int) -> StartingPoint | None:
-        """Its backup replaces the changes before it, so a local one is checked first."""
+        """Its backup replaces the changes before it, so it is read first."""
         present = [each for each in index.starting_points if (self._folder / each.backup).exists()]
         usable = await self._usable_points(index)
         while (point := oldest_needed(present, usable, since_ms)) and point in present[1:]:
             saved = next((each for each in read_all(self._folder)[0] if each.name == point.backup), None)
-            if saved and (saved.record.stored or not (await check_local(self._folder, saved)).record.failure):
+            if not (doubt := await doubt_about(self._folder, saved, self._store) if saved else "it is gone"):
                 break
-            self._report(f"The changes before {point.backup} are kept, because it is damaged.")
+            self._report(f"The changes before {point.backup} are kept, because it failed a check: {doubt}.")
             usable.remove(point)
         return point
 

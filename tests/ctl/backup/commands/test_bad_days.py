@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import os
 import random
+import shutil
 import threading
 import time
 from collections.abc import Awaitable, Callable, Iterator
@@ -448,3 +449,24 @@ def test_a_full_disk_does_not_cost_the_last_intact_backup(
     limit_disk(monkeypatch, folder, 0)
     ctl("backup", str(folder), "--addr", source.address, "--keep-last", "1", status=1)
     assert good in names(folder)
+
+
+@pytest.mark.parametrize("failures", [1, 2])
+def test_room_for_two_backups_is_enough_after_failed_uploads(
+    ctl: Any, source: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, failures: int
+) -> None:
+    def disk_usage(path: Path) -> Any:
+        is_full = Path(path).is_relative_to(folder) and len(list(folder.glob("*/*.rdb"))) > 1
+        return usage._replace(free=50_000) if is_full else usage
+
+    folder, usage = tmp_path / "backups", shutil.disk_usage(tmp_path)
+    stored = f'"{tmp_path}/store/$BACKUP_NAME"'
+    source.call("SET", "key", random.randbytes(100_000))
+    limit_disk(monkeypatch, folder, 250_000)
+    monkeypatch.setattr(shutil, "disk_usage", disk_usage)
+    fetch = f'cp {stored} "$BACKUP_FILE" && test $(find {folder} -name "*.rdb" | wc -l) -le 2'
+    options = ("--test-restore", "--fetch-with", fetch, "--store-with")
+    for _ in range(failures):
+        ctl("backup", str(folder), "--addr", source.address, *options, "false", status=1)
+    back_up(ctl, source, folder, *options, f'install -D "$BACKUP_FILE" {stored}')
+    assert (len(names(folder)), list(folder.glob("*/*.rdb"))) == (failures + 1, [])

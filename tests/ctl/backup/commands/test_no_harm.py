@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import errno
+import os
 import shutil
 import time
 from collections.abc import AsyncIterator, Iterator
@@ -23,7 +25,7 @@ from ctl.backup.execute.fence import Fence
 from ctl.backup.execute.restore import run
 from ctl.backup.execute.restore.load import KeyLoader
 from ctl.backup.execute.segments.folder import read_catalog
-from ctl.backup.plan.series import BackupStatus
+from ctl.backup.plan.series import BackupStatus, name_at
 from ctl.execute import routes
 from ctl.execute.lock import KEY
 from node.resp.client import ConnectionLost
@@ -665,3 +667,43 @@ def test_retries_add_no_backups_while_the_store_is_down(
     options = ("--every", "1d", "--store-with", f"test -e {folder}/up")
     ctl("backup", str(folder), "--addr", source.address, *options)
     assert counts == [(1, 1), (1, 1), (2, 0)]
+
+
+@pytest.mark.parametrize("has_loss", [False, True])
+def test_old_backups_that_return_to_a_new_folder_replace_no_later_one(
+    ctl: Any, source: Server, folder: Path, has_loss: bool
+) -> None:
+    lost = folder.with_name("lost")
+    old = [back_up(ctl, source, lost) for _ in range(2)][-1]
+    wait_until(lambda: not old.startswith(name_at(now_ms(), ())))
+    recent = back_up(ctl, source, folder)
+    (lost / old).rename(folder / old)
+    if has_loss:
+        source.call("FLUSHALL")
+    back_up(ctl, source, folder, keep=1 if has_loss else 2)
+    assert recent in names(folder)
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
+def test_a_check_by_root_leaves_its_record_to_the_owner(ctl: Any, source: Server, folder: Path) -> None:
+    backup = folder / back_up(ctl, source, folder)
+    os.chown(backup, 999, 999)
+    (backup / "shard-00.rdb").write_bytes(b"")
+    ctl("backup", "--verify", str(folder), status=1)
+    assert (backup / "record.json").stat().st_uid == 999
+
+
+@pytest.mark.parametrize(("name", "status"), [("lost+found", 0), ("by-root", 1)])
+def test_another_users_directory_stops_no_series(
+    ctl: Any, source: Server, folder: Path, monkeypatch: pytest.MonkeyPatch, name: str, status: int
+) -> None:
+    def stat(path: Any, **options: Any) -> os.stat_result:
+        if str(path).startswith(f"{folder / name}/"):
+            raise PermissionError(errno.EACCES, "Permission denied")
+        return real_stat(path, **options)
+
+    (folder / name).mkdir(parents=True)
+    real_stat = os.stat
+    monkeypatch.setattr(os, "stat", stat)
+    back_up(ctl, source, folder)
+    ctl("backup", "--list", str(folder), status=status)

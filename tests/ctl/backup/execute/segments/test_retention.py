@@ -151,3 +151,19 @@ async def test_a_clock_that_is_ahead_does_not_shorten_daily_retention(folder: Pa
     settings = schedule.Schedule(folder, Retention(daily=7), NO_STORE, None, 0)
     await schedule.remove_old(series_of(read_all(folder)[0], ["node"]), settings, print)
     assert await restorable(folder) == [1, 2, 3, 4, 5, 6]
+
+
+@pytest.mark.parametrize("count", [1, 9])
+@pytest.mark.parametrize("is_stored", [False, True])
+async def test_the_kept_changes_start_from_an_intact_backup(
+    tmp_path: Path, is_stored: bool, count: int
+) -> None:
+    folder, root = tmp_path / "folder", tmp_path / "store"
+    store = DirectoryStore(root=root) if is_stored else NO_STORE
+    async with open_writer(folder, store, pytest.fail) as writer:
+        for _ in range(3):
+            await back_up(writer, folder, store)
+            await advance(writer)
+    ((root if is_stored else folder) / "at-3/shard-00.rdb").write_bytes(b"wrong")
+    await keep_last(folder, count, store, keep_changes_s=2)
+    assert await restorable(folder, store) == [1, 2, 3, 4, 5, 6]
