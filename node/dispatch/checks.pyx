@@ -114,6 +114,10 @@ cdef class Checks:
         if may_count and _await_counts(self, call) == BLOCKED:
             return BLOCKED
         if state & MAXMEMORY and self._lacks_memory(call):
+            if call.has_lists() and call.encoded != NULL:
+                ensure_node_lock()
+                with gil:
+                    call._listed = None  # the router's or the ACL's copy of the request must evict nothing
             if is_parallel:
                 return _leave_to_main(call, EVICTION)
             if call.client.is_connected:

@@ -20,9 +20,10 @@ from node.config import table as directives
 from node.context import NodeContext
 from node.engine.keys.restoring import PAYLOAD_BYTES_AT_ONCE
 from node.formats.rdb.errors import RdbError
-from node.formats.rdb.slices import load_slices, portable_slices
 from node.formats.rdb.value import Value, load_payload
+from node.key_migration.payloads import load_slices, portable_slices
 from node.key_migration.slicing import in_slices
+from node.observe.python_heap import exempted
 
 BLOCKED_KIND = b"restore"
 COMMANDS = frozenset((b"RESTORE", b"RESTORE-ASKING"))
@@ -41,7 +42,7 @@ class _RestoreJob:
     __slots__ = ("outcome", "payload", "scope")
 
     def __init__(self, payload: bytes) -> None:
-        self.payload = payload
+        self.payload = exempted(payload)
         self.scope = trio.CancelScope()
         self.outcome: RestoredValue | RdbError | None = None
 
@@ -111,4 +112,4 @@ class RestoreJobs:
             value = await in_slices(load_slices(payload, limits, relaxed=self._relaxed))
         except RdbError as wrong:
             return wrong
-        return RestoredValue(value, await in_slices(portable_slices(payload, value)))
+        return RestoredValue(value, exempted(await in_slices(portable_slices(payload, value))))

@@ -31,10 +31,11 @@ from node.dataset.database import Database, Value
 from node.engine.core.lazyfree import UNLINKED
 from node.engine.streams.object import Stream
 from node.formats.rdb.primitives import RdbDialect
-from node.formats.rdb.slices import dump_slices
 from node.key_migration.in_flight import KeysInFlight
+from node.key_migration.payloads import dump_slices
 from node.key_migration.slicing import in_slices
 from node.key_migration.targets import ReadFailed, Target, TargetPool, WriteFailed
+from node.observe.python_heap import exempted
 from node.resp.client import Reply, ReplyError, encode_command
 from node.resp.encode import OK, error
 from node.resp.stream import ConnectError
@@ -305,6 +306,8 @@ class KeyMigrator:
             value = self._peek(db, key)
             if value is None:
                 return []
+            if isinstance(value, bytes):
+                exempted(value)  # a copy of the string
             payload = await in_slices(self._payload(job, key, value))
         options = b"$7\r\nREPLACE\r\n" if replace else b""
         ttl_ms = db.expiry(key) or 0
@@ -396,8 +399,8 @@ def _joined(pieces: list[bytes]) -> list[bytes]:
     for piece in pieces:
         gathered.append(piece)
         if len(piece) >= BATCH_BYTES // 2:
-            joined.append(b"".join(gathered))
+            joined.append(exempted(b"".join(gathered)))
             gathered.clear()
     if gathered:
-        joined.append(b"".join(gathered))
+        joined.append(exempted(b"".join(gathered)))
     return joined

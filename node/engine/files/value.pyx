@@ -238,9 +238,10 @@ cdef class ValueWriter:
     def step(self):
         if <size_t> len(self._value) != self._length:
             raise RuntimeError("a value changed size while it was written")
-        clear(&self._saving.out)
         self.code = save_value(self._value.record, &self._saving)
-        return PyBytes_FromStringAndSize(self._saving.out.start, self._saving.out.size)
+        piece = PyBytes_FromStringAndSize(self._saving.out.start, self._saving.out.size)
+        clear(&self._saving.out)
+        return piece
 
 
 cdef class ValueReader:

@@ -15,7 +15,7 @@ from gossip.slots import key_slot
 from node.app.node import Node
 from node.base.steps import at_once
 from node.formats.rdb.errors import RdbError
-from node.formats.rdb.slices import dump_slices, load_slices
+from node.key_migration.payloads import dump_slices, load_slices
 
 FORMS = [["Q8"], ["NOQUANT"], ["BIN"], ["M", 4], ["REDUCE", 6]]
 

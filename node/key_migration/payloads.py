@@ -7,6 +7,7 @@ uncompressed. A value must not change while its payload is being created; if it 
 again (a value that has grown meanwhile raises RuntimeError).
 
 Inherently small values, and the compact encodings, which configured limits keep small, take a single step.
+Whatever outlasts a step is exempt from maxmemory.
 """
 
 from __future__ import annotations
@@ -29,6 +30,7 @@ from node.formats.rdb.value import (
     read_type,
     write_value,
 )
+from node.observe.python_heap import exempted
 
 PIECE_BYTES = 256 * 1024
 
@@ -47,15 +49,15 @@ def portable_slices(payload: bytes, value: Value) -> Steps[bytes]:
         return payload
     if payload[0] > WRITTEN_TYPE_MAX:
         return b"".join((yield from dump_slices(value)))
-    body = payload[:-FOOTER_BYTES] + WRITTEN_VERSION.to_bytes(2, "little")
+    body = exempted(payload[:-FOOTER_BYTES] + WRITTEN_VERSION.to_bytes(2, "little"))
     return b"%b%b" % (body, (yield from _checksum([body])))
 
 
 def dump_slices(value: Value, dialect: RdbDialect = RdbDialect.REDIS) -> Steps[list[bytes]]:
     """DUMP's reply, in pieces of a few hundred kilobytes (a single piece for a small value)."""
     pieces = yield from _body(value, dialect)
-    pieces[-1] += version_of(pieces[0][0], dialect.reader).to_bytes(2, "little")
-    pieces[-1] += yield from _checksum(pieces)
+    pieces[-1] = exempted(pieces[-1] + version_of(pieces[0][0], dialect.reader).to_bytes(2, "little"))
+    pieces[-1] = exempted(pieces[-1] + (yield from _checksum(pieces)))
     return pieces
 
 
@@ -78,13 +80,13 @@ def _body(value: Value, dialect: RdbDialect) -> Steps[list[bytes]]:
         return [bytes([code]) + out.out]
     writer = ValueWriter(value, False, dialect.reader, in_steps=True)
     pieces: list[bytes] = []
-    made = [writer.step()]
+    made = [exempted(writer.step())]
     made.insert(0, bytes([writer.code]))
     while writer.goes_on:
         yield
-        made.append(writer.step())
+        made.append(exempted(writer.step()))
         if sum(map(len, made)) >= PIECE_BYTES:
-            pieces.append(b"".join(made))
+            pieces.append(exempted(b"".join(made)))
             made.clear()
     return [*pieces, b"".join(made)]
 

@@ -20,17 +20,17 @@ from node.engine.lists.object import List
 from node.engine.sets.object import Set
 from node.engine.streams.object import Stream
 from node.engine.zsets.object import Zset
-from node.formats.rdb import slices
 from node.formats.rdb.crc64 import crc64
 from node.formats.rdb.errors import DumpFooterError, RdbError
 from node.formats.rdb.primitives import RdbDialect
-from node.formats.rdb.slices import dump_slices, load_slices, portable_slices
 from node.formats.rdb.value import dump_payload, load_payload
+from node.key_migration import payloads
+from node.key_migration.payloads import dump_slices, load_slices, portable_slices
 from rdb_files import FileWriter
 
 T = TypeVar("T")
 _STEP_ELEMENTS = 256
-_FIXTURES = Path(__file__).parents[3] / "fixtures" / "rdb"
+_FIXTURES = Path(__file__).parents[2] / "fixtures" / "rdb"
 
 
 def _run(steps: Generator[None, None, T]) -> tuple[T, int]:
@@ -198,7 +198,7 @@ def test_a_step_is_some_hundred_elements(name: str) -> None:
 def test_a_payload_comes_in_pieces_that_can_be_sent_one_by_one() -> None:
     pieces, _ = _run(dump_slices(Hash.from_pairs([(n, n * 10) for n in _names(20_000)], DEFAULT)))
     assert len(pieces) > 5
-    assert max(map(len, pieces)) < 2 * slices.PIECE_BYTES
+    assert max(map(len, pieces)) < 2 * payloads.PIECE_BYTES
 
 
 @pytest.mark.parametrize("name", _LARGE)
