@@ -336,3 +336,14 @@ def test_a_proxy_port_refuses_what_it_cannot_copy_or_merge(free_port):
             _limit(node.pid, 104 * MB)
             assert client.call(b"HDEL", b"a", *[bytes(10 * MB)] * 5).startswith(b"-OOM ")
             assert client.call(b"EXISTS", b"{a}1") == b":1\r\n"
+
+
+@pytest.mark.parametrize(("write", "room_mb"), [("APPEND", 40), ("APPEND", 120), ("RPUSH", 40)])
+def test_migrate_refuses_a_value_that_it_cannot_copy(write, room_mb):
+    fill = "for _ = 1, 6000 do redis.call(ARGV[1], 'k', ARGV[2]) end"
+    with testing.Node(config={"worker-threads": 1}) as node, testing.Node() as target:
+        node.call("EVAL", fill, 0, write, bytes(10_000))
+        _limit(node.pid, room_mb * MB)
+        with pytest.raises(testing.Error, match=r"^OOM "):
+            node.call("MIGRATE", "127.0.0.1", target.port, "k", 0, 60_000)
+        assert (node.call("DEL", "k"), target.call("DBSIZE")) == (1, 0)
