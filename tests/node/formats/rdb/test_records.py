@@ -148,14 +148,16 @@ def test_a_table_is_written_as_its_keys_one_by_one(compress: bool) -> None:
 def _hash_commands(key: bytes, fields: list[Any]) -> Iterator[list[bytes]]:
     for some in (fields[at : at + 64] for at in range(0, len(fields), 64)):
         yield [b"HMSET", key, *chain(*(field[:2] for field in some))]
-        for expire_at_ms in dict.fromkeys(at_ms for _, _, at_ms in some if at_ms):
+        for expire_at_ms in sorted({at_ms for _, _, at_ms in some if at_ms}):
             names = [name for name, _, at_ms in some if at_ms == expire_at_ms]
             yield [b"HPEXPIREAT", key, b"%d" % expire_at_ms, b"FIELDS", b"%d" % len(names), *names]
 
 
-def _commands_of(key: bytes, value: Any) -> list[list[bytes]]:
+def _commands_of(key: bytes, value: Any, *, is_small: bool) -> list[list[bytes]]:
     if isinstance(value, bytes | int):
         return [[b"SET", key, as_bytes(value)]]
+    if isinstance(value, List) and is_small:
+        return [[b"RPUSH", key, *value]]
     if isinstance(value, Zset):
         name, items = b"ZADD", [(double_text(score), member) for score, member in value.entries()]
     elif isinstance(value, List | Set):
@@ -175,7 +177,7 @@ def test_a_table_makes_the_commands_of_its_keys() -> None:
     database.slots[0], database.count = table, len(table)
     expected = []
     for key, value in table.items():
-        requests = _commands_of(key, value)
+        requests = _commands_of(key, value, is_small=not table.value_bytes(key, 1))
         if key in expiries:
             requests.append([b"PEXPIREAT", key, b"%d" % expiries[key]])
         expected += requests
