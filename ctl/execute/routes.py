@@ -92,20 +92,21 @@ class SlotRouter:
         deadline, pause_s = trio.current_time() + self._patience_s, PAUSE_S
 
         async def exchange(node: Address, numbers: list[int], asking: bool) -> list[Reply]:
-            some = [commands[number] for number in numbers]
-            self._check_lock()
-            if self._watch is not None:
-                await self._watch.check(node, some)
+            pipeline = partial(self.fleet.pipeline, node, timeout_s=CALL_TIMEOUT_S, db=db, any_size=True)
+            replies: list[Reply] = []
             try:
-                pipeline = partial(self.fleet.pipeline, node, timeout_s=CALL_TIMEOUT_S, db=db, any_size=True)
-                return await send(pipeline, some, asking=asking)
+                while left := [commands[number] for number in numbers[len(replies) :]]:
+                    self._check_lock()
+                    some = left if self._watch is None else await self._watch.portion(node, left)
+                    replies += await send(pipeline, some, asking=asking)
             except LinkError as error:
-                again.update(() if isinstance(error, ConnectError) else numbers)
+                again.update(numbers[: len(replies)] if isinstance(error, ConnectError) else numbers)
                 raise
             except ReplyError as error:
                 raise refused(
                     node, f"the password, or database {db}" if db else "the password", error
                 ) from error
+            return replies
 
         async def pause(failure: LinkError) -> None:
             nonlocal pause_s

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet
@@ -19,6 +20,10 @@ KEY_BYTES = 100
 """Roughly what a key needs beyond its name and value."""
 GROWTH = 2
 """Allows for values that are larger in memory than as they are sent, and for the request's buffer."""
+PORTIONS = 4
+"""A nearly full node gets at most this fraction of its room at once, in case `GROWTH` is too low."""
+MARGIN_BYTES = 256 << 10
+"""Stays free, since INFO lags behind and connections take memory too."""
 
 
 async def find_shortages(fleet: Fleet, snapshot: ClusterSnapshot, steps: Sequence[Step]) -> list[str]:
@@ -46,6 +51,18 @@ async def _future_replica(fleet: Fleet, snapshot: ClusterSnapshot, step: Attach)
     return await view_of(fleet, step.address) if step.node and step.address else None
 
 
+def _estimated_bytes(commands: Sequence[Command]) -> int:
+    sent_bytes = sum(len(arg) for args in commands for arg in args if isinstance(arg, bytes))
+    return GROWTH * sent_bytes + KEY_BYTES * len(commands)
+
+
+def _require_room(capacity: Capacity, commands: Sequence[Command]) -> None:
+    if not commands and capacity.used_bytes > capacity.limit_bytes:
+        raise CtlError(f"{capacity.address} is above its maxmemory and is about to evict keys", REMEDY)
+    if shortage := capacity.shortage(_estimated_bytes(commands)):
+        raise CtlError(shortage, REMEDY)
+
+
 class EvictionWatch:
     """Stops a restore or an import before a node evicts keys for it.
 
@@ -59,25 +76,35 @@ class EvictionWatch:
 
     async def check(self, node: Address, commands: Sequence[Command]) -> None:
         """Raises CtlError if `commands` do not fit on `node`, or it evicted keys since the first check."""
+        if capacity := await self._capacity_of(node):
+            _require_room(capacity, commands)
+
+    async def portion(self, node: Address, commands: Sequence[Command]) -> Sequence[Command]:
+        """Like `check`, for as many of the first commands as leave ample room: at least one."""
+        if capacity := await self._capacity_of(node):
+            capacity = replace(capacity, used_bytes=capacity.used_bytes + MARGIN_BYTES)
+            while len(commands) > 1 and capacity.shortage(PORTIONS * _estimated_bytes(commands)):
+                commands = commands[: len(commands) // 2]
+            _require_room(capacity, commands)
+        return commands
+
+    async def _capacity_of(self, node: Address) -> Capacity | None:
+        """None if the node does not evict, or does not answer. Raises CtlError if it has evicted."""
         if node in self._never_evict:
-            return
+            return None
         try:
             reply = await self._fleet.call(node, "INFO")
         except (LinkError, ReplyError):
-            return  # sending the commands reports this, or finds the node's successor
+            return None  # sending the commands reports this, or finds the node's successor
         assert isinstance(reply, bytes), reply
         info = parse_info(reply.decode(errors="replace"))
         capacity, total = Capacity.of(node, info), int(info.get("evicted_keys", 0))
         if not capacity.evicts:
             self._never_evict.add(node)
-            return
+            return None
         if (evicted := total - self._evicted.setdefault(node, total)) > 0:
             raise CtlError(f"{node} has reached its maxmemory and evicted {count(evicted, 'key')}", REMEDY)
-        if not commands and capacity.used_bytes > capacity.limit_bytes:
-            raise CtlError(f"{node} is above its maxmemory and is about to evict keys", REMEDY)
-        sent_bytes = sum(len(arg) for args in commands for arg in args if isinstance(arg, bytes))
-        if shortage := capacity.shortage(GROWTH * sent_bytes + KEY_BYTES * len(commands)):
-            raise CtlError(shortage, REMEDY)
+        return capacity
 
     async def check_last(self) -> None:
         """Raises CtlError if the last batches have cost a node keys."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+import random
 from typing import Any
 
 import pytest
@@ -33,6 +34,21 @@ def test_compressed_strings_fit_again_only_where_they_are_compressed(ctl: Any, f
     second.config_set("string-compression", "yes")
     ctl(*move)
     assert (second.dbsize(), second.info()["evicted_keys"]) == (25_000, 0)
+
+
+def test_a_nearly_full_cache_is_restored(ctl: Any, free_run, tmp_path) -> None:
+    ctl("create", "--nodes", "1", "--replicas", "0", "--base-port", str(free_run(1)))
+    client = Redis(port=ctl.cluster.nodes[0].port)
+    for number in range(1000):
+        client.set(number, random.randbytes(16_000))
+    ctl("backup", str(tmp_path / "backup"))
+    client.config_set("maxmemory", "1gb")  # measures the memory
+    client.config_set(
+        "maxmemory-policy", "allkeys-lru", "maxmemory", int(client.info()["used_memory"] / 0.95)
+    )
+    client.flushall()
+    ctl("restore", str(tmp_path / "backup"), "--yes")
+    assert (client.dbsize(), client.info()["evicted_keys"]) == (1000, 0)
 
 
 def test_doctor_recommends_protecting_a_queue(ctl: Any, free_run, free_port) -> None:
