@@ -383,7 +383,7 @@ cdef class Client:
             if self.worker.holding == NULL:
                 self.worker.holding = new_batch()
             if hold_reply(&self.held, self.worker.holding, offset, size, is_error):
-                add_interest(&self.worker.holding.clients, &self.interests, <void*> self)
+                _await_batch(self, self.worker.holding)
 
     cdef void hold_read(self, size_t offset, size_t size, int64_t shown_offset) noexcept nogil:
         """Like `hold_write`, for a reply that shows the stream's changes up to `shown_offset`."""
@@ -396,7 +396,7 @@ cdef class Client:
             batch.offset, batch.next = shown_offset, self.worker.held_reads
             self.worker.held_reads = batch
         if hold_reply(&self.held, batch, offset, size, False):
-            add_interest(&batch.clients, &self.interests, <void*> self)
+            _await_batch(self, batch)
 
     # Limits
 
@@ -498,3 +498,9 @@ cdef class Client:
         self.closing = True
         self.main_loop.watch(self, self.events & WRITABLE)
         self.schedule()
+
+
+cdef inline void _await_batch(Client client, ReplyBatch* batch) noexcept nogil:
+    """A pipeline may alternate between two batches, and needs only one interest in each."""
+    if batch.clients.interests.last == NULL or batch.clients.interests.last.holder != <void*> client:
+        add_interest(&batch.clients, &client.interests, <void*> client)
