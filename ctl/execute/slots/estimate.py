@@ -19,7 +19,7 @@ from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.gather import refused
 from ctl.execute.slots.atomic_import import mover_class
 from ctl.plan.change import Move
-from ctl.snapshot import Address, ClusterSnapshot
+from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info
 from gossip.slots import SLOT_COUNT, SlotSet
 from node.resp.client import LinkError, Reply, ReplyError
 
@@ -51,6 +51,8 @@ async def costs_of(fleet: Fleet, snapshot: ClusterSnapshot, moves: Sequence[Move
         counts = await count_keys(fleet, address, move.slots)
         keys = sum(counts.values())
         size_bytes = await _bytes_of(fleet, address, move.slots, counts)
+        if size_bytes:
+            size_bytes += await _index_bytes(fleet, address, keys)
         found[index] = replace(move, keys=keys, size_bytes=size_bytes)
 
     try:
@@ -134,6 +136,14 @@ async def _bytes_of(fleet: Fleet, address: Address, slots: SlotSet, counts: dict
         return sum(stats[slot]["memory-bytes"] for slot in slots)
     mean = await mean_key_bytes(fleet, address, [slot for slot, count in counts.items() if count])
     return round(mean * total) if mean is not None else None
+
+
+async def _index_bytes(fleet: Fleet, address: Address, keys: int) -> int:
+    """The share of the node's search indexes that so many of its keys have on average."""
+    replies = await fleet.pipeline(address, [("INFO", "search"), ("INFO", "keyspace")])
+    info = parse_info(b"".join(each for each in replies if isinstance(each, bytes)).decode(errors="replace"))
+    total = max(keys, sum(keys_by_database(info).values()))
+    return int(float(info.get("search_used_memory_indexes", 0))) * keys // total
 
 
 async def mean_key_bytes(fleet: Fleet, address: Address, slots: Sequence[int]) -> float | None:
