@@ -417,7 +417,7 @@ def _decode_header(frame: bytes) -> tuple[Header, int, int]:
         voters_tag,
     ) = _HEADER.unpack_from(frame)
     header = _make(Header, (
-        _id(sender), flags, current_epoch, config_epoch, offset, _slots(slots),
+        _id(sender), flags, current_epoch, config_epoch, offset, _slots_decoder(sender)(slots),
         "" if replica_of == _NO_ID else _id(replica_of), _ip(ip), port, bus_port, plain_port, state == 0,
         message_flags, history, history_epoch, run, replicas, unproven, doubts, int.from_bytes(lineage),
         voters_tag,
@@ -633,8 +633,10 @@ def _id(data: bytes) -> NodeId:
     return data.decode("ascii")
 
 
-_slots = lru_cache(maxsize=1024)(SlotSet.from_bitmap)
-"""Cached, because a member repeats its claim with each heartbeat, and so do its replicas."""
+@lru_cache(maxsize=1024)
+def _slots_decoder(_sender: bytes) -> Callable[[bytes], SlotSet]:
+    """Caches a member's claim, which each heartbeat repeats. Only the last: a reshard makes thousands."""
+    return lru_cache(maxsize=1)(SlotSet.from_bitmap)
 
 
 @_remembered

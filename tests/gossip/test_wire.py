@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import struct
+import tracemalloc
 from pathlib import Path
 from typing import Any
 
@@ -66,6 +67,16 @@ EXT_HEADER = HEADER._replace(message_flags=MessageFlag.EXT_DATA)
 def test_capture_fixtures_exist() -> None:
     """Without the frames the tests below would pass on nothing."""
     assert len(CAPTURED) == 56
+
+
+def test_outdated_claims_are_not_kept() -> None:
+    frames = [encode(AuthAck(HEADER._replace(slots=SlotSet([slot, 16383])))) for slot in range(300)]
+    tracemalloc.start()
+    try:
+        assert all(slot in decode(frame).header.slots for slot, frame in enumerate(frames))
+        assert tracemalloc.get_traced_memory()[0] < 300_000
+    finally:
+        tracemalloc.stop()
 
 
 # --- captured frames ---------------------------------------------------------------------------------------
