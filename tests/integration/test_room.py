@@ -128,6 +128,16 @@ def test_plans_check_for_room(cluster_node: Start, run: Ctl, server: str) -> Non
     assert source.keys() == 1600
 
 
+def test_plans_count_search_indexes(cluster_node: Start, run: Ctl) -> None:
+    source, target = cluster_node(), cluster_node()
+    form(source, target)
+    source.client.execute_command("FT.CREATE", "words", "SCHEMA", "t", "TEXT")
+    for number in range(1000):
+        source.client.hset(f"{{b}}{number}", "t", " ".join(f"w{number}x{each}" for each in range(50)))
+    limit(target, MB)  # the keys alone would fit
+    assert "has no room" in run(source, *reshard(target), "--dry-run", status=1)["error"]
+
+
 def test_a_saved_plan_is_checked_when_it_is_applied(cluster_node: Start, run: Ctl, tmp_path: Path) -> None:
     source, target = filled_pair(cluster_node)
     run(source, *reshard(target), "--out", tmp_path / "plan.json")
