@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import shlex
 import random
+import shlex
 from typing import Any
 
 import pytest
