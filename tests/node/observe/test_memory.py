@@ -79,7 +79,7 @@ def test_the_program_is_not_counted(monkeypatch):
     watch = MemoryWatch(lambda: 4 * MB, int)
     watch.started()
     assert watch.measure() == Usage(0, 40 * MB, 27 * MB)
-    counted = memory.memory.counted_bytes()
+    counted = memory.memory.counted_bytes() + memory.memory.exempt_bytes()
     monkeypatch.setattr(memory, "usage", lambda: Usage(26 * MB, 50 * MB, 37 * MB, counted))
     assert watch.measure() == Usage(6 * MB, 50 * MB, 37 * MB, counted)
     assert watch.beside_bytes == 31 * MB

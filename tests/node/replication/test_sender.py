@@ -46,6 +46,7 @@ def waiting_bytes(client: Any) -> list[int]:
     return [int(line.split(" omem=")[1].split()[0]) for line in lines]
 
 
+@pytest.mark.usefixtures("no_collections")
 def test_slow_replicas_cost_the_memory_of_the_slowest(client: Any, new_replica: Any) -> None:
     client.call("CONFIG", "SET", "repl-backlog-size", "16kb")
     fast, *slow = replicas = [new_replica() for _ in range(4)]
