@@ -56,6 +56,7 @@ cdef enum:
     LONG_READ_BYTES = 1 << 20  # at most, in one turn
     MISSING_BYTES_MIN = 4096  # an argument that lacks so much is probably on its way: the socket is read again at once
     AHEAD_BYTES = 4096
+    COUNTED_INPUT_BYTES = 256  # less counts toward maxmemory, like the rest of a connection
     ARGUMENT_BYTES = 96  # about the memory for each argument of a running request
     PARTS_MAX = 16
     PACED_BYTES = 65536
@@ -372,7 +373,8 @@ cdef class Connections(ClientLoop):
     cdef int _keep(self, Client client, const char* data, size_t size) except -1 nogil:
         if not size or client.closing:
             return 0
-        exempt_buffer(&client.input)
+        if size > COUNTED_INPUT_BYTES:
+            exempt_buffer(&client.input)
         append(&client.input, data, size)
         return self._check_input(client)
 
