@@ -36,7 +36,7 @@ class Baseline:
 
 def _digests(text: str) -> dict[str, str]:
     return {
-        name: sha256("\n".join(lines).encode()).hexdigest() for name, lines in lines_by_name(text).items()
+        name: sha256(os.fsencode("\n".join(lines))).hexdigest() for name, lines in lines_by_name(text).items()
     }
 
 
@@ -66,6 +66,6 @@ def write_baseline(home: Path, file: Path, text: str, saves: int) -> None:
 
 def record_start(conf: Path) -> None:
     """Records the files that a node is about to read. The node itself reports one that is unreadable."""
-    with suppress(CtlError, UnicodeError):
+    with suppress(CtlError):
         for file in settings_files(conf):
             write_baseline(conf.parent, file, read_text(file), 0)

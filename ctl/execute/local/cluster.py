@@ -42,6 +42,7 @@ import trio
 from ctl.errors import CtlError, UsageError
 from ctl.execute.fleet import Credentials, Fleet, concurrently
 from ctl.execute.local.baseline import record_start
+from ctl.execute.local.includes import record_included
 from ctl.execute.local.node_conf import ZONE, Directive, directory_of, render, shifted
 from ctl.execute.local.node_files import remove_tree
 from ctl.execute.local.prefork import OWN_SERVER, begun
@@ -496,6 +497,7 @@ def launch(cluster: LocalCluster, nodes: Sequence[LocalNode], server: tuple[str,
     for node in nodes:
         if not node.is_sentinel:
             record_start(cluster.conf_path(node))
+            record_included(cluster.conf_path(node))
     own = [node for node in nodes if (server or cluster.server_of(node)) == OWN_SERVER]
     if len(own) > 1 and fork_own is None:
         cluster = _launch_forked(cluster, own)

@@ -17,6 +17,7 @@ from ctl.execute.gather import refused
 from ctl.execute.local.node_conf import Directive, directory_of, unquoted
 from ctl.plan.users import understood
 from ctl.snapshot import Address
+from node.base.text_files import TextError, decoded
 from node.resp.client import LinkError, ReplyError
 
 ASIDE = "set-aside"
@@ -73,19 +74,21 @@ def translate(paths: Iterable[Path], server: str) -> None:
 
 
 def read_text(path: Path) -> str:
-    """Reads a node's file. Raises CtlError."""
+    """Reads a node's file in any encoding that the node accepts. Raises CtlError."""
     try:
-        return path.read_text()
+        return os.fsdecode(decoded(path.read_bytes()))
     except OSError as error:
         raise CtlError(f"cannot read {path}: {error.strerror}") from error
+    except TextError as error:
+        raise CtlError(f"cannot read {path}: {error}") from error
 
 
 def put(path: Path, text: str) -> None:
     """Atomically replaces an existing file, keeping its permissions. Raises CtlError."""
     temporary = path.with_name(path.name + ".tmp")
     try:
-        with open(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w") as file:
-            file.write(text)
+        with open(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
+            file.write(os.fsencode(text))
         temporary.chmod(path.stat().st_mode & 0o777)
         temporary.replace(path)
     except OSError as error:

@@ -24,6 +24,7 @@ from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet, as_ctl_errors, concurrently
 from ctl.execute.local.baseline import Baseline, read_baseline, write_baseline
 from ctl.execute.local.cluster import LocalCluster, LocalNode
+from ctl.execute.local.includes import copy_included_edits, included_text
 from ctl.execute.local.log_files import tail
 from ctl.execute.local.node_conf import differing, lines_by_name, reconciled, without_usual_user
 from ctl.execute.local.node_files import put, read_text, settings_files
@@ -133,12 +134,18 @@ async def _keeping(
         on_note(f"{file} was edited after its node started; the file wins for: {', '.join(names)}.")
     if "requirepass" in names and "user default" in lines_by_name(text):
         on_note(f"The requirepass in {file} has no effect until you remove its line `user default`.")
-    if "include" in lines_by_name(text):
-        on_note(
-            f"{file} now repeats the settings and users of its included files, and overrides their edits."
-        )
+    if is_conf:
+        _follow_included(file, on_note, overridden)
     if users := [name for name in differing(before, own) if name in unsure]:
         on_note(f"{file} was also written by its node; the node wins for: {', '.join(users)}.")
+
+
+def _follow_included(conf: Path, on_note: Callable[[str], None], overridden: Collection[str]) -> None:
+    if names := copy_included_edits(conf, overridden):
+        on_note(f"A file that {conf} includes was edited; that file wins for: {', '.join(names)}.")
+    missing = lines_by_name(included_text(conf)).keys() - {*lines_by_name(read_text(conf)), "user default"}
+    if users := sorted(name for name in missing if name.startswith("user ")):
+        on_note(f"Deleted users come back from a file that {conf} includes. Remove: {', '.join(users)}.")
 
 
 def _may_be_outdated(name: str, lines: list[str], *, is_conf: bool) -> bool:

@@ -13,6 +13,7 @@ from ctl.execute.gather import gather, gather_only, pause_after
 from ctl.execute.local import cluster as local
 from ctl.execute.local.baseline import is_edited
 from ctl.execute.local.cluster import LocalCluster, LocalNode
+from ctl.execute.local.includes import copy_included_edits
 from ctl.execute.local.membership import end_node, with_password
 from ctl.execute.local.node_conf import lines_by_name, password_in
 from ctl.execute.local.node_files import read_text
@@ -59,6 +60,9 @@ async def start_nodes(
     nodes = [node for node in nodes if node.port not in skipped]
     if not (nodes or cluster.running):
         raise CtlError("no node has its files", "`ctl cluster destroy` removes what is left.")
+    for node in nodes:
+        if not (node.running or node.is_sentinel):
+            copy_included_edits(cluster.conf_path(node))
     cluster = _with_edited_password(cluster, nodes)
     try:
         with trio.fail_after(timeout_s):

@@ -509,7 +509,33 @@ def test_the_default_user_stays_without_keys(ctl: Any, create: Create) -> None:
     assert "NOPERM" in ctl("call", "GET", "a", status=None)
 
 
-def test_stop_says_that_an_included_file_is_overridden(ctl: Any, create: Create, tmp_path: Path) -> None:
-    (shared := tmp_path / "shared.conf").write_text("timeout 500\n")
-    create(1, 0, f"--node-option=include={shared}")
-    assert "overrides their edits" in ctl("stop")
+def test_edits_of_an_included_file_take_effect(ctl: Any, create: Create, tmp_path: Path) -> None:
+    def settings() -> list[str]:
+        return [
+            ctl("call", "CONFIG", "GET", name).split()[-1].strip('"')
+            for name in ("timeout", "tcp-keepalive", "hz", "maxclients")
+        ]
+
+    shared = tmp_path / "shared.conf"
+    shared.write_text("timeout 500\ntcp-keepalive 50\nhz 20\nmaxclients 100\nuser old on nopass\n")
+    create(1, 0, f"--node-option=include={tmp_path}/*.conf", "--node-option=maxclients=200")
+    ctl("call", "CONFIG", "SET", "hz", "30")
+    shared.write_text("timeout 600\nhz 20\nmaxclients 101\n")
+    assert "that file wins for: timeout" in " ".join(ctl("stop").split())
+    ctl("start")
+    assert settings() == ["600", "300", "30", "200"]
+    assert "old" not in ctl("call", "ACL", "USERS")
+    shared.write_text("# für alle\ntimeout 700\nhz 20\n", "latin-1")
+    ctl("set-config", "timeout", "800", "--yes")
+    ctl("stop")
+    shared.write_text("timeout 700\r\nhz 40\r\n", "utf-16")
+    ctl("start")
+    assert settings() == ["800", "300", "40", "200"]
+
+
+def test_stop_names_a_deleted_user_that_an_included_file_has(
+    ctl: Any, create: Create, tmp_path: Path
+) -> None:
+    (shared := tmp_path / "shared.conf").write_text("user kept on nopass\nuser old on nopass\n")
+    send(create(1, 0, f"--node-option=include={shared}"), "ACL DELUSER old")
+    assert "Remove: user old." in " ".join(ctl("stop").split())
