@@ -18,7 +18,7 @@ from ctl.backup.plan.archive.lineage import Lineage
 from ctl.backup.plan.archive.records import Checkpoint, Chunk, Position, Resync, ShardState
 from ctl.backup.plan.archive.times import starting_point_for
 from ctl.backup.plan.backup import BackupError, Manifest, ShardFile
-from ctl.backup.plan.series import BackupStatus, SavedBackup
+from ctl.backup.plan.series import BackupStatus, SavedBackup, name_at
 from ctl.errors import CtlError
 
 STREAM = "stream"
@@ -99,13 +99,17 @@ async def resync(writer: ArchiveWriter) -> None:
     await writer.flush()
 
 
+def backup_at(second: int) -> str:
+    return name_at(1000 * second, ())
+
+
 def save_backup(folder: Path, second: int) -> SavedBackup:
     shard = shard_file("shard-00.rdb", second)
     manifest = Manifest("", 1000 * second, 0, 0, "", 0, (shard,), nodes=("node",), number=second)
-    with new_directory(folder / f"at-{second}") as (directory, commit):
+    with new_directory(folder / backup_at(second)) as (directory, commit):
         (directory / shard.file).write_bytes(data_at(second))
         commit(manifest)
-    return SavedBackup(f"at-{second}", manifest)
+    return SavedBackup(backup_at(second), manifest)
 
 
 async def back_up(writer: ArchiveWriter, folder: Path, store: ObjectStore = NO_STORE) -> None:

@@ -4,9 +4,9 @@
     2026-07-01T030000Z/record.json      what has happened to the backup since: Record
 
 Backups are ordered by manifest number (the highest so far plus one), not by time, since a clock may jump. A
-backup without a number was made by hand and is never removed; neither is a backup of another cluster. A
-cluster's nodes change over time, so the latest backup must share half of its nodes with the cluster, the one
-before it with the latest, and so on.
+backup without a number was made by hand and is never removed; neither is a renamed one, nor one of another
+cluster. A cluster's nodes change over time, so the latest backup must share half of its nodes with the
+cluster, the one before it with the latest, and so on.
 
 Nothing is removed until a new backup has been taken, and tested if a test was requested. So the latest good
 backup is never removed. Retention follows restic's rules: keep the latest backup of each of the last N days
@@ -21,6 +21,7 @@ shortens a backup's life: the rules apply to all backups, and again to the good 
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
@@ -117,6 +118,11 @@ def name_at(started_ms: int, there: Iterable[str]) -> str:
     while (numbered := name if number == 1 else f"{name}-{number}") in taken:
         number += 1
     return numbered
+
+
+def is_renamed(taken: SavedBackup) -> bool:
+    """Whether its name is not one of `name_at`."""
+    return not re.fullmatch(r"\d{4}-\d\d-\d\dT\d{6}Z(-\d+)?", taken.name)
 
 
 def next_number(backups: Iterable[SavedBackup]) -> int:

@@ -102,6 +102,15 @@ def test_an_empty_backup_neither_replaces_nor_hides_the_good_one(
         assert f"{good} has 1 of another cluster" in restore(ctl, target, folder, *options, status=1)
 
 
+def test_a_renamed_backup_is_kept_beside_the_retained_ones(ctl: Any, source: Server, tmp_path: Path) -> None:
+    folder = tmp_path / "backups"
+    first = back_up(ctl, source, folder, "--keep-last", "2")
+    shutil.copytree(folder / first, folder / "before-the-upgrade")
+    second = back_up(ctl, source, folder, "--keep-last", "2")
+    assert set(names(folder)) == {"before-the-upgrade", first, second}
+    assert {back_up(ctl, source, folder, "--keep-last", "1"), "before-the-upgrade"} == set(names(folder))
+
+
 def limit_disk(monkeypatch: pytest.MonkeyPatch, folder: Path, spare_bytes: int) -> None:
     """Writes fail once the folder has grown by `spare_bytes`."""
 

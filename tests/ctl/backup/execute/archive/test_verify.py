@@ -18,6 +18,7 @@ from archive_folders import (
     DirectoryStore,
     advance,
     back_up,
+    backup_at,
     checkpoint,
     restorable,
     resync,
@@ -92,8 +93,8 @@ def test_damage_to_the_index_or_open_segment_is_listed(ctl: Any, folder: Path, f
 
 
 def test_another_backup_under_the_same_name_is_detected(ctl: Any, folder: Path) -> None:
-    shutil.copytree(folder / "at-1", folder / "at-4", dirs_exist_ok=True)
-    assert "do not continue the backup at-4" in ctl("backup", "--verify", str(folder), status=1)
+    shutil.copytree(folder / backup_at(1), folder / backup_at(4), dirs_exist_ok=True)
+    assert f"do not continue the backup {backup_at(4)}" in ctl("backup", "--verify", str(folder), status=1)
 
 
 async def test_what_expires_during_the_check_is_not_damage(tmp_path: Path) -> None:
@@ -101,7 +102,7 @@ async def test_what_expires_during_the_check_is_not_damage(tmp_path: Path) -> No
     await fill(folder, store)
 
     def expire(_: str) -> None:
-        shutil.rmtree(folder / "at-1", ignore_errors=True)
+        shutil.rmtree(folder / backup_at(1), ignore_errors=True)
         for path in store.root.glob("*/*[12].log"):
             path.unlink()
 

@@ -11,6 +11,7 @@ from archive_folders import (
     DirectoryStore,
     advance,
     back_up,
+    backup_at,
     checkpoint,
     restorable,
     save_backup,
@@ -55,8 +56,8 @@ def first_segment(folder: Path) -> int:
 async def test_a_plain_schedule_prunes_a_stopped_archive_but_spares_its_last_backup(folder: Path) -> None:
     save_backup(folder, 9)
     result = await keep_last(folder, 1)
-    assert (result.removed, result.kept) == (["at-1", "at-3"], 2)
-    assert "at-5 is kept" in result.notes[0]
+    assert (result.removed, result.kept) == ([backup_at(1), backup_at(3)], 2)
+    assert f"{backup_at(5)} is kept" in result.notes[0]
     assert (await restorable(folder), first_segment(folder)) == ([5, 6], 5)
 
 
@@ -77,7 +78,7 @@ async def test_a_backup_stays_until_the_stored_index_knows_a_later_one(tmp_path:
         await back_up(writer, folder, store)
         assert not (await keep_last(folder, 1, store)).removed
         await writer.upload()
-        assert (await keep_last(folder, 1, store)).removed == ["at-1"]
+        assert (await keep_last(folder, 1, store)).removed == [backup_at(1)]
 
 
 @pytest.mark.parametrize(("keep_s", "first"), [(1, 5), (2, 3), (3, 3), (4, 1), (99, 1)])
@@ -91,32 +92,32 @@ async def test_keep_changes_keeps_at_least_that_much(folder: Path, keep_s: int, 
 async def test_keep_changes_keeps_its_backup_and_the_next(folder: Path, keep_s: int, first: int) -> None:
     await keep_last(folder, 1, keep_changes_s=keep_s)
     assert await restorable(folder) == list(range(first, 7))
-    assert {each.name for each in read_all(folder)[0]} == {f"at-{each}" for each in range(first, 6, 2)}
+    assert {each.name for each in read_all(folder)[0]} == {backup_at(each) for each in range(first, 6, 2)}
 
 
 async def test_keep_changes_keeps_no_further_backup(folder: Path) -> None:
     async with open_writer(folder, NO_STORE, pytest.fail) as writer:
         await back_up(writer, folder)
-    assert (await keep_last(folder, 1, keep_changes_s=99)).removed == ["at-5"]
+    assert (await keep_last(folder, 1, keep_changes_s=99)).removed == [backup_at(5)]
 
 
 async def test_a_damaged_backup_replaces_no_changes(folder: Path) -> None:
-    (folder / "at-5/shard-00.rdb").write_bytes(b"wrong")
+    (folder / backup_at(5) / "shard-00.rdb").write_bytes(b"wrong")
     async with open_writer(folder, NO_STORE, print, ArchiveSettings(1)) as writer:
         await writer.prune()
     assert await restorable(folder) == [3, 4, 5, 6]
 
 
 async def test_an_earlier_backup_stands_in_for_removed_and_failed_ones(folder: Path) -> None:
-    remove(folder / "at-3")
-    (folder / "at-5/shard-00.rdb").write_bytes(b"wrong")
-    write_record(folder / "at-5", BackupStatus(failure="a key differs"))
+    remove(folder / backup_at(3))
+    (folder / backup_at(5) / "shard-00.rdb").write_bytes(b"wrong")
+    write_record(folder / backup_at(5), BackupStatus(failure="a key differs"))
     save_backup(folder, 9)
     async with open_writer(folder, NO_STORE, pytest.fail, ArchiveSettings(1)) as writer:
         await writer.prune()
     assert await restorable(folder) == [1, 2, 3, 4, 5, 6]
-    assert (await keep_last(folder, 1)).removed == ["at-5"]
-    remove(folder / "at-1")
+    assert (await keep_last(folder, 1)).removed == [backup_at(5)]
+    remove(folder / backup_at(1))
     assert await restorable(folder) == []
 
 
@@ -132,18 +133,18 @@ async def test_no_backup_stands_in_for_one_that_closed_a_gap(folder: Path) -> No
         remove(folder / saved.name)
         assert await restorable(folder) == [1, 2, 3, 4, 5, 6]
         async with open_archive(folder, NO_STORE) as archive:
-            with pytest.raises(BackupError, match="at-9 is missing"):
+            with pytest.raises(BackupError, match=f"{backup_at(9)} is missing"):
                 parse_time("latest", 0, archive.index)
         await back_up(writer, folder)
     assert await restorable(folder) == [1, 2, 3, 4, 5, 6, 11]
 
 
 async def test_a_repaired_backup_still_has_its_changes(folder: Path) -> None:
-    write_record(folder / "at-1", BackupStatus(failure="cannot read it"))
+    write_record(folder / backup_at(1), BackupStatus(failure="cannot read it"))
     async with open_writer(folder, NO_STORE, pytest.fail) as writer:
         await writer.prune()
     assert await restorable(folder) == [3, 4, 5, 6]
-    write_record(folder / "at-1", BackupStatus())
+    write_record(folder / backup_at(1), BackupStatus())
     assert await restorable(folder) == [1, 2, 3, 4, 5, 6]
 
 
@@ -164,6 +165,6 @@ async def test_the_kept_changes_start_from_an_intact_backup(
         for _ in range(3):
             await back_up(writer, folder, store)
             await advance(writer)
-    ((root if is_stored else folder) / "at-3/shard-00.rdb").write_bytes(b"wrong")
+    ((root if is_stored else folder) / backup_at(3) / "shard-00.rdb").write_bytes(b"wrong")
     await keep_last(folder, count, store, keep_changes_s=2)
     assert await restorable(folder, store) == [1, 2, 3, 4, 5, 6]
