@@ -33,14 +33,51 @@ def as_argument(time_ms: int) -> str:
     return datetime.fromtimestamp(time_ms / 1000, UTC).isoformat(timespec="milliseconds")
 
 
-class Archiver:
+class ArchiveFolder:
+    """Reads an archive while it grows."""
+
+    def __init__(self, folder: Path, store: ObjectStore | None = None) -> None:
+        self.folder = folder
+        self._store = store or ObjectStore()
+
+    def index(self) -> ArchiveIndex:
+        async def read() -> ArchiveIndex:
+            async with open_archive(self.folder, self._store) as archive:
+                return archive.index
+
+        return trio.run(read)
+
+    def records(self) -> list[Record]:
+        """From the oldest starting point on."""
+
+        async def read() -> list[Record]:
+            async with open_archive(self.folder, self._store) as archive:
+                return [record async for record in archive.records(archive.index.starting_points[0])]
+
+        return trio.run(read)
+
+    def moment(self) -> int:
+        """A restorable Unix time in ms, with all writes made before this call and none made after it.
+
+        That takes two checkpoints, since the first may have read its offsets before the call.
+        """
+        return self.wait_beyond(self.wait_beyond(now_ms()))
+
+    def wait_beyond(self, time_ms: int) -> int:
+        """The latest restorable time, once it is after `time_ms`."""
+        return wait_until(lambda: self._later_ms(time_ms), "the archive catches up", not_yet=CtlError)
+
+    def _later_ms(self, time_ms: int) -> int:
+        return max((each.last_ms for each in self.index().periods if each.last_ms > time_ms), default=0)
+
+
+class Archiver(ArchiveFolder):
     """`options` name the cluster. Entering starts it, and waits until there is something to restore."""
 
     def __init__(self, folder: Path, *options: object, store: ObjectStore | None = None) -> None:
         """`store` is only for reading the archive here; ctl gets its commands from `options`."""
-        self.folder = folder
+        super().__init__(folder, store)
         self._command = ["cluster", "backup", str(folder), "--follow", *map(str, options)]
-        self._store = store or ObjectStore()
         self._log = folder.with_name(f"{folder.name}.log")
 
     def __enter__(self) -> Self:
@@ -74,37 +111,12 @@ class Archiver:
         """Standard output and error of all its runs."""
         return self._log.read_text()
 
-    def index(self) -> ArchiveIndex:
-        async def read() -> ArchiveIndex:
-            async with open_archive(self.folder, self._store) as archive:
-                return archive.index
-
-        return trio.run(read)
-
-    def records(self) -> list[Record]:
-        """From the oldest starting point on."""
-
-        async def read() -> list[Record]:
-            async with open_archive(self.folder, self._store) as archive:
-                return [record async for record in archive.records(archive.index.starting_points[0])]
-
-        return trio.run(read)
-
-    def moment(self) -> int:
-        """A restorable Unix time in ms, with all writes made before this call and none made after it.
-
-        That takes two checkpoints, since the first may have read its offsets before the call.
-        """
-        return self.wait_beyond(self.wait_beyond(now_ms()))
-
     def wait_beyond(self, time_ms: int) -> int:
-        """The latest restorable time, once it is after `time_ms`."""
-
-        def later_ms() -> int:
-            assert self.process.poll() is None, "the archiver has exited"
-            return max((each.last_ms for each in self.index().periods if each.last_ms > time_ms), default=0)
-
         try:
-            return wait_until(later_ms, "the archive catches up", not_yet=CtlError)
+            return super().wait_beyond(time_ms)
         except AssertionError as failed:
             raise AssertionError(f"{failed}\n{self.output[-3000:]}") from failed
+
+    def _later_ms(self, time_ms: int) -> int:
+        assert self.process.poll() is None, "the archiver has exited"
+        return super()._later_ms(time_ms)

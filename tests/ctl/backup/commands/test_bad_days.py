@@ -16,7 +16,7 @@ import pytest
 import trio
 from redis import Redis
 
-from archiving import Archiver, as_argument, now_ms
+from archiving import ArchiveFolder, Archiver, as_argument, now_ms
 from connections import raw_client, redis_client
 from ctl.backup.execute import series
 from ctl.backup.execute.archive import archiver
@@ -162,9 +162,13 @@ def archive_while(
     job = archiver.ArchiveJob(lambda: ask, schedule, 3600, ArchiveSettings(keep_changes_s))
     events: list[Event] = []
 
+    def on_event(event: Event) -> None:
+        events.append(event)
+        print(now_ms(), event)  # shown if the test fails
+
     async def run() -> None:
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(archiver.archive, job, events.append, stop := trio.Event())
+            nursery.start_soon(archiver.archive, job, on_event, stop := trio.Event())
             await wait_until_async(lambda: any(isinstance(each, Archiving) for each in events))
             await work(events)
             stop.set()
@@ -210,9 +214,7 @@ def test_a_clock_that_is_ahead_for_a_moment_costs_nothing(
         await wait_until_async(lambda: len(readings) > 10)
         for value in ("wanted", "later"):
             source.call("SET", "key", value)
-            goal = len(readings) + 3
-            await wait_until_async(lambda goal=goal: len(readings) > goal)
-            moments.append(now_ms())
+            moments.append(await trio.to_thread.run_sync(ArchiveFolder(folder).moment))
 
     archive_while(source, folder, work)
     restore(ctl, target, folder, "--at", as_argument(moments[0]))
