@@ -16,7 +16,7 @@ Source: Redis's replication protocol; PSYNC's and REPLCONF's pages; redis-cli --
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Awaitable, Callable
-from contextlib import suppress
+from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass
 
 import trio
@@ -24,7 +24,7 @@ import trio
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.fleet import Fleet, concurrently, primary_exception
 from ctl.execute.gather import refused
-from ctl.snapshot import Address
+from ctl.snapshot import Address, parse_info
 from node.formats.rdb.errors import RdbError
 from node.resp.client import (
     BufferedStream,
@@ -40,6 +40,7 @@ from node.resp.snapshot import SnapshotFrame
 PIECE_BYTES = 256 * 1024
 ACK_EVERY_S = 1.0
 FIRST_ACK_S = 0.01
+ASK_AGAIN_S = 0.5
 SILENCE_MIN_S = 30.0
 """An idle primary pings its replicas only every ten seconds."""
 CAPABILITIES = ("capa", "eof", "capa", "psync2", "capa", "observer")
@@ -136,19 +137,31 @@ async def open_link(
     """Asks for a full sync. `timeout_s` is how long the node may be silent. `version` is the Valkey version
     that will read the snapshot: Valkey and Shoal write a format that this version can read.
 
+    Redis lets a link share a snapshot that it is already writing to disk. Only the stream has the writes
+    since that began, so with `snapshot_only` this asks again until it gets a current one.
+
     Raises LinkError, ReplyError for a wrong password, SyncRefusedError.
     """
-    client = await fleet.connect(node)
-    try:
-        await _introduce(client, node, version, *[("rdb-only", "1")] * snapshot_only)
-        line = await _psync(client, node, "?", -1, timeout_s)
-        args = line.decode(errors="replace").split()
-        if args[0] != "+FULLRESYNC" or len(args) != 3 or not args[2].isdecimal():
-            raise SyncRefusedError(node, f"it answered PSYNC with {line[:60]!r}")
-        return ReplicationLink(fleet, client, node, ReplicationPosition(args[1], int(args[2])), timeout_s)
-    except BaseException:
-        await client.aclose()
-        raise
+    while True:
+        async with AsyncExitStack() as stack:
+            client = await stack.enter_async_context(await fleet.connect(node))
+            info = await _replication_info(client) if snapshot_only else {}
+            await _introduce(client, node, version, *[("rdb-only", "1")] * snapshot_only)
+            line = await _psync(client, node, "?", -1, timeout_s)
+            args = line.decode(errors="replace").split()
+            if args[0] != "+FULLRESYNC" or len(args) != 3 or not args[2].isdecimal():
+                raise SyncRefusedError(node, f"it answered PSYNC with {line[:60]!r}")
+            stream, offset = args[1], int(args[2])
+            if stream != info.get("master_replid") or offset >= int(info.get("master_repl_offset", 0)):
+                stack.pop_all()
+                return ReplicationLink(fleet, client, node, ReplicationPosition(stream, offset), timeout_s)
+        await trio.sleep(ASK_AGAIN_S)
+
+
+async def _replication_info(client: Client) -> dict[str, str]:
+    """Empty if the node refuses INFO."""
+    [reply] = await client.pipeline([("INFO", "replication")])
+    return parse_info(reply.decode(errors="replace")) if isinstance(reply, bytes) else {}
 
 
 async def continue_link(

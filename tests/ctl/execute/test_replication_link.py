@@ -10,8 +10,11 @@ import trio
 
 from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.replication_link import ReplicationLink, SyncRefusedError, open_link
-from ctl.snapshot import Address
+from ctl.snapshot import Address, parse_info
 from node.resp.client import ConnectionLost, TimedOut
+from programs import program
+from shoal.testing import Node
+from waiting import wait_until
 
 MARK = b"m" * 40
 ANSWER = b"\n\n+FULLRESYNC " + b"i" * 40 + b" 77\r\n"
@@ -118,3 +121,27 @@ async def test_a_refusal_is_reported(answer: bytes, passing: bool) -> None:
         with pytest.raises(SyncRefusedError) as caught:
             await read_snapshot(address)
     assert caught.value.passing == passing
+
+
+async def test_a_snapshot_that_began_before_the_last_write_is_not_shared() -> None:
+    """Redis ends the first snapshot once no link waits for it."""
+
+    def number(name: str) -> int:
+        return int(parse_info(server.call("INFO").decode())[name])
+
+    async def leave() -> None:
+        await trio.to_thread.run_sync(wait_until, lambda: number("sync_full") > 1)
+        await earlier.aclose()
+
+    config = {"repl-diskless-sync": "no", "save": "", "rdb-key-save-delay": 600_000_000}
+    with Node(server=program("redis-server"), config=config) as server:
+        server.call("SET", "old", 1)
+        address = Address.parse(server.address)
+        async with Fleet(Credentials()) as fleet, trio.open_nursery() as nursery:
+            earlier = await open_link(fleet, address, timeout_s=60)
+            server.call("SET", "new", 1)
+            written = number("master_repl_offset")
+            nursery.start_soon(leave)
+            link = await open_link(fleet, address, timeout_s=60)
+            await link.aclose()
+    assert link.position.offset >= written > earlier.position.offset
