@@ -22,14 +22,14 @@ from ctl.text import json_text, span
 
 
 def require_exact(manifest: Manifest, *, as_json: bool) -> None:
-    """Fails, after the backup has been shown, if it may hold part of a transaction."""
+    """Fails, after the backup has been shown with its notes, if it is inexact."""
     if not manifest.is_inexact:
         return
     if as_json:
         click.get_current_context().exit(EXIT_FAILED)
     raise CtlError(
-        "the backup may hold part of a transaction across shards",
-        "It is kept, and can be restored. Take another when the nodes are less busy.",
+        "the backup may lack confirmed writes, or may hold part of a transaction across shards",
+        "It is kept, and can be restored. Its notes say why; take another once that is over.",
     )
 
 

@@ -41,6 +41,7 @@ from ctl.backup.plan.backup import (
     cluster_of,
     format_of,
     slots_text,
+    unelected,
 )
 from ctl.errors import CtlError
 from ctl.execute.fleet import Credentials, Fleet, concurrently
@@ -165,6 +166,7 @@ async def _take(
                 f"the slot map changed while the backup was taken: {why}",
                 "Nothing was kept, since keys could be missing or duplicated. Try again when no slots move.",
             )
+        waiting = unelected(before) or unelected(after)
         manifest = Manifest(
             made_at=datetime.fromtimestamp(started_ms / 1000, UTC).isoformat(timespec="seconds"),
             started_ms=started_ms,
@@ -173,12 +175,12 @@ async def _take(
             cluster=cluster_of(before),
             current_epoch=max(view.current_epoch for view in before.views),
             shards=shards,
-            notes=(*unreported, *cut_notes, *_notes(before, takers)),
+            notes=(*unreported, *cut_notes, *waiting, *_notes(before, takers)),
             users={name: user_digest(rules) for name, rules in users.items()},
             nodes=tuple(member.node_id for member in before.members),
             number=ask.number,
             format=format_of(shards),
-            is_inexact=is_inexact,
+            is_inexact=is_inexact or bool(waiting),
         )
         await trio.to_thread.run_sync(commit, manifest)
         return manifest

@@ -105,7 +105,7 @@ class Manifest:
     `cluster` identifies the cluster: a digest of its primaries' ids. Times are Unix milliseconds.
     `users` has a digest of each ACL user's rules, by name: a backup contains no users, but lists them.
     `nodes` are the ids of all members. `number` is the backup's sequence number in a series, and 0 outside
-    of one. `is_inexact`: the nodes failed to hold back transactions across shards.
+    of one. `is_inexact`: the nodes failed to hold back transactions across shards, or one was `unelected`.
 
     Older versions ignore unknown fields in the manifest, but not in a `ShardFile`.
     """
@@ -234,6 +234,15 @@ def changed(before: ClusterSnapshot, after: ClusterSnapshot) -> str | None:
         if earlier[node_id].line.config_epoch != later[node_id].line.config_epoch:
             return f"the epoch of {member.name} has changed"
     return None
+
+
+def unelected(snapshot: ClusterSnapshot) -> list[str]:
+    """Notes on the primaries of durable shards that wait for an election. Their data may be outdated."""
+    return [
+        f"Confirmed writes may be missing, because {member.name} is not elected: {member.view.election_wait}"
+        for member in snapshot.slot_owners
+        if member.view and member.view.election_wait
+    ]
 
 
 def median_time_ms(snapshot: ClusterSnapshot) -> int | None:

@@ -289,6 +289,24 @@ def test_a_backup_that_may_split_a_transaction_fails_and_replaces_no_exact_one(
     ctl("backup", "--list", str(folder), "--max-age", "1d", status=1)
 
 
+def test_a_backup_of_a_primary_that_awaits_its_election_fails_and_replaces_none(
+    ctl: Any, folder: Path
+) -> None:
+    config = {"appendonly": "yes", "min-replicas-to-acknowledge": 1, "cluster-node-timeout": 60_000}
+    with Cluster(shards=1, replicas=1, witness=True, config=config) as cluster:
+        primary, replica = cluster.nodes[:2]
+        primary.call("SET", "key", "old")
+        primary.call("SAVE")
+        primary.call("SET", "key", "confirmed")
+        exact = back_up(ctl, primary, folder, keep=1)
+        primary.kill()
+        replica.kill()
+        shutil.rmtree(primary.directory / "appendonlydir")
+        primary.restart()
+        wait_until(lambda: b"election_wait_code" in primary.call("CLUSTER", "INFO"))
+        assert {exact, back_up(ctl, primary, folder, keep=1, status=1)} == names(folder)
+
+
 @pytest.mark.parametrize("is_lost", [False, True])
 def test_retention_counts_exact_backups_by_themselves(
     ctl: Any, source: Server, folder: Path, monkeypatch: pytest.MonkeyPatch, is_lost: bool
