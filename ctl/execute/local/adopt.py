@@ -19,13 +19,14 @@ from ctl.errors import CtlError, UsageError
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import JOURNALS, LocalCluster, LocalNode
 from ctl.execute.local.node_conf import relocated
-from ctl.execute.local.node_files import parse_directives, users_file
+from ctl.execute.local.node_files import data_files, parse_directives, users_file
 from ctl.execute.local.proxy_port import ports_for_copy
 from ctl.plan.new_ids import new_id, own_id, renew
 
 NODES_CONF = "nodes.conf"
 ADOPTED_USERS = "adopted.acl"
 SUFFIX = ".adopted"
+COPY_FILES = "Copy its files: cp -RL."
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,6 +70,7 @@ def adopt_local(
         addresses = {ids[old]: made.address(new) for old, new in pairs}
         written = [(file, renew(text, name, addresses)) for file, text in texts.items()]
         for old, new in pairs:
+            _require_own_aof(cluster, old)
             conf = cluster.conf_path(old)
             home = made.node_directory(new)
             text = relocated(_read(conf), cluster.address(old), made.address(new), home, proxy_ports)
@@ -167,10 +169,22 @@ def _check_directories(old: LocalCluster, new: LocalCluster) -> None:
     known = {old.node_directory(node) for node in old.nodes}
     for home in known:
         if old.copied_from and home.resolve() == (old.copied_from / home.name).resolve():
-            raise CtlError(f"{home} links to the original's own directory", "Copy its files: cp -RL.")
+            raise CtlError(f"{home} links to the original's own directory", COPY_FILES)
     for home in map(new.node_directory, new.nodes):
         if home not in known and home.exists():
             raise CtlError(f"{home} already exists and belongs to no node", "Give another --base-port.")
+
+
+def _require_own_aof(cluster: LocalCluster, node: LocalNode) -> None:
+    """A node appends through a symbolic or hard link, whereas a new snapshot replaces it. Raises CtlError."""
+    if cluster.copied_from is None:
+        return
+    _, *names = data_files(parse_directives(_read(cluster.conf_path(node))))
+    for aof in (cluster.node_directory(node) / name for name in names):
+        for path in (aof, *aof.glob("*")):
+            with suppress(OSError):  # one of the two is missing
+                if path.samefile(cluster.copied_from / path.relative_to(cluster.directory)):
+                    raise CtlError(f"{path} is shared with the original", COPY_FILES)
 
 
 def _rename(old: LocalCluster, new: LocalCluster) -> None:

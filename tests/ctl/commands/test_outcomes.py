@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import shutil
+import subprocess
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
@@ -136,6 +137,19 @@ def test_adopting_a_copy_follows_no_link_to_the_original(ctl: Any, create: Creat
     said = copy("adopt-copy", f"--base-port={port + 1}", "--yes", status=None)
     assert (disk / "nodes.conf").read_text() == before
     assert "the original's own directory" in said
+
+
+def test_a_copy_that_shares_the_originals_aof_is_not_adopted(
+    ctl: Any, create: Create, tmp_path: Path
+) -> None:
+    port, disk = create(1, 0, "--node-option=appendonly=yes"), tmp_path / "disk"
+    ctl("stop")
+    (aof := ctl.directory / str(port) / "appendonlydir").rename(disk)
+    aof.symlink_to(disk)
+    for options, status in (("-r", 1), ("-RLl", 1), ("-RL", 0)):
+        copy = replace(ctl, directory=tmp_path / f"copy{options}")
+        subprocess.run(["cp", options, ctl.directory, copy.directory], check=True)
+        assert ("cp -RL" in copy("adopt-copy", "--yes", status=status)) == bool(status)
 
 
 def test_a_takeover_overrides_no_voters_that_are_back(
