@@ -8,6 +8,9 @@ That is so if its keys are in several slots or databases, if it uses a key that 
 if it fails. `ctl.importing.execute.follower` then copies those keys from the source. Nor can the cluster
 repeat a relative TTL, as Redis before 7.0 sends it, once that is late. Without import mode, a key may
 also have expired here before its command arrives.
+
+The cluster's own keys are stale too. Its clients may create one at any time, so the cluster is asked for each
+key that the journal lacks, and the journal forgets each key that a command deletes.
 """
 
 from __future__ import annotations
@@ -39,6 +42,9 @@ _WITH_DEFAULTS = (b"bf.", b"cf.", b"ts.")
 _SCRIPTS = (b"eval", b"evalsha")
 _EXPIRING_MEMBERS = (b"expiremember", b"expirememberat", b"pexpirememberat")  # of KeyDB
 _QUIET = rules.IGNORED | {b"select"}  # a new primary begins its stream with SELECT
+_DELETING = (b"del", b"unlink")
+_LEAVING_KEY = frozenset(b"set incr incrby decr decrby hset hincrby lpush rpush sadd zadd xadd".split())
+"""Frequent commands after which their key exists, so the cluster need not be asked."""
 _RELATIVE = frozenset({b"expire", b"pexpire", b"setex", b"psetex"})
 _TIMED = _RELATIVE.union(
     b"set pexpireat expireat restore restore-asking msetex hsetex hpexpireat hexpireat hgetex getex".split()
@@ -65,7 +71,7 @@ class CommandQueue:
 class CommandBatch:
     """The unsent commands of one database. A push of a list move needs the reply to its pop, so it waits in
     `second`, and so do later commands on its key (`deferred`). `moves` pairs the positions of pops and
-    pushes. `derived` are the keys that commands with several keys write.
+    pushes. `derived` are the keys that commands with several keys write, and `used` all their keys.
     """
 
     first: CommandQueue = field(default_factory=CommandQueue)
@@ -73,6 +79,7 @@ class CommandBatch:
     deferred: set[bytes] = field(default_factory=set)
     moves: list[tuple[int, int]] = field(default_factory=list)
     derived: set[bytes] = field(default_factory=set)
+    used: set[bytes] = field(default_factory=set)
 
 
 @dataclass(slots=True)
@@ -296,6 +303,7 @@ class StreamApplier:
         ):
             database.batch.first.add(keys.used[0], argv)
             database.batch.derived.update(keys.written)
+            database.batch.used.update(keys.used)
         else:
             self.mark_stale(self._selected, keys.written)
 
@@ -323,13 +331,28 @@ class StreamApplier:
     async def _flush(self, database: SourceDatabase) -> None:
         batch, database.batch = database.batch, CommandBatch()
         written = {*batch.first.keys, *batch.derived}
-        self._into.journal.record_keys(database.goal, written)
-        self.recent.add(database.goal, written)
+        goal, journal = database.goal, self._into.journal
+        self.recent.add(goal, written)
+        if own := await self._target.existing(goal, (written | batch.used) - journal.keys[goal]):
+            database.own_keys |= own
+            database.stale |= written  # any of them may depend on those
+            return
+        journal.record_keys(goal, written)
         replies = await self._send(database, batch.first, batch.derived)
         for pop, push in batch.moves:
             if isinstance(element := replies[pop], bytes):  # without one the push fails
                 batch.second.commands[push] += (element,)
         await self._send(database, batch.second, ())
+        journal.forget_keys(goal, await self._deleted_by(batch, goal))
+
+    async def _deleted_by(self, batch: CommandBatch, db: int) -> set[bytes]:
+        last = {
+            key: argv[0].lower()
+            for queue in (batch.first, batch.second)
+            for key, argv in zip(queue.keys, queue.commands, strict=True)
+        } | dict.fromkeys(batch.derived, b"")
+        doubtful = {key for key, name in last.items() if name not in _LEAVING_KEY}
+        return doubtful - await self._target.existing(db, (k for k in doubtful if last[k] not in _DELETING))
 
     async def _send(
         self, database: SourceDatabase, queue: CommandQueue, derived: Iterable[bytes]

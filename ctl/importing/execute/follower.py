@@ -167,7 +167,7 @@ class Follower(AsyncExitStack):
         for key in keys:
             outcome.forget_refusal(goal, key)
         result = RestoreResult(refused=outcome.refused, refused_in=outcome.refused_in)
-        old = {goal: set(keys) - into.target.own_keys[goal]}
+        old = {goal: into.journal.keys[goal].intersection(keys)}
         loader = LiveLoader(into.target, into.journal, self._order.into.existing, result, old)
         await loader.run(partial(loader.add, entries))
         for key in set(result.conflicts).difference(outcome.conflicts):

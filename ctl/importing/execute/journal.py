@@ -4,6 +4,7 @@ The file is a sequence of MessagePack records, in ctl's state directory:
 
     [FORMAT, source addresses, target node ids, selection]    first; identifies the import
     [database, keys]                                          written before the keys are sent
+    [database, keys, DELETED]                                 written once the import has deleted them
     [None, command]                                           removes a library or a search definition
 
 A record that a kill has truncated is ignored, since its keys were not sent. A second file beside it
@@ -33,8 +34,8 @@ from ctl.sources.plan.origin import DataSource
 
 FORMAT = 1
 SUFFIX, FINISHED_SUFFIX = ".import", ".imported"
-REMEMBERED_KEYS = 250_000
-"""Of each database, so that a key that changes often is recorded seldom."""
+DELETED = "deleted"
+RECORD_KEYS = 250_000
 
 Removal = tuple[bytes, ...]
 """The command that removes one library, index, alias or word of a dictionary."""
@@ -47,7 +48,8 @@ class ImportJournal:
         self._sources = {str(node) for node in (*origin.nodes, *origin.replicas)}
         self._targets = {member.node_id for member in target.members}
         self._selection = str(selection)
-        self._recorded: dict[int, set[bytes]] = defaultdict(set)
+        self._keys: dict[int, set[bytes]] | None = None
+        self._deleted_count = 0
         self._definitions: set[Removal] | None = None
         self._directory = state_directory()
         paths = (sorted(self._directory.glob(f"*{suffix}")) for suffix in (SUFFIX, FINISHED_SUFFIX))
@@ -65,12 +67,12 @@ class ImportJournal:
                 return not self._sources.isdisjoint(sources) and not self._targets.isdisjoint(targets)
         return False
 
-    def records(self) -> Iterator[tuple[int | None, list[bytes]]]:
+    def _records(self) -> Iterator[Any]:
         if self._earlier is not None:
-            yield from (record for record in self._read(self._earlier) if len(record) == 2)
+            yield from islice(self._read(self._earlier), 1, None)
 
     def _earlier_definitions(self) -> Iterator[Removal]:
-        for db, command in self.records():
+        for db, command, *_ in self._records():
             if db is None:
                 yield from _removals_in(command)
 
@@ -81,15 +83,17 @@ class ImportJournal:
             self._definitions = set(self._earlier_definitions())
         return self._definitions
 
-    def key_batches(self) -> Iterator[tuple[int, set[bytes]]]:
-        """The keys with their databases. It joins records, most of which have few."""
-        batches: dict[int, set[bytes]] = defaultdict(set)
-        for db, keys in self.records():
-            if db is not None:
-                batches[db].update(keys)
-                if len(batches[db]) >= REMEMBERED_KEYS:
-                    yield db, batches.pop(db)
-        yield from batches.items()
+    @property
+    def keys(self) -> dict[int, set[bytes]]:
+        """By database, the keys that the import has written and not deleted. Others are the cluster's own."""
+        if self._keys is None:
+            self._keys = defaultdict(set)
+            for db, keys, *is_deleted in self._records():
+                if is_deleted:
+                    self._keys[db].difference_update(keys)
+                elif db is not None:
+                    self._keys[db].update(keys)
+        return self._keys
 
     def users(self) -> dict[str, list[str]]:
         """For each, the run IDs of the source's primaries when it was copied."""
@@ -116,20 +120,33 @@ class ImportJournal:
 
     def begin(self, imported: Mapping[int, Iterable[bytes]], definitions: Iterable[Removal]) -> None:
         """Starts the journal anew, with only what the cluster still has from an earlier copy."""
-        header = (FORMAT, sorted(self._sources), sorted(self._targets), self._selection)
+        self._keys = defaultdict(set, {db: set(keys) for db, keys in imported.items()})
         self._definitions = set(definitions)
-        removals = ((None, each) for each in self._definitions)
-        self._replace(self.path, chain([header], removals, _in_records(imported)))
+        self._rewrite()
         with self._accessing():
             self.path.with_suffix(FINISHED_SUFFIX).unlink(missing_ok=True)
 
-    def record_keys(self, db: int, keys: Iterable[bytes]) -> None:
-        recorded = self._recorded[db]
-        if new := set(keys) - recorded:
+    def _rewrite(self) -> None:
+        header = (FORMAT, sorted(self._sources), sorted(self._targets), self._selection)
+        removals = ((None, each) for each in self.definitions)
+        self._replace(self.path, chain([header], removals, _in_records(self.keys)))
+        self._deleted_count = 0
+
+    def record_keys(self, db: int, keys: Iterable[bytes]) -> set[bytes]:
+        """Returns those that are new."""
+        if new := set(keys) - self.keys[db]:
             self._append(db, list(new))
-            if len(recorded) > REMEMBERED_KEYS:
-                recorded.clear()
-            recorded |= new
+            self.keys[db] |= new
+        return new
+
+    def forget_keys(self, db: int, keys: Iterable[bytes]) -> None:
+        """Rewrites the file once most of it is outdated."""
+        if known := self.keys[db].intersection(keys):
+            self._append(db, list(known), DELETED)
+            self.keys[db] -= known
+            self._deleted_count += len(known)
+            if self._deleted_count > RECORD_KEYS + sum(map(len, self.keys.values())):
+                self._rewrite()
 
     def record_removal(self, command: Sequence[bytes]) -> None:
         self._append(None, command)
@@ -181,5 +198,5 @@ def _removals_in(command: Sequence[bytes]) -> list[Removal]:
 def _in_records(imported: Mapping[int, Iterable[bytes]]) -> Iterator[tuple[int, list[bytes]]]:
     for db, keys in imported.items():
         left = iter(keys)
-        while some := list(islice(left, REMEMBERED_KEYS)):
+        while some := list(islice(left, RECORD_KEYS)):
             yield db, some

@@ -94,9 +94,9 @@ async def imported_keys(order: ImportOptions, journal: ImportJournal) -> dict[in
     found: dict[int, set[bytes]] = {}
     async with Fleet(order.into.credentials) as fleet:
         cluster = await open_cluster(fleet, order.into.seeds, order.timeout_s)
-        for db, keys in journal.key_batches():
+        for db, keys in journal.keys.items():
             if existing := await _existing(cluster, db, keys):
-                found.setdefault(db, set()).update(existing)
+                found[db] = existing
     return found
 
 

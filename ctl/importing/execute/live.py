@@ -15,7 +15,6 @@ ones and makes the sources refuse writes: see `ctl.importing.execute.cutover`.
 from __future__ import annotations
 
 import math
-from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
@@ -321,6 +320,11 @@ class SyncSession:
             raise CtlError("the import's journal is gone, so another import may have cut over meanwhile")
 
     async def _close_target(self) -> None:
+        if self._target.replaced_count:
+            self._outcome.lasting_notes.append(
+                f"The import has replaced {count(self._target.replaced_count, 'key')} of the cluster's own, "
+                f"such as {name_of(self._target.last_replaced)!r}."
+            )
         with trio.CancelScope(shield=True):
             for node in await self._target.close():
                 note = f"{node} may still be in import mode, in which no key expires. `{EXPIRY_ON}` ends it."
@@ -394,9 +398,7 @@ class SyncSession:
         """
         target, job, definitions = self._target, self._job, self._journal.definitions
         await target.find_own_keys()
-        old: dict[int, set[bytes]] = defaultdict(set)
-        for db, keys in self._journal.key_batches():
-            old[db] |= target.own_keys[db] & keys
+        old = {db: target.own_keys[db] & keys for db, keys in self._journal.keys.items()}
         choice = None if job.has_copied else job.order.leftovers  # it was made for what had happened by then
         if self._journal.is_finished and job.order.into.existing != "replace":
             choice = "keep"  # since the cut-over they are the cluster's

@@ -48,11 +48,11 @@ _NEEDED_AT_SOURCE = {
     "scan cutover": (*_READING, "CLIENT PAUSE 0 WRITE"),
 }
 _WRITING = ("SET key value", "RESTORE key 0 value")
-_VERIFYING = (*_WRITING, *_READING, "UNLINK key", "COMMAND")
+_VERIFYING = (*_WRITING, *_READING, "EXISTS key", "UNLINK key", "COMMAND")
 _NEEDED_AT_TARGET = {
     "copy": _WRITING,
     "scan": _WRITING,
-    "live": (*_WRITING, "SCAN 0", "UNLINK key", "COMMAND"),
+    "live": (*_WRITING, "SCAN 0", "EXISTS key", "UNLINK key", "COMMAND"),
     "cutover": _VERIFYING,
     "scan live": _VERIFYING,
     "scan cutover": _VERIFYING,

@@ -14,6 +14,7 @@ import re
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import partial
+from itertools import compress
 
 import trio
 
@@ -64,7 +65,8 @@ class SourceLostDataError(CtlError):
 class LiveTarget(SlotRouter):
     """The cluster that a live import writes to.
 
-    `own_keys` has, by database, the keys of the cluster that did not come from the source. Unless it
+    `own_keys` has, by database, the keys of the cluster that did not come from the source: those that were
+    there when the sync started, and those that the import has found in its way since. Unless it
     `keeps_expired`, `with_field_ttls` has the databases and names of the hashes whose fields may expire.
     """
 
@@ -79,6 +81,7 @@ class LiveTarget(SlotRouter):
     ) -> None:
         super().__init__(fleet, snapshot, lambda: None, may_evict=may_evict)
         self.own_keys: dict[int, set[bytes]] = defaultdict(set)
+        self.replaced_count, self.last_replaced = 0, b""  # of own keys
         self.keeps_expired = False
         self.has_used_defaults = False  # of filters or time series, in a repeated command
         self.needs_comparison = False  # its keys may differ although all commands were applied
@@ -210,6 +213,17 @@ class LiveTarget(SlotRouter):
     ) -> list[RoutedReply]:
         return [RoutedReply(reply, again=False) for reply in await self.run(db, slots, commands)]
 
+    async def existing(self, db: int, keys: Iterable[bytes]) -> set[bytes]:
+        """Those of `keys` that the cluster has. Raises CtlError."""
+        if not (names := list(keys)):
+            return set()
+        slots = [self.slot_of(db, key) for key in names]
+        replies = await self.run(db, slots, [("EXISTS", key) for key in names])
+        for slot, reply in zip(slots, replies, strict=True):
+            if isinstance(reply, ReplyError):
+                raise refused(self.owner(slot), "EXISTS", reply)
+        return set(compress(names, replies))
+
     async def remove_definitions(self, removals: Iterable[Removal]) -> None:
         """They may be gone already. Raises CtlError."""
         for command in sorted(removals):
@@ -251,6 +265,7 @@ class LiveLoader(KeyLoader):
 
     `old` has, by database, the keys of the old copy. Each is overwritten in place. Those that the new copy
     lacks are deleted only once all of it has arrived. `existing` applies to the cluster's own keys.
+    A client may create one at any time, so a key that is not in the journal is written only if it is absent.
     """
 
     never_deletes = False
@@ -267,6 +282,7 @@ class LiveLoader(KeyLoader):
     ) -> None:
         super().__init__(target, "replace", outcome, on_written)
         self.keeps_expired, self.clock_offset_ms = target.keeps_expired, target.clock_offset_ms
+        self._target = target
         self._own_keys = target.own_keys
         self._with_field_ttls = target.with_field_ttls
         self._old = defaultdict(set, old)
@@ -277,6 +293,7 @@ class LiveLoader(KeyLoader):
         await super().run(fill)
         for db, keys in self._old.items():
             await delete_keys(self.routes, db, list(keys))
+            self._journal.forget_keys(db, keys)
 
     async def add(self, entries: Iterable[Entry]) -> None:
         by_db: dict[int, list[Entry]] = defaultdict(list)
@@ -286,13 +303,31 @@ class LiveLoader(KeyLoader):
             elif entry.key != KEY:
                 by_db[entry.db].append(entry)
         for db, some in by_db.items():
-            keys = [entry.key for entry in some]
-            self._journal.record_keys(db, keys)
-            replaced = self._own_keys[db].intersection(keys)
-            self._own_keys[db] -= replaced
+            replaced = self._own_keys[db].intersection(entry.key for entry in some)
+            self._take_over(db, replaced)
             self._old[db] |= replaced
             if not self.keeps_expired:
                 self._with_field_ttls.update((db, e.key) for e in some if e.kind == EXPIRING_FIELDS)
             await super().add(some)
             now_ms = self.expired_until_ms()
             self._old[db] -= {e.key for e in some if e.expire_at_ms is None or e.expire_at_ms > now_ms}
+
+    def _take_over(self, db: int, own: set[bytes]) -> None:
+        if own:
+            self._journal.record_keys(db, own)
+            self._own_keys[db] -= own
+            self._target.replaced_count += len(own)
+            self._target.last_replaced = min(own)
+
+    async def _write(self, slots: Sequence[int], entries: Sequence[Entry], db: int) -> list[RoutedReply]:
+        new = self._journal.record_keys(db, (entry.key for entry in entries))
+        commands = [self._command(entry, replace=entry.key not in new) for entry in entries]
+        answers = await self.routes.send(slots, commands, db=db)
+        failed = {e.key: each.reply for e, each in zip(entries, answers, strict=True) if each.reply != b"OK"}
+        self._journal.forget_keys(db, new.intersection(failed))
+        own = {key for key, why in failed.items() if not isinstance(why, ReplyError) or why.code == "BUSYKEY"}
+        if own and self._replaces_own:
+            self._take_over(db, own)
+            return await self._write(slots, entries, db)
+        self._own_keys[db] |= own
+        return answers

@@ -151,6 +151,30 @@ def test_a_new_key_does_not_change_one_of_the_cluster(source: Side, target: Side
     assert target.call("GET", "own") == b"5"
 
 
+@pytest.mark.parametrize("options", [(), ("--replace",), ("--scan",)])
+def test_keys_that_clients_create_meanwhile_are_their_own(
+    options: tuple[str], source: Side, target: Side
+) -> None:
+    run(source, "CONFIG SET notify-keyspace-events EA", "SET again 1")
+    with Import(source.address, target, "--live", *options) as running:
+        running.catch_up(source)
+        run(source, "DEL again")
+        running.catch_up(source)
+        for key in ("again", "deleted", "count"):
+            target.call("SET", key, 5)
+        target.call("SADD", "{s}read", "ours")
+        run(source, "SET x 1", "DEL x again deleted", "SADD {s}in a", "SUNIONSTORE {s}out {s}in {s}read")
+        running.catch_up(source)
+        run(source, "INCR count")
+        if options == ("--replace",):
+            assert "replaced 1 key of the cluster's own, such as 'count'" in str(running.stop()["notes"])
+        else:
+            assert running.result(1)["conflicts"] == ["count"]
+    assert target.call("GET", "count") == (b"1" if options == ("--replace",) else b"5")
+    assert [target.call("GET", key) for key in ("again", "deleted")] == [b"5", b"5"]
+    assert target.call("SMEMBERS", "{s}out") == [b"a"]
+
+
 def test_queues_cost_only_their_changes(source: Side, target: Side) -> None:
     def traffic() -> int:
         return sum(int(node.info("stats")["total_net_input_bytes"]) for node in target.nodes)

@@ -219,10 +219,12 @@ class KeyLoader:
 
     async def _write(self, slots: Sequence[int], entries: Sequence[Entry], db: int) -> list[RoutedReply]:
         """A dry run overrides this."""
-        if self.routes.any_compress:
-            entries = [_for_compression(entry) for entry in entries]
-        commands = [restore_command(entry, replace=self._existing == "replace") for entry in entries]
+        commands = [self._command(entry, replace=self._existing == "replace") for entry in entries]
         return await self.routes.send(slots, commands, db=db)
+
+    def _command(self, entry: Entry, *, replace: bool) -> Command:
+        entry = _for_compression(entry) if self.routes.any_compress else entry
+        return restore_command(entry, replace=replace)
 
     async def _send_anew(self, batch: KeyBatch, answers: list[RoutedReply], dialect: RdbDialect) -> None:
         """Resends the unreadable entries encoded in `dialect`; their new answers replace the old ones."""
