@@ -108,13 +108,18 @@ class ImportJournal:
             return []
         return [History(*record) for record in self._read(self._histories_path)]
 
+    @property
+    def predates_marks(self) -> bool:
+        """Whether an earlier version has left it, which did not mark the import mode that it turned on."""
+        return self.exists and not self.is_finished and not self.histories()
+
     def record_histories(self, histories: Iterable[History]) -> None:
         self._replace(self._histories_path, histories)
 
     def require_writable(self) -> None:
         """Writes nothing."""
         folder = next(each for each in (self._directory, *self._directory.parents) if os.path.exists(each))
-        with self._accessing():
+        with accessing(self._directory):
             if not folder.is_dir() or not os.access(folder, os.W_OK | os.X_OK):
                 raise OSError(0, f"{folder} is not a writable folder")
 
@@ -123,7 +128,7 @@ class ImportJournal:
         self._keys = defaultdict(set, {db: set(keys) for db, keys in imported.items()})
         self._definitions = set(definitions)
         self._rewrite()
-        with self._accessing():
+        with accessing(self._directory):
             self.path.with_suffix(FINISHED_SUFFIX).unlink(missing_ok=True)
 
     def _rewrite(self) -> None:
@@ -153,25 +158,25 @@ class ImportJournal:
         self.definitions.update(_removals_in(command))
 
     def finish(self) -> None:
-        with self._accessing():
+        with accessing(self._directory):
             self.path.replace(self.path.with_suffix(FINISHED_SUFFIX))
             self._histories_path.unlink(missing_ok=True)
 
     def _replace(self, path: Path, records: Iterable[object]) -> None:
         """The file is private, because the name of a key may be a secret."""
         draft = path.with_suffix(".draft")
-        with self._accessing():
+        with accessing(self._directory):
             self._directory.mkdir(parents=True, exist_ok=True)
             with open(os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
                 file.writelines(map(msgpack.packb, records))
             draft.replace(path)
 
     def _append(self, *record: object) -> None:
-        with self._accessing(), self.path.open("ab") as file:
+        with accessing(self._directory), self.path.open("ab") as file:
             file.write(msgpack.packb(record))
 
     def _read(self, path: Path) -> Iterator[Any]:
-        with self._accessing(), path.open("rb") as file:
+        with accessing(self._directory), path.open("rb") as file:
             try:
                 yield from map(tuple, msgpack.Unpacker(file, max_buffer_size=0))
             except (ValueError, TypeError) as error:
@@ -180,15 +185,17 @@ class ImportJournal:
                     "Remove it, and the keys which that import has written.",
                 ) from error
 
-    @contextmanager
-    def _accessing(self) -> Iterator[None]:
-        try:
-            yield
-        except OSError as error:
-            raise CtlError(
-                f"cannot keep the import's journal in {self._directory}: {error.strerror}",
-                "XDG_STATE_HOME names another place.",
-            ) from error
+
+@contextmanager
+def accessing(directory: Path) -> Iterator[None]:
+    """Turns an OSError in the state directory into a CtlError."""
+    try:
+        yield
+    except OSError as error:
+        raise CtlError(
+            f"cannot keep the import's journal in {directory}: {error.strerror}",
+            "XDG_STATE_HOME names another place.",
+        ) from error
 
 
 def _removals_in(command: Sequence[bytes]) -> list[Removal]:

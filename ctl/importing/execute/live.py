@@ -272,9 +272,9 @@ class SyncSession:
         )
         announcer = await stack.enter_async_context(announcing(into.credentials, CLIENT_NAME))
         if order.stops_expiry and any(view.info.get("server_name") == "valkey" for view in first.views):
-            stack.enter_context(guarding(into.credentials, target.primaries))
+            stack.enter_context(guarding(into.credentials, target.marks))
         stack.push_async_callback(self._close_target)
-        await target.open()
+        await target.open(ends_any_mode=self._journal.predates_marks)
         self._job.created_users = self._journal.users() | self._job.created_users
         # This saves the nodes' settings, and Shoal before 0.11 would save import-mode with them.
         await self._job.copy_users(self._source, target)

@@ -19,6 +19,7 @@ from ctl.execute.context import primary_addresses
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather, hint_for
 from ctl.importing.execute.cutover import SourceWrites
+from ctl.importing.execute.import_mode import ModeMarks, in_import_mode
 from ctl.importing.execute.journal import ImportJournal
 from ctl.importing.execute.leftovers import check_leftovers, imported_keys, leftover_definitions
 from ctl.importing.execute.notifications import check_notifications
@@ -27,9 +28,10 @@ from ctl.importing.execute.run import ImportOptions
 from ctl.importing.execute.source import LiveSource
 from ctl.importing.execute.users import source_users
 from ctl.importing.plan import plan_import
+from ctl.plan.findings.imports import EXPIRY_ON
 from ctl.plan.optional_types import command_for
 from ctl.plan.steps import PlanError
-from ctl.snapshot import Address
+from ctl.snapshot import Address, ClusterSnapshot
 from ctl.sources.execute.clocks import read_clocks
 from ctl.sources.execute.defaults import check_defaults
 from ctl.sources.plan.origin import DataSource
@@ -107,7 +109,7 @@ async def inspect_target(order: ImportOptions, origin: DataSource) -> RestorePla
         await require_writes(fleet, snapshot)
         risks = await _check_source(source, order, origin)
         if order.follows:
-            risks += await _earlier_import_mode(fleet, [view.address for view in snapshot.views])
+            risks += await _earlier_import_mode(fleet, snapshot, journal)
         if resumes and order.leftovers != "keep":  # the run must be able to list them
             await leftover_definitions(order, origin, journal.definitions)
         if resumes and order.leftovers is None:
@@ -116,12 +118,18 @@ async def inspect_target(order: ImportOptions, origin: DataSource) -> RestorePla
     return replace(plan, risks=(*plan.risks, *risks))
 
 
-async def _earlier_import_mode(fleet: Fleet, nodes: Sequence[Address]) -> list[str]:
-    """No node says whether an operator or a killed import has turned it on."""
-    answers = await call_each(fleet, nodes, ("CONFIG", "GET", "import-mode"))
-    if found := [str(each.node) for each in answers if each.reply == [b"import-mode", b"yes"]]:
-        return [f"{listed(found, 'is')} in import mode already. This import ends it, so keys expire again."]
-    return []
+async def _earlier_import_mode(fleet: Fleet, snapshot: ClusterSnapshot, journal: ImportJournal) -> list[str]:
+    found = await in_import_mode(fleet, [view.address for view in snapshot.views])
+    left = found if journal.predates_marks else found & ModeMarks(snapshot).nodes
+    fates = (
+        (left, "An earlier import seems to have left it, so this one ends it."),
+        (found - left, f"This import leaves it on; `{EXPIRY_ON}` ends it."),
+    )
+    return [
+        f"{listed(sorted(map(str, nodes)), 'is')} in import mode already. {fate}"
+        for nodes, fate in fates
+        if nodes
+    ]
 
 
 async def _has_import_mode(fleet: Fleet, primaries: Sequence[Address]) -> bool:

@@ -4,7 +4,7 @@ Each command is sent once. A missing reply, a restart or a redirection means tha
 even acknowledged ones, so each raises ResyncError. A connection that ends between two pipelines is replaced.
 
 Only the source may expire keys, since it may have renewed one that looks expired here. Shoal and Valkey have
-`import-mode` for that. Shoal ends the mode when the import's announcement ends; for Valkey, see
+`import-mode` for that. Shoal ends the mode when the import's announcement ends. See also
 `ctl.importing.execute.import_mode`.
 """
 
@@ -34,7 +34,7 @@ from ctl.execute.redirects import REDIRECTS, RetryPolicy, route
 from ctl.execute.routes import CALL_TIMEOUT_S, RoutedReply, SlotRouter
 from ctl.execute.scan import Scan
 from ctl.execute.slots.slot_move import Command
-from ctl.importing.execute.import_mode import end_import_mode
+from ctl.importing.execute.import_mode import ModeMarks, in_import_mode
 from ctl.importing.execute.journal import ImportJournal, Removal
 from ctl.importing.plan import DECIDE
 from ctl.plan.optional_types import EXPIRING_FIELDS
@@ -93,26 +93,32 @@ class LiveTarget(SlotRouter):
         self._run_ids = {view.address: view.info.get("run_id") for view in snapshot.views}
         self._clients: dict[tuple[Address, int], Client] = {}
         self._connecting = trio.Lock()
+        self.marks = ModeMarks(snapshot)
         self._in_import_mode: set[Address] = set()
+        self._turned_on: set[Address] = set()
 
-    async def open(self) -> None:
+    async def open(self, *, ends_any_mode: bool) -> None:
         """Ends the mode and the connections of an earlier run, whose last commands may still be waiting."""
         for answer in await call_each(self.fleet, self.primaries, ("CLIENT", "LIST")):
             found = _IMPORTING_CLIENT.findall(answer.reply) if isinstance(answer.reply, bytes) else []
             await self.fleet.pipeline(answer.node, [("CLIENT", "KILL", "ID", each) for each in found])
-        await call_each(self.fleet, self._seeds, ("CONFIG", "SET", "import-mode", "no"))
+        await self.marks.end_mode(self.fleet.credentials, self._seeds if ends_any_mode else ())
         await self._require_no_flush()
 
     async def stop_expiry(self, announcer: Announcer) -> None:
         """Turns import mode on, where that is possible. It must precede the first pipeline."""
         await announcer.announce(self.primaries, "live")
         self._in_import_mode = set(self.primaries)  # a node whose reply is lost stays among them
+        self._turned_on = self._in_import_mode - await in_import_mode(self.fleet, self.primaries)
+        self.marks.add(self._turned_on)
 
         async def one(node: Address) -> None:
             try:
                 await self.fleet.call(node, "CONFIG", "SET", "import-mode", "yes")
             except ReplyError:
                 self._in_import_mode.remove(node)
+                self._turned_on.discard(node)
+                self.marks.remove(node)
 
         await concurrently(partial(one, node) for node in self.primaries)
         self.keeps_expired = self._in_import_mode == set(self.primaries)
@@ -121,7 +127,7 @@ class LiveTarget(SlotRouter):
         """Lets keys expire again. Returns the nodes on which that failed."""
         for client in self._clients.values():
             await client.aclose()
-        return await end_import_mode(self.fleet.credentials, self._in_import_mode)
+        return await self.marks.end_mode(self.fleet.credentials, self._turned_on)
 
     async def ping(self) -> None:
         """Uses all connections. Raises ResyncError if a primary has restarted, was flushed, or expires

@@ -631,6 +631,18 @@ def test_import_mode_of_valkey_ends_with_ctl(source: Side) -> None:
         wait_until(lambda: modes(target) == {b"no"})
 
 
+def test_a_killed_import_ends_only_its_own_mode_on_valkey(source: Side) -> None:
+    cluster = testing.Cluster(shards=2, replicas=0, server=program("valkey-9/valkey-server"))
+    with started(cluster) as target:
+        own, other = target.nodes
+        own.call("CONFIG", "SET", "import-mode", "yes")
+        with Import(source.address, target, "--live") as killed:
+            killed.catch_up(source)
+        wait_until(lambda: other.call("CONFIG", "GET", "import-mode")[1] == b"no")
+        assert imported(source, target, "--cutover", "--replace")["verified"]
+        assert [node.call("CONFIG", "GET", "import-mode")[1] for node in (own, other)] == [b"yes", b"no"]
+
+
 def test_import_mode_that_stays_on_valkey_is_found_and_not_saved(ctl: Any, free_run: Any) -> None:
     server = ("--server", program("valkey-9/valkey-server"))
     ctl("create", *server, "--nodes", "1", "--replicas", "0", "--base-port", str(free_run(1)))

@@ -66,6 +66,49 @@ def values(target: Side) -> list[bytes | None]:
     return [target.call("GET", key) for key in ("a", "count")]
 
 
+def test_a_name_that_the_import_has_deleted_is_free(source: Side, target: Side) -> None:
+    run(source, "RPUSH popped x", "MSET {r}old 1 back 1")
+    with Import(source.address, target, "--live") as running:
+        running.catch_up(source)
+        run(source, "DEL a back", "LPOP popped", "RENAME {r}old {r}new")
+        running.catch_up(source)
+        run(source, "SET back 2")
+        running.stop()
+    run(source, "DEL back")
+    for key in (own := ("a", "popped", "{r}old")):
+        target.call("SET", key, "own")
+    assert imported(source, target, *CUTOVER)["verified"]
+    assert [target.call("GET", key) for key in (*own, "back")] == [b"own", b"own", b"own", None]
+
+
+def test_the_journal_does_not_grow_with_deleted_keys(
+    source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cut_over = SyncSession.cut_over
+
+    async def later(session: SyncSession) -> None:
+        run(source, *(f"{name} brief:{n}" for n in range(9) for name in ("INCR", "DEL")))
+        await cut_over(session)
+
+    monkeypatch.setattr(SyncSession, "cut_over", later)
+    monkeypatch.setattr("ctl.importing.execute.journal.RECORD_KEYS", 1)
+    ctl("import", source.address, "--addr", target.address, "--cutover", "--yes")
+    [journal] = ctl.directory.parent.glob("shoal/*.imported")
+    assert journal.read_bytes().count(b"brief:") <= 6
+    assert b"count" in journal.read_bytes()
+
+
+def test_a_resume_ends_the_import_mode_of_an_earlier_version(
+    source: Side, target: Side, tmp_path: Path
+) -> None:
+    rehearse(source, target)
+    [histories] = tmp_path.glob("shoal/*.sources")
+    histories.unlink()
+    run(target, "CONFIG SET import-mode yes")
+    assert imported(source, target, *CUTOVER)["verified"]
+    assert target.nodes[0].call("CONFIG", "GET", "import-mode")[1] == b"no"
+
+
 @pytest.mark.parametrize("hidden_by", ["restart", "resetstat", "empty primary"])
 def test_a_loss_that_no_counter_shows_changes_nothing(hidden_by: str, source: Side, target: Side) -> None:
     rehearse(source, target)
