@@ -156,6 +156,7 @@ class StreamApplier:
         commands = self._parse(data)
         names = [argv[0].lower() for argv in commands]
         self._target.has_used_defaults |= any(name.startswith(_WITH_DEFAULTS) for name in set(names))
+        self._target.has_transactions |= not {b"multi", *_SCRIPTS}.isdisjoint(names)
         plain = self._plain
         unknown = [at for at, name in enumerate(names) if name not in plain and not rules.is_special(name)]
         keys = dict(zip(unknown, await self._find_keys([commands[at] for at in unknown]), strict=True))

@@ -16,7 +16,7 @@ the source, and which value to restore. The source's replicas refuse writes too,
 from __future__ import annotations
 
 import re
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 
@@ -72,9 +72,8 @@ class SourceWrites:
         self.open_replicas: list[Address] = []
         """Replicas that would take writes if they took over: `refuse` did not reach them."""
 
-    async def prepare(self) -> list[str]:
-        """Raises CtlError if a node would not let ctl turn its writes off. Returns warnings."""
-        warnings = []
+    async def prepare(self) -> None:
+        """Raises CtlError if a node would not let ctl turn its writes off."""
 
         async def one(node: Address) -> None:
             settings = await _settings(self._fleet, node)
@@ -82,12 +81,9 @@ class SourceWrites:
             [pause] = await self._fleet.pipeline(node, [("CLIENT", "PAUSE", -1, "WRITE")])  # pauses nothing
             if isinstance(pause, ReplyError) and "timeout" not in pause.text:
                 raise pause
-            if await _exempts_scripts(self._fleet, node):
-                warnings.append(f"{node} lets scripts write even after a cut-over. No client may run one.")
 
         hint = f"It takes Redis 6.2 or newer, CONFIG GET, CONFIG SET and CLIENT PAUSE. {_WITHOUT_CUTOVER}"
         await self._each(self._primaries, one, "to stop its writes for the cut-over", hint)
-        return warnings
 
     async def pause(self, pause_s: float) -> None:
         """Pauses the source's writes. Raises CtlError."""
@@ -95,7 +91,6 @@ class SourceWrites:
 
         async def one(node: Address) -> None:
             await self._fleet.call(node, "CLIENT", "PAUSE", round(pause_s * 1000), "WRITE")
-            await _exempts_scripts(self._fleet, node)
 
         await self._each(self._primaries, one, "to pause its writes")
 
@@ -207,18 +202,33 @@ async def _info(fleet: Fleet, node: Address, *sections: str) -> Mapping[str, str
     return parse_info(reply.decode(errors="replace"))
 
 
-async def _exempts_scripts(fleet: Fleet, node: Address) -> bool:
-    """Whether its scripts ignore `COUNT`. Raises CtlError if so and clients use them."""
-    info = await _info(fleet, node)
-    if not (is_keydb(info) or re.fullmatch(r"6\.2\.[0-6]", info.get("redis_version", ""))):
-        return False
-    if calls_in(await _info(fleet, node, "commandstats"), ("eval", "evalsha")):
+async def script_calls(fleet: Fleet, nodes: Sequence[Address]) -> dict[Address, int]:
+    """For each node whose scripts ignore `COUNT`, how many it has run. Raises ReplyError, LinkError."""
+    calls = {}
+
+    async def one(node: Address) -> None:
+        info = await _info(fleet, node)
+        if is_keydb(info) or re.fullmatch(r"6\.2\.[0-6]", info.get("redis_version", "")):
+            calls[node] = calls_in(await _info(fleet, node, "commandstats"), ("eval", "evalsha"))
+
+    await concurrently(partial(one, node) for node in nodes)
+    return calls
+
+
+def script_warnings(nodes: Iterable[Address]) -> list[str]:
+    return [
+        f"{node} lets scripts write even after a cut-over. No client may run one that writes there."
+        for node in sorted(nodes)
+    ]
+
+
+def require_no_scripts(before: Mapping[Address, int], now: Mapping[Address, int]) -> None:
+    """Raises CtlError if scripts have run between two results of `script_calls`."""
+    if busy := [node for node, calls in now.items() if calls != before.get(node, 0)]:
         raise CtlError(
-            f"{node} cannot refuse the writes of scripts, and clients have run some",
-            "Redis can since 6.2.7. If no client runs scripts any more, run CONFIG RESETSTAT there. "
-            + _WITHOUT_CUTOVER,
+            f"{min(busy)} cannot refuse the writes of scripts, and clients still run some that may write",
+            f"Redis can since 6.2.7. Stop those clients first. {_WITHOUT_CUTOVER}",
         )
-    return True
 
 
 async def _is_primary(fleet: Fleet, node: Address) -> bool:

@@ -36,7 +36,14 @@ from ctl.execute.gather import gather
 from ctl.execute.lock import Lock, LockLostError, locked
 from ctl.execute.routes import SlotRouter
 from ctl.importing.execute.apply import ApplyContext
-from ctl.importing.execute.cutover import SourceWrites, require_attached, require_replica
+from ctl.importing.execute.cutover import (
+    SourceWrites,
+    require_attached,
+    require_no_scripts,
+    require_replica,
+    script_calls,
+    script_warnings,
+)
 from ctl.importing.execute.follower import POLL_S, FollowedShard, Follower, SourceFollower
 from ctl.importing.execute.import_mode import guarding
 from ctl.importing.execute.journal import ImportJournal, Removal
@@ -285,6 +292,8 @@ class SyncSession:
         order, target, journal = self._order, self._target, self._journal
         histories = await self._source.look()
         self._job.first_histories = self._job.first_histories or histories
+        closing = self.origin.nodes if order.cuts_over else ()
+        self._script_calls = await script_calls(self._source.fleet, closing)
         self._clocks = await self._read_clocks()
         target.clock_offset_ms = self._clocks.offset_ms
         self._into = destination = ApplyContext(
@@ -648,6 +657,9 @@ class SyncSession:
             await writes.pause(self._order.pause_s)
             with trio.fail_at(started + 0.9 * self._order.pause_s):
                 await self._reach(await writes.offsets())
+                if self._script_calls and (self._order.scans or self._target.has_transactions):
+                    now = await script_calls(self._control, self.origin.nodes)
+                    require_no_scripts(self._script_calls, now)
                 differences = await settle()
                 if differences or not self._outcome.is_complete:
                     await writes.take_back()
@@ -671,6 +683,7 @@ class SyncSession:
         self._background.cancel()
         self._job.origin = self.origin
         self._outcome.closed = self.origin.nodes
+        self._outcome.notes += script_warnings(self._script_calls)
         with trio.CancelScope(shield=True):
             await writes.unpause()
         self._outcome.paused_ms = round((trio.current_time() - started) * 1000)

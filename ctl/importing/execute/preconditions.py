@@ -16,9 +16,9 @@ from ctl.backup.plan.stream import CommandInfo
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.call import call_each
 from ctl.execute.context import primary_addresses
-from ctl.execute.fleet import Fleet
+from ctl.execute.fleet import Fleet, as_ctl_errors
 from ctl.execute.gather import gather, hint_for
-from ctl.importing.execute.cutover import SourceWrites
+from ctl.importing.execute.cutover import SourceWrites, script_calls, script_warnings
 from ctl.importing.execute.import_mode import ModeMarks, in_import_mode
 from ctl.importing.execute.journal import ImportJournal
 from ctl.importing.execute.leftovers import check_leftovers, imported_keys, leftover_definitions
@@ -151,7 +151,11 @@ async def _check_source(fleet: Fleet, order: ImportOptions, origin: DataSource) 
         await require_commands(fleet, node, _NEEDED_AT_SOURCE[order.mode], "import", _HINTS)
     if order.users:
         await source_users(fleet, origin, are_wanted=True)
-    risks = await SourceWrites(fleet, origin.nodes, origin.replicas).prepare() if order.cuts_over else []
+    risks = []
+    if order.cuts_over:
+        await SourceWrites(fleet, origin.nodes, origin.replicas).prepare()
+        with as_ctl_errors():
+            risks = script_warnings(await script_calls(fleet, origin.nodes))
     compares_keys = order.cuts_over or order.scans
     if order.follows and (compares_keys or origin.is_shoal_cluster):
         job = VerifyOptions(

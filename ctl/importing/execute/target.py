@@ -84,6 +84,7 @@ class LiveTarget(SlotRouter):
         self.replaced_count, self.last_replaced = 0, b""  # of own keys
         self.keeps_expired = False
         self.has_used_defaults = False  # of filters or time series, in a repeated command
+        self.has_transactions = False  # or scripts, whose writes are replicated as one
         self.needs_comparison = False  # its keys may differ although all commands were applied
         self.with_field_ttls: set[tuple[int, bytes]] = set()
         self.clock_offset_ms = 0

@@ -55,8 +55,9 @@ def before_cutover(monkeypatch: pytest.MonkeyPatch, action: Any) -> None:
     monkeypatch.setattr(live.SyncSession, "cut_over", later)
 
 
+@pytest.mark.parametrize("scripts", ["wrote earlier", "read", "write"])
 def test_no_cutover_while_scripts_would_still_write(
-    source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+    scripts: str, source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     info = cutover._info
 
@@ -64,12 +65,22 @@ def test_no_cutover_while_scripts_would_still_write(
         return {**await info(*args), "redis_version": "6.2.6"}
 
     monkeypatch.setattr(cutover, "_info", of_old_redis)
+    write = ["EVAL", "redis.call('INCR', 'a') redis.call('INCR', 'b')", 0]
+    source.nodes[0].call(*write)
     command = ("import", source.address, "--addr", target.address, "--cutover")
     assert "lets scripts write" in ctl(*command, "--dry-run")
-    before_cutover(monkeypatch, lambda: source.nodes[0].call("EVAL", "return 1", 0))
-    for option in ("--yes", "--dry-run"):
-        assert "clients have run some" in ctl(*command, option, status=1)
-    source.call("SET", "still-open", 1)
+    meanwhile = {
+        "wrote earlier": [["MULTI"], ["INCR", "a"], ["INCR", "b"], ["EXEC"]],
+        "read": [["EVAL", "return redis.call('GET', 'a')", 0], ["INCR", "a"]],
+        "write": [write],
+    }
+    before_cutover(monkeypatch, lambda: source.nodes[0].ask(meanwhile[scripts]))
+    if scripts == "write":
+        assert "clients still run some" in ctl(*command, "--yes", status=1)
+        source.call("SET", "still-open", 1)
+    else:
+        assert "lets scripts write" in str(ctl.json(*command, "--yes")["notes"])
+        assert target.call("GET", "a") == b"2"
 
 
 def test_a_streamed_script_may_write_keys_that_it_does_not_name(source: Side, target: Side) -> None:
