@@ -13,10 +13,11 @@ from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.backup import TransferProgress
 from ctl.backup.plan.restore import RestoreResult
 from ctl.execute.routes import SlotRouter
-from ctl.importing.execute.run import GO_ON, ImportOptions
+from ctl.importing.execute.run import GO_ON, ImportOptions, require_no_loss
 from ctl.sources.execute.clocks import read_clocks
-from ctl.sources.execute.losses import requiring_no_loss
+from ctl.sources.execute.losses import noting_losses
 from ctl.sources.plan.origin import DataSource
+from ctl.verify.execute.files import verify_path
 
 
 async def import_files(
@@ -35,10 +36,13 @@ async def import_files(
         reading = RdbFeeder(loader, FunctionLoader(routes, order.into.existing, outcome), databases)
 
         async def work() -> None:
-            async with requiring_no_loss(routes.fleet, routes.primaries, order.selection, outcome.notes):
+            async with noting_losses(routes.fleet, routes.primaries) as losses:
                 if contents.snapshot:
                     await loader.run(partial(reading.feed, pieces_of(contents.snapshot, meter)))
                 await require_writes_kept(routes, target, outcome)
+            if contents.snapshot:
+                verify = partial(verify_path, path=contents.snapshot, on_progress=on_progress)
+                await require_no_loss(order, outcome, losses, verify)
 
         await stoppable(work, outcome, GO_ON)
         outcome.commands, outcome.torn = contents.commands, contents.torn

@@ -10,7 +10,8 @@ Nothing is ever written to a source, or deleted there.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from collections import Counter
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
@@ -49,12 +50,13 @@ from ctl.plan.steps import PlanError
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info
 from ctl.sources.execute.clocks import Shift, read_clocks
 from ctl.sources.execute.hints import require_data_server
-from ctl.sources.execute.losses import requiring_no_loss
+from ctl.sources.execute.losses import PossibleLoss, noting_losses
 from ctl.sources.plan.origin import DataSource, is_keydb, is_stale
 from ctl.text import count, name_of
 from ctl.verify.execute.reading import read_index
+from ctl.verify.execute.run import VerifyOptions, verify_server
 from ctl.verify.execute.side import open_server
-from ctl.verify.plan import compare
+from ctl.verify.plan import VerifyReport, compare
 from node.resp.client import Client, LinkError, Reply, ReplyError
 
 SCAN_KEYS = 500
@@ -190,17 +192,51 @@ async def run_import(
 
         async def work() -> None:
             async with (
-                requiring_no_loss(routes.fleet, routes.primaries, order.selection, outcome.notes),
-                requiring_no_loss(fleet, origin.nodes if order.scans else (), order.selection, outcome.notes),
+                noting_losses(routes.fleet, routes.primaries) as of_cluster,
+                noting_losses(fleet, origin.nodes if order.scans else ()) as of_source,
             ):
                 await read_servers(fleet, order, origin, loader, functions, databases, meter)
                 await unmoved(fleet, origin)
                 await copy_users(order.users, fleet, origin, routes, order.into.existing, outcome)
                 await require_writes_kept(routes, target, outcome)
+            await require_no_loss(
+                order,
+                outcome,
+                of_cluster + of_source,
+                lambda job: verify_server(
+                    replace(job, allows_extra=not of_source), origin.nodes[0], order.credentials, on_progress
+                ),
+            )
 
         await stoppable(work, outcome, GO_ON)
         outcome.took_ms = round((trio.current_time() - meter.started) * 1000)
     return outcome
+
+
+async def require_no_loss(
+    order: ImportOptions,
+    outcome: RestoreResult,
+    losses: Sequence[PossibleLoss],
+    verify: Callable[[VerifyOptions], Awaitable[VerifyReport]],
+) -> None:
+    """Raises CtlError if a single copy may lack keys.
+
+    With --db, other applications may flush databases of their own at any time, so a comparison decides.
+    """
+    for loss in losses:
+        if loss.is_of_all or not (order.selection.databases and outcome.is_complete):
+            raise CtlError(f"{loss.text}, so keys may be missing")
+    if not losses:
+        return
+    into = order.into
+    report = await verify(VerifyOptions(into.seeds, into.credentials, order.selection, True, order.timeout_s))
+    of_keys = report.counts - Counter(each.kind for each in report.differences if each.subject != "key")
+    if of_keys["missing"] or of_keys.total() + len(report.undecided) > outcome.existing:  # those were skipped
+        example = next(each for each in (*report.differences, *report.undecided) if each.subject == "key")
+        raise CtlError(f"{losses[0].text}, and the cluster differs from the source: {example}")
+    if report.losses:
+        raise CtlError(f"{report.losses[0]}, so keys may be missing")
+    outcome.notes.append(f"{losses[0].text}. A comparison has found all keys.")
 
 
 async def read_servers(

@@ -24,9 +24,9 @@ from ctl.execute.fleet import Fleet
 from ctl.sources.execute.clocks import read_clocks
 from ctl.sources.execute.defaults import defaults_of
 from ctl.sources.execute.files import KEEP_EXPIRED, files_of, inspect_files
-from ctl.sources.execute.losses import requiring_no_loss
+from ctl.sources.execute.losses import noting_losses
 from ctl.verify.execute.reading import read_definitions, read_documents
-from ctl.verify.execute.run import VerifyOptions
+from ctl.verify.execute.run import VerifyOptions, until_undisturbed
 from ctl.verify.execute.side import ClusterReader, ServerReader, open_cluster, open_server
 from ctl.verify.plan import NOT_IN_SOURCE, Subject, VerifyReport
 from node.base.free_memory import free_bytes
@@ -35,15 +35,18 @@ OnProgress = Callable[[TransferProgress], None]
 
 
 async def verify_path(job: VerifyOptions, path: Path, on_progress: OnProgress) -> VerifyReport:
+    return await until_undisturbed(partial(_compare_path, job, path, on_progress))
+
+
+async def _compare_path(job: VerifyOptions, path: Path, on_progress: OnProgress) -> VerifyReport:
     async with Fleet(job.credentials) as fleet:
         cluster = await open_cluster(fleet, job.seeds, job.timeout_s)
         # It refuses clocks that disagree: the latest would hide the keys of the other nodes.
         await read_clocks(fleet, (), fleet, cluster.nodes)
         verify = _verify_backup if (path / MANIFEST).is_file() else _verify_files
-        notes: list[str] = []
-        async with requiring_no_loss(fleet, cluster.nodes, job.selection, notes):
+        async with noting_losses(fleet, cluster.nodes) as losses:
             report = await verify(job, cluster, path, on_progress)
-    report.notes += notes
+    report.losses = [loss.text for loss in losses]
     return report
 
 

@@ -17,7 +17,7 @@ from ctl.execute.gather import gather, some_are_silent
 from ctl.snapshot import Address
 from ctl.sources.execute.clocks import AGREEING_MS, read_clocks
 from ctl.sources.execute.hints import at_source
-from ctl.sources.execute.losses import requiring_no_loss
+from ctl.sources.execute.losses import noting_losses
 from ctl.sources.plan.origin import STALE, DataSource, is_keydb, is_stale
 from ctl.text import listed
 from ctl.verify.execute.comparison import Comparison
@@ -26,6 +26,7 @@ from ctl.verify.plan import VerifyReport
 
 POLL_S = 0.005
 UNPAUSE_S = 5.0
+COMPARISONS_MAX = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,6 +91,21 @@ async def _allow_for_clocks(comparison: Comparison, job: VerifyOptions, credenti
         comparison.ttl_tolerance_ms += AGREEING_MS
 
 
+async def until_undisturbed(compare: Callable[[], Awaitable[VerifyReport]]) -> VerifyReport:
+    """Compares again if keys may have been lost after they were found equal. Raises CtlError."""
+    notes: list[str] = []
+    for _ in range(COMPARISONS_MAX):
+        report = await compare()
+        if not (report.losses and report.is_equal):
+            report.notes += [*notes, *(f"{loss}." for loss in report.losses)]
+            return report
+        notes.append(f"{report.losses[0]}, so all was compared again.")
+    raise CtlError(
+        f"none of {COMPARISONS_MAX} comparisons is certain: {report.losses[0]}, so keys may be missing",
+        "Try again while no database is flushed or swapped.",
+    )
+
+
 async def verify_server(
     job: VerifyOptions,
     node: Address,
@@ -97,11 +113,22 @@ async def verify_server(
     on_progress: Callable[[TransferProgress], None],
 ) -> VerifyReport:
     """Compares the cluster with a server or another cluster. Raises CtlError."""
+    return await until_undisturbed(partial(_compare_server, job, node, credentials, on_progress))
+
+
+async def _compare_server(
+    job: VerifyOptions,
+    node: Address,
+    credentials: Credentials,
+    on_progress: Callable[[TransferProgress], None],
+) -> VerifyReport:
     async with comparing(job, node, credentials) as comparison:
         await _allow_for_clocks(comparison, job, credentials)
         async with (
-            Fleet(job.credentials) as fleet,
-            requiring_no_loss(fleet, comparison.copy.nodes, job.selection, comparison.report.notes),
+            Fleet(credentials) as theirs,
+            Fleet(job.credentials) as ours,
+            noting_losses(theirs, comparison.source.nodes) as of_source,
+            noting_losses(ours, comparison.copy.nodes) as of_cluster,
         ):
             await comparison.run(on_progress)
             await _settle(comparison, job.pause_s)
@@ -110,6 +137,7 @@ async def verify_server(
             comparison.report.notes.append(STALE)
         if any(map(is_keydb, infos)):
             comparison.report.notes.append("KeyDB's TTLs of members are not compared. Its RDB file has them.")
+        comparison.report.losses = [loss.text for loss in of_cluster + of_source]
         return comparison.report
 
 

@@ -11,6 +11,7 @@ import pytest
 
 from ctl.backup.execute.restore.load import KeyLoader
 from ctl.execute.fleet import Fleet
+from ctl.importing.execute.target import LiveTarget
 from ctl.verify.execute.comparison import Comparison
 from live_imports import SYNC_AT_ONCE, Import, Side, started
 from node.resp.client import LinkError, encode_command
@@ -130,12 +131,12 @@ def test_new_streams_must_get_the_same_settings(start: Any, target: Side, ctl: A
     assert "stream-idmp-duration is '3600'" in said
 
 
-def test_the_plan_says_that_an_earlier_import_mode_ends(source: Side, target: Side, ctl: Any) -> None:
-    node = target.nodes[1]
-    node.ask([["CONFIG", "SET", "import-mode", value] for value in ("no", "yes")])
-    said = ctl("import", source.address, "--addr", target.address, "--cutover", "--yes")
-    assert "in import mode already" in " ".join(said.split())
-    assert node.call("CONFIG", "GET", "import-mode")[1] == b"no"
+def test_the_import_mode_of_an_operator_stays(source: Side, target: Side, ctl: Any) -> None:
+    target.nodes[1].ask([["CONFIG", "SET", "import-mode", value] for value in ("no", "yes")])
+    ctl("import", source.address, "--addr", target.address, "--cutover", "--yes")
+    modes = [node.call("CONFIG", "GET", "import-mode")[1] for node in target.nodes]
+    target.nodes[1].call("CONFIG", "SET", "import-mode", "no")
+    assert modes == [b"no", b"yes"]
 
 
 def after(monkeypatch: pytest.MonkeyPatch, owner: type, name: str, event: Any) -> None:
@@ -161,6 +162,45 @@ def test_a_flush_during_a_single_copy_is_reported(
     options = {"scanned source": ["--scan"], "other database": ["--db", "0"]}.get(way, [])
     said = ctl("import", origin, "--addr", target.address, "--yes", *options, status=int(not is_other))
     assert "FLUSHDB" in said
+
+
+@pytest.mark.parametrize("verb", ["import", "verify"])
+@pytest.mark.parametrize("way", ["server", "file", "scanned source"])
+@pytest.mark.parametrize("db", [0, 1])
+def test_only_a_flush_of_a_selected_database_fails(
+    verb: str, way: str, db: int, source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    source.nodes[0].ask([["SET", "a", 1], ["SAVE"]])
+    flushed = (source if way == "scanned source" else target).owner("a")
+    flushes = [[["SELECT", db], ["FLUSHDB"], ["SELECT", 0]]]
+    step = (KeyLoader, "run") if verb == "import" else (Comparison, "compare_definitions")
+    after(monkeypatch, *step, lambda: flushes and flushed.ask(flushes.pop()))
+    origin = str(source.nodes[0].server.directory / "dump.rdb") if way == "file" else source.address
+    options = ["--yes", *["--scan"] * (way == "scanned source")] if verb == "import" else []
+    if verb == "verify":
+        target.call("SET", "a", 1)
+    said = ctl(verb, origin, "--addr", target.address, "--db", "0", *options, status=int(db == 0))
+    assert "FLUSHDB" in said
+    assert ("'a'" in said) == (db == 0)
+
+
+def test_a_flush_during_each_comparison_proves_nothing(
+    source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    after(monkeypatch, Comparison, "compare_definitions", lambda: target.nodes[0].call("FLUSHDB"))
+    assert "FLUSHDB" in ctl("verify", source.address, "--addr", target.address, "--db", "0", status=1)
+
+
+@pytest.mark.parametrize("replaces", [False, True])
+def test_a_key_that_a_client_creates_during_the_load_is_its_own(
+    replaces: bool, source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    source.call("SET", "a", "theirs")
+    after(monkeypatch, LiveTarget, "find_own_keys", lambda: target.call("SET", "a", "ours"))
+    command = ("import", source.address, "--addr", target.address, "--cutover", "--yes")
+    said = ctl(*command, *["--replace"] * replaces, status=int(not replaces))
+    assert ("replaced 1 key" if replaces else "already there and kept") in said
+    assert target.call("GET", "a") == (b"theirs" if replaces else b"ours")
 
 
 @pytest.mark.parametrize("way", ["server", "file"])
