@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass, field
-from itertools import pairwise
 
 import trio
 
@@ -24,7 +23,7 @@ from ctl.backup.execute.restore.run import (
     existing_definitions,
     load_source,
 )
-from ctl.backup.execute.restore.trial import start_temporary_node, temporary_home
+from ctl.backup.execute.restore.trial import serve_all_slots, start_temporary_node, temporary_home
 from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.backup import TransferProgress
 from ctl.backup.plan.restore import Existing, RestoreResult, RestoreSource, check_target
@@ -63,7 +62,7 @@ class Prediction:
 
 
 class _TemporaryNode:
-    """Starts when it is first needed, and `stack` stops it."""
+    """Starts when it is first needed, and `stack` stops it. Like the target, it is in cluster mode."""
 
     def __init__(self, stack: AsyncExitStack) -> None:
         self._stack = stack
@@ -74,8 +73,9 @@ class _TemporaryNode:
         async with self._starting:
             if self._node is None:
                 home = await self._stack.enter_async_context(temporary_home())
-                node = await start_temporary_node(home, [("cluster-enabled", "no")])
+                node = await start_temporary_node(home, [])
                 self._node = await self._stack.enter_async_context(Fleet(node.credentials)), node.addresses[0]
+                await serve_all_slots(*self._node)
         return self._node
 
     async def call(self, *args: str | bytes) -> Reply:
@@ -251,11 +251,6 @@ class DryRunFunctions(FunctionLoader):
         ]
 
 
-def _is_temporary(argv: Argv) -> bool:
-    pairs = pairwise(argv[2:] if argv[0] == b"FT.CREATE" else ())
-    return any(name.upper() == b"TEMPORARY" and value.isdigit() for name, value in pairs)
-
-
 class _DryRunIndexes(IndexLoader):
     def __init__(self, target: DryRunTarget, existing: Existing) -> None:
         super().__init__(target.routes, existing, target.prediction.outcome, lambda _command: None)
@@ -269,11 +264,8 @@ class _DryRunIndexes(IndexLoader):
             line = argv[0].decode() + " x" * (len(argv) - 1)
             await require_commands(self._routes.fleet, self._routes.owner(0), [line], self._target.verb)
             self._permitted.add(argv[0])
-        if not self._target.is_shoal:
-            return
-        if _is_temporary(argv) and self._target.snapshot.views[0].info.get("cluster_enabled") == "1":
-            raise ReplyError("TEMPORARY is not supported in a cluster")  # the stand-in is none
-        await super()._send(argv)
+        if self._target.is_shoal:
+            await super()._send(argv)
 
     async def _receiver(self) -> tuple[Fleet, Address]:
         return await self._target.stand_in.open()

@@ -226,7 +226,7 @@ async def _start(home: Path, port: int, file: Path, shard: ShardFile, server: tu
     cluster = local.launch(cluster, cluster.nodes)
     async with Fleet(credentials) as fleet:
         await local.wait_ready(cluster, cluster.nodes[1:], fleet, timeout_s=START_TIMEOUT_S)
-        await _serve_all_slots(fleet, restored)
+        await serve_all_slots(fleet, restored)
         try:
             await local.wait_ready(cluster, cluster.nodes[:1], fleet, timeout_s=START_TIMEOUT_S)
         except CtlError as error:
@@ -254,13 +254,13 @@ def _clustered(databases: int) -> list[Directive]:
     return [("cluster-databases", str(databases))] if databases > 1 else []
 
 
-async def _serve_all_slots(fleet: Fleet, node: Address) -> None:
+async def serve_all_slots(fleet: Fleet, node: Address) -> None:
     await fleet.call(node, "CLUSTER", "ADDSLOTSRANGE", 0, SLOT_COUNT - 1)
     with trio.move_on_after(START_TIMEOUT_S):
         while b"cluster_state:ok" not in _bytes(await fleet.call(node, "CLUSTER", "INFO")):
             await trio.sleep(local.READY_EVERY_S)
         return
-    raise CtlError(f"the node of the restore test is not ready {START_TIMEOUT_S:g} s after its start")
+    raise CtlError(f"the temporary node is not ready {START_TIMEOUT_S:g} s after its start")
 
 
 def _bytes(reply: Reply) -> bytes:
