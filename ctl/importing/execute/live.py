@@ -15,7 +15,6 @@ ones and makes the sources refuse writes: see `ctl.importing.execute.cutover`.
 from __future__ import annotations
 
 import math
-from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
@@ -37,7 +36,14 @@ from ctl.execute.gather import gather
 from ctl.execute.lock import Lock, LockLostError, locked
 from ctl.execute.routes import SlotRouter
 from ctl.importing.execute.apply import ApplyContext
-from ctl.importing.execute.cutover import SourceWrites, require_attached, require_replica
+from ctl.importing.execute.cutover import (
+    SourceWrites,
+    require_attached,
+    require_no_scripts,
+    require_replica,
+    script_calls,
+    script_warnings,
+)
 from ctl.importing.execute.follower import POLL_S, FollowedShard, Follower, SourceFollower
 from ctl.importing.execute.import_mode import guarding
 from ctl.importing.execute.journal import ImportJournal, Removal
@@ -273,9 +279,9 @@ class SyncSession:
         )
         announcer = await stack.enter_async_context(announcing(into.credentials, CLIENT_NAME))
         if order.stops_expiry and any(view.info.get("server_name") == "valkey" for view in first.views):
-            stack.enter_context(guarding(into.credentials, target.primaries))
+            stack.enter_context(guarding(into.credentials, target.marks))
         stack.push_async_callback(self._close_target)
-        await target.open()
+        await target.open(ends_any_mode=self._journal.predates_marks)
         self._job.created_users = self._journal.users() | self._job.created_users
         # This saves the nodes' settings, and Shoal before 0.11 would save import-mode with them.
         await self._job.copy_users(self._source, target)
@@ -286,6 +292,8 @@ class SyncSession:
         order, target, journal = self._order, self._target, self._journal
         histories = await self._source.look()
         self._job.first_histories = self._job.first_histories or histories
+        closing = self.origin.nodes if order.cuts_over else ()
+        self._script_calls = await script_calls(self._source.fleet, closing)
         self._clocks = await self._read_clocks()
         target.clock_offset_ms = self._clocks.offset_ms
         self._into = destination = ApplyContext(
@@ -321,6 +329,11 @@ class SyncSession:
             raise CtlError("the import's journal is gone, so another import may have cut over meanwhile")
 
     async def _close_target(self) -> None:
+        if self._target.replaced_count:
+            self._outcome.lasting_notes.append(
+                f"The import has replaced {count(self._target.replaced_count, 'key')} of the cluster's own, "
+                f"such as {name_of(self._target.last_replaced)!r}."
+            )
         with trio.CancelScope(shield=True):
             for node in await self._target.close():
                 note = f"{node} may still be in import mode, in which no key expires. `{EXPIRY_ON}` ends it."
@@ -394,9 +407,7 @@ class SyncSession:
         """
         target, job, definitions = self._target, self._job, self._journal.definitions
         await target.find_own_keys()
-        old: dict[int, set[bytes]] = defaultdict(set)
-        for db, keys in self._journal.key_batches():
-            old[db] |= target.own_keys[db] & keys
+        old = {db: target.own_keys[db] & keys for db, keys in self._journal.keys.items()}
         choice = None if job.has_copied else job.order.leftovers  # it was made for what had happened by then
         if self._journal.is_finished and job.order.into.existing != "replace":
             choice = "keep"  # since the cut-over they are the cluster's
@@ -646,6 +657,9 @@ class SyncSession:
             await writes.pause(self._order.pause_s)
             with trio.fail_at(started + 0.9 * self._order.pause_s):
                 await self._reach(await writes.offsets())
+                if self._script_calls and (self._order.scans or self._target.has_transactions):
+                    now = await script_calls(self._control, self.origin.nodes)
+                    require_no_scripts(self._script_calls, now)
                 differences = await settle()
                 if differences or not self._outcome.is_complete:
                     await writes.take_back()
@@ -669,6 +683,7 @@ class SyncSession:
         self._background.cancel()
         self._job.origin = self.origin
         self._outcome.closed = self.origin.nodes
+        self._outcome.notes += script_warnings(self._script_calls)
         with trio.CancelScope(shield=True):
             await writes.unpause()
         self._outcome.paused_ms = round((trio.current_time() - started) * 1000)
