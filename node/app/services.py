@@ -519,6 +519,7 @@ class Services:
             replication=self.replication,
             migrations=self.migrations,
             queries=self.search.memory,
+            indexes=self.search,
             apply_removed=self.apply_changes,
         )
         client_eviction = ClientEviction(self.context)

@@ -32,6 +32,11 @@ Meanwhile memory may pass the limit by `SNAPSHOT_EXCESS`; beyond that, writes wa
 With string-compression, a node compresses what it can before it refuses writes, fails an import, or evicts
 for what it has loaded (`node.memory.compression`).
 
+Nothing is evicted for the dead entries of search indexes. A purge reads a whole index, so it must not run
+for every write: dead entries do not count up to `DEAD_SHARE` of the limit. A full node purges any more before
+it evicts, refuses writes or fails an import. Writers run its steps, and so cannot outrun it. The room that
+dead documents leave in arrays is only reused, and does not count up to `VACANT_SHARE`.
+
 An eviction is propagated to replicas and the AOF as DEL, or UNLINK with lazyfree-lazy-eviction.
 
 What does not count. Requests, replies and all other data in transit are *exempt*, like compression's own
@@ -80,6 +85,9 @@ LAZYFREE_S = 0.002
 GROWTH_S = 0.025
 GO_ON_MS = 2
 SNAPSHOT_EXCESS = 0.01  # of the limit
+DEAD_SHARE, VACANT_SHARE = 1 / 20, 1 / 8  # of the limit
+_UNPURGED_SHARE = 1 / 4  # of the limit: further dead entries, while queries still see them
+_PURGE_STEP_BYTES = 6 << 10  # of growth: `DEAD_SHARE` of what a step reads
 _SLICE_S = 0.0005
 _AFTER_IMPORT_S = 1.0  # nothing is evicted for so long: a failed import frees its buffers after its keys
 _BATCH_KEYS = 128
@@ -97,6 +105,14 @@ class QueryMemoryUsage(Protocol):
 
     charged_bytes: int
     released_bytes: int
+
+
+class Indexes(Protocol):
+    """The search indexes: see `node.search.service`."""
+
+    def dead_bytes(self) -> int: ...
+    def vacant_bytes(self) -> int: ...
+    def purge_some(self) -> bool: ...
 
 
 class DeferredUses:
@@ -141,6 +157,7 @@ class Eviction:
         replication: Replication,
         migrations: Migrations | None,
         queries: QueryMemoryUsage,
+        indexes: Indexes,
         apply_removed: Callable[[], None],
     ) -> None:
         self._config = context.config
@@ -154,6 +171,8 @@ class Eviction:
         self._accesses = accesses
         self._apply_removed = apply_removed
         self._queries = queries
+        self._indexes = indexes
+        self._is_purging = False
         self._timers = context.timers
         self._propagation = propagation
         self._snapshots = snapshots
@@ -197,6 +216,7 @@ class Eviction:
         """Checks memory again, after `is_allowed` may have changed."""
         self._server_state.set(StateFlag.OUT_OF_MEMORY, False)
         self._snapshot_waits.hold_writes("maxmemory", False)
+        self._is_purging = False
         self._server_state.memory_alarm_bytes = -_LIMIT_BYTES_MAX  # so the next command calls `relieve`
         self._server_state.is_eviction_due = True
         if self._limit_bytes:
@@ -246,7 +266,12 @@ class Eviction:
     def _lasting_bytes(self) -> int:
         """The part of `not_counted_bytes` that is not about to be sent. A read may last for minutes."""
         backlog_bytes = self._replication.backlog_reserve.not_counted_bytes()
-        return self._queries.charged_bytes + self._deferred.size_bytes() + backlog_bytes
+        index_bytes = min(self._indexes.dead_bytes(), int(DEAD_SHARE * self._limit_bytes))
+        index_bytes += min(self._indexes.vacant_bytes(), int(VACANT_SHARE * self._limit_bytes))
+        return self._queries.charged_bytes + self._deferred.size_bytes() + backlog_bytes + index_bytes
+
+    def _counted_dead_bytes(self) -> int:
+        return max(self._indexes.dead_bytes() - int(DEAD_SHARE * self._limit_bytes), 0)
 
     def _over_bytes(self, not_counted_bytes: int) -> int:
         return self._watch.limited_bytes() - not_counted_bytes - self._limit_bytes
@@ -265,13 +290,14 @@ class Eviction:
         self._watch.measure()
         over_bytes = self._over_bytes(self.not_counted_bytes())
         self._compression.follow_memory(over_bytes, may_evict=self._is_own_data())
+        self._purge_for(over_bytes)
         if over_bytes > 0 and not self.is_making_room():  # the import that asks now fails
             self._spared_until_s = time.monotonic() + _AFTER_IMPORT_S
         return over_bytes > 0
 
     def is_making_room(self) -> bool:
         """Whether RESTORE and slot imports should `postpone` their requests."""
-        return self._compression.is_making_room
+        return self._is_purging or self._compression.is_making_room
 
     def postpone(self, client: Client, argv: list[bytes]) -> Block:
         return self._compression.postpone(client, argv)
@@ -305,7 +331,7 @@ class Eviction:
         if self._is_new_copy and self.is_allowed():
             self._defer_loaded_uses()
         not_counted_bytes = self.not_counted_bytes() - incoming_bytes
-        over_bytes, is_full = self._over_bytes(not_counted_bytes), False
+        over_bytes, is_full, self._is_purging = self._over_bytes(not_counted_bytes), False, False
         self._compression.follow_memory(over_bytes, may_evict=self._is_own_data())
         if over_bytes > 0 and self.is_allowed():
             self._measure_objects()
@@ -324,7 +350,8 @@ class Eviction:
             state.is_eviction_due = False
         state.set(StateFlag.OUT_OF_MEMORY, is_full)
         state.memory_limit_bytes = counted - over_bytes
-        state.memory_alarm_bytes = counted + _WAIT_BYTES if over_bytes > 0 else counted - over_bytes
+        wait_bytes = _PURGE_STEP_BYTES if self._is_purging else _WAIT_BYTES
+        state.memory_alarm_bytes = counted + wait_bytes if over_bytes > 0 else counted - over_bytes
         self._recheck_after_sending(not_counted_bytes)
 
     def _defer_loaded_uses(self) -> None:
@@ -343,7 +370,7 @@ class Eviction:
         """
         if not self._evicts or self._left_bytes or not self._lazyfree.is_idle or not self.is_allowed():
             return None
-        if self._is_new_copy:
+        if self._is_new_copy or self._counted_dead_bytes():
             return None
         if self._has_imported_keys() or time.monotonic() < self._spared_until_s or self._waits_for_snapshot():
             return None
@@ -393,6 +420,8 @@ class Eviction:
             self._go_on_soon()
             return True
         over_bytes = self._over_bytes(not_counted_bytes)
+        growth_bytes = over_bytes - self._left_bytes
+        over_bytes -= self._purge_for(over_bytes)
         if over_bytes <= 0 or self._waits_for_snapshot() or self._compression.makes_room(over_bytes):
             return True
         if self._migrations is not None and self._has_imported_keys():
@@ -400,7 +429,7 @@ class Eviction:
             self._migrations.target.release_memory()
         if time.monotonic() < self._spared_until_s:
             return True
-        if self._evicts and (not self._server_state.is_eviction_due or self._evict(over_bytes)):
+        if self._evicts and (not self._server_state.is_eviction_due or self._evict(over_bytes, growth_bytes)):
             return True
         self._compression.press(over_bytes)
         if self._compression.makes_room(over_bytes):
@@ -409,16 +438,32 @@ class Eviction:
             self._watch.measure()  # never begin to refuse on an old figure
         return False
 
-    def _evict(self, over_bytes: int) -> bool:
+    def _purge_for(self, over_bytes: int) -> int:
+        """Purges indexes if that may remove the excess. Returns how much of it to leave to purges."""
+        hoped_bytes = 2 * self._counted_dead_bytes()  # it is an estimate
+        self._is_purging = 0 < over_bytes <= hoped_bytes and self._indexes.purge_some()
+        if not self._is_purging:
+            return min(hoped_bytes, int(_UNPURGED_SHARE * self._limit_bytes))
+        end_s = time.thread_time() + GROWTH_S
+        for _ in range(1, (over_bytes - self._left_bytes) // _PURGE_STEP_BYTES):
+            if time.thread_time() > end_s or not self._counted_dead_bytes() or not self._indexes.purge_some():
+                break
+        if not self._counted_dead_bytes():
+            self._watch.measure()  # stems are small objects
+        self._go_on_soon()
+        return over_bytes
+
+    def _evict(self, over_bytes: int, growth_bytes: int) -> bool:
         """Evicts within its time budget; False if nothing is left to evict."""
-        wanted_bytes, growth_bytes = over_bytes + self._margin_bytes, over_bytes - self._left_bytes
+        wanted_bytes = over_bytes + self._margin_bytes
         samples, now_ms = self._config[directives.MAXMEMORY_SAMPLES], self._accesses.now_ms
         begin_s, freed_bytes = time.thread_time(), 0
         while True:
             count, freed = self.evictor.evict(samples, now_ms, wanted_bytes - freed_bytes, _BATCH_KEYS)
             self._stats.evicted_keys += count
-            freed_bytes += freed
+            dead_bytes = self._indexes.dead_bytes()
             self._apply_removed()
+            freed_bytes += freed + self._indexes.dead_bytes() - dead_bytes
             if not count or freed_bytes >= over_bytes:
                 break
             if time.thread_time() - begin_s > max(
@@ -445,7 +490,11 @@ class Eviction:
 
     def info_memory(self) -> Sources:
         """Fields of INFO memory."""
-        return {"mem_not_counted_for_evict": lambda: self.not_counted_bytes() + self._watch.exempt_bytes()}
+        return {"mem_not_counted_for_evict": self._harmless_bytes}
+
+    def _harmless_bytes(self) -> int:
+        """All memory that evicts nothing."""
+        return self.not_counted_bytes() + self._watch.exempt_bytes() + self._counted_dead_bytes()
 
     def info_stats(self) -> Sources:
         """Fields of INFO stats."""

@@ -36,6 +36,7 @@ from node.search.catalog.files import (
     take_records,
 )
 from node.search.index.index import Index
+from node.search.index.indexer import total_dead_bytes, total_vacant_bytes
 from node.search.index.schema import Schema
 
 _SCANS_MAX = 2  # in the background; each holds a batch of key names
@@ -236,6 +237,21 @@ class Search:
                 catalog.merge([catalog.removed(entry, 0) for entry in catalog.parts_of(schema)])
                 self._database.changes.total += 1
                 self._propagation.propagate(0, [b"FT.DROPINDEX", schema.name])
+
+    def dead_bytes(self) -> int:
+        """Estimates what purges of all indexes would free."""
+        return total_dead_bytes()
+
+    def vacant_bytes(self) -> int:
+        """The room that all indexes keep for further documents."""
+        return total_vacant_bytes()
+
+    def purge_some(self) -> bool:
+        """Does one step of a purge for a full node; False if none is worthwhile."""
+        index = next((each for each in self.indexes.values() if each.can_make_room), None)
+        if index is not None:
+            index.purge_some()
+        return index is not None
 
     def info(self) -> Fields:
         figures = [index.statistics() for index in self.indexes.values()]

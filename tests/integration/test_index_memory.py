@@ -128,11 +128,11 @@ JSON = (
 )
 
 
-def nearly_fill(client, definition, write):
+def nearly_fill(client, definition, write, room_bytes=500_000):
     client.execute_command("FT.CREATE", "i", *definition.split())
     for_each_document(client, 4000, write)
     assert_complete(client, 4000)
-    client.config_set("maxmemory", counted_bytes(client) + 500_000)
+    client.config_set("maxmemory", counted_bytes(client) + room_bytes)
 
 
 @pytest.mark.parametrize(
@@ -149,11 +149,68 @@ def test_deleting_indexed_values_evicts_nothing(ready_node, documents, deletion)
         wait_until(lambda: not client.info("memory")["mem_not_counted_for_evict"], "the index is freed")
 
 
-def test_the_old_entries_of_overwritten_values_count(ready_node):
+@pytest.mark.parametrize("policy", ["allkeys-lru", "noeviction"])
+@pytest.mark.parametrize("batch", [10, 4000])
+def test_rewritten_documents_need_no_room(ready_node, policy, batch):
+    with connect(ready_node(*CACHE, "--maxmemory-policy", policy)) as client:
+        nearly_fill(client, *HASHES, room_bytes=150_000)
+        for first in range(0, 4000, batch):
+            client.eval(
+                "for i = ARGV[1], ARGV[2] do redis.call('HSET', i, 'g', 1) end", 0, first, first + batch - 1
+            )
+        client.set("last", 1)
+        assert_complete(client, 4000)
+
+
+def test_a_writer_cannot_outrun_the_purge(ready_node):
     with connect(ready_node(*CACHE)) as client:
         nearly_fill(client, *HASHES)
-        client.eval("for i = 0, 3999 do redis.call('HSET', i, 'g', 'b') end", 0)
-        wait_until(lambda: client.info("stats")["evicted_keys"])
+        with client.pipeline(transaction=False) as pipeline:
+            for number in range(20_000):
+                pipeline.hset(number % 4000, "g", number // 4000)
+                if not number % 500:
+                    pipeline.info("memory")
+            infos = pipeline.execute()[1::501]
+        assert max(info["used_memory"] - info["mem_clients_normal"] for info in infos) < (
+            1.2 * infos[0]["maxmemory"]
+        )
+        assert_complete(client, 4000)
+
+
+def test_documents_that_return_with_their_slots_evict_nothing(new_cluster):
+    cluster = new_cluster(1, {"maxmemory-policy": "allkeys-lru"})
+    home, away = cluster.nodes[0], cluster.join(cluster.start_node())
+    with connect(home) as client:
+        client.execute_command("FT.CREATE", "i", "SCHEMA", "t", "TEXT")
+        for number in range(2000):
+            client.hset(number, "t", " ".join(f"w{number * each % 5000}" for each in range(1000)))
+
+        def move(target):
+            cluster.reshard(range(2500), to=target)
+            assert client.execute_command("FT.SEARCH", "i", "w0", "LIMIT", 0, 0) == [2000]
+
+        limit = counted_bytes(client) + 700_000
+        client.config_set("maxmemory", limit)
+        move(away)
+        move(home)
+        client.set("last", 1)
+        assert_complete(client, 2000)
+
+
+def test_eviction_stops_at_what_a_purge_would_leave(ready_node):
+    with connect(ready_node(*CACHE)) as client:
+        client.execute_command("FT.CREATE", "i", "SCHEMA", "t", "TEXT")
+        words = "local t = '' for j = 1, 30 do t = t .. ' ' .. i .. 'w' .. j end "
+        for_each_document(client, 4000, words + "redis.call('HSET', i, 't', t)")
+        limit = counted_bytes(client) * 9 // 10
+        client.config_set("maxmemory", limit)
+
+        def fits():
+            info = client.info()
+            return info["evicted_keys"] and not info["current_eviction_exceeded_time"]
+
+        wait_until(fits)
+        assert 2800 < client.dbsize() < 3800  # the tables of terms do not shrink so soon
 
 
 def test_deletions_from_one_large_document_start_a_purge(ready_node):

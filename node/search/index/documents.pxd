@@ -26,7 +26,7 @@ cdef struct Document:
     float length, top_frequency  # of its words, by the weights of their fields
     float score
     uint16_t slot
-    uint16_t value_count  # of all its fields; it wraps around
+    uint16_t bulk  # the size of its values, in rough units
 
 
 cdef class Documents:
@@ -41,7 +41,9 @@ cdef class Documents:
     cdef Buffer dead  # numbers, in the order of their death
     cdef bytes _slots  # of the latest view that had any
     cdef double _outside_count, _outside_length  # of the current documents in other slots
-    cdef size_t _closed_at, _key_bytes
+    cdef size_t _closed_at, key_bytes
+    cdef size_t bulk, dead_bulk  # of all documents; of those that the last finished purge has not removed
+    cdef size_t _purged_bulk
     cdef bint _has_table
     cdef list _readers  # the version of each view
     cdef int64_t version, horizon
@@ -53,6 +55,7 @@ cdef class Documents:
     cdef void tally(self, uint32_t doc, int sign) noexcept
     cdef void remove(self, uint32_t doc, uint64_t hashed) noexcept
     cdef uint32_t current(self, uint32_t doc) noexcept
+    cdef size_t vacant_bytes(self) noexcept
 
 
 cdef class View:

@@ -32,6 +32,11 @@ cpdef enum Scorer:
     FREQUENCY
 
 cdef float _K1 = 1.2, _B = 0.75
+cdef size_t _NUMBER_BYTES = sizeof(Document) + 1 + sizeof(float)  # in `all`, `states` and `_lengths`
+
+
+cdef inline uint32_t _grown(uint32_t capacity) noexcept:
+    return capacity + capacity // 4 + 16
 
 
 @cython.final
@@ -62,7 +67,7 @@ cdef class Documents:
             doc = (<char*> memchr(self.states, FREE, self._next) if state == NULL else state) - self.states
         else:
             if self.end == self.capacity:
-                self.capacity += self.capacity // 4 + 16
+                self.capacity = _grown(self.capacity)
                 self.all = <Document*> resized(self.all, self.capacity * sizeof(Document))
                 self.states = <char*> resized(self.states, self.capacity)
                 self._lengths = <float*> resized(self._lengths, self.capacity * sizeof(float))
@@ -74,7 +79,7 @@ cdef class Documents:
         document = <Document*> memset(&self.all[doc], 0, sizeof(Document))
         document.born, document.died, document.slot = self.version, INT64_MAX, self.db.slot_for(key, size)
         document.record = new_record(key, size, STRING, <const char*> &doc, sizeof(doc), 0, NULL)
-        self._key_bytes += record_bytes(document.record)
+        self.key_bytes += record_bytes(document.record)
         insert(&self.table, document.record, hashed)
         return doc
 
@@ -91,6 +96,7 @@ cdef class Documents:
         self.count -= 1
         self.tally(doc, -1)
         document.died, self.states[doc] = self.version, DEAD
+        self.dead_bulk += document.bulk
         append(&self.dead, &doc, sizeof(doc))
 
     cdef uint32_t current(self, uint32_t doc) noexcept:
@@ -99,6 +105,13 @@ cdef class Documents:
         if is_current(&self.all[doc]):
             return doc
         return self.of_key(key_of(record), key_bytes(record), hash_of(key_of(record), key_bytes(record)))
+
+    cdef size_t vacant_bytes(self) noexcept:
+        """What its arrays take beyond those of a new index with the same documents."""
+        cdef uint32_t needed = 0
+        while needed < self.count:
+            needed = _grown(needed)
+        return (self.capacity - needed) * _NUMBER_BYTES + self.dead.capacity
 
     def keys_in(self, bytes slots not None, uint32_t start, uint32_t count):
         """Returns the keys of `count` document numbers in the slots whose byte is not 0; None after the last number."""
@@ -111,7 +124,7 @@ cdef class Documents:
         ]
 
     def memory_bytes(self):
-        return self.capacity * (sizeof(Document) + sizeof(float) + 1) + self._key_bytes
+        return self.capacity * _NUMBER_BYTES + self.key_bytes
 
     def key_table_bytes(self):
         return table_bytes(&self.table)
@@ -121,10 +134,11 @@ cdef class Documents:
         return bool(self._readers)
 
     def needs_purge(self):
-        cdef size_t enough = max(self.count // PURGED_SHARE, <size_t> PURGED_MIN)
-        if self.dead.size < enough * sizeof(uint32_t):
-            return False
-        return self.all[(<uint32_t*> self.dead.start)[enough - 1]].died <= min(self._readers, default=self.version)
+        return _are_unseen(self, max(self.count // PURGED_SHARE, <size_t> PURGED_MIN))
+
+    def can_purge(self):
+        """Whether a purge would remove most of the dead documents."""
+        return _are_unseen(self, self.dead.size // sizeof(uint32_t) // 2 + 1)
 
     def begin_purge(self):
         self.horizon = min(self._readers, default=self.version)
@@ -134,7 +148,8 @@ cdef class Documents:
         cdef uint32_t* dead = <uint32_t*> self.dead.start
         cdef size_t done = 0, count = self.dead.size // sizeof(uint32_t)
         while done < min(count, <size_t> STEP_DOCUMENTS) and is_purged(self, dead[done]):
-            self._key_bytes -= record_bytes(self.all[dead[done]].record)
+            self.key_bytes -= record_bytes(self.all[dead[done]].record)
+            self._purged_bulk += self.all[dead[done]].bulk
             free_record(self.all[dead[done]].record)
             self.all[dead[done]].record = NULL
             self.states[dead[done]] = FREE
@@ -142,11 +157,22 @@ cdef class Documents:
         if done:
             self.dead.size -= done * sizeof(uint32_t)
             memmove(dead, dead + done, self.dead.size)
+        if done < STEP_DOCUMENTS:
+            self.bulk -= self._purged_bulk
+            self.dead_bulk -= self._purged_bulk
+            self._purged_bulk = 0
         return done == STEP_DOCUMENTS
 
     def close_some(self):
         """Frees some of the memory; False when nothing is left."""
         return _close_some(self)
+
+
+cdef bint _are_unseen(Documents documents, size_t count) except -1:
+    """Whether there are so many dead documents that no view sees."""
+    if documents.dead.size < count * sizeof(uint32_t):
+        return False
+    return documents.all[(<uint32_t*> documents.dead.start)[count - 1]].died <= min(documents._readers, default=documents.version)
 
 
 cdef inline void _tally_outside(Documents documents, uint32_t doc, int sign) noexcept:

@@ -44,7 +44,8 @@ ALL_FIELDS, STEMMED_FIELDS, PHONETIC_FIELDS = range(3)
 _STEP_KEYS = 2048
 _WEIGHTS_MAX = 256
 _PURGE_DELAY_MS = 1000
-_DEFERRED_BYTES_MIN = 1 << 20  # deletions start a purge once they have added this, and a fifth of the entries
+_DEAD_BYTES_MIN = 1 << 20  # a few large documents start a purge once they leave this much
+_DEAD_SHARE, _DEAD_SHARE_WHEN_FULL = 1 / 5, 1 / 40  # of the entries
 _ALL_SLOTS = b"\1" * SLOT_COUNT
 
 
@@ -57,7 +58,6 @@ class Index:
         self.dialects: set[int] = set()  # of its queries
         self._purges = Counter[str]()
         self._purge_from_ms = 0
-        self._old_deferred_bytes = 0  # what the last purge could not free
         self.is_dropped = self.is_closed = False
         self.documents = Documents(database)
         self.words = Terms(self.documents, True)
@@ -265,10 +265,16 @@ class Index:
         return self._needs_purge() and self._clock.steady_ms >= self._purge_from_ms
 
     def _needs_purge(self) -> bool:
-        self._old_deferred_bytes = min(self._old_deferred_bytes, self.indexer.deferred_bytes)
-        added = self.indexer.deferred_bytes - self._old_deferred_bytes
-        is_much = added > _DEFERRED_BYTES_MIN and added > self.indexer.entry_bytes() // 5
+        is_much = self.indexer.dead_bytes > _DEAD_BYTES_MIN and self._is_dead(_DEAD_SHARE)
         return is_much or self.documents.needs_purge()
+
+    def _is_dead(self, share: float) -> bool:
+        return self.indexer.dead_bytes > share * self.indexer.entry_bytes and self.documents.can_purge()
+
+    @property
+    def can_make_room(self) -> bool:
+        """Whether a full node should call `purge_some`."""
+        return self._upkeep is not None or self._is_dead(_DEAD_SHARE_WHEN_FULL)
 
     def work(self) -> None:
         """Does one step of background work."""
@@ -283,25 +289,22 @@ class Index:
             ]
             self.is_closed = not any(store.close_some() for store in stores)
             if self.is_closed:
-                self.indexer.defer(-self.indexer.deferred_bytes)
+                self.indexer.close()
         elif self._unscanned or self._scan:
             self._scan_some()
         else:
-            self._purge_some()
+            self.purge_some()
 
-    def _purge_some(self) -> None:
+    def purge_some(self) -> None:
+        """Does one step of a purge."""
         stores: list[Terms | Numbers | Documents] = [*self._terms(), *self.numbers.values(), self.documents]
         before, start_ns = sum(each.memory_bytes() for each in stores), monotonic_ns()
         if self._upkeep is None:
             self._upkeep, self._purges["last_purge_ns"] = self._purge(), 0
             self._purges["purges"] += 1
-            self._old_deferred_bytes = self.indexer.deferred_bytes
-        entry_bytes = self.indexer.entry_bytes()
         if next(self._upkeep, True):
             self._upkeep = None
-        change_bytes = self.indexer.entry_bytes() - entry_bytes
-        self.indexer.defer(change_bytes)
-        self._old_deferred_bytes = max(self._old_deferred_bytes + change_bytes, 0)
+        self.indexer.measure(self._upkeep is not None)
         spent_ns, freed = monotonic_ns() - start_ns, before - sum(each.memory_bytes() for each in stores)
         self._purges.update(purge_ns=spent_ns, last_purge_ns=spent_ns, bytes_purged=freed)
 

@@ -4,21 +4,21 @@
 First all values are read and checked. If one is invalid, the key is not indexed at all. If their fingerprint is
 that of the key's document, as after a write to another field, nothing more is done.
 
-Deleting a value makes a new document too, but must evict nothing. So the memory that it adds is *deferred*: exempt from
-maxmemory until purges have freed as much. The arrays by document number do not shrink, and count again as writes fill them.
+A changed or deleted key leaves a dead document. `dead_bytes` estimates what a purge would free, from the share of such
+documents in the size of all values. No purge shrinks the arrays by document number: what a copy would not need of
+them is *vacant*. `node.memory.eviction` uses both figures.
 
 A worker thread calls this with the node's lock and the key's slot. Queries run alone.
 """
 
 cimport cython
-from libc.stdint cimport INT64_MAX, int16_t, int64_t, uint16_t, uint32_t, uint64_t
+from libc.stdint cimport INT64_MAX, UINT16_MAX, int64_t, uint16_t, uint32_t, uint64_t
 from libc.string cimport memchr, memcpy
 
 from node.base.atomics cimport peek_int64
 from node.base.clock cimport Clock, now_ns
 from node.engine.core.buffer cimport Buffer, append, clear, close, exempt_buffer, reserve
 from node.engine.core.doubles cimport parse_double
-from node.engine.core.memory cimport count_exempt
 from node.engine.core.records cimport TIMED, expiry_of
 from node.engine.core.table cimport find, hash_of, record_at
 from node.engine.core.xxh3 cimport xxh3_64
@@ -47,8 +47,36 @@ cdef enum:
 cdef enum:
     VALUE_GAP = 100  # positions between two texts of one field
     STEP_NS = 1000000
+    BULK_BYTES = 16  # of values, in a unit of `Document.bulk`
+    NUMBER_BYTES = 32  # text of this size takes about as much memory as a number
 
 cdef dict _KINDS = {"TEXT": TEXT, "TAG": TAG, "NUMERIC": NUMERIC, "GEO": GEO, "GEOSHAPE": GEOSHAPE, "VECTOR": VECTOR}
+cdef Py_ssize_t _total_dead_bytes = 0, _total_vacant_bytes = 0
+
+
+def total_dead_bytes():
+    return _total_dead_bytes
+
+
+def total_vacant_bytes():
+    return _total_vacant_bytes
+
+
+cdef struct Sizes:  # of an index
+    Py_ssize_t entry_bytes  # what purges can shrink
+    Py_ssize_t vacant_bytes
+    size_t count  # of current documents
+
+
+cdef inline void _add_array(Sizes* sizes, const Buffer* array, size_t width) noexcept:
+    """Compares an array's capacity with what `reserve` gives to `count` items. `width` is a power of two."""
+    cdef size_t needed = 0
+    if array.size <= sizes.count * width:
+        return
+    while needed <= sizes.count * width:
+        needed = max((needed + width - 1) & ~(width - 1), width)
+        needed += needed // 2 + 64
+    sizes.vacant_bytes += array.capacity - min(needed, array.capacity)
 
 
 @cython.final
@@ -148,20 +176,28 @@ cdef class Column:
         self.values.size += vectors.graph.vector_bytes
         return 0
 
-    cdef size_t value_count(self) noexcept:
-        """The field itself counts too, since it may be null or empty."""
-        cdef size_t width = sizeof(double) if self.kind in (NUMERIC, GEO) else sizeof(Span)
-        if self.kind == VECTOR:
-            width = (<Vectors> self.store).graph.vector_bytes
-        return self.values.size // width + (not self.is_missing)
-
-    cdef Py_ssize_t entry_bytes(self) except -1:
-        cdef Py_ssize_t size = self.source.memory_bytes() + (0 if self.sort_keys is None else self.sort_keys.memory_bytes())
-        if self.kind == TAG or (self.kind == TEXT and not self.number):  # all TEXT fields have one store
-            return size + (<Terms> self.store).counted_bytes
+    cdef size_t value_bytes(self) noexcept:
+        """The size of the values that leave entries behind. Vectors are removed at once."""
+        cdef size_t at, size = 0
         if self.kind in (NUMERIC, GEO):
-            return size + (<Numbers> self.store).counted_bytes()
-        return size + (<Vectors> self.store)._first.capacity if self.kind == VECTOR else size
+            return self.values.size // sizeof(double) * NUMBER_BYTES
+        if self.kind in (TEXT, TAG):
+            for at in range(self.values.size // sizeof(Span)):
+                size += (<const Span*> self.values.start)[at].size
+        return size
+
+    cdef void add_sizes(self, Sizes* sizes) noexcept:
+        _add_array(sizes, &self.source._codes, sizeof(uint16_t))
+        if self.sort_keys is not None:
+            sizes.entry_bytes += self.sort_keys._bytes
+            _add_array(sizes, &self.sort_keys._records, sizeof(char*))
+        if self.kind == TAG or (self.kind == TEXT and not self.number):  # all TEXT fields have one store
+            sizes.entry_bytes += (<Terms> self.store).counted_bytes
+        elif self.kind in (NUMERIC, GEO):
+            sizes.entry_bytes += (<Numbers> self.store).counted_bytes()
+            _add_array(sizes, &(<Numbers> self.store)._first, sizeof(double))
+        elif self.kind == VECTOR:
+            _add_array(sizes, &(<Vectors> self.store)._first, sizeof(void*))
 
     cdef uint64_t fingerprint(self, uint64_t before) noexcept:
         cdef size_t at
@@ -190,7 +226,8 @@ cdef class Indexer:
     cdef readonly dict failures
     cdef public set failed_keys
     cdef readonly int64_t indexing_ns
-    cdef readonly Py_ssize_t deferred_bytes
+    cdef readonly Py_ssize_t entry_bytes, dead_bytes
+    cdef Py_ssize_t _vacant_bytes, _purged_bytes  # the latter by the running purge
     cdef readonly object field_expiries
     cdef Documents _documents
     cdef Terms _missing
@@ -215,20 +252,37 @@ cdef class Indexer:
     def __dealloc__(self):
         close(&self._word)
         close(&self._queue)
-        count_exempt(-self.deferred_bytes)
+        self._report(0, 0)
 
-    cpdef Py_ssize_t entry_bytes(self) except -1:
-        """The memory that grows when the same values are indexed again, without what its stores exempt."""
-        cdef Py_ssize_t size = self._documents.memory_bytes() + self._documents.dead.capacity + self._missing.counted_bytes
+    cdef Sizes _sizes(self) noexcept:
+        cdef Documents documents = self._documents
+        cdef Sizes sizes = Sizes(documents.key_bytes + self._missing.counted_bytes, documents.vacant_bytes(), documents.count)
         for column in self.columns:
-            size += (<Column> column).entry_bytes()
-        return size
+            (<Column> column).add_sizes(&sizes)
+        return sizes
 
-    cpdef void defer(self, Py_ssize_t change_bytes) noexcept:
-        """Changes `deferred_bytes`, which does not fall below 0."""
-        change_bytes = max(change_bytes, -self.deferred_bytes)
-        self.deferred_bytes += change_bytes
-        count_exempt(change_bytes)
+    cdef void _measure(self) noexcept:
+        cdef Documents documents = self._documents
+        cdef Sizes sizes = self._sizes()
+        cdef double share = <double> documents.dead_bulk / max(documents.bulk, <size_t> 1)
+        cdef Py_ssize_t dead_bytes = <Py_ssize_t> (share * (sizes.entry_bytes + self._purged_bytes)) - self._purged_bytes
+        self.entry_bytes = sizes.entry_bytes
+        self._report(max(dead_bytes, 0), sizes.vacant_bytes)
+
+    cdef void _report(self, Py_ssize_t dead_bytes, Py_ssize_t vacant_bytes) noexcept:
+        global _total_dead_bytes, _total_vacant_bytes
+        _total_dead_bytes += dead_bytes - self.dead_bytes
+        _total_vacant_bytes += vacant_bytes - self._vacant_bytes
+        self.dead_bytes, self._vacant_bytes = dead_bytes, vacant_bytes
+
+    def measure(self, bint is_purging):
+        """Call after each step of a purge."""
+        self._purged_bytes = self._purged_bytes + self.entry_bytes - self._sizes().entry_bytes if is_purging else 0
+        self._measure()
+
+    def close(self):
+        """Call once the index has been freed."""
+        self._report(0, 0)
 
     def enqueue(self, list keys not None):
         """Keeps the keys with a prefix of the index for `update_some`, in exempt memory."""
@@ -268,56 +322,49 @@ cdef class Indexer:
         cdef uint32_t old = documents.of_key(key, size, hashed), doc = old
         cdef float score = self._score
         cdef int language = self._language
-        cdef uint16_t value_count = 0
-        cdef Py_ssize_t before_bytes
-        cdef bint has_fewer
+        cdef size_t value_bytes = size
         cdef Column column
         if record == NULL or not (is_document(record) if self._is_json else is_hash(record)):
             return self._remove(key, hashed, old)
         cdef int64_t start_ns = now_ns()
         if not self._is_json and next_expiry(record):
             self._watch_fields(key, record)
-        if not self._read(key, record, &score, &language, &value_count):
+        if not self._read(key, record, &score, &language):
             return self._remove(key, hashed, old)
         fingerprint = _mixed(language, xxh3_64(&score, sizeof(score)))
         for column in self.columns:
             fingerprint = column.fingerprint(fingerprint)
         if old == NO_DOC or documents.all[old].fingerprint != fingerprint:
-            has_fewer = old != NO_DOC and <int16_t> (value_count - documents.all[old].value_count) < 0
-            before_bytes = self.entry_bytes() if has_fewer else 0
             if old != NO_DOC:
                 documents.remove(old, hashed)
             doc = documents.add(key, size, hashed)
             documents.all[doc].fingerprint, documents.all[doc].score = fingerprint, score
             for column in self.columns:
                 self._add(column, key, old, doc, language)
+                value_bytes += column.value_bytes()
                 if column.sort_keys is not None:
                     column.sort_keys.add(doc, column.source.text(record, peek_int64(&self._clock.now_ms), False))
             documents.tally(doc, 1)
-            if has_fewer and documents.all[doc].length <= documents.all[old].length:
-                self.defer(self.entry_bytes() - before_bytes)
-            elif self.deferred_bytes:
-                self.defer(-<Py_ssize_t> (sizeof(Document) + len(self.columns) * sizeof(double)))
-        documents.all[doc].value_count = value_count
+            documents.all[doc].bulk = min(1 + value_bytes // BULK_BYTES, <size_t> UINT16_MAX)
+            documents.bulk += documents.all[doc].bulk
+            self._measure()
         documents.all[doc].expire_at_ms = expiry_of(record) if record[0] & TIMED else INT64_MAX
         documents.has_expiries |= record[0] & TIMED != 0
         self.indexing_ns += now_ns() - start_ns
 
-    cdef bint _read(self, bytes key, const char* record, float* score, int* language, uint16_t* value_count) except -1:
+    cdef bint _read(self, bytes key, const char* record, float* score, int* language) except -1:
         """Reads a key's fields; False if it is not to be indexed."""
         cdef Column column = None
         cdef int64_t now_ms = peek_int64(&self._clock.now_ms)
         try:
             if self._inputs:
                 inputs = [(<Source> source).text(record, now_ms, False) for source in self._inputs]
-                value_count[0] += <size_t> (len(inputs) - inputs.count(None))
                 decided = self._rules.decide(key, inputs)
                 if decided is None:
                     return False
                 score[0], language[0] = decided
             for column in self.columns:
                 column.read(record, now_ms)
-                value_count[0] += column.value_count()
         except CommandError as invalid:
             name = b"" if column is None else column.name
             self.failures[name] = self.failures.pop(name, (0,))[0] + 1, invalid.text, key
@@ -348,6 +395,7 @@ cdef class Indexer:
             for column in self.columns:
                 if column.kind == VECTOR:
                     (<Vectors> column.store).put(old, NO_DOC, key, NULL, 0)
+            self._measure()
 
     cdef int _add(self, Column column, bytes key, uint32_t old, uint32_t doc, int language) except -1:
         cdef size_t at

@@ -64,8 +64,8 @@ cdef class Numbers:
         return ranking_bytes(&self._order) + self._record_bytes + self._first.capacity
 
     cdef size_t counted_bytes(self) noexcept:
-        """The part of `memory_bytes` that counts toward maxmemory."""
-        return self._order.count * sizeof(Entry) + self._spare.counted_bytes + self._record_bytes + self._first.capacity
+        """The memory of the entries that counts toward maxmemory."""
+        return self._order.count * sizeof(Entry) + self._spare.counted_bytes + self._record_bytes
 
     cdef void begin(self, uint32_t doc, bint is_null) noexcept:
         """Registers a new document, before its values are added."""

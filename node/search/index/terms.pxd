@@ -32,7 +32,7 @@ cdef class Terms:
     cdef Spare _spare
     cdef bint _has_positions, _has_table
     cdef size_t _bytes, _closed_at
-    cdef size_t counted_bytes  # of the entries, toward maxmemory
+    cdef size_t counted_bytes  # of the terms and their entries, toward maxmemory
     cdef readonly size_t occurrences
 
     cdef Postings* add(self, const char* name, size_t size, uint64_t hashed, uint32_t doc, int field, uint32_t position) noexcept

@@ -40,6 +40,7 @@ cdef enum:
     LAST_START = BLOCK_BYTES - ENTRY_BYTES_MAX  # of an entry in its block
     GAP_BYTES_MAX = (1 << 24) - 1  # of a term; any more count
     HEADER_BYTES = 16  # of an allocation, with its rounding
+    LISTED_BYTES = 24  # of a term in the table and the ranking
     STEP_TERMS = 4096
     STEP_BYTES = 1 << 18
     PURGE_BYTES = 1 << 17
@@ -291,6 +292,7 @@ cdef class Terms:
             insert(&self._table, record, hashed)
             add_entry(&self._order, record, 0)
             self._bytes += record_bytes(record)
+            self.counted_bytes += record_bytes(record) + LISTED_BYTES
             if not self._order.count % MEASURED_EVERY:
                 measure_spare(&self._spare, &self._order)
         else:
@@ -427,6 +429,7 @@ cdef class Terms:
                 stemmed.append(name)
             take_entry(&self._order, record, 0)
             self._bytes -= record_bytes(record)
+            self.counted_bytes -= record_bytes(record) + LISTED_BYTES
             free_record(record)
         measure_spare(&self._spare, &self._order)
         return stemmed, following
