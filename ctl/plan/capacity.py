@@ -16,9 +16,9 @@ from ctl.plan.engines import is_since
 from ctl.plan.sizes import size
 from ctl.plan.steps import PlanError
 from ctl.snapshot import Address, ClusterSnapshot, NodeView, server_name
+from node.base.size_limits import EXEMPT_BACKLOG_BYTES
 
 EXEMPTS_BACKLOG = ("shoal", (0, 11))
-EXEMPT_BACKLOG_BYTES = 10 << 20  # of such a server's backlog do not count towards maxmemory
 COMPRESSIBLE_BYTES = range(64, (128 << 10) + 1)  # the lengths of strings that a node may compress
 REMEDY = (
     "Raise maxmemory there, or give that node less data. For a cache, --ignore-maxmemory goes on anyway, "

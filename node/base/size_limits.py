@@ -1,4 +1,4 @@
-"""Size limits for strings and compact collections, and the settings of DUMP.
+"""Size limits for strings and compact collections, the settings of DUMP, and the backlog's exemption.
 
 The limits are the directives *-max-listpack-*, list-compress-depth, set-max-intset-entries,
 stream-node-max-*, stream-idmp-*, hll-sparse-max-bytes, array-* and proto-max-bulk-len. DUMP follows
@@ -13,6 +13,9 @@ Source: redis.conf of Redis 7.2, "ADVANCED CONFIG"; quicklist.c for what the lim
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+
+EXEMPT_BACKLOG_BYTES = 10 << 20
+"""So much of the replication backlog does not count toward maxmemory. It is Valkey's default size."""
 
 _NODE_BYTES = (4096, 8192, 16384, 32768, 65536)
 # The byte limit that applies with a limit on entries, since an entry may be long.

@@ -10,13 +10,13 @@ from __future__ import annotations
 
 from collections import deque
 
+from node.base.size_limits import EXEMPT_BACKLOG_BYTES
 from node.config import table as directives
 from node.config.config import Config
 from node.replication.confirmation import WriteConfirmation
 from node.replication.stream import Stream
 
 BYTES_MAX = 64 << 20
-NOT_COUNTED_BYTES_MAX = 10 << 20  # Valkey's default size; a larger backlog is part of its owner's sizing
 MAXMEMORY_DIVISOR = 8
 
 
@@ -33,7 +33,7 @@ class BacklogReserve:
         if (backlog := self._stream.backlog) is None:
             return 0
         reserve_bytes = backlog.memory_beyond(self._config[directives.REPL_BACKLOG_SIZE])
-        return reserve_bytes + min(backlog.memory_beyond(0) - reserve_bytes, NOT_COUNTED_BYTES_MAX)
+        return reserve_bytes + min(backlog.memory_beyond(0) - reserve_bytes, EXEMPT_BACKLOG_BYTES)
 
     def set_copies(self, count: int) -> None:
         """Sets the number of nodes in our shard, in sync or not; 0 if it has no record."""
