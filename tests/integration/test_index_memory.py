@@ -177,6 +177,18 @@ def test_a_writer_cannot_outrun_the_purge(ready_node):
         assert_complete(client, 4000)
 
 
+def test_restored_documents_evict_nothing(ready_node):
+    with connect(ready_node(*CACHE)) as client:
+        nearly_fill(client, *HASHES, room_bytes=150_000)
+        with client.pipeline(transaction=False) as pipeline:
+            for number in range(4000):
+                pipeline.dump(number)
+            for number, payload in enumerate(reversed(pipeline.execute())):
+                pipeline.restore(number, 0, payload, replace=True)
+            pipeline.execute()
+        assert_complete(client, 4000)
+
+
 def test_documents_that_return_with_their_slots_evict_nothing(new_cluster):
     cluster = new_cluster(1, {"maxmemory-policy": "allkeys-lru"})
     home, away = cluster.nodes[0], cluster.join(cluster.start_node())
