@@ -6,6 +6,7 @@ context holds no service, so a constructor still shows which services it depends
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
 
 from node.base.clock import Clock
@@ -38,6 +39,7 @@ class NodeContext:
     databases: list[Database]
     changes: Changes  # shared by all databases, like `policy`
     policy: Policy
+    on_compression_hint: list[Callable[[bytes], None]]  # loaders call them: see `node.memory.compression`
 
 
 def create_context(config: Config, log: Log, clock: Clock, loop: EventLoop) -> NodeContext:
@@ -58,6 +60,7 @@ def create_context(config: Config, log: Log, clock: Clock, loop: EventLoop) -> N
         databases=_create_databases(config, changes, policy),
         changes=changes,
         policy=policy,
+        on_compression_hint=[],
     )
 
 

@@ -13,7 +13,6 @@ from ctl.errors import UsageError
 from ctl.execute.default_user import replaced_rules
 from ctl.execute.fleet import Fleet
 from ctl.execute.settings import current_settings, require_accepted
-from ctl.plan.capacity import decompression_risks
 from ctl.plan.change import Change, Step
 from ctl.plan.durable import CONFIRMED, POLICY, setting_risks
 from ctl.plan.records import after_setting
@@ -51,8 +50,6 @@ def command(args: tuple[str, ...], reads: bool, no_rewrite: bool, **options: Any
         if steps:
             await require_accepted(fleet, snapshot, values)
         risks = risks_of(replaced, values.get("requirepass", ""))
-        if steps and values.get("string-compression", "").lower() == "no":
-            risks += tuple(decompression_risks(snapshot))
         if values.keys() & {CONFIRMED, POLICY}:
             before, *_ = (await current_settings(fleet, snapshot, [CONFIRMED, POLICY])).values()
             naming = after_setting(snapshot, before | values)

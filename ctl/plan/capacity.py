@@ -130,17 +130,6 @@ def _size_on(snapshot: ClusterSnapshot, target: Capacity, move: Move) -> int:
     return Capacity.of(view.address, view.info).size_on(target, size_bytes) if view else size_bytes
 
 
-def decompression_risks(snapshot: ClusterSnapshot) -> Iterator[str]:
-    """A sentence for each node whose data would not fit again without string-compression."""
-    for node in (Capacity.of(view.address, view.info) for view in snapshot.views):
-        if node.saved_bytes and 0 < node.limit_bytes < (plain_bytes := node.used_bytes + node.saved_bytes):
-            yield (
-                f"After a restart or a full sync, {node.address} will need {size(plain_bytes)}. With its "
-                f"maxmemory of {size(node.limit_bytes)}, it then "
-                + ("evicts keys." if node.evicts else "refuses writes.")
-            )
-
-
 def require_no_shortages(found: Sequence[str]) -> None:
     """Raises PlanError unless `found` is empty."""
     if found:

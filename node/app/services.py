@@ -303,7 +303,9 @@ class Services:
             reservations=self.reservations,
         )
         self.compression = Compression(
-            self.context, lambda: self.migrations.target.staged_databases() if self.migrations else ()
+            self.context,
+            staged=lambda: self.migrations.target.staged_databases() if self.migrations else (),
+            is_indexing=self.search.is_indexing,
         )
         self.defrag = Defrag(self.context, watch=self.memory)
         self.cron.every_round += [self.defrag.tick, self.search.tick]
@@ -316,7 +318,7 @@ class Services:
         self.accesses = AccessRecorder(config, self.clock, self.policy.uses)
         self.snapshots = Snapshots(self.context, functions=self.scripting.texts, usage=self.accesses.usage)
         self.template_hints = TemplateHints(self.server_state)
-        self.snapshots.aux_data += [self.search, self.template_hints]
+        self.snapshots.aux_data += [self.search, self.template_hints, self.compression]
         stream = Stream()
         writer = AofWriter(
             self.context,
@@ -504,7 +506,7 @@ class Services:
         )
 
     def _make_eviction(self) -> None:
-        self.cron.every_round.append(self.compression.tick)
+        self.cron.every_round += [partial(self.compression.hint_in, self.aof.writer), self.compression.tick]
         self.cron.every_second.append(dictionaries.sweep)
         self.loading.on_progress.append(self.compression.follow_loading)
         self.eviction = Eviction(

@@ -14,6 +14,10 @@ Data that fitted once must fit again, so strings are compressed as they are stor
 A node that becomes pressed begins a *rescue*: a cycle at full effort that also accepts slightly better
 dictionaries. Until that ends, nothing is evicted or refused, unless memory grows by another `RESCUE_GROWTH`.
 RESTORE and slot imports would use that up, so they wait while a rescue is above the limit.
+
+That holds after the directive is turned off too. A node that may hold compressed strings puts a *hint* in its
+snapshots and in each increment of its AOF: the memory that its data would take plain. If that, or the memory
+that the load has taken, comes near maxmemory, the loading node *borrows* compression until it has settled.
 """
 
 from __future__ import annotations
@@ -24,6 +28,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from itertools import chain, product
 
+from node.base.integers import parse_integer
 from node.base.state import StateFlag
 from node.client.blocks import POSTPONED, Block
 from node.client.client import Client
@@ -31,9 +36,15 @@ from node.config import table as directives
 from node.context import NodeContext
 from node.dataset.database import Database
 from node.engine.core import dictionaries
+from node.engine.core.memory import counted_bytes
 from node.engine.keyspace.compression import CompressionWalk, DictionaryTrial, Walk, needs_trial, needs_walk
 from node.engine.strings.compressed import Mode, loaded_bytes, set_mode
+from node.formats.rdb.file import RdbWriter
+from node.formats.rdb.foreign import BEFORE_KEYS
+from node.formats.rdb.primitives import RdbDialect
 from node.observe.info import Fields
+from node.persistence.aof.writer import AofWriter
+from node.persistence.snapshot import COMPRESSION_FIELD, COMPRESSION_TAG
 
 SLICE_US = 900  # waking up for a slice costs about 200
 SHARE, SHARE_NEAR_LIMIT = 0.25, 0.5  # of a core
@@ -55,8 +66,15 @@ _ADOPTED_SHARE_IN_RESCUE = 0.99
 class Compression:
     """`staged` returns the databases that hold the keys of slot imports."""
 
-    def __init__(self, context: NodeContext, staged: Callable[[], Iterable[Database]]) -> None:
+    def __init__(
+        self,
+        context: NodeContext,
+        *,
+        staged: Callable[[], Iterable[Database]],
+        is_indexing: Callable[[], bool],
+    ) -> None:
         self._staged = staged
+        self._is_indexing = is_indexing
         self._clients = context.clients
         self._config = context.config
         self._log = context.log
@@ -67,6 +85,7 @@ class Compression:
         self._mode = Mode.OFF
         self._is_forced = self._is_pressed = self._has_loaded = False
         self._is_near_limit = self._is_over_limit = False
+        self._is_hinted = self._is_borrowed = False
         self._rescue_bytes: float | None = None  # during a rescue, the excess that is tolerated
         self._rescued_until = loaded_bytes()  # only strings that are loaded beyond this earn another rescue
         self._cycle: Iterator[float] | None = None
@@ -74,7 +93,8 @@ class Compression:
         self._next_cycle_s = self._next_slice_s = self._cpu_s = self._longest_slice_s = 0.0
         self._credit_s = _CREDIT_MAX_S
         self._last_slice = (0.0, 0.0)  # the time, and the node's CPU time
-        context.config.on_change(directives.STRING_COMPRESSION, self._follow_switch)
+        context.config.on_change_of((directives.STRING_COMPRESSION,), self._apply)
+        context.on_compression_hint.append(self._take_hint)
         self._apply()
 
     def info_memory(self) -> Fields:
@@ -83,11 +103,11 @@ class Compression:
         if not (strings or self._mode):
             return ()
         return (
-            ("compression_enabled", bool(self._mode)),
+            ("compression_enabled", self._is_forced or self._config[directives.STRING_COMPRESSION]),
             ("compressed_strings", strings),
             ("compression_saved_bytes", saved_bytes),
             ("compression_dictionary_bytes", dictionary_bytes),
-            ("compression_running", self._cycle is not None or self._is_behind()),
+            ("compression_running", self._cycle is not None or self._is_borrowed or self._is_behind()),
             ("compression_cpu_milliseconds", int(self._cpu_s * 1000)),
             ("compression_longest_slice_usec", int(self._longest_slice_s * 1e6)),
         )
@@ -97,23 +117,47 @@ class Compression:
         self._is_forced = is_on
         self._apply()
 
-    def _follow_switch(self, is_on: bool) -> None:
-        self._apply()
-        if not is_on and (saved_bytes := dictionaries.totals()[1]) > 0:
-            self._log.warning(
-                "string-compression is off. Compressed strings stay so until they are written, but after a "
-                f"restart or a full sync they will need {saved_bytes} more bytes."
-            )
-
     def _apply(self) -> None:
         if self._is_forced:
             self._mode = Mode.FORCED
-        elif self._config[directives.STRING_COMPRESSION]:
+        elif self._config[directives.STRING_COMPRESSION] or self._is_borrowed:
             self._mode = Mode.ALL if self._is_pressed else Mode.LOADED
         else:
             self._mode, self._is_pressed, self._changes_seen = Mode.OFF, False, -1
             self._cycle = self._rescue_bytes = None
         set_mode(self._mode, len(self._databases))
+
+    # Hints. The first two methods are those of `node.persistence.snapshot.AuxData`.
+
+    def saved_records(
+        self, writer: RdbWriter, when: int, _dialect: RdbDialect, _is_sync: bool
+    ) -> Iterator[bytes]:
+        is_due = when == BEFORE_KEYS and self._may_hold_strings()
+        return iter([writer.aux(COMPRESSION_FIELD, _hint())] if is_due else ())
+
+    def saved_commands(self) -> Iterator[bytes]:
+        return iter([_annotation()] if self._may_hold_strings() else ())
+
+    def hint_in(self, aof: AofWriter) -> None:
+        if self._may_hold_strings():
+            aof.add_hint(_annotation)
+
+    def _may_hold_strings(self) -> bool:
+        return bool(self._mode or dictionaries.totals()[0])
+
+    def _take_hint(self, hint: bytes) -> None:
+        self._is_hinted = self._has_loaded = True
+        self._borrow_for(parse_integer(hint) or 0)
+
+    def _borrow_for(self, size_bytes: int) -> None:
+        if not self._mode and 0 < (1 - NEAR_LIMIT) * self._config[directives.MAXMEMORY] < size_bytes:
+            self._log.notice("Compressing the loaded strings, which may not fit in maxmemory otherwise.")
+            self._is_borrowed = True
+            self._apply()
+
+    def _has_settled(self) -> bool:
+        """Whether borrowing can end: a cycle has run since the load, and its keys have been indexed."""
+        return self._is_borrowed and not self._cycle and self._changes_seen >= 0 and not self._is_indexing()
 
     # For eviction
 
@@ -128,7 +172,11 @@ class Compression:
 
     def follow_loading(self) -> None:
         """Call as a load goes on. Its first dictionary may not suit the rest of the file."""
+        if self._is_hinted:
+            self._borrow_for(counted_bytes())
         self.tick()
+        if self._is_borrowed and self._cycle and counted_bytes() > self._config[directives.MAXMEMORY]:
+            self._work()  # the strings that were loaded plain must shrink as fast as others arrive
         self._has_loaded, self._changes_seen = True, -1
 
     def follow_memory(self, over_bytes: int, *, may_evict: bool) -> None:
@@ -137,7 +185,7 @@ class Compression:
             return
         self._is_near_limit = over_bytes > -NEAR_LIMIT * self._config[directives.MAXMEMORY]
         self._is_over_limit = over_bytes > 0
-        has_loaded, self._has_loaded = self._has_loaded, False
+        has_loaded, self._has_loaded, self._is_hinted = self._has_loaded, False, False
         if over_bytes <= 0 and (self._rescue_bytes is not None or not self._is_near_limit):
             self._rescued_until = min(self._rescued_until, loaded_bytes())
         if has_loaded or not self._is_near_limit:
@@ -147,6 +195,9 @@ class Compression:
         if over_bytes > 0 and self._rescue_bytes is None and self._has_arrivals:
             self.relax()
             self.press(0)
+        if self._has_settled() or (self._is_borrowed and not self._config[directives.MAXMEMORY]):
+            self._is_borrowed = False
+            self._apply()
 
     def press(self, over_bytes: int) -> None:
         if self._mode is Mode.LOADED:
@@ -193,7 +244,7 @@ class Compression:
     def tick(self) -> None:
         """Starts a cycle if one is due."""
         is_due = self._is_near_limit or self._is_forced or time.monotonic() >= self._next_cycle_s
-        if self._cycle is None and is_due and self._is_behind():
+        if self._cycle is None and is_due and self._is_behind() and not self._has_settled():
             self._start()
 
     def _is_behind(self) -> bool:
@@ -276,6 +327,14 @@ class Compression:
         self._next_slice_s = max(self._next_slice_s, now_s - _CATCH_UP_S) + period_s
         if self._cycle is not None:
             self._slice_after(max(1, int((self._next_slice_s - time.monotonic()) * 1000)))
+
+
+def _hint() -> bytes:
+    return b"%d" % (counted_bytes() + dictionaries.totals()[1])
+
+
+def _annotation() -> bytes:
+    return b"#%b%b\r\n" % (COMPRESSION_TAG, _hint())
 
 
 def _run(walk: Walk) -> Iterator[float]:

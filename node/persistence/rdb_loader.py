@@ -26,7 +26,7 @@ from node.observe.access import AccessRecorder
 from node.observe.log import Log
 from node.persistence.files import keep_aside
 from node.persistence.loading import LoadDelay, LoadProgress, TimeSlicer
-from node.persistence.snapshot import StreamPosition
+from node.persistence.snapshot import COMPRESSION_FIELD, StreamPosition
 from node.persistence.template_hints import TEMPLATE_FIELD
 
 PIECE_BYTES = 128 * 1024
@@ -71,7 +71,9 @@ class RdbLoader:
         relaxed: bool = False,
         losses: Losses = without_search,
         delay: LoadDelay | None = None,
+        on_compression_hint: Sequence[Callable[[bytes], None]] = (),
     ) -> None:
+        self._on_compression_hint = on_compression_hint
         self._delay = delay
         self._keys_delayed = 0
         self._losses = losses
@@ -164,6 +166,9 @@ class RdbLoader:
             elif type(item) is Aux and item.name == TEMPLATE_FIELD:
                 templates.adopt(item.value)
                 yield
+            elif type(item) is Aux and item.name == COMPRESSION_FIELD:
+                for callback in self._on_compression_hint:
+                    callback(item.value)
             elif type(item) is Aux:
                 self.aux[item.name] = item.value
             elif type(item) is Function:

@@ -30,6 +30,7 @@ class SnapshotReloader:
         self._log = context.log
         self._clock = context.clock
         self._databases = context.databases
+        self._on_compression_hint = context.on_compression_hint
         self._accesses = accesses
         self._saving = saving
         self._is_replica = is_replica
@@ -70,6 +71,7 @@ class SnapshotReloader:
             skip_modules=self._config[directives.RDB_SKIP_MODULE_VALUES],
             relaxed=self._config[directives.RDB_VERSION_CHECK] == "relaxed",
             delay=LoadDelay(self._config),
+            on_compression_hint=self._on_compression_hint,
         )
 
     def _loaded(self, loader: RdbLoader) -> None:

@@ -33,6 +33,7 @@ from node.persistence.background import FULL_TIMEOUT_S, PATIENCE_S, PIECE_BYTES,
 from node.resp.encode import command
 
 LINEAGE_FIELD = b"shoal-aof"
+COMPRESSION_FIELD, COMPRESSION_TAG = b"shoal-compressed", b"COMPRESSED:"  # in an RDB file; in an AOF
 
 
 class StreamPosition(NamedTuple):

@@ -48,6 +48,7 @@ class SnapshotLoader:
             relaxed=relaxed,
             losses=losses,
             delay=LoadDelay(context.config),
+            on_compression_hint=context.on_compression_hint,
         )
         self.trust = self._loader.trust
 

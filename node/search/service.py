@@ -238,6 +238,9 @@ class Search:
                 self._database.changes.total += 1
                 self._propagation.propagate(0, [b"FT.DROPINDEX", schema.name])
 
+    def is_indexing(self) -> bool:
+        return any(index.lacks_keys for index in self.indexes.values())
+
     def dead_bytes(self) -> int:
         """Estimates what purges of all indexes would free."""
         return total_dead_bytes()

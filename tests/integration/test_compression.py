@@ -54,7 +54,7 @@ def at_rest(client: redis.Redis) -> dict:
     """The work takes seconds of CPU, so the timeout applies to each saved megabyte."""
 
     def is_busy(info: dict) -> bool:
-        return info["compression_running"] or info["loading"]
+        return info.get("compression_running") or info["loading"]
 
     def has_advanced() -> bool:
         now = client.info()
@@ -97,7 +97,6 @@ def test_strings_shrink_unnoticed_and_outlast_the_directive() -> None:
         watcher.multi()
         assert watcher.dump(key(7)).execute() == [dumped]
         client.config_set("string-compression", "no")
-        assert "more bytes" in node.log
         assert node.call("DEBUG", "DIGEST") == digest
         client.flushall()
         wait_until(lambda: "compressed_strings" not in client.info())
@@ -200,6 +199,66 @@ def test_a_nearly_full_node_restarts_without_evicting(file: str) -> None:
         node.kill()
         node.restart()
         assert_fits(connect(node), 40_000)
+
+
+def turn_off_when_nearly_full(client: redis.Redis) -> None:
+    fill(client, range(10_000), lambda number: document(number) + random.randbytes(150).hex().encode())
+    client.config_set("maxmemory", counted_bytes(at_rest(client)) + 1_000_000)
+    client.config_set("maxmemory-policy", "allkeys-random", "string-compression", "no")
+
+
+def assert_fits_without_the_directive(client: redis.Redis) -> None:
+    wait_until(lambda: not client.info()["loading"])
+    assert_fits(client, 10_000)
+    assert not client.info()["compression_enabled"]
+    assert client.info()["used_memory_peak"] < 2 * client.info()["maxmemory"]
+    client.set("new", document(0))
+    assert not client.info()["compression_running"]
+
+
+@pytest.mark.parametrize("file", ["RDB", "increment", "RDB base", "base of commands"])
+def test_a_restart_without_the_directive_evicts_nothing(file: str) -> None:
+    aof = {"appendonly": "no" if file == "RDB" else "yes", "auto-aof-rewrite-percentage": 0}
+    with Node(config={**ON, **aof, "aof-use-rdb-preamble": "yes" if file == "RDB base" else "no"}) as node:
+        turn_off_when_nearly_full(client := connect(node))
+        client.config_rewrite()
+        if file == "RDB":
+            client.save()
+        elif "base" in file:
+            client.bgrewriteaof()
+            wait_until(lambda: not client.info()["aof_rewrite_in_progress"])
+        node.kill()
+        node.restart()
+        assert_fits_without_the_directive(client := connect(node))
+        client.config_set("maxmemory", "1gb")
+        client.config_rewrite()
+        node.restart()
+        assert connect(node).dbsize() == 10_001
+        assert "compressed_strings" not in connect(node).info()
+
+
+def test_without_the_directive_a_sync_fits_and_a_move_loses_nothing(new_cluster) -> None:
+    cluster = new_cluster(1, ON)
+    (first,) = cluster.nodes
+    turn_off_when_nearly_full(connect(first))
+    config = connect(first).config_get("maxmemory", "maxmemory-policy", "string-compression")
+    second = cluster.join(cluster.start_node(config=config), replica_of=first)
+    cluster.failover(second)
+    assert_fits_without_the_directive(connect(second))
+    third = cluster.join(cluster.start_node(config=config))
+    second.call("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", 0, 16383, "NODE", third.node_id)
+    wait_until(lambda: "OOM" in str(third.call("CLUSTER", "GETSLOTMIGRATIONS")))
+    assert second.call("DBSIZE") == 10_001
+
+
+def test_strings_that_were_never_compressed_stay_plain_above_maxmemory() -> None:
+    with Node() as node:
+        fill(client := connect(node), range(3000))
+        client.config_set("maxmemory", "2mb")
+        client.config_rewrite()
+        client.save()
+        node.restart()
+        assert "compressed_strings" not in connect(node).info()
 
 
 def test_pages_of_rare_layouts_fit_again_after_a_restart() -> None:

@@ -45,6 +45,7 @@ from node.persistence.aof.salvage import commands_behind, copy_tail, tail_name
 from node.persistence.files import keep_aside
 from node.persistence.loading import LoadDelay, LoadProgress
 from node.persistence.rdb_loader import LoadError, Losses, RdbLoader, log_left_out
+from node.persistence.snapshot import COMPRESSION_TAG
 from node.persistence.template_hints import TemplateAnnotations
 from node.registry.foreign import is_foreign
 
@@ -89,6 +90,7 @@ class Replay:
         self._policy = context.policy
         self._log = context.log
         self._stats = context.stats
+        self._on_compression_hint = context.on_compression_hint
         self._progress = progress
         self.take_aux_data = take_aux_data
         self._losses = losses
@@ -194,9 +196,12 @@ class Replay:
                 self._refused(path, batch.offset + start, name, text)
 
     def note(self, path: str, annotation: bytes) -> None:
-        """Takes in the annotations of positions.py, and those that list templates."""
+        """Takes in the annotations of positions.py, and the hints about templates and compression."""
         self._templates.note(annotation)
-        if annotation.startswith(TAG) and not self.has_gap:
+        if annotation.startswith(COMPRESSION_TAG):
+            for callback in self._on_compression_hint:
+                callback(annotation.removeprefix(COMPRESSION_TAG))
+        elif annotation.startswith(TAG) and not self.has_gap:
             self.last_position = annotation
         elif annotation.startswith(PREVIOUS_TAG) and self._previous not in (b"", annotation):
             self.note_resized(f"The increment before {path}")
@@ -255,6 +260,7 @@ class Replay:
             skip_modules=self._skip_modules,
             relaxed=self._relaxed,
             delay=self._delay,
+            on_compression_hint=self._on_compression_hint,
         )
 
     def log_left_out(self, rdb: RdbLoader, path: str) -> None:

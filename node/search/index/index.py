@@ -78,7 +78,7 @@ class Index:
         self._weights: dict[tuple[frozenset[bytes] | None, int], bytes] = {}
         self._unscanned = SlotSet()
         self._slots_left = 0  # of the scan's current pass
-        self._lacks_keys = False  # if not, the scan is only for `_added`
+        self.lacks_keys = False  # if not, the scan is only for `_added`
         self._lacks_all = False  # the scan is of all slots, not only of some that have moved
         self._added: set[bytes] = set()  # fields
         self._scan: Steps[None] | None = None
@@ -128,14 +128,14 @@ class Index:
 
     def view_for(self, names: Callable[[], set[bytes]], scope: KeyScope) -> Steps[View]:
         """Waits until all keys and the fields with these names are indexed. Raises CommandError."""
-        while self._lacks_keys or (self._added and not self._added.isdisjoint(names())):
+        while self.lacks_keys or (self._added and not self._added.isdisjoint(names())):
             self._scan_some()
             yield
         return self._view(scope)
 
     def finish_short_scan(self) -> Steps[None]:
         """Waits for the scan of slots that have moved, or of a database whose keys make one batch."""
-        while self._lacks_keys and (not self._lacks_all or self._database.count <= _STEP_KEYS):
+        while self.lacks_keys and (not self._lacks_all or self._database.count <= _STEP_KEYS):
             self._scan_some()
             yield
 
@@ -242,9 +242,9 @@ class Index:
 
     def rescan(self, slots: list[int] | None) -> None:
         self._unscanned |= SlotSet.all() if slots is None else SlotSet(slots)
-        self._lacks_keys = bool(self._unscanned) or self._lacks_keys
+        self.lacks_keys = bool(self._unscanned) or self.lacks_keys
         self._lacks_all |= slots is None
-        self.indexer.failed_keys = set() if self._lacks_keys else None
+        self.indexer.failed_keys = set() if self.lacks_keys else None
 
     @property
     def is_scanning(self) -> bool:
@@ -312,7 +312,7 @@ class Index:
         return [self.words, self.missing, *self.tags.values()]
 
     def scanned(self) -> Steps[None]:
-        while self._lacks_keys or self._added:
+        while self.lacks_keys or self._added:
             self._scan_some()
             yield
 
@@ -344,7 +344,7 @@ class Index:
                     self._slots_left = len(scanning) * (len(visited) - done) // len(visited)
                     yield from self._update(keys)
             self._slots_left = 0
-        self._lacks_keys = self._lacks_all = False
+        self.lacks_keys = self._lacks_all = False
         self.indexer.failed_keys = None
         self._added.clear()
         for vectors in list(self.vectors.values()):

@@ -28,7 +28,6 @@ def test_compressed_strings_fit_again_only_where_they_are_compressed(ctl: Any, f
     ctl("restore", str(tmp_path / "backup"), "--yes")
     assert (first.dbsize(), first.info()["evicted_keys"]) == (25_000, 0)
     wait_until(lambda: not first.info()["compression_running"])
-    assert "will need" in ctl("set-config", "string-compression", "no", "--dry-run")
     move = ("remove-node", str(ctl.cluster.nodes[0].port), "--yes")
     assert "has no room" in ctl(*move, status=1)
     second.config_set("string-compression", "yes")
