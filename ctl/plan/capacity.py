@@ -16,9 +16,9 @@ from ctl.plan.engines import is_since
 from ctl.plan.sizes import size
 from ctl.plan.steps import PlanError
 from ctl.snapshot import Address, ClusterSnapshot, NodeView, server_name
+from node.base.size_limits import EXEMPT_BACKLOG_BYTES
 
 EXEMPTS_BACKLOG = ("shoal", (0, 11))
-EXEMPT_BACKLOG_BYTES = 10 << 20  # of such a server's backlog do not count towards maxmemory
 COMPRESSIBLE_BYTES = range(64, (128 << 10) + 1)  # the lengths of strings that a node may compress
 REMEDY = (
     "Raise maxmemory there, or give that node less data. For a cache, --ignore-maxmemory goes on anyway, "
@@ -128,17 +128,6 @@ def _size_on(snapshot: ClusterSnapshot, target: Capacity, move: Move) -> int:
     source, size_bytes = snapshot.member(move.source), move.size_bytes or 0
     view = source and source.view
     return Capacity.of(view.address, view.info).size_on(target, size_bytes) if view else size_bytes
-
-
-def decompression_risks(snapshot: ClusterSnapshot) -> Iterator[str]:
-    """A sentence for each node whose data would not fit again without string-compression."""
-    for node in (Capacity.of(view.address, view.info) for view in snapshot.views):
-        if node.saved_bytes and 0 < node.limit_bytes < (plain_bytes := node.used_bytes + node.saved_bytes):
-            yield (
-                f"After a restart or a full sync, {node.address} will need {size(plain_bytes)}. With its "
-                f"maxmemory of {size(node.limit_bytes)}, it then "
-                + ("evicts keys." if node.evicts else "refuses writes.")
-            )
 
 
 def require_no_shortages(found: Sequence[str]) -> None:
