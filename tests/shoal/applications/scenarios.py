@@ -149,6 +149,8 @@ def kill_between_jobs(cluster: Cluster, *, has_worker: bool) -> None:
             before = info["rdb_changes_since_last_save"]
             time.sleep(QUIET_S)
     primary.kill()
+    for node in cluster.nodes:  # by its reply, a node has seen its links close, and sends no write on them
+        assert node is primary or node.call("PING")
 
 
 @pytest.mark.parametrize(
