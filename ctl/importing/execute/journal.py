@@ -3,9 +3,12 @@
 The file is a sequence of MessagePack records, in ctl's state directory:
 
     [FORMAT, source addresses, target node ids, selection]    first; identifies the import
+    [run IDs]                                                 of the target's primaries
     [database, keys]                                          written before the keys are sent
     [database, keys, DELETED]                                 written once the import has deleted them
     [None, command]                                           removes a library or a search definition
+
+A restart or a failover of those primaries may undo deletions, so the latest deleted names are kept.
 
 A record that a kill has truncated is ignored, since its keys were not sent. A second file beside it
 has the latest `History` of each source that the cluster has reached. A third has the ACL users that the
@@ -16,8 +19,8 @@ from __future__ import annotations
 
 import os
 import secrets
-from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections import defaultdict, deque
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from itertools import chain, islice
 from pathlib import Path
@@ -36,6 +39,8 @@ FORMAT = 1
 SUFFIX, FINISHED_SUFFIX = ".import", ".imported"
 DELETED = "deleted"
 RECORD_KEYS = 250_000
+DELETED_KEYS = 1_000_000
+"""How many deleted names of each database outlast a rewrite."""
 
 Removal = tuple[bytes, ...]
 """The command that removes one library, index, alias or word of a dictionary."""
@@ -48,7 +53,9 @@ class ImportJournal:
         self._sources = {str(node) for node in (*origin.nodes, *origin.replicas)}
         self._targets = {member.node_id for member in target.members}
         self._selection = str(selection)
+        self._run_ids = {each.view.info.get("run_id", "") for each in target.primaries if each.view}
         self._keys: dict[int, set[bytes]] | None = None
+        self._deleted: dict[int, dict[bytes, None]] = defaultdict(dict)  # oldest first; loaded with `keys`
         self._deleted_count = 0
         self._definitions: set[Removal] | None = None
         self._directory = state_directory()
@@ -72,9 +79,9 @@ class ImportJournal:
             yield from islice(self._read(self._earlier), 1, None)
 
     def _earlier_definitions(self) -> Iterator[Removal]:
-        for db, command, *_ in self._records():
-            if db is None:
-                yield from _removals_in(command)
+        for record in self._records():
+            if record[0] is None:
+                yield from _removals_in(record[1])
 
     @property
     def definitions(self) -> set[Removal]:
@@ -88,12 +95,30 @@ class ImportJournal:
         """By database, the keys that the import has written and not deleted. Others are the cluster's own."""
         if self._keys is None:
             self._keys = defaultdict(set)
-            for db, keys, *is_deleted in self._records():
-                if is_deleted:
-                    self._keys[db].difference_update(keys)
-                elif db is not None:
-                    self._keys[db].update(keys)
+            for record in self._records():
+                match record:
+                    case [int(db), keys]:
+                        self._keys[db].update(keys)
+                    case [int(db), keys, _]:
+                        self._note_deleted(db, keys)
         return self._keys
+
+    def _note_deleted(self, db: int, keys: Collection[bytes]) -> None:
+        self.keys[db].difference_update(keys)
+        deleted = self._deleted[db]
+        for key in keys:
+            deleted[key] = deleted.pop(key, None)
+
+    def may_have_lost_deletions(self) -> bool:
+        """Whether a primary of the cluster has restarted or failed over since an unfinished run."""
+        match next(self._records(), None):
+            case [list(run_ids)]:
+                return not self.is_finished and not self._run_ids.issuperset(run_ids)
+        return False
+
+    def deleted_among(self, db: int, keys: set[bytes]) -> set[bytes]:
+        """Those that the import has deleted lately, and not written since."""
+        return (keys - self.keys[db]).intersection(self._deleted[db])
 
     def users(self) -> dict[str, list[str]]:
         """For each, the run IDs of the source's primaries when it was copied."""
@@ -125,7 +150,8 @@ class ImportJournal:
 
     def begin(self, imported: Mapping[int, Iterable[bytes]], definitions: Iterable[Removal]) -> None:
         """Starts the journal anew, with only what the cluster still has from an earlier copy."""
-        self._keys = defaultdict(set, {db: set(keys) for db, keys in imported.items()})
+        self.keys.clear()
+        self.keys.update({db: set(keys) for db, keys in imported.items()})
         self._definitions = set(definitions)
         self._rewrite()
         with accessing(self._directory):
@@ -134,7 +160,11 @@ class ImportJournal:
     def _rewrite(self) -> None:
         header = (FORMAT, sorted(self._sources), sorted(self._targets), self._selection)
         removals = ((None, each) for each in self.definitions)
-        self._replace(self.path, chain([header], removals, _in_records(self.keys)))
+        for db, names in self._deleted.items():
+            self._deleted[db] = dict.fromkeys(deque(names, DELETED_KEYS))
+        deleted = ((*record, DELETED) for record in _in_records(self._deleted))
+        first = [header, [sorted(self._run_ids)]]
+        self._replace(self.path, chain(first, removals, deleted, _in_records(self.keys)))
         self._deleted_count = 0
 
     def record_keys(self, db: int, keys: Iterable[bytes]) -> set[bytes]:
@@ -148,7 +178,7 @@ class ImportJournal:
         """Rewrites the file once most of it is outdated."""
         if known := self.keys[db].intersection(keys):
             self._append(db, list(known), DELETED)
-            self.keys[db] -= known
+            self._note_deleted(db, known)
             self._deleted_count += len(known)
             if self._deleted_count > RECORD_KEYS + sum(map(len, self.keys.values())):
                 self._rewrite()

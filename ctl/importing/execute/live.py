@@ -44,6 +44,7 @@ from ctl.importing.execute.cutover import (
     script_calls,
     script_warnings,
 )
+from ctl.importing.execute.discarded import save_keys
 from ctl.importing.execute.follower import POLL_S, FollowedShard, Follower, SourceFollower
 from ctl.importing.execute.import_mode import guarding
 from ctl.importing.execute.journal import ImportJournal, Removal
@@ -394,7 +395,8 @@ class SyncSession:
         )
         report_split_rules(self._order, loader)
         self._loaded_at = trio.current_time()
-        if own := [keys for keys in self._target.own_keys.values() if keys and existing == "replace"]:
+        own = [keys for keys in self._target.own_keys.values() if keys]
+        if own and (existing == "replace" or self._outcome.resyncs):
             self._outcome.notes.append(
                 f"The cluster keeps {count(sum(map(len, own)), 'key')} that the source does not have, "
                 f"such as {name_of(min(own[0]))!r}."
@@ -411,17 +413,35 @@ class SyncSession:
         choice = None if job.has_copied else job.order.leftovers  # it was made for what had happened by then
         if self._journal.is_finished and job.order.into.existing != "replace":
             choice = "keep"  # since the cut-over they are the cluster's
-        if choice == "keep" or not (definitions or any(old.values())):
+        revived = {
+            db: found
+            for db, keys in target.own_keys.items()
+            if self._journal.may_have_lost_deletions() and (found := self._journal.deleted_among(db, keys))
+        }
+        if choice == "keep" or not (definitions or revived or any(old.values())):
             return {}, set()
         going = await leftover_definitions(job.order, self.origin, definitions)
         if job.has_copied and (loss := await self._source.loss_since(self._journal.histories())):
             raise SourceLostDataError(loss)
         if choice != "remove":
             await check_leftovers(job.order, self._source, self._journal)
-        for db, keys in old.items():
-            target.own_keys[db] -= keys
+        if revived:
+            await self._save_revived(revived)
+        for db, keys in target.own_keys.items():
+            old[db] = old.get(db, set()) | revived.get(db, set())
+            keys -= old[db]
         await target.remove_definitions(going)
         return old, definitions - going
+
+    async def _save_revived(self, keys: dict[int, set[bytes]]) -> None:
+        """Nothing tells a lost deletion from a key that a client has created under the same name."""
+        path = await save_keys(self._target, keys, self._journal.path.parent)
+        text = (
+            f"{count(sum(map(len, keys.values())), 'key')} that the import had deleted came back, probably "
+            f"in a restart or a failover of the cluster. It follows the source; the old values are in {path}"
+        )
+        self._job.on_notice(text)
+        self._outcome.lasting_notes.append(f"{text}.")
 
     async def _remove_deleted_definitions(self) -> None:
         """Neither notifications nor the streams of a Shoal cluster report them."""

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import signal
 from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from ctl.execute.lock import KEY as LOCK_KEY
 from ctl.importing.execute.live import SyncSession
 from gossip.slots import key_slot
 from live_imports import SYNC_AT_ONCE, Import, Side, compare_sides, started
@@ -81,6 +82,29 @@ def test_a_name_that_the_import_has_deleted_is_free(source: Side, target: Side) 
     assert [target.call("GET", key) for key in (*own, "back")] == [b"own", b"own", b"own", None]
 
 
+def test_a_deletion_that_the_cluster_loses_is_repeated(source: Side, target: Side, tmp_path: Path) -> None:
+    setup = testing.Cluster(shards=1, replicas=0, config={"appendonly": "no"})
+    with started(setup) as crashing:
+        with Import(source.address, crashing, "--live") as running:
+            running.catch_up(source)
+            run(crashing, "SET own 1", "SAVE")
+            run(source, "DEL a")
+            running.stop()
+        rehearse(source, crashing, "--replace")
+        setup.nodes[0].kill()
+        setup.nodes[0].restart()
+        setup.settle()
+        with closing(Side(setup)) as restarted:
+            restarted.call("DEL", LOCK_KEY)  # it was saved too
+            notes = imported(source, restarted, *CUTOVER)["notes"]
+            assert [*values(restarted), restarted.call("GET", "own")] == [None, b"1000", b"1"]
+    [saved] = tmp_path.glob("shoal/*.resp")
+    assert str(saved) in str(notes)
+    with Import(saved, target) as running:
+        running.result()
+    assert values(target) == [b"1", None]
+
+
 def test_the_journal_does_not_grow_with_deleted_keys(
     source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -92,6 +116,7 @@ def test_the_journal_does_not_grow_with_deleted_keys(
 
     monkeypatch.setattr(SyncSession, "cut_over", later)
     monkeypatch.setattr("ctl.importing.execute.journal.RECORD_KEYS", 1)
+    monkeypatch.setattr("ctl.importing.execute.journal.DELETED_KEYS", 0)
     ctl("import", source.address, "--addr", target.address, "--cutover", "--yes")
     [journal] = ctl.directory.parent.glob("shoal/*.imported")
     assert journal.read_bytes().count(b"brief:") <= 6
