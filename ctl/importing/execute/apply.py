@@ -66,6 +66,12 @@ class CommandQueue:
         self.commands.append(tuple(argv))
         return len(self.keys) - 1
 
+    def skip(self, keys: set[bytes]) -> None:
+        """Turns their commands into reads, so that the others keep their positions."""
+        for at, key in enumerate(self.keys):
+            if key in keys:
+                self.commands[at] = (b"EXISTS", key)
+
 
 @dataclass(slots=True)
 class CommandBatch:
@@ -321,6 +327,7 @@ class StreamApplier:
             batch.moves.append((batch.first.add(origin, pop), batch.second.add(goal, push)))
             batch.deferred.add(goal)
             batch.derived.add(goal)
+            batch.used.update((origin, goal))
         else:
             self._add(database, pop)
             self.mark_stale(self._selected, [goal])
@@ -336,8 +343,11 @@ class StreamApplier:
         self.recent.add(goal, written)
         if own := await self._target.existing(goal, (written | batch.used) - journal.keys[goal]):
             database.own_keys |= own
-            database.stale |= written  # any of them may depend on those
-            return
+            skipped = own if own.isdisjoint(batch.used) else own | batch.used  # which may depend on those
+            batch.first.skip(skipped)
+            batch.second.skip(skipped)
+            database.stale |= written & skipped
+            written -= skipped
         journal.record_keys(goal, written)
         replies = await self._send(database, batch.first, batch.derived)
         for pop, push in batch.moves:

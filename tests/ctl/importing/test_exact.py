@@ -175,6 +175,17 @@ def test_keys_that_clients_create_meanwhile_are_their_own(
     assert target.call("SMEMBERS", "{s}out") == [b"a"]
 
 
+def test_a_key_of_a_client_holds_up_only_the_writes_that_depend_on_it(source: Side, target: Side) -> None:
+    run(source, "TS.CREATE {t}a", "TS.CREATE {t}b", "TS.CREATERULE {t}a {t}b AGGREGATION sum 10")
+    with Import(source.address, target, "--live", "--replace") as running:
+        running.catch_up(source)
+        target.call("RPUSH", "own", "ours")
+        writes = ("TS.ADD {t}a 1 1", "TS.ADD {t}a 20 1", "DEL {t}a", "RPUSH own x y", "RPOPLPUSH own moved")
+        source.nodes[0].ask([line.split() for line in ("MULTI", *writes, "LPOP own", "RPUSH own z", "EXEC")])
+        assert running.stop()["resyncs"] == 0
+    compare_sides(source, target)
+
+
 def test_queues_cost_only_their_changes(source: Side, target: Side) -> None:
     def traffic() -> int:
         return sum(int(node.info("stats")["total_net_input_bytes"]) for node in target.nodes)
