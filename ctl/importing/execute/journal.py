@@ -118,7 +118,8 @@ class ImportJournal:
 
     def deleted_among(self, db: int, keys: set[bytes]) -> set[bytes]:
         """Those that the import has deleted lately, and not written since."""
-        return (keys - self.keys[db]).intersection(self._deleted[db])
+        imported = self.keys[db]
+        return {key for key in self._deleted[db] if key in keys and key not in imported}
 
     def users(self) -> dict[str, list[str]]:
         """For each, the run IDs of the source's primaries when it was copied."""
@@ -148,8 +149,15 @@ class ImportJournal:
             if not folder.is_dir() or not os.access(folder, os.W_OK | os.X_OK):
                 raise OSError(0, f"{folder} is not a writable folder")
 
-    def begin(self, imported: Mapping[int, Iterable[bytes]], definitions: Iterable[Removal]) -> None:
-        """Starts the journal anew, with only what the cluster still has from an earlier copy."""
+    def begin(
+        self, imported: Mapping[int, set[bytes]], own: Mapping[int, set[bytes]], definitions: set[Removal]
+    ) -> None:
+        """Starts the journal anew, with only what the cluster still has from an earlier copy. Its `own`
+        keys stay so after a restart, even under deleted names.
+        """
+        for db, keys in own.items():
+            for key in self.deleted_among(db, keys):
+                del self._deleted[db][key]
         self.keys.clear()
         self.keys.update({db: set(keys) for db, keys in imported.items()})
         self._definitions = set(definitions)

@@ -382,7 +382,7 @@ class SyncSession:
             await self._source.require_keys_of(self._job.first_histories)
         old, definitions = await self._old_copy()
         self._into.functions.take_over(definitions)
-        self._journal.begin(old, definitions)
+        self._journal.begin(old, self._target.own_keys, definitions)
         self._record_histories()
         self._job.record_users()
         self._job.has_copied = True

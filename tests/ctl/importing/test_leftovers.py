@@ -84,8 +84,11 @@ def test_a_name_that_the_import_has_deleted_is_free(source: Side, target: Side) 
 
 def test_a_deletion_that_the_cluster_loses_is_repeated(source: Side, target: Side, tmp_path: Path) -> None:
     setup = testing.Cluster(shards=1, replicas=0, config={"appendonly": "no"})
+    run(source, "SET own theirs")
     with started(setup) as crashing:
         with Import(source.address, crashing, "--live") as running:
+            running.catch_up(source)
+            run(source, "DEL own")
             running.catch_up(source)
             run(crashing, "SET own 1", "SAVE")
             run(source, "DEL a")
