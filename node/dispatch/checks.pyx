@@ -22,7 +22,7 @@ from node.base.state cimport (
 )
 from node.client.client cimport Client
 from node.client.modes cimport NO_SLOT, Transaction
-from node.dispatch.memory_limit cimport incoming_bytes, is_eviction_due, may_evict, set_eviction_due
+from node.dispatch.memory_limit cimport RESTORES, incoming_bytes, is_eviction_due, may_evict, set_eviction_due
 from node.dispatch.reservations cimport reserves_for_writing
 from node.dispatch.snapshot_waits cimport AwaitedKey, find_awaited_key
 from node.engine.core.buffer cimport append
@@ -451,4 +451,4 @@ cdef int _reject_with(Call call, bytes error) except -1:
 
 
 cdef bint _is_restore(Call call) except -1:
-    return call.client.is_connected and not call.from_primary and call.command.name in (b"RESTORE", b"RESTORE-ASKING")
+    return call.client.is_connected and not call.from_primary and call.command.flags & RESTORES

@@ -29,7 +29,7 @@ from node.dispatch.call cimport NOT_LOCATED, Serve, borrow_command
 from node.dispatch.checks cimport ADMITTED, BLOCKED, REJECTED, RUN_ON_MAIN, TAKEN
 from node.dispatch.holding cimport guard_reply, may_write, note_block, note_refusal, note_shown
 from node.dispatch.lock_set cimport GRANTED, STOPPED, record_queued_slots
-from node.dispatch.memory_limit cimport MAY_GROW, check_after_write, may_evict, was_postponed
+from node.dispatch.memory_limit cimport MAY_GROW, RESTORES, check_after_write, may_evict, was_postponed
 from node.dispatch.observers cimport Observers
 from node.dispatch.worker_eviction cimport WorkerEviction
 from node.engine.core.buffer cimport KEPT_BYTES, append, close, exempt_buffer
@@ -101,6 +101,8 @@ cdef class Dispatcher(CallStack):
                     command.number, command.has_secrets = len(self._known), command.name in WITH_SECRETS
                     if command.name in _GROWING or (command.spec.module and command.is_write):
                         command.flags |= MAY_GROW
+                    if command.name in (b"RESTORE", b"RESTORE-ASKING"):
+                        command.flags |= RESTORES
 
     # A client's requests
 

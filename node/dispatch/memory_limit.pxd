@@ -9,6 +9,7 @@ from node.registry.command cimport DENYOOM, WRITE
 
 cdef enum:
     MAY_GROW = 1 << 30  # a flag that the dispatcher gives to commands which add data, but run on a full node too
+    RESTORES = 1 << 29  # another: the request is a payload, which may be several times the size of its value
 
 
 cdef inline bint adds_data(int flags) noexcept nogil:
@@ -27,7 +28,7 @@ cdef inline bint was_postponed(Call call) noexcept nogil:
 cdef inline Py_ssize_t incoming_bytes(Call call) noexcept nogil:
     """The room that a long write, or a transaction with a write, needs beforehand. A copy of another node's data asks for none."""
     cdef Py_ssize_t size = 0
-    if adds_data(call.command.flags):
+    if adds_data(call.command.flags) and not call.command.flags & RESTORES:
         size = call.request_bytes if was_postponed(call) else min(call.client.input.size, call.request_bytes)
     if call.client.transaction != NULL and adds_data(call.client.transaction.any_flags):
         size += call.client.transaction.size_bytes

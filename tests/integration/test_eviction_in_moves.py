@@ -75,3 +75,18 @@ def test_a_migrating_key_needs_room_only_for_its_value(new_cluster, kind: str) -
         there.client_unpause()
         assert mover.recv(200) == b"+OK\r\n"
         assert (there.dbsize(), there.info()["evicted_keys"]) == (1, 0)
+
+
+def test_a_payload_may_be_larger_than_the_room_for_its_value(ready_node) -> None:
+    source, target = ready_node(), ready_node("--maxmemory-policy", "allkeys-random")
+    with (
+        Redis(port=source.port, socket_timeout=60) as here,
+        Redis(port=target.port, socket_timeout=60) as there,
+    ):
+        here.json().set("document", "$", [random.random() for _ in range(100_000)])
+        room_bytes = here.memory_usage("document", samples=0) * 3 // 2
+        assert len(here.dump("document")) > room_bytes
+        there.set("other", 1)
+        leave_room(there, room_bytes)
+        here.migrate("127.0.0.1", target.port, "document", 0, 60_000)
+        assert (there.dbsize(), there.info()["evicted_keys"]) == (2, 0)
