@@ -1,7 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """SPOP and SRANDMEMBER: uniformly random members.
 
-SPOP is propagated as an SREM of the popped members, or as DEL if its count took the whole set.
+SPOP is propagated as an SREM of the popped members, or as DEL if its count took the whole set. If it has rebuilt a
+big set, a SUNIONSTORE follows, or a replica's set would take up to three times the memory.
 """
 
 from libc.stdint cimport int64_t
@@ -14,8 +15,9 @@ from node.engine.core.items cimport read_item, skip_item
 from node.engine.core.memory cimport allocate, free
 from node.engine.core.numbers cimport parse_integer
 from node.engine.core.random cimport below
-from node.engine.core.records cimport is_big
+from node.engine.core.records cimport TIMED, expiry_of, is_big
 from node.engine.request cimport MISSING, FAILED, Key, Request
+from node.engine.rewriting cimport rewrite_integer, rewrite_text
 from node.engine.sets.common cimport drop_if_empty, find_set, read_set, reply_all, reply_member, set_head
 from node.engine.sets.value cimport (
     DIGITS_MAX, Cursor, Draft, Member, become, close_draft, draft_member, finish_draft, first_item, has_ints, next_member,
@@ -115,9 +117,23 @@ cdef void _take_most(Request request, Key* key, int64_t count) noexcept nogil:
         else:
             draft_member(&rest, &request.db.small, &member)
         left -= 1
+    if is_big(key.record):
+        _propagate_rebuild(request, key)
     kind = finish_draft(&rest, &request.db.small, &value, &size)
     become(key, kind, value, size)
     close_draft(&rest)
+
+
+cdef void _propagate_rebuild(Request request, const Key* key) noexcept nogil:
+    request.rewrite(3)
+    rewrite_text(request, b"SUNIONSTORE")
+    request.rewrite_arg(key.name, key.size)
+    request.rewrite_arg(key.name, key.size)
+    if key.record[0] & TIMED:
+        request.rewrite(3)
+        rewrite_text(request, b"PEXPIREAT")
+        request.rewrite_arg(key.name, key.size)
+        rewrite_integer(request, expiry_of(key.record))
 
 
 # Reading

@@ -60,6 +60,7 @@ def test_members_popped_by_spop_are_propagated(client, propagated):
     propagated.clear()
     many = client.call("SPOP", "s", 2500)
     assert (propagated.pop(0), propagated.pop()) == ([b"MULTI"], [b"EXEC"])
+    assert propagated.pop() == [b"SUNIONSTORE", b"s", b"s"]
     assert [args[:2] for args in propagated] == [[b"SREM", b"s"]] * 3
     assert [member for args in propagated for member in args[2:]] == many
     propagated.clear()
