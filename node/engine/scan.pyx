@@ -172,6 +172,8 @@ cdef bint begin_scan(
     if there == FAILED or not _read_options(request, 3, scan, no_values, 0):
         return False
     if table != NULL:
+        if not request.has_memory(2 * min(scan.count, <int64_t> table.count) * sizeof(char*)):
+            return False
         cursor = scan_table(table, unpack_cursor(request, scan.cursor, 0), scan.count, found)
     reply_cursor(request, pack_cursor(request, cursor, 0))
     return True

@@ -277,6 +277,8 @@ cdef bint _gather(Request request, const char* record, size_t start, size_t stop
     cdef ScoredCursor scored
     cdef ScoredMember scored_member
     cdef char* digits
+    if not request.has_memory((stop - start) * (sizeof(Element) + 2 * sizeof(char*))):  # qsort takes the pointers
+        return False
     elements.all = <Element*> allocate(max(stop - start, <size_t> 1) * sizeof(Element))
     if is_list(record):
         return _gather_items(request, record, start, stop, elements)
@@ -314,10 +316,14 @@ cdef bint _weigh(Request request, const Options* options, Elements* elements) no
             are_numbers = are_numbers and parse_double(found.start, found.size, &element.score)
         elif options.has_by:
             element.weight_size = found.size
+            if elements.weights.size + found.size >= elements.weights.capacity:
+                if not request.has_memory(2 * (elements.weights.size + found.size)):
+                    break
             append(&elements.weights, found.start, found.size)
     close(&name)
     if not are_numbers:
         request.reply_error(b"ERR One or more scores can't be converted into double")
+    if request.error.size:
         return False
     if options.alpha and options.has_by:
         reserve(&elements.weights, 1)  # the buffer does not move after this

@@ -347,3 +347,48 @@ def test_migrate_refuses_a_value_that_it_cannot_copy(write, room_mb):
         with pytest.raises(testing.Error, match=r"^OOM "):
             node.call("MIGRATE", "127.0.0.1", target.port, "k", 0, 60_000)
         assert (node.call("DEL", "k"), target.call("DBSIZE")) == (1, 0)
+
+
+@pytest.fixture(scope="module")
+def crowded(module_starter):
+    """A client of a node with collections of many elements, and no memory for large allocations."""
+    node = module_starter.start_ready("--save", "")
+    client = node.connect()
+    client.call("XGROUP", "CREATE", "stream", "new", 0, "MKSTREAM")
+    client.call("XGROUP", "CREATE", "stream", "busy", 0)
+    fill = """for i = ARGV[1] + 1, ARGV[1] + 10000 do
+        redis.call('SET', i, 1) redis.call('SADD', 'set', i) redis.call('GEOADD', 'places', 0, 0, i)
+        redis.call('XADD', 'stream', i, 'f', 1)
+    end
+    redis.call('XREADGROUP', 'GROUP', 'busy', 'c', 'STREAMS', 'stream', '>')"""
+    for first in range(0, 100_000, 10_000):
+        client.call("EVAL", fill, 0, first)
+    client.call("MEMORY", "PURGE")
+    _limit(node.process.pid, 8 * MB)
+    _error(client.call("SETRANGE", "new", 100 * MB, "v"))  # so that the node looks at its limit again
+    return client
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "SORT_RO set LIMIT 0 1",
+        "SRANDMEMBER set 30000",
+        "SSCAN set 0 MATCH x COUNT 1000000",
+        "SCAN 0 TYPE list COUNT 1000000",
+        "GEORADIUS_RO places 0 0 1 km",
+        "XREADGROUP GROUP busy c COUNT 1 CLAIM 1 STREAMS stream >",
+        "XNACK stream busy FAIL IDS 1 1",
+        "XTRIM stream MAXLEN 0 DELREF",
+    ],
+)
+def test_a_command_without_memory_for_its_work_is_refused(crowded, command):
+    assert _error(crowded.call(*command.split())) == NO_MEMORY
+    assert crowded.call("XLEN", "stream") == crowded.call("XPENDING", "stream", "busy")[0] == 100_000
+
+
+@pytest.mark.parametrize(("group", "position"), [("new", ">"), ("busy", 0)])
+def test_a_consumer_gets_only_the_entries_that_there_is_memory_for(crowded, group, position):
+    ((_, entries),) = crowded.call("XREADGROUP", "GROUP", group, "c", "STREAMS", "stream", position)
+    assert 0 < len(entries) < 100_000
+    assert crowded.call("XPENDING", "stream", "new")[0] <= len(entries)

@@ -16,7 +16,7 @@ from libc.stdint cimport int64_t, uint64_t
 from libc.string cimport memchr, memcmp, memcpy, strlen
 from posix.strings cimport strncasecmp
 
-from node.base.atomics cimport peek_byte
+from node.base.atomics cimport peek_byte, peek_int64
 from node.base.borrowed cimport bytearray_data
 from node.base.parallel cimport is_parallel, thread_number
 from node.engine.command cimport engine_handler
@@ -97,9 +97,11 @@ cdef int _only_slot(Request request, const char* pattern, size_t size) noexcept 
 
 
 cdef uint64_t _gather(Request request, const Scan* asked, int end, Records* found) noexcept nogil:
-    """Collects about COUNT records from slots before `end`; returns the next cursor, 0 at the end."""
+    """Collects about COUNT records from slots before `end`; returns the next cursor, 0 at the end or if refused."""
     cdef int slot = asked.cursor & (SLOTS - 1)
     cdef uint64_t position = asked.cursor >> SLOT_BITS
+    if not request.has_memory(2 * min(asked.count, peek_int64(&request.db.count)) * sizeof(char*)):
+        return 0
     while slot < end:
         if _has_keys(request, slot):
             position = scan_table(table_at(request.db.slots, slot), position, asked.count, found)

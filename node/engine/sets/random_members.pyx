@@ -10,7 +10,7 @@ from libc.string cimport memset
 
 from node.engine.command cimport engine_handler
 from node.engine.core.counts cimport signed_count
-from node.engine.core.index cimport Index, add_new, close_index, open_index
+from node.engine.core.index cimport Cell, Index, add_new, close_index, open_index
 from node.engine.core.items cimport read_item, skip_item
 from node.engine.core.memory cimport allocate, free
 from node.engine.core.numbers cimport parse_integer
@@ -235,6 +235,8 @@ cdef void _reply_few(Request request, const char* record, int64_t count) noexcep
     """Replies with `count` members of a big set that has far more."""
     cdef Index drawn
     cdef Member member
+    if not request.has_memory(4 * count * sizeof(Cell)):
+        return
     open_index(&drawn, count)
     while count:
         random_member(record, &member, &request.random)

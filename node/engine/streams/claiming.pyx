@@ -15,7 +15,7 @@ from node.engine.command cimport engine_handler
 from node.engine.core.numbers cimport parse_integer
 from node.engine.request cimport FOUND, NOT_REWRITTEN, FAILED, Key, Request
 from node.engine.core.shadows cimport Shadow, shadow_of
-from node.engine.streams.ages cimport keep_ages
+from node.engine.streams.ages cimport keep_ages, missing_ages_bytes
 from node.engine.streams.common cimport (
     exact_id, high_id, low_id, read_stream, reply_entry, reply_id, reply_owner, rewrite_acknowledged, rewrite_claim, rewrite_consumer,
     rewrite_position,
@@ -143,7 +143,7 @@ cdef int xnack(Request request) noexcept nogil:
     cdef Entry entry
     cdef StreamId id
     cdef int arg, given_back = 0
-    if group == NULL or not _read_return(request, &asked):
+    if group == NULL or not _read_return(request, &asked) or not request.has_memory(missing_ages_bytes(group)):
         return 0
     cdef Shadow* shadow = shadow_of(&stream_of(key.record).head)
     for arg in range(asked.first, asked.first + asked.count):

@@ -223,6 +223,7 @@ cdef void _trim_and_propagate(Request request, Key* key, const Options* options,
         _rewrite_addition(request, key, options, id)
     if trimming.strategy and asks_groups:
         trim(request, key, trimming, True)
+        request.error.size = 0  # the entry is added, even if there is no memory to trim
 
 
 cdef void _rewrite_addition(Request request, const Key* key, const Options* options, StreamId id) noexcept nogil:

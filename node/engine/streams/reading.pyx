@@ -10,18 +10,20 @@ With CLAIM, XREADGROUP first returns pending entries that have been idle long en
 
 XREADGROUP is propagated as an XCLAIM for each delivery, an XGROUP SETID for the group's new position, and an
 XGROUP CREATECONSUMER if no XCLAIM creates a new consumer. Reading the history counts as a delivery too.
+All that takes more memory than the reply, so it delivers fewer entries if the system has too little.
 
 Source: the pages of the two commands; https://redis.io/docs/data-types/streams/.
 """
 
 from libc.stdint cimport INT64_MAX, int64_t
 
+from node.base.free_memory cimport can_allocate
 from node.engine.core.buffer cimport Buffer, append, close
 from node.engine.command cimport engine_handler
 from node.engine.core.numbers cimport parse_integer
-from node.engine.request cimport FOUND, MISSING, FAILED, Key, Request
+from node.engine.request cimport FOUND, LARGE_BYTES, MISSING, FAILED, Key, Request
 from node.engine.core.shadows cimport shadow_of
-from node.engine.streams.ages cimport keep_ages
+from node.engine.streams.ages cimport keep_ages, missing_ages_bytes
 from node.engine.streams.common cimport (
     exact_id, find_stream, reply_entries, reply_entry, reply_id, rewrite_claim, rewrite_consumer, rewrite_id, rewrite_integer,
     rewrite_position, rewrite_text,
@@ -40,6 +42,7 @@ from node.registry.spec import ACCESS, BLOCKING, READONLY, RO, WRITE, compiled
 
 cdef enum:
     NOT_CLAIMED = -1
+    UNCHECKED_DELIVERIES = 1024
 
 
 cdef struct Reading:  # the parsed arguments
@@ -360,6 +363,8 @@ cdef int xreadgroup(Request request) noexcept nogil:
     for arg in range(asked.first, asked.first + asked.streams):
         if not _find_source(request, &asked, arg, &source):
             return 0
+        if _claims(&asked, &source) and not request.has_memory(missing_ages_bytes(source.group)):
+            return 0
         replies += _has_reply(request, &asked, &source, &due_ms)
     if not replies and asked.waits and (request.tries_again or not request.can_wait):
         request.waits = True
@@ -417,21 +422,24 @@ cdef bint _read_source(Request request, const Reading* asked, Source* source) no
     return True
 
 
+cdef inline bint _may_deliver(Request request, int64_t replied) noexcept nogil:
+    """Whether there is memory for more deliveries, and for the copies of their XCLAIMs."""
+    return not replied or replied % UNCHECKED_DELIVERIES or can_allocate(LARGE_BYTES + 3 * request.rewritten.copied.size)
+
+
 cdef void _deliver(
     Request request, Source* source, Consumer* consumer, const Reading* asked, const Buffer* old, bint has_news
 ) noexcept nogil:
     """Delivers the claimed entries to the consumer, then the new ones."""
     cdef size_t position = request.out_bytes
-    cdef int64_t replied = old.size // sizeof(StreamId)
+    cdef int64_t replied = _reply_claimed(request, source, consumer, old)
     cdef bint claims = _claims(asked, source)
     cdef Cursor cursor
     cdef Entry entry
     cdef const Delivery* delivery
-    if replied:
-        _reply_claimed(request, source, consumer, old)
     if has_news:
         open_cursor(&cursor, source.stream, source.group.last_id + 1)
-    while has_news and replied < asked.most and next_entry(&cursor, &entry):
+    while has_news and replied < asked.most and _may_deliver(request, replied) and next_entry(&cursor, &entry):
         cursor.at, cursor.left = _reply_delivered(request, &cursor, &entry, claims, 0, 0), 1
         replied += 1
         advance(source.stream, source.group, entry.id)
@@ -456,19 +464,22 @@ cdef const char* _reply_delivered(
     return behind
 
 
-cdef void _reply_claimed(Request request, Source* source, Consumer* consumer, const Buffer* ids) noexcept nogil:
-    """Assigns these pending entries to the consumer and replies with them."""
+cdef int64_t _reply_claimed(Request request, Source* source, Consumer* consumer, const Buffer* ids) noexcept nogil:
+    """Assigns these pending entries to the consumer and replies with them; returns how many."""
     cdef Cursor cursor
     cdef Entry entry
     cdef Delivery* delivery
     cdef size_t nth
     for nth in range(ids.size // sizeof(StreamId)):
+        if not _may_deliver(request, nth):
+            return nth
         delivery = <Delivery*> look_up(&source.group.pending, (<const StreamId*> ids.start)[nth])
         find_entry(&cursor, source.stream, delivery.id, &entry)
         _reply_delivered(request, &cursor, &entry, True, max(request.now_ms - delivery.time_ms, 0), delivery.count)
         delivery = hand_over(shadow_of(&source.stream.head), source.group, delivery, consumer, request.now_ms)
         delivery.count += delivery.count < INT64_MAX
         rewrite_claim(request, &source.key, source.group, delivery)
+    return ids.size // sizeof(StreamId)
 
 
 cdef void _reply_history(Request request, Source* source, const Consumer* consumer, int64_t most) noexcept nogil:
@@ -482,7 +493,7 @@ cdef void _reply_history(Request request, Source* source, const Consumer* consum
     cdef StreamId id
     cdef Position here
     seek(&consumer.pending, source.position + 1, &here)
-    while replied < most and here.chunk < consumer.pending.size:
+    while replied < most and here.chunk < consumer.pending.size and _may_deliver(request, replied):
         id = id_of(entry_at(&consumer.pending, &here))
         if find_entry(&cursor, source.stream, id, &entry):
             reply_entry(request, &cursor, &entry)

@@ -25,6 +25,7 @@ cdef enum:
     NODES_AT_ONCE = 100  # removed at most when no LIMIT is given, to keep the command short
     TRIMMED_WITHOUT_NODES = 10000
     TRIMMED_MAX = 1000000
+    ID_COPIES = 8  # the buffer of IDs doubles, and their text is propagated
 
 
 # Parsing options
@@ -152,7 +153,7 @@ cdef int64_t _trim_with_groups(Request request, Key* key, const Trimming* trimmi
     cdef Buffer ids
     cdef int64_t first, others = 0
     ids.start, ids.size, ids.capacity = NULL, 0, 0
-    first = _find_surplus(stream, trimming, &ids)
+    first = _find_surplus(request, stream, trimming, &ids)
     if first:
         trim_to_length(stream, stream.length - first, 0, False)
         _rewrite_trimming(request, key, trimming)
@@ -167,11 +168,11 @@ cdef int64_t _trim_with_groups(Request request, Key* key, const Trimming* trimmi
     return first + others
 
 
-cdef int64_t _find_surplus(const Stream* stream, const Trimming* trimming, Buffer* ids) noexcept nogil:
+cdef int64_t _find_surplus(Request request, const Stream* stream, const Trimming* trimming, Buffer* ids) noexcept nogil:
     """Returns the number of entries to remove from the start of the stream.
 
     Also collects `ids`. With DELREF, these are the pending ones among those entries. With ACKED, they are the
-    entries to remove after one that stays.
+    entries to remove after one that stays. Finds nothing if the request is refused.
     """
     cdef StreamId delivered = delivered_to_all(&stream.groups) if trimming.references == ACKED else LAST_ID
     cdef StreamId pending = 0
@@ -194,6 +195,9 @@ cdef int64_t _find_surplus(const Stream* stream, const Trimming* trimming, Buffe
             has_gap = True
             continue
         if pending == entry.id or has_gap:
+            if ids.size + sizeof(StreamId) >= ids.capacity and not request.has_memory(ID_COPIES * ids.size):
+                ids.size = 0
+                return 0
             append(ids, &entry.id, sizeof(StreamId))
         surplus += 1
         first += not has_gap

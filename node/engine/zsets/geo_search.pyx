@@ -255,8 +255,8 @@ cdef void _sort(Search* search) noexcept nogil:
             search.size = search.count
 
 
-cdef void _find(Search* search) noexcept nogil:
-    """Finds the members within the shape, sorted and limited as requested. COUNT alone means the nearest."""
+cdef bint _find(Request request, Search* search) noexcept nogil:
+    """Finds the members within the shape, sorted and limited as requested; False if refused. COUNT alone means the nearest."""
     cdef Cells[RANGES_MAX] cells
     cdef Cursor cursor
     cdef ScoreRange scores
@@ -278,6 +278,8 @@ cdef void _find(Search* search) noexcept nogil:
         while next_member(&cursor, &member):
             if search.size == search.capacity:
                 search.capacity = search.capacity * 2 + FIRST_CAPACITY
+                if not request.has_memory(search.capacity * sizeof(Found)):
+                    return False
                 search.found = <Found*> resized(search.found, search.capacity * sizeof(Found))
             found = &search.found[search.size]
             location = location_of(member.score)
@@ -288,10 +290,11 @@ cdef void _find(Search* search) noexcept nogil:
             search.size += 1
             if search.any and search.size == <size_t> search.count:
                 _sort(search)
-                return
+                return True
             if search.size > most:
                 _sort(search)
     _sort(search)
+    return True
 
 
 # Replies
@@ -351,9 +354,7 @@ cdef int _run(Request request, int source, int options, int kind) noexcept nogil
     search.has_member = search.has_position = search.has_radius = search.has_box = False
     search.shape.corners, search.shape.corner_count = NULL, 0
     search.found, search.size, search.capacity = NULL, 0, 0
-    if _read_search(request, options, kind, &search):
-        if search.record != NULL:
-            _find(&search)
+    if _read_search(request, options, kind, &search) and (search.record == NULL or _find(request, &search)):
         if search.target:
             _store(request, &search, b"geosearchstore" if kind & STORES else b"georadiusstore")
         else:
