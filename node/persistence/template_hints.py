@@ -30,7 +30,11 @@ class TemplateHints:
     def sweep(self) -> None:
         """Frees unused templates, unless their hashes may be yet to load."""
         if StateFlag.LOADING not in self._server_state and StateFlag.ASYNC_LOADING not in self._server_state:
-            templates.sweep()
+            templates.sweep(spares_adopted=False)
+
+    def follow_loading(self) -> None:
+        """Keeps the old templates of an AOF's history from crowding out those of its last hashes."""
+        templates.sweep(spares_adopted=True)
 
     def saved_records(
         self, writer: RdbWriter, when: int, _dialect: RdbDialect, _is_sync: bool

@@ -49,6 +49,8 @@ cdef enum:
     UNUSED_MAX = 1024
     UNUSED_BYTES_MAX = 128 << 10
 
+    ADOPTED = 2  # in `is_recent`: its hashes may be yet to load
+
 
 cdef struct Candidate:  # a list of names without a template
     uint32_t score
@@ -301,7 +303,7 @@ cdef size_t _list_unused(Template** unused) noexcept nogil:
     return found
 
 
-def sweep():
+def sweep(bint spares_adopted):
     """If too many templates have no users, frees those that were not looked up since that last happened."""
     cdef (Template*)[TEMPLATES_MAX] unused
     cdef size_t at, count, size = 0
@@ -314,6 +316,8 @@ def sweep():
     if count <= UNUSED_MAX and size <= UNUSED_BYTES_MAX:
         return
     for at in range(count):
+        if spares_adopted and unused[at].is_recent == ADOPTED:
+            continue
         if unused[at].is_recent:
             unused[at].is_recent = False
         else:
@@ -347,6 +351,7 @@ def adopt(bytes items not None):
     cdef const char* start = items
     cdef const char* name
     cdef size_t size, left, total = len(items)
+    cdef Template* made
     listed.count = listed.size = 0
     if not 0 < total <= NAMES_BYTES_MAX:
         return
@@ -358,7 +363,8 @@ def adopt(bytes items not None):
             return
         _list_name(&listed, start + listed.size)
     lock(&_mutex)
-    _add(&listed)
+    if (made := <Template*> _add(&listed)) != NULL:
+        poke_int(&made.is_recent, ADOPTED)
     unlock(&_mutex)
 
 
