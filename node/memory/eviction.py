@@ -29,6 +29,10 @@ slots that have left are deleted before any other is evicted.
 Eviction also waits for a snapshot that has yet to free removed keys, or has no room for evicted ones.
 Meanwhile memory may pass the limit by `SNAPSHOT_EXCESS`; beyond that, writes wait too.
 
+A replica or a replayed AOF keeps remains of old keys, which their primary had freed in the background: stale
+entries in the indexes of expiry times, and unused templates. So after a start or a change of role, the first
+excess frees those.
+
 With string-compression, a node compresses what it can before it refuses writes, fails an import, or evicts
 for what it has loaded (`node.memory.compression`).
 
@@ -49,7 +53,7 @@ from __future__ import annotations
 
 import random
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Protocol
 
 from node.base.state import StateFlag
@@ -63,6 +67,7 @@ from node.dataset.lazyfree import LazyFree
 from node.dispatch.effects import first_use_bytes
 from node.dispatch.propagation import PropagationLog
 from node.dispatch.snapshot_waits import SnapshotWaits
+from node.engine.core import templates
 from node.engine.core.memory import counted_bytes
 from node.engine.keyspace.eviction import KeyEvictor
 from node.memory.compression import Compression
@@ -171,6 +176,7 @@ class Eviction:
         self._goes_on = False
         self._databases = context.databases
         self._is_new_copy = True
+        self._compaction: Iterator[None] | None = self._compact()
         context.config.on_change(directives.MAXMEMORY, self._follow_limit)
         context.config.on_change_of(
             (directives.MAXMEMORY_POLICY, directives.MAXMEMORY_PROTECTED_DATABASES, directives.IMPORT_MODE),
@@ -207,6 +213,7 @@ class Eviction:
 
     def _follow_role(self) -> None:
         self._is_new_copy = True
+        self._compaction = self._compact()
         self.start_afresh()
 
     def _follow_limit(self, limit_bytes: int) -> None:
@@ -343,7 +350,7 @@ class Eviction:
         """
         if not self._evicts or self._left_bytes or not self._lazyfree.is_idle or not self.is_allowed():
             return None
-        if self._is_new_copy:
+        if self._is_new_copy or self._compaction is not None:
             return None
         if self._has_imported_keys() or time.monotonic() < self._spared_until_s or self._waits_for_snapshot():
             return None
@@ -392,6 +399,11 @@ class Eviction:
         if not self._lazyfree.is_idle and self._lazyfree.work(LAZYFREE_S):  # this may be enough
             self._go_on_soon()
             return True
+        if self._compaction is not None:
+            for _ in self._compaction:
+                self._go_on_soon()
+                return True
+            self._compaction = None
         over_bytes = self._over_bytes(not_counted_bytes)
         if over_bytes <= 0 or self._waits_for_snapshot() or self._compression.makes_room(over_bytes):
             return True
@@ -408,6 +420,16 @@ class Eviction:
         if StateFlag.OUT_OF_MEMORY not in self._server_state:
             self._watch.measure()  # never begin to refuse on an old figure
         return False
+
+    def _compact(self) -> Iterator[None]:
+        """Frees the remains of old keys. Yields after each step."""
+        for database in self._databases:
+            slot = 0
+            while slot := database.expiries.compact(slot):
+                yield
+            database.field_expiries.compact()
+        if StateFlag.ASYNC_LOADING not in self._server_state:  # its hashes are yet to come
+            templates.purge()
 
     def _evict(self, over_bytes: int) -> bool:
         """Evicts within its time budget; False if nothing is left to evict."""

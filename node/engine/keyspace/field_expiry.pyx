@@ -76,6 +76,15 @@ cdef class FieldExpiries:
         for at in range(self._size // 2, 0, -1):
             self._sink(at - 1)
 
+    def compact(self):
+        """Halves the heap while the live entries fit."""
+        cdef size_t capacity = self._capacity
+        while capacity // 2 >= max(<size_t> self.at.data.count, <size_t> FIRST_CAPACITY):
+            capacity //= 2
+        if capacity < self._capacity:
+            self._refill()
+            self._heap, self._capacity = <Due*> resized(self._heap, capacity * sizeof(Due)), capacity
+
     def clear(self):
         self.at = Table()
         self._size = 0

@@ -37,6 +37,7 @@ cdef enum:
     SAMPLES = 64
     PREFETCHED_ENTRIES = 6  # a key is seldom farther from its home position
     REBUILT_MAX = 1024  # entries of a heap that one step of defragmentation may rebuild
+    COMPACTED_MAX = 8192  # entries in a step of `compact`, before its last heap
 
 cdef uint64_t NEVER = UINT64_MAX
 cdef int64_t LAST_MS = (NEVER >> TIME_SHIFT) - 1  # in the year 2109; entries of later expiry times are clamped
@@ -234,6 +235,25 @@ cdef class KeyExpiries:
                 self._heaps_bytes += _heap_bytes(heap.capacity)
                 self._directory.firsts[slot >> PAGE_BITS] = 0
 
+    def compact(self, int first_slot):
+        """Frees the stale entries and spare capacity of some slots; returns the next slot, or 0 after the last."""
+        cdef size_t visited = 0
+        cdef int slot
+        cdef Heap* heap
+        cdef Page* page
+        for slot in range(first_slot, SLOTS if self.count else 0):
+            if visited > COMPACTED_MAX:
+                return slot
+            if (heap := self._heap_of(slot)) == NULL:
+                continue
+            if heap.size > heap.keys:
+                visited += heap.size
+                _drop_stale(heap, self._table_of(slot))
+            page = self._page_of(slot)
+            page.firsts[slot % PAGE_SLOTS] = heap.entries[0]
+            page.heaps[slot % PAGE_SLOTS] = _with_capacity(self, heap, heap.size)
+        return 0
+
     def next_ms(self):
         """When the next key is due, None without expiry times."""
         cdef DueSlots due
@@ -385,10 +405,7 @@ cdef class KeyExpiries:
 
     cdef Heap* _fitted(self, Heap* heap) noexcept nogil:
         """Resizes a heap to its entries and an eighth more."""
-        cdef uint32_t capacity = heap.size + heap.size // 8 + 2
-        add_count(&self._heaps_bytes, <Py_ssize_t> _heap_bytes(capacity) - <Py_ssize_t> _heap_bytes(heap.capacity))
-        heap.capacity = capacity
-        return <Heap*> resized(heap, _heap_bytes(heap.capacity))
+        return _with_capacity(self, heap, heap.size + heap.size // 8 + 2)
 
     cdef Heap* _take_heap(self, int slot) noexcept nogil:
         """Detaches the slot's heap and subtracts its keys from the counts. The caller then owns it."""
@@ -450,6 +467,12 @@ cdef class KeyExpiries:
         if heap.size < heap.capacity // 4:
             page.heaps[slot % PAGE_SLOTS] = self._fitted(heap)
         return record
+
+
+cdef Heap* _with_capacity(KeyExpiries expiries, Heap* heap, uint32_t capacity) noexcept nogil:
+    add_count(&expiries._heaps_bytes, <Py_ssize_t> _heap_bytes(capacity) - <Py_ssize_t> _heap_bytes(heap.capacity))
+    heap.capacity = capacity
+    return <Heap*> resized(heap, _heap_bytes(capacity))
 
 
 cdef uint64_t _take_due(const Page* page, int first_slot, uint64_t last, DueSlots* due) noexcept nogil:
