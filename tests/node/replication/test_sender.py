@@ -58,8 +58,8 @@ def test_slow_replicas_cost_the_memory_of_the_slowest(client: Any, new_replica: 
     assert fast.take() == stream
     assert waiting_bytes(client) == [0, *[len(stream)] * 3]
     assert field(client, "client_recent_max_output_buffer") == len(stream)
-    for name in ("mem_clients_slaves", "mem_not_counted_for_evict"):
-        assert len(stream) <= field(client, name) < len(stream) + MB
+    assert len(stream) <= field(client, "mem_clients_slaves") < len(stream) + MB
+    exempt_bytes = field(client, "mem_not_counted_for_evict")  # with buffers that the whole process shares
     slow[0].transport.full = False
     assert slow[0].take() == stream
     before = heap_bytes()
@@ -67,6 +67,8 @@ def test_slow_replicas_cost_the_memory_of_the_slowest(client: Any, new_replica: 
         replica.server_side.close()
     assert field(client, "mem_clients_slaves") == 0
     assert heap_bytes() < before - 2 * MB
+    freed_bytes = exempt_bytes - field(client, "mem_not_counted_for_evict")
+    assert len(stream) <= freed_bytes < len(stream) + len(slow) * MB // 2  # their own chunks, as allocated
 
 
 def test_replicas_that_continue_share_one_copy_of_the_backlog(client: Any, new_replica: Any) -> None:
