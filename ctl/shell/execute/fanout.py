@@ -9,7 +9,7 @@ from functools import partial
 from ctl.execute.fleet import concurrently
 from ctl.shell.execute.connections import Value, not_run, unconfirmed
 from ctl.shell.execute.router import Request, Retries, Router
-from ctl.shell.plan.policies import CHOOSE_NODE, DATABASE_WIDE, SPLIT, WAITS, ByNode, Policy
+from ctl.shell.plan.policies import CHOOSE_NODE, DATABASE_WIDE, RECONFIGURING, SPLIT, WAITS, ByNode, Policy
 from ctl.shell.plan.table import fields_of
 from ctl.snapshot import OTHER_NODE, Address
 from ctl.text import listed
@@ -68,7 +68,9 @@ async def _recipients(router: Router, request: Request, policy: Policy) -> Seque
         return [node for node in primaries if request.spec.name not in WAITS or topology.nodes[node].slots]
     await _list_nodes(router)
     nodes = topology.primaries
-    if policy.with_replicas:
+    if request.spec.name in RECONFIGURING:
+        nodes = list(topology.nodes)
+    elif policy.with_replicas:
         if failed := [node for node, line in topology.nodes.items() if line.failed and not line.slots]:
             router.notify(f"skipping {listed(map(str, failed))}, which failed")
         nodes = [node for node in topology.nodes if node not in failed]

@@ -23,6 +23,8 @@ ON_ALL_KEYS = DATABASE_WIDE | FLUSHES
 BY_SLOT_NUMBER = frozenset({"cluster|countkeysinslot", "cluster|getkeysinslot"})
 WRITING_SCRIPTS = frozenset({"eval", "evalsha", "fcall"})
 WAITS = frozenset({"wait", "waitaof"})
+RECONFIGURING = frozenset({"acl|deluser", "acl|load", "acl|setuser", "config|set"})
+"""A failed node would return without these changes, so they are incomplete until it has them."""
 
 
 class ByNode(dict[bytes, Any]):

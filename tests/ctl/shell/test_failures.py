@@ -119,6 +119,15 @@ def test_no_shard_is_flushed_while_one_is_down(shell, shoal_cluster):
     assert survivor.call("DBSIZE") == 1
 
 
+def test_a_change_of_users_or_settings_names_a_failed_replica(shell, shoal_cluster):
+    primary, [replica] = shoal_cluster.primary_of("a"), shoal_cluster.replicas_of("a")
+    replica.kill()
+    wait_until(lambda: b"slave,fail " in primary.call("CLUSTER", "NODES"))
+    for command in ("ACL DELUSER bob", "CONFIG SET timeout 500"):
+        assert f"UNREACHABLE {replica.address}" in shell(primary.url, *command.split(), status=3).output
+    assert shell.replies(primary.url, "CONFIG GET timeout") == [["timeout", "500"]]
+
+
 def test_a_read_leaves_a_hanging_primary(piped, shoal_cluster):
     session, counting = piped(shoal_cluster.url), piped(shoal_cluster.url)
     assert counting("DBSIZE") == [0]
