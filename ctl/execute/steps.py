@@ -28,6 +28,7 @@ from ctl.execute.users import give_users, rewrite_config, save, shared_users, ta
 from ctl.execute.voters import await_records, set_voters
 from ctl.inspection import parse_library_codes
 from ctl.plan.add_remove import is_needed_there
+from ctl.plan.certificates import AUTHORITY
 from ctl.plan.change import (
     Attach,
     Configure,
@@ -58,7 +59,7 @@ from ctl.plan.steps import Event, Plan, Waiting
 from ctl.plan.voters import SWITCH_BACK, before_leaving, is_superseded, voter_steps
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView, server_name
 from ctl.text import listed
-from node.resp.client import LinkError, ReplyError, TlsFailed
+from node.resp.client import ConnectionLost, LinkError, ReplyError, TlsFailed
 
 
 async def do(context: ChangeContext, step: Step) -> None:
@@ -417,7 +418,7 @@ async def _set_all(context: ChangeContext, step: Configure, nodes: list[Member])
             if isinstance(error.__cause__, LinkError):  # the node may have the new values
                 raise
             raise RevertedError(error.text, "Nothing was changed.", status=error.status) from error
-        if context.verb == "rotate-certificates" and context.local is None and "tls-cert-file" in step.values:
+        if context.verb == "rotate-certificates" and context.local is None:
             await _try_certificate(context, step, nodes[: at + 1])
 
 
@@ -425,9 +426,15 @@ async def _try_certificate(context: ChangeContext, step: Configure, changed: lis
     """Connects to the node that was changed last: ctl cannot read its files, and open connections last."""
     address = _address_of(changed[-1])
     try:
-        await (await context.deployment.fleet_of(address).connect(address)).aclose()
-    except TlsFailed as error:
+        async with await context.deployment.fleet_of(address).connect(address) as client:
+            await client.pipeline([("PING",)])  # TLS 1.3 refuses a client only after the handshake
+    except (TlsFailed, ConnectionLost) as error:
         await _set_back(context, step, changed)
+        if AUTHORITY in step.values:
+            raise RevertedError(
+                f"ctl cannot connect to a node that trusts {step.values[AUTHORITY]}: {error}",
+                "The former path is set again. That file must have the CA of the nodes and of ctl's --cert.",
+            ) from error
         raise RevertedError(
             f"ctl cannot connect with the new certificate: {error}",
             "The former paths are set again. For another CA, give --new-cacert, and both CAs as --cacert.",

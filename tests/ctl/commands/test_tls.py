@@ -179,3 +179,16 @@ def test_remote_nodes_keep_no_certificate_that_ctl_would_refuse(
         pair = (f"--new-cert={certificates}/{name}.crt", f"--new-key={certificates}/{name}.key")
         ctl("rotate-certificates", f"--addr={port}", *files("client"), *pair, "--yes", status=status)
         ctl("call", "PING")
+
+
+@pytest.mark.extended
+def test_remote_nodes_keep_no_authority_that_locks_clients_out(
+    ctl: Any, files: Any, free_run: Callable[[int], int], certificates: Path
+) -> None:
+    port = free_run(1)
+    ctl("create", "--nodes=1", "--replicas=0", f"--base-port={port}", *files("node"))
+    rotate = ("rotate-certificates", f"--addr={port}", *files("client"), "--yes")
+    rotate += (f"--new-cert={certificates}/node.crt", f"--new-key={certificates}/node.key")
+    both = f"--both={certificates}/foreign.crt"
+    assert "cannot connect" in ctl(*rotate, f"--new-cacert={certificates}/ca.crt", both, status=1)
+    ctl("call", "PING")
