@@ -44,12 +44,12 @@ from ctl.backup.plan.series import (
     ScheduleResult,
     before_losses,
     in_order_of_time,
-    is_renamed,
     latest_good,
     loss_text,
     name_at,
     next_number,
     outdated,
+    prunable,
     series_of,
     superseded_by,
 )
@@ -378,7 +378,7 @@ async def remove_old(
     Damaged backups and interrupted removals come last. A failure there probably means that the file is gone,
     but that is believed only if the command has worked for some other file in this run.
     """
-    going = await _replaced([each for each in series if not is_renamed(each)], schedule, report, new)
+    going = await _replaced(prunable(series), schedule, report, new)
     going.sort(key=lambda each: (each.record.stored, bool(each.record.failure)))
     store, command_works = schedule.store, False
     for each in going:

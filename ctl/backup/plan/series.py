@@ -120,9 +120,11 @@ def name_at(started_ms: int, there: Iterable[str]) -> str:
     return numbered
 
 
-def is_renamed(taken: SavedBackup) -> bool:
-    """Whether its name is not one of `name_at`."""
-    return not re.fullmatch(r"\d{4}-\d\d-\d\dT\d{6}Z(-\d+)?", taken.name)
+def prunable(series: Sequence[SavedBackup]) -> list[SavedBackup]:
+    """Those with a name of `name_at`. The copy of a stored backup has no files, so its original stays too."""
+    own = [each for each in series if re.fullmatch(r"\d{4}-\d\d-\d\dT\d{6}Z(-\d+)?", each.name)]
+    copied = [each.manifest for each in series if each.record.stored and each not in own]
+    return [each for each in own if each.manifest not in copied]
 
 
 def next_number(backups: Iterable[SavedBackup]) -> int:

@@ -111,6 +111,19 @@ def test_a_renamed_backup_is_kept_beside_the_retained_ones(ctl: Any, source: Ser
     assert {back_up(ctl, source, folder, "--keep-last", "1"), "before-the-upgrade"} == set(names(folder))
 
 
+def test_the_copy_of_a_stored_backup_keeps_its_original(ctl: Any, source: Server, tmp_path: Path) -> None:
+    folder, stored = tmp_path / "backups", f"{tmp_path}/store/$BACKUP_NAME"
+    options = (
+        "--keep-last=1",
+        f"--store-with=install -D $BACKUP_FILE {stored}",
+        f"--remove-with=rm {stored}",
+    )
+    first = back_up(ctl, source, folder, *options)
+    shutil.copytree(folder / first, folder / "before-the-upgrade")
+    back_up(ctl, source, folder, *options)
+    assert (tmp_path / "store" / first / "shard-00.rdb").exists()
+
+
 def limit_disk(monkeypatch: pytest.MonkeyPatch, folder: Path, spare_bytes: int) -> None:
     """Writes fail once the folder has grown by `spare_bytes`."""
 
