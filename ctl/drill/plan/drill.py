@@ -257,10 +257,14 @@ def _side(snapshot: ClusterSnapshot, text: str) -> tuple[Member, ...]:
 def _rolling(snapshot: ClusterSnapshot, named: list[Member]) -> Drill:
     """Replicas first; then each primary, whose replica takes over before it is stopped."""
     victims = restart_order(snapshot, named)
-    risks = outages(without_replica(snapshot, victims))
+    alone = without_replica(snapshot, victims)
+    # The operator's command may kill a node before its final save ends.
+    saved = tuple(each for each in alone if _returns_to_snapshot(snapshot, each, refuses_empty=False))
     nodes = count(len(victims), "node")
     title = f"restart {nodes} one by one, replicas first, primaries after a graceful failover"
-    return Drill("restart-rolling", title, tuple(victims), (snapshot.members,), 0.0, risks)
+    return Drill(
+        "restart-rolling", title, tuple(victims), (snapshot.members,), 0.0, outages(alone), saved_first=saved
+    )
 
 
 def _replacement(snapshot: ClusterSnapshot, named: list[Member]) -> Drill:

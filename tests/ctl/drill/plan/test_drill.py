@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -25,6 +26,12 @@ def test_the_first_primary_with_a_replica_is_killed_unless_another_is_named(clus
     specs = clusters.three_shards()
     del specs[3]  # the replica of the first
     assert names(plan_drill(clusters.build(*specs), "kill").victims) == [1]
+
+
+def test_a_rolling_restart_saves_the_primaries_without_a_replica(clusters: Any) -> None:
+    specs = [replace(each, info={"db0": "keys=1,expires=0"}) for each in clusters.three_shards()]
+    del specs[3]  # the replica of the first
+    assert names(plan_drill(clusters.build(*specs), "restart-rolling").saved_first) == [0]
 
 
 def test_a_fault_lasts_longer_than_its_detection(clusters: Any) -> None:
