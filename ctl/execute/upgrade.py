@@ -221,6 +221,11 @@ class _NodeUpgrade:
             self._context.note(
                 f"{self._name} loaded different rules for {', '.join(changed)} from its files."
             )
+        if added := [name for name in there if users and name not in users]:
+            self._context.note(
+                f"{self._name} loaded users that it did not have before: {', '.join(added)}. "
+                "If they had been deleted, delete them again, and save that."
+            )
         missing = {name: rules for name, rules in users.items() if name not in there}
         if not missing:
             return

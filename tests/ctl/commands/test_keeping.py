@@ -341,6 +341,7 @@ def test_nodes_that_a_command_restarts_get_their_users_back(
     port = free_run(2)
     ctl("create", *SHARD, "--base-port", str(port), "--server", redis_server_path)
     for each in (port, port + 1):
+        send(each, "ACL SETUSER deleted", "CONFIG REWRITE", "ACL DELUSER deleted")
         node(each).execute_command(*ALICE)
     command = (
         f"{program('redis-cli')} -p $NODE_PORT SHUTDOWN NOSAVE; "
@@ -349,6 +350,7 @@ def test_nodes_that_a_command_restarts_get_their_users_back(
     try:
         said = ctl("upgrade", "--addr", f"127.0.0.1:{port}", "--restart-command", command, "--yes")
         assert "restarted without alice, which had never been saved; ctl restored and saved it." in said
+        assert "users that it did not have before: deleted." in " ".join(said.split())
         assert "Settings made with CONFIG SET are lost" in said
         for each in (port, port + 1):
             assert knows_alice(node(each))
@@ -539,3 +541,16 @@ def test_stop_names_a_deleted_user_that_an_included_file_has(
     (shared := tmp_path / "shared.conf").write_text("user kept on nopass\nuser old on nopass\n")
     send(create(1, 0, f"--node-option=include={shared}"), "ACL DELUSER old")
     assert "Remove: user old." in " ".join(ctl("stop").split())
+
+
+def test_servers_with_sentinels_follow_an_included_file(
+    watched: Any, free_run: Callable[[int], int], node: Callable[..., Any], tmp_path: Path
+) -> None:
+    (shared := tmp_path / "shared.conf").write_text("timeout 500\n")
+    port = free_run(1)
+    ports = (f"--base-port={port}", f"--sentinel-port={free_run(1)}")
+    watched("create", *ports, "--replicas=0", "--sentinels=1", f"--node-option=include={shared}")
+    watched("stop")
+    shared.write_text("timeout 600\n")
+    watched("start")
+    assert node(port).config_get("timeout") == {"timeout": "600"}
