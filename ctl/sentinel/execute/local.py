@@ -15,6 +15,7 @@ from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.local import cluster as local
 from ctl.execute.local import ports
 from ctl.execute.local.cluster import LocalCluster, LocalNode
+from ctl.execute.local.includes import copy_included_edits
 from ctl.execute.local.node_conf import Directive, MonitorConfig, render_sentinel, render_server
 from ctl.execute.local.old_files import protect_replicas
 from ctl.execute.local.reservations import reserved_directory, reserved_ports
@@ -128,6 +129,8 @@ async def start_watched(
         with trio.fail_at(deadline_s):
             async with Fleet(cluster.credentials) as fleet:
                 servers = [node for node in nodes if not node.is_sentinel]
+                for node in filter(cluster.has_files, servers):
+                    copy_included_edits(cluster.conf_path(node))
                 cluster = await _launch(cluster, servers, "server", fleet, on_event)
                 # A sentinel asks a primary for its replicas when it connects, and then every ten seconds.
                 await _until_followed(cluster, fleet, on_event)
