@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+import re
 import shutil
 from collections.abc import Iterable, Sequence
 from datetime import datetime
@@ -63,6 +64,17 @@ def settings_files(conf: Path) -> list[Path]:
     """A node.conf, and the file of users that it names, if any. Raises CtlError."""
     users = users_file(conf.parent, read_directives(conf))
     return [conf, *([users] if users else [])]
+
+
+def saved_watch(conf: Path, name: str) -> tuple[int, int]:
+    """The config epoch and the port of this primary in a sentinel.conf; 0 for none. Raises CtlError."""
+    text = read_text(conf)
+
+    def number(option: str, skipped: str = "") -> int:
+        found = re.search(rf'(?m)^sentinel {option} "?{re.escape(name)}"? {skipped}(\d+)', text)
+        return int(found[1]) if found else 0
+
+    return number("config-epoch"), number("monitor", r"\S+ ")
 
 
 def translate(paths: Iterable[Path], server: str) -> None:

@@ -9,6 +9,9 @@ its `stop_record`. There are three outcomes:
   or empty. A primary that has keys and has lost none since its last start is never refused.
 - Neither is known. The start goes on, but the replica's data is kept under another name.
 
+Sentinels make every other primary a replica of the one that their files name. Those files may predate a
+failover, so such a primary is judged in the same way.
+
 An unattended start must end an outage. So it keeps a Shoal replica's data instead of refusing, and goes on
 if a copy cannot be made.
 """
@@ -34,6 +37,7 @@ from ctl.execute.local.node_files import (
     loaded_path,
     read_directives,
     save_data,
+    saved_watch,
 )
 from ctl.execute.local.stop_record import final_position, info_of
 from ctl.execute.settings import REFUSE_EMPTY, readable_settings
@@ -92,7 +96,8 @@ async def protect_replicas(
     unattended: bool = False,
 ) -> None:
     """Keeps the data that the start of `nodes` may overwrite. Raises CtlError, as `require_current_files`."""
-    for replica in await require_current_files(cluster, nodes, fleet, unattended=unattended):
+    demoted = await _require_current_sentinels(cluster, nodes, fleet)
+    for replica in (*await require_current_files(cluster, nodes, fleet, unattended=unattended), *demoted):
         path = loaded_path(conf := cluster.conf_path(replica))[1]
         try:
             if (await info_of(cluster, replica, fleet)).get("loading") == "0":
@@ -109,6 +114,40 @@ async def protect_replicas(
     for node in nodes:
         if not (node.is_sentinel or _is_shoal(cluster, node)) and cluster.has_files(node):
             _keep_ignored_snapshot(cluster.conf_path(node), on_event)
+
+
+async def _require_current_sentinels(
+    cluster: LocalCluster, nodes: Sequence[LocalNode], fleet: Fleet
+) -> list[LocalNode]:
+    """Raises CtlError if the first sentinels to start would demote a primary that is ahead of theirs.
+
+    Returns the other primaries that may lose data.
+    """
+    starting = [node for node in nodes if node.is_sentinel and cluster.has_files(node)]
+    if not starting or any(node.running for node in cluster.sentinels):
+        return []
+    _, port = max(saved_watch(cluster.conf_path(node), cluster.watched) for node in starting)
+    servers = {node.port: node for node in cluster.servers if cluster.has_files(node)}
+    if (named := servers.pop(port, None)) is None:
+        return []
+    old, undecided = await _data(cluster, named, fleet), []
+    for node in servers.values():
+        if await _primary_name(cluster, node, fleet) or old.contains(
+            own := await _data(cluster, node, fleet)
+        ):
+            continue
+        if not await _is_protected(cluster, node, old, fleet, will_run=True):
+            continue
+        is_successor = any(name in dict(own.history[1:]) for name, _ in old.history[:1])
+        if is_successor or own.is_ahead_of(old):
+            raise CtlError(
+                f"node {node.port} is a primary with later data than {port}, and these sentinels would "
+                "demote it: they may have missed a failover",
+                f"Start all sentinels together, or swap the ports {port} and {node.port} in their files. "
+                f"To give up its keys, delete {loaded_path(cluster.conf_path(node))[1]} while it is stopped.",
+            )
+        undecided.append(node)
+    return undecided
 
 
 def _keep_ignored_snapshot(conf: Path, on_event: OnEvent) -> None:

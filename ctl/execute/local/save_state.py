@@ -27,8 +27,9 @@ from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.includes import copy_included_edits, included_text
 from ctl.execute.local.log_files import tail
 from ctl.execute.local.node_conf import differing, lines_by_name, reconciled, without_usual_user
-from ctl.execute.local.node_files import put, read_text, settings_files
+from ctl.execute.local.node_files import put, read_text, saved_watch, settings_files
 from ctl.execute.users import save, users_of
+from ctl.inspection import parse_config
 from ctl.plan.log_lines import parse_line
 from ctl.plan.users import parse_users
 from ctl.snapshot import Address, parse_info
@@ -61,13 +62,20 @@ async def save_state(cluster: LocalCluster, nodes: Iterable[LocalNode], fleet: F
 
 
 async def _save_sentinel(cluster: LocalCluster, node: LocalNode, users: Path) -> None:
-    """A sentinel saves every change by itself, except those of its users. Raises CtlError."""
+    """A sentinel saves every change by itself, except those of its users, and a failover on a full disk.
+
+    Raises CtlError.
+    """
     async with Fleet(cluster.sentinel_credentials) as fleet:
         with as_ctl_errors():
             present = await users_of(fleet, cluster.address(node))
             if present is not None and present != parse_users(read_text(users).splitlines()):
                 command = ("SENTINEL", "FLUSHCONFIG") if users == cluster.conf_path(node) else ("ACL", "SAVE")
                 await fleet.call(cluster.address(node), *command)
+            watch = await fleet.call(cluster.address(node), "SENTINEL", "MASTER", cluster.watched)
+            epoch = int((parse_config(watch) or {}).get("config-epoch", "0"))
+            if epoch > saved_watch(cluster.conf_path(node), cluster.watched)[0]:
+                await fleet.call(cluster.address(node), "SENTINEL", "FLUSHCONFIG")
 
 
 @asynccontextmanager

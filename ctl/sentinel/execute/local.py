@@ -131,6 +131,8 @@ async def start_watched(
                 servers = [node for node in nodes if not node.is_sentinel]
                 for node in filter(cluster.has_files, servers):
                     copy_included_edits(cluster.conf_path(node))
+                ports.require_free(cluster.host, [node.port for node in nodes])
+                await protect_replicas(cluster, nodes, fleet, on_event)
                 cluster = await _launch(cluster, servers, "server", fleet, on_event)
                 # A sentinel asks a primary for its replicas when it connects, and then every ten seconds.
                 await _until_followed(cluster, fleet, on_event)
@@ -166,8 +168,6 @@ async def _launch(
     title = f"start {len(nodes)} {what}{'s' if len(nodes) > 1 else ''}"
     on_event(StageStarted(title))
     began_s = trio.current_time()
-    ports.require_free(cluster.host, [node.port for node in nodes])
-    await protect_replicas(cluster, nodes, fleet, on_event)
     cluster = local.launch(cluster, nodes)
     started = {node.port for node in nodes}
     await local.wait_ready(cluster, [node for node in cluster.nodes if node.port in started], fleet)
