@@ -15,7 +15,7 @@ from ctl.execute.gather import require_own_addresses
 from ctl.execute.local.cluster import kept_files
 from ctl.execute.local.old_files import require_spare_files
 from ctl.plan.steps import Note, OnEvent
-from ctl.render.progress import progress
+from ctl.render.progress import progress_with_notes
 from ctl.sentinel.commands.common import SentinelTarget, sentinel_target, watch_options
 from ctl.sentinel.commands.status import look
 from ctl.sentinel.execute.membership import end_local, forget
@@ -51,9 +51,9 @@ def command(node: str, timeout: float, yes: bool, as_json: bool, **options: Any)
     confirm(f"{ends} forget {'it' if own else leaver.address}?", yes=yes, as_json=as_json)
     before = run(lambda: look(target.watch))  # it may have been promoted during the question
     leaver = plan_removal(before, node)
-    with progress(quiet=as_json) as on_event:
+    with progress_with_notes(quiet=as_json) as (on_event, notes):
         snapshot = run(lambda: _remove(target, before, leaver, on_event, timeout))
-    show(snapshot, as_json=as_json, removed=str(leaver.address))
+    show(snapshot, as_json=as_json, removed=str(leaver.address), notes=[*notes])
 
 
 async def _remove(
@@ -65,6 +65,9 @@ async def _remove(
     if target.local is not None and await end_local(target.local, leaver):
         for note in kept_files(target.local, [leaver.address.port]):
             on_event(Note(note))
+    for silent in sorted(before.silent.keys() - {leaver.address}):
+        again = "Repeat the removal when it is back, and do not reuse that address until then."
+        on_event(Note(f"The sentinel {silent} does not answer, and still knows {leaver.address}. {again}"))
     staying = tuple(view.address for view in before.sentinels if view.address != leaver.address)
     async with replace(target.watch, sentinels=staying).party() as party:
         await forget(party, before, leaver, on_event, timeout_s=timeout_s)
