@@ -62,7 +62,7 @@ from ctl.sources.execute.defaults import check_defaults
 from ctl.sources.plan.origin import STALE, DataSource
 from ctl.text import count, listed, name_of
 from ctl.verify.execute.comparison import Comparison
-from ctl.verify.execute.run import VerifyOptions, comparing
+from ctl.verify.execute.run import COMPARISONS_MAX, VerifyOptions, comparing
 from ctl.verify.execute.side import NodeLostError
 from ctl.verify.plan import LISTED_MAX, Difference, VerifyReport
 from node.resp.client import LinkError
@@ -534,6 +534,7 @@ class SyncSession:
                         draining.deadline = math.inf
                         await (self._verify_at_rest if self._order.scans else self._verify_unstreamed)()
                     await self._require_unchanged()
+                    self._require_no_flush()
                     # Sentinels send clients away before they demote a primary.
                     if self._job.origin.watched is not False:
                         require = partial(require_replica, self._control, self.origin.nodes[0])
@@ -561,6 +562,25 @@ class SyncSession:
             yield comparison
             self._is_verifying = False
 
+    async def _compare_keys(self, comparison: Comparison) -> list[Difference]:
+        """Compares again after a flush, which may have hit keys that were already found equal."""
+        for _ in range(COMPARISONS_MAX):
+            await self._target.ping()
+            self._target.flushed_node, comparison.report = None, VerifyReport()
+            differences = _differences(await comparison.run(self._job.on_progress))
+            await self._target.ping()
+            if differences or self._target.flushed_node is None:
+                break
+        return differences
+
+    def _require_no_flush(self) -> None:
+        """Raises CtlError if no comparison has followed the last flush in the cluster."""
+        if (node := self._target.flushed_node) is not None and self._outcome.is_complete:
+            raise CtlError(
+                f"{node} has received FLUSHDB or SWAPDB meanwhile, so keys may be missing",
+                "Try again while no database is flushed or swapped.",
+            )
+
     async def _verify(
         self, conclude: Callable[[Comparison], Awaitable[list[Difference]]]
     ) -> list[Difference]:
@@ -571,7 +591,7 @@ class SyncSession:
         for attempt in range(1, VERIFICATIONS_MAX + 1):
             try:
                 async with self._comparing() as comparison:
-                    differences = _differences(await comparison.run(self._job.on_progress))
+                    differences = await self._compare_keys(comparison)
                     await self._require_unchanged()
                     if not differences and self._outcome.is_complete:
                         differences = await conclude(comparison)
@@ -599,11 +619,11 @@ class SyncSession:
     async def _verify_unstreamed(self) -> None:
         """Compares what a stream does not vouch for: the search definitions of a Shoal cluster, libraries
         that only some shards may have changed, and the keys if commands may have depended on defaults that
-        ctl cannot read, or the cluster `needs_comparison`.
+        ctl cannot read, or the cluster was flushed or `needs_comparison`.
         """
         target = self._target
         await target.ping()
-        may_differ = target.needs_comparison or (
+        may_differ = bool(target.needs_comparison or target.flushed_node) or (
             target.has_used_defaults
             and not await check_defaults(
                 self._order.credentials, self.origin.nodes, target.fleet, target.primaries
@@ -615,7 +635,7 @@ class SyncSession:
         await self._remove_deleted_definitions()
         async with self._comparing() as comparison:
             if may_differ:
-                await comparison.run(self._job.on_progress)
+                await self._compare_keys(comparison)
             else:
                 await comparison.compare_definitions()
         if differences := _differences(comparison.report):
@@ -690,6 +710,7 @@ class SyncSession:
                     await require_attached(self._control, self.origin.nodes[0], writes.open_replicas)
                 await self._reach(await writes.offsets())  # another client may have ended the pause
                 await self._require_unchanged()
+                self._require_no_flush()
             await trio.lowlevel.checkpoint()
         except BaseException as error:
             await writes.take_back()

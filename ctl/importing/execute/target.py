@@ -86,6 +86,7 @@ class LiveTarget(SlotRouter):
         self.has_used_defaults = False  # of filters or time series, in a repeated command
         self.has_transactions = False  # or scripts, whose writes are replicated as one
         self.needs_comparison = False  # its keys may differ although all commands were applied
+        self.flushed_node: Address | None = None  # since the last comparison began; in an unknown database
         self.with_field_ttls: set[tuple[int, bytes]] = set()
         self.clock_offset_ms = 0
         self._selection = selection
@@ -162,7 +163,7 @@ class LiveTarget(SlotRouter):
                 has_shrunk = any(2 * has.get(db, 0) < had.get(db, 0) for db in selected)
                 if has_shrunk or not selected or called - OF_SOME_DATABASES:
                     raise ResyncError(f"the cluster was flushed on {answer.node}")
-                self.needs_comparison = True
+                self.flushed_node = answer.node
 
     async def _client(self, node: Address, db: int) -> Client:
         async with self._connecting:

@@ -191,6 +191,21 @@ def test_a_flush_during_each_comparison_proves_nothing(
     assert "FLUSHDB" in ctl("verify", source.address, "--addr", target.address, "--db", "0", status=1)
 
 
+@pytest.mark.parametrize("flushes", [1, 3])
+def test_a_flush_after_the_comparison_of_a_key_is_no_cutover(
+    flushes: int, source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The number of keys hides the flush. One is made up for, and one in each comparison proves nothing."""
+    source.call("SET", "a", 1)
+    other = [["SELECT", 1], ["FLUSHDB"], ["SELECT", 0]]
+    left = [[["MULTI"], ["FLUSHDB"], ["SET", "a", 2], ["EXEC"]], *[other] * (flushes - 1)]
+    after(monkeypatch, Comparison, "compare_definitions", lambda: left and target.owner("a").ask(left.pop()))
+    command = ("import", source.address, "--addr", target.address, "--cutover", "--db", "0", "--yes")
+    said = ctl(*command, status=int(flushes == 3))
+    assert ("still accepts writes" if flushes == 3 else "copied again") in said
+    assert target.call("GET", "a") == (b"2" if flushes == 3 else b"1")
+
+
 @pytest.mark.parametrize("replaces", [False, True])
 def test_a_key_that_a_client_creates_during_the_load_is_its_own(
     replaces: bool, source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
