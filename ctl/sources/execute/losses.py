@@ -9,7 +9,7 @@ from typing import NamedTuple
 from ctl.execute.call import call_each
 from ctl.execute.fleet import Fleet
 from ctl.snapshot import Address, parse_info
-from ctl.sources.plan.origin import FLUSHES, OF_SOME_DATABASES, calls_in
+from ctl.sources.plan.origin import FLUSHES, OF_SOME_DATABASES, calls_in, is_stale
 
 
 class PossibleLoss(NamedTuple):
@@ -21,7 +21,7 @@ class PossibleLoss(NamedTuple):
 
 @asynccontextmanager
 async def noting_losses(fleet: Fleet, nodes: Sequence[Address]) -> AsyncIterator[list[PossibleLoss]]:
-    """When the block has ended, the list says which nodes have stopped, restarted or been flushed in it."""
+    """When the block has ended, the list says which nodes may have lost keys in it."""
     before, losses = await _infos(fleet, nodes), list[PossibleLoss]()
     yield losses
     for node, now in (await _infos(fleet, nodes)).items():
@@ -30,10 +30,25 @@ async def noting_losses(fleet: Fleet, nodes: Sequence[Address]) -> AsyncIterator
         if now.get("run_id") != before[node].get("run_id"):
             losses.append(PossibleLoss(f"{node} has stopped or restarted meanwhile", is_of_all=True))
             continue
+        if _has_left_history(before[node], now):
+            text = f"{node} has begun to replicate other data meanwhile"
+            losses.append(PossibleLoss(text, is_of_all=True))
         for name in sorted(FLUSHES | OF_SOME_DATABASES):
             if calls_in(now, [name]) > calls_in(before[node], [name]):
                 text = f"{node} has received {name.upper().replace('|', ' ')} meanwhile"
                 losses.append(PossibleLoss(text, is_of_all=name not in OF_SOME_DATABASES))
+
+
+def _has_left_history(before: Mapping[str, str], now: Mapping[str, str]) -> bool:
+    """A full sync replaces a replica's keys, and no counter shows that. A demoted primary may still need one.
+
+    A primary's replication ID says nothing, since it changes with the backlog.
+    """
+    was_replica, is_replica = (info.get("role") == "slave" for info in (before, now))
+    if is_stale(now) and not was_replica:
+        return True
+    continued = now.get("master_replid"), now.get("master_replid2")
+    return (was_replica or is_replica) and before.get("master_replid") not in continued
 
 
 async def _infos(fleet: Fleet, nodes: Sequence[Address]) -> dict[Address, Mapping[str, str]]:

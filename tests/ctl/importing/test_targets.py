@@ -235,6 +235,40 @@ def test_keys_that_a_restart_loses_during_a_verification_are_not_equal(
         assert "restarted" in ctl("verify", origin, "--addr", node.address, status=1)
 
 
+def test_a_scan_fails_if_a_full_sync_empties_its_replica(
+    target: Side, start: Any, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def follow_an_empty_primary() -> None:
+        replica.replicaof("127.0.0.1", start("redis-server").port)
+        wait_until(lambda: replica.info()["master_link_status"] == "up")
+
+    primary = start("redis-server")
+    primary.set("a", 1)
+    replica = start("redis-server", "--replicaof", "127.0.0.1", str(primary.port))
+    wait_until(lambda: replica.info()["master_link_status"] == "up")
+    after(monkeypatch, KeyLoader, "run", follow_an_empty_primary)
+    said = ctl("import", replica.address, "--addr", target.address, "--scan", "--yes", status=1)
+    assert "keys may be missing" in said
+
+
+def test_keys_that_a_failover_loses_during_a_verification_are_not_equal(
+    source: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def take_over() -> None:
+        if replica.call("ROLE")[0] == b"slave":
+            replica.call("CLUSTER", "FAILOVER", "TAKEOVER")
+            wait_until(lambda: primary.call("ROLE")[0] == b"slave")
+
+    after(monkeypatch, Comparison, "compare_definitions", take_over)
+    with testing.Cluster(shards=1, replicas=1, config={"cluster-node-timeout": 60_000}) as cluster:
+        primary, [replica] = cluster.primary_of("a"), cluster.replicas_of("a")
+        replica.call("CONFIG", "SET", "masteruser", "nobody", "masterauth", "wrong")
+        primary.call("CLIENT", "KILL", "TYPE", "replica")
+        for node in (source, primary):
+            node.call("SET", "a", 1)
+        assert "'a': missing" in ctl("verify", source.address, "--addr", primary.address, status=1)
+
+
 def test_a_filter_that_splits_a_compaction_rule_is_reported(source: Side, target: Side, ctl: Any) -> None:
     lines = ("TS.CREATE raw{a}", "TS.CREATE sum{a}", "TS.CREATERULE raw{a} sum{a} AGGREGATION sum 10")
     source.nodes[0].ask([line.split() for line in lines])
