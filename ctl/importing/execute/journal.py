@@ -110,10 +110,10 @@ class ImportJournal:
             deleted[key] = deleted.pop(key, None)
 
     def may_have_lost_deletions(self) -> bool:
-        """Whether a primary of the cluster has restarted or failed over since an unfinished run."""
+        """Whether a primary of the cluster has restarted or failed over since the last run."""
         match next(self._records(), None):
             case [list(run_ids)]:
-                return not self.is_finished and not self._run_ids.issuperset(run_ids)
+                return not self._run_ids.issuperset(run_ids)
         return False
 
     def deleted_among(self, db: int, keys: set[bytes]) -> set[bytes]:
@@ -152,14 +152,16 @@ class ImportJournal:
     def begin(
         self, imported: Mapping[int, set[bytes]], own: Mapping[int, set[bytes]], definitions: set[Removal]
     ) -> None:
-        """Starts the journal anew, with only what the cluster still has from an earlier copy. Its `own`
-        keys stay so after a restart, even under deleted names.
+        """Starts the journal anew, with only what the cluster still has from an earlier copy. The rest of
+        that copy counts as deleted. Its `own` keys stay so after a restart, even under deleted names.
         """
+        for db, keys in self.keys.items():
+            self._deleted[db] = dict.fromkeys(keys.difference(imported.get(db, ()))) | self._deleted[db]
+        self.keys.clear()
+        self.keys.update({db: set(keys) for db, keys in imported.items()})
         for db, keys in own.items():
             for key in self.deleted_among(db, keys):
                 del self._deleted[db][key]
-        self.keys.clear()
-        self.keys.update({db: set(keys) for db, keys in imported.items()})
         self._definitions = set(definitions)
         self._rewrite()
         with accessing(self._directory):

@@ -413,10 +413,12 @@ class SyncSession:
         choice = None if job.has_copied else job.order.leftovers  # it was made for what had happened by then
         if self._journal.is_finished and job.order.into.existing != "replace":
             choice = "keep"  # since the cut-over they are the cluster's
+        follows_source = choice == "remove" or not self._journal.is_finished
+        may_have_revived = follows_source and self._journal.may_have_lost_deletions()
         revived = {
             db: found
             for db, keys in target.own_keys.items()
-            if self._journal.may_have_lost_deletions() and (found := self._journal.deleted_among(db, keys))
+            if may_have_revived and (found := self._journal.deleted_among(db, keys))
         }
         if choice == "keep" or not (definitions or revived or any(old.values())):
             return {}, set()

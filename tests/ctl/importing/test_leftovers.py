@@ -108,6 +108,27 @@ def test_a_deletion_that_the_cluster_loses_is_repeated(source: Side, target: Sid
     assert values(target) == [b"1", None]
 
 
+@pytest.mark.parametrize("deleted_by", ["cutover", "flush"])
+def test_a_restart_revives_no_key_of_a_rehearsal(deleted_by: str, source: Side, target: Side) -> None:
+    setup = testing.Cluster(shards=1, replicas=0, config={"appendonly": "no", "save": ""})
+    with started(setup) as crashing:
+        rehearse(source, crashing)
+        run(crashing, "SAVE")
+        run(source, "DEL a")
+        if deleted_by == "cutover":
+            imported(source, crashing, *CUTOVER)
+            source.nodes[0].call("CONFIG", "SET", "min-replicas-to-write", 0)
+        else:
+            run(crashing, "FLUSHALL")
+            rehearse(source, crashing)
+        setup.nodes[0].kill()
+        setup.nodes[0].restart()
+        setup.settle()
+        with closing(Side(setup)) as restarted:
+            imported(source, restarted, *CUTOVER, "--leftovers", "remove")
+            assert values(restarted) == [None, b"1000"]
+
+
 def test_the_journal_does_not_grow_with_deleted_keys(
     source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
