@@ -191,6 +191,21 @@ def test_a_flush_during_each_comparison_proves_nothing(
     assert "FLUSHDB" in ctl("verify", source.address, "--addr", target.address, "--db", "0", status=1)
 
 
+@pytest.mark.parametrize("flushes", [1, 3])
+def test_a_flush_after_the_comparison_of_a_key_is_no_cutover(
+    flushes: int, source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The number of keys hides the flush. One is made up for, and one in each comparison proves nothing."""
+    source.call("SET", "a", 1)
+    other = [["SELECT", 1], ["FLUSHDB"], ["SELECT", 0]]
+    left = [[["MULTI"], ["FLUSHDB"], ["SET", "a", 2], ["EXEC"]], *[other] * (flushes - 1)]
+    after(monkeypatch, Comparison, "compare_definitions", lambda: left and target.owner("a").ask(left.pop()))
+    command = ("import", source.address, "--addr", target.address, "--cutover", "--db", "0", "--yes")
+    said = ctl(*command, status=int(flushes == 3))
+    assert ("still accepts writes" if flushes == 3 else "copied again") in said
+    assert target.call("GET", "a") == (b"2" if flushes == 3 else b"1")
+
+
 @pytest.mark.parametrize("replaces", [False, True])
 def test_a_key_that_a_client_creates_during_the_load_is_its_own(
     replaces: bool, source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
@@ -218,6 +233,40 @@ def test_keys_that_a_restart_loses_during_a_verification_are_not_equal(
         [node] = cluster.nodes
         node.call("SET", "a", 1)
         assert "restarted" in ctl("verify", origin, "--addr", node.address, status=1)
+
+
+def test_a_scan_fails_if_a_full_sync_empties_its_replica(
+    target: Side, start: Any, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def follow_an_empty_primary() -> None:
+        replica.replicaof("127.0.0.1", start("redis-server").port)
+        wait_until(lambda: replica.info()["master_link_status"] == "up")
+
+    primary = start("redis-server")
+    primary.set("a", 1)
+    replica = start("redis-server", "--replicaof", "127.0.0.1", str(primary.port))
+    wait_until(lambda: replica.info()["master_link_status"] == "up")
+    after(monkeypatch, KeyLoader, "run", follow_an_empty_primary)
+    said = ctl("import", replica.address, "--addr", target.address, "--scan", "--yes", status=1)
+    assert "keys may be missing" in said
+
+
+def test_keys_that_a_failover_loses_during_a_verification_are_not_equal(
+    source: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def take_over() -> None:
+        if replica.call("ROLE")[0] == b"slave":
+            replica.call("CLUSTER", "FAILOVER", "TAKEOVER")
+            wait_until(lambda: primary.call("ROLE")[0] == b"slave")
+
+    after(monkeypatch, Comparison, "compare_definitions", take_over)
+    with testing.Cluster(shards=1, replicas=1, config={"cluster-node-timeout": 60_000}) as cluster:
+        primary, [replica] = cluster.primary_of("a"), cluster.replicas_of("a")
+        replica.call("CONFIG", "SET", "masteruser", "nobody", "masterauth", "wrong")
+        primary.call("CLIENT", "KILL", "TYPE", "replica")
+        for node in (source, primary):
+            node.call("SET", "a", 1)
+        assert "'a': missing" in ctl("verify", source.address, "--addr", primary.address, status=1)
 
 
 def test_a_filter_that_splits_a_compaction_rule_is_reported(source: Side, target: Side, ctl: Any) -> None:
