@@ -12,6 +12,8 @@ CLUSTER := $(CLUSTER_DIR)/cluster.json
 # How many processes run tests side by side: three for each core, since many wait for servers.
 JOBS ?= $(shell echo $$(($$(nproc 2> /dev/null || getconf _NPROCESSORS_ONLN) * 3)))
 SHARE ?= 1/1
+# A Unix time after which no more tests begin; empty: none.
+DEADLINE =
 # Which versions pip may install: those that were tested, unless said otherwise.
 VERSIONS ?= --constraint constraints.txt
 
@@ -115,7 +117,7 @@ down: $(VENV)/installed
 	@if [ -e $(CLUSTER) ]; then $(BIN)/ctl cluster destroy --dir $(CLUSTER_DIR) --yes; \
 	else echo "There is no cluster to remove"; fi
 
-PYTEST_PARALLEL = $(BIN)/python -m pytest --numprocesses $(JOBS) --no-loadscope-reorder --durations 10
+PYTEST_PARALLEL = $(BIN)/python -m pytest --numprocesses $(JOBS) --no-loadscope-reorder --durations 10 $(DEADLINE:%=--deadline=%)
 
 # Tests are compiled once, not in every process of every run.
 test extended threaded slow: export PYTHONDONTWRITEBYTECODE =
