@@ -30,8 +30,8 @@ Eviction also waits for a snapshot that has yet to free removed keys, or has no 
 Meanwhile memory may pass the limit by `SNAPSHOT_EXCESS`; beyond that, writes wait too.
 
 A replica or a replayed AOF keeps remains of old keys, which their primary had freed in the background: stale
-entries in the indexes of expiry times, and unused templates. So after a start or a change of role, the first
-excess frees those.
+entries in the indexes of expiry times, and unused templates. So a node frees those after a start or a change of
+role, before it evicts.
 
 With string-compression, a node compresses what it can before it refuses writes, fails an import, or evicts
 for what it has loaded (`node.memory.compression`).
@@ -195,7 +195,7 @@ class Eviction:
         self._goes_on = False
         self._databases = context.databases
         self._is_new_copy = True
-        self._compaction: Iterator[None] | None = self._compact()
+        self._compaction: Iterator[bool] | None = self._compact()
         context.config.on_change(directives.MAXMEMORY, self._follow_limit)
         context.config.on_change_of(
             (directives.MAXMEMORY_POLICY, directives.MAXMEMORY_PROTECTED_DATABASES, directives.IMPORT_MODE),
@@ -337,6 +337,11 @@ class Eviction:
         self._deferred.count_some()
         if self._is_new_copy and self.is_allowed():
             self._defer_loaded_uses()
+        if self._compaction is not None and self.is_allowed():
+            if next(self._compaction, False):
+                self._go_on_soon()
+            else:
+                self._compaction = None
         not_counted_bytes = self.not_counted_bytes() - incoming_bytes
         over_bytes, is_full, self._is_purging = self._over_bytes(not_counted_bytes), False, False
         self._compression.follow_memory(over_bytes, may_evict=self._is_own_data())
@@ -427,10 +432,7 @@ class Eviction:
             self._go_on_soon()
             return True
         if self._compaction is not None:
-            for _ in self._compaction:
-                self._go_on_soon()
-                return True
-            self._compaction = None
+            return True
         over_bytes = self._over_bytes(not_counted_bytes)
         growth_bytes = over_bytes - self._left_bytes
         over_bytes -= self._purge_for(over_bytes)
@@ -465,12 +467,12 @@ class Eviction:
         self._go_on_soon()
         return over_bytes
 
-    def _compact(self) -> Iterator[None]:
-        """Frees the remains of old keys. Yields after each step."""
+    def _compact(self) -> Iterator[bool]:
+        """Frees the remains of old keys. Yields True after each step but the last."""
         for database in self._databases:
             slot = 0
             while slot := database.expiries.compact(slot):
-                yield
+                yield True
             database.field_expiries.compact()
         if StateFlag.ASYNC_LOADING not in self._server_state:  # its hashes are yet to come
             templates.purge()
