@@ -189,8 +189,12 @@ def test_keys_from_before_an_lru_policy_survive_a_restart(ready_node, tmp_path, 
     client = node.connect()
     for prefix in range(10, 40):
         client.call("EVAL", fill, 0, prefix)
-    limit = int(int(info(client, "used_memory")) / 0.95)
+    written_bytes = int(info(client, "used_memory"))  # on a busy machine, with buffers of the last writes
     client.call("SAVE")
+    node.process.terminate()
+    node.process.wait(60)
+    node = ready_node(*files)
+    limit = int(min(written_bytes, int(info(node.connect(), "used_memory"))) / 0.95)
     node.process.terminate()
     node.process.wait(60)
     client = ready_node(*files, "--maxmemory", str(limit), "--maxmemory-policy", "allkeys-lru").connect()
