@@ -30,8 +30,8 @@ Eviction also waits for a snapshot that has yet to free removed keys, or has no 
 Meanwhile memory may pass the limit by `SNAPSHOT_EXCESS`; beyond that, writes wait too.
 
 A replica or a replayed AOF keeps remains of old keys, which their primary had freed in the background: stale
-entries in the indexes of expiry times, and unused templates. So a node frees those after a start or a change of
-role, before it evicts.
+entries in the indexes of expiry times, and unused templates. So a node frees those after a start or a change
+of role, before it evicts.
 
 With string-compression, a node compresses what it can before it refuses writes, fails an import, or evicts
 for what it has loaded (`node.memory.compression`).
