@@ -52,7 +52,7 @@ def wire_serving(services: Services) -> None:
     services.cron.every_second += [services.server.tend, services.replication.every_second]
     services.cron.every_second.append(services.template_hints.sweep)
     services.loading.on_progress.append(services.template_hints.follow_loading)
-    services.cron.every_round.append(services.saving.tick)
+    services.cron.every_round += [services.config.follow_folder, services.saving.tick]
     services.cron.due_in_s.append(services.saving.due_in_s)
     _connect_scripts(services)
     _follow_settings(services)

@@ -58,6 +58,13 @@ if sys.platform == "linux" and IS_LINUX:  # the first condition is for the type 
         with suppress(OSError):  # it is only advice
             os.posix_fadvise(fd, 0, 0, os.POSIX_FADV_DONTNEED)
 
+    def path_of_descriptor(fd: int) -> str:
+        """The present path of an open file, if it still has one; empty if that cannot be told."""
+        try:
+            return os.readlink(f"/proc/self/fd/{fd}")
+        except OSError:
+            return ""
+
     def processor_count() -> int:
         """How many this process may run on."""
         return len(os.sched_getaffinity(0))
@@ -175,6 +182,10 @@ else:
 
     def release_cache(fd: int) -> None:
         """Does nothing: macOS has no posix_fadvise."""
+
+    def path_of_descriptor(fd: int) -> str:  # noqa: ARG001
+        """POSIX has no such call."""
+        return ""
 
     def processor_count() -> int:
         return os.cpu_count() or 1

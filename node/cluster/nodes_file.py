@@ -24,6 +24,7 @@ from __future__ import annotations
 
 import fcntl
 import os
+import weakref
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from random import Random
@@ -46,12 +47,13 @@ class NodesFileError(Exception):
 
 class NodesFile:
     """The file at `path`, locked by this process from `load` to `close`; `before_sync` is called before each
-    fsync.
+    fsync. Its directory stays open, so it may be moved meanwhile.
     """
 
     def __init__(self, path: str, before_sync: Callable[[], None]) -> None:
         self.path = path
-        self._descriptor = -1
+        self._name = os.path.basename(path)
+        self._directory = self._descriptor = -1
         self._retired: list[int] = []  # descriptors of versions that were replaced
         self._reserve: PreallocatedSpace | None = (
             None  # preallocated space for lines appended to the current version
@@ -66,6 +68,8 @@ class NodesFile:
             # `save` would replace a device, and reading a pipe would block.
             raise NodesFileError(f"Can't open {self.path}: cluster-config-file must be a regular file")
         try:
+            self._directory = os.open(os.path.dirname(self.path) or ".", os.O_RDONLY | os.O_DIRECTORY)
+            weakref.finalize(self, os.close, self._directory).atexit = False  # a sync may outlast `close`
             descriptor = os.open(self.path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
         except OSError as failed:
             raise NodesFileError(f"Can't open {self.path}: {failed.strerror}") from failed
@@ -87,25 +91,25 @@ class NodesFile:
 
     def save(self, state: ClusterState, *, fsync: bool) -> None:
         """Replaces the file. Raises NodesFileError on a disk error; the old version then remains."""
-        temporary = f"{self.path}.{os.getpid()}.tmp"
+        temporary = f"{self._name}.{os.getpid()}.tmp"
         descriptor, data = -1, nodes_conf.dump(state)
         try:
             flags = os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC
-            descriptor = os.open(temporary, flags, 0o644)
+            descriptor = os.open(temporary, flags, 0o644, dir_fd=self._directory)
             with open(descriptor, "wb", closefd=False) as file:
                 file.write(data)
             if fsync:
                 self._before_sync()
                 os.fsync(descriptor)
             self._lock(descriptor)
-            os.rename(temporary, self.path)
+            os.rename(temporary, self._name, src_dir_fd=self._directory, dst_dir_fd=self._directory)
             if fsync:
                 self._sync_directory()
         except OSError as failed:
             if descriptor >= 0:
                 os.close(descriptor)
             with suppress(OSError):
-                os.unlink(temporary)
+                os.unlink(temporary, dir_fd=self._directory)
             raise NodesFileError(f"Can't write {self.path}: {failed.strerror}") from failed
         self._retired.append(self._descriptor)
         if fsync or len(self._retired) > RETIRED_MAX:  # after a sync, closing them takes no further wait
@@ -138,9 +142,9 @@ class NodesFile:
             raise NodesFileError(f"Can't write {self.path}: {failed.strerror}") from failed
 
     def _is_in_place(self) -> bool:
-        """Whether the path still leads to the file that is open."""
+        """Whether the name still leads to the file that is open."""
         try:
-            return os.path.samestat(os.fstat(self._descriptor), os.stat(self.path))
+            return os.path.samestat(os.fstat(self._descriptor), os.stat(self._name, dir_fd=self._directory))
         except OSError:
             return False
 
@@ -208,11 +212,7 @@ class NodesFile:
         )
 
     def _sync_directory(self) -> None:
-        descriptor = os.open(os.path.dirname(self.path) or ".", os.O_RDONLY | os.O_DIRECTORY)
-        try:
-            os.fsync(descriptor)
-        finally:
-            os.close(descriptor)
+        os.fsync(self._directory)
 
 
 def _close_all(descriptors: Sequence[int]) -> None:

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, TypeVar
 
 from node.base.errors import CommandError
+from node.base.folder import Folder
 from node.config.directive import ConfigError, Directive, FileLine
 from node.config.lines import FILE_ONLY
 from node.config.rewrite import read_text, replace_file, rewritten
@@ -37,6 +38,7 @@ class Config:
         self._other_lines: dict[str, Callable[[], Iterable[bytes]]] = {}
         self._values: dict[Directive[Any], Any] = {directive: directive.default for directive in TABLE}
         self._values[DIR] = os.getcwd()
+        self._folder: Folder | None = None
         self._hooks: dict[Directive[Any], list[Hook]] = {}
         self.answers: dict[tuple[object, ...], bytes] = {}  # CONFIG GET's cache; a change replaces it
         self.without_effect: dict[str, str] = {}  # such directives that are not at their default → warning
@@ -68,7 +70,20 @@ class Config:
 
     def resolve(self, path: str) -> str:
         """Resolve a directive's path relative to `dir`."""
+        self.follow_folder()
         return os.path.join(self[DIR], path)
+
+    @property
+    def folder(self) -> Folder:
+        """`dir`, which is opened on first use."""
+        if self._folder is None:
+            self._folder = Folder(self[DIR])
+        return self._folder
+
+    def follow_folder(self) -> None:
+        """Updates `dir` if that directory has been moved."""
+        if self._folder is not None and (path := self._folder.path) != self[DIR]:
+            self._values[DIR], self.answers = path, {}
 
     def get(self, patterns: Iterable[bytes]) -> list[tuple[bytes, bytes]]:
         """Names (aliases too) and values for CONFIG GET. Hidden directives must be named in full."""
@@ -141,6 +156,8 @@ class Config:
     def _update(self, values: Mapping[Directive[Any], Any]) -> None:
         self._values.update(values)
         self.answers = {}
+        if DIR in values and self._folder is not None:
+            self._folder = Folder(self[DIR])
         for directive, value in values.items():
             if directive.warning and value != directive.default:
                 self.without_effect[directive.name] = directive.warning

@@ -159,17 +159,25 @@ class NameLock:
         """
         if path == self._path:
             return
-        lock_path = _lock_name(path)
-        descriptor = _locked(lock_path, path)
-        self.release()
-        self._path, self._descriptor = path, descriptor
+        if not self._is_lock_of(path):  # it is, if the directory has been moved
+            descriptor = _locked(_lock_name(path), path)
+            self.release()
+            self._descriptor = descriptor
+        self._path = path
 
     def release(self) -> None:
         if self._path:
-            with suppress(OSError):
-                os.unlink(_lock_name(self._path))
+            if self._is_lock_of(self._path):
+                with suppress(OSError):
+                    os.unlink(_lock_name(self._path))
             os.close(self._descriptor)
             self._path, self._descriptor = "", -1
+
+    def _is_lock_of(self, path: str) -> bool:
+        try:
+            return os.path.samestat(os.fstat(self._descriptor), os.stat(_lock_name(path)))
+        except OSError:
+            return False
 
 
 def _lock_name(path: str) -> str:

@@ -16,6 +16,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from itertools import count
 
+from node.base.folder import Folder
 from node.formats import aof_manifest as manifests
 from node.formats.aof_manifest import AofFile, FileType, Manifest, ManifestError
 from node.persistence.aof.appender import Appender
@@ -35,16 +36,24 @@ class AofDirectory:
     """
 
     def __init__(
-        self, parent: str, name: str, stem: str, notice: Notice, *, notes_size: bool = False
+        self, parent: Folder, name: str, stem: str, notice: Notice, *, notes_size: bool = False
     ) -> None:
-        self.parent = parent
-        self.path = os.path.join(parent, name)
+        self._parent = parent
+        self._name = name
         self.stem = stem
         self.manifest = Manifest()
         self._notice = notice
         self._notes_size = notes_size  # of each new base, in the manifest: see positions.py
         self._lock = -1
         self._sync_failure = ""  # of the directory, after the last change of the manifest
+
+    @property
+    def parent(self) -> str:
+        return self._parent.path
+
+    @property
+    def path(self) -> str:
+        return os.path.join(self.parent, self._name)
 
     @property
     def manifest_path(self) -> str:

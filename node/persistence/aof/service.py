@@ -64,7 +64,7 @@ class Aof:
         self._is_data_dropped = is_data_dropped
         self.writer = writer
         self.directory = AofDirectory(
-            context.config[directives.DIR],
+            context.config.folder,
             context.config[directives.APPENDDIRNAME],
             context.config[directives.APPENDFILENAME],
             context.log.notice,

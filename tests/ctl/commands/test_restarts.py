@@ -160,7 +160,8 @@ def test_a_moved_cluster_does_not_start_from_its_successors_files(
     port = create(1, 0)
     moved = replace(ctl, directory=ctl.directory.rename(tmp_path / "old"))
     try:
-        moved("stop")
+        assert "1 node stopped" in moved("stop")
+        assert b"kept" in (moved.directory / str(port) / "dump.rdb").read_bytes()
         ctl("create", "--nodes=1", "--replicas=0", f"--base-port={port}")
         ctl("stop")
         assert "adopt-copy" in moved("start", status=1)
