@@ -280,11 +280,20 @@ def _order(taken: SavedBackup) -> tuple[int, int]:
 def _latest_of_each(
     series: Sequence[SavedBackup], number: int, period_of: Callable[[SavedBackup], str]
 ) -> set[str]:
-    """The names of the latest backups of the last `number` periods that have any."""
+    """The names of the latest backups of the last `number` periods that have any.
+
+    Where the clock has gone back, one of two periods is wrong, and must not take the place of a real one.
+    """
     latest: dict[str, str] = {}
+    later_period = ""
     for each in series:
-        latest.setdefault(period_of(each), each.name)
-    return set(list(latest.values())[:number])
+        if (period := period_of(each)) not in latest:
+            number += bool(later_period) and period > later_period
+            if len(latest) >= number:
+                break
+            latest[period] = each.name
+        later_period = period
+    return set(latest.values())
 
 
 def _time(taken: SavedBackup) -> datetime:

@@ -79,8 +79,15 @@ def test_the_latest_tested_backup_is_kept_and_failed_ones_do_not_count() -> None
 def test_a_clock_that_jumped_back_makes_no_new_backup_old() -> None:
     series = [taken(11, START - timedelta(days=900)), *daily(10)]
     assert kept(series, Retention(last=2)) == [11, 10]
-    assert kept(series, Retention(daily=2)) == [11, 10]
     assert latest_good(series) == series[0]
+
+
+@pytest.mark.parametrize("days", [-365, 365])
+def test_a_wrong_date_takes_the_place_of_no_real_day(days: int) -> None:
+    series = daily(10)
+    series[1] = taken(9, START + timedelta(days=days))
+    assert kept(series, Retention(daily=3)) == [10, 9, 8, 7]
+    assert kept([taken(11, START - timedelta(days=365)), *daily(10)], Retention(daily=2)) == [11, 10, 9]
 
 
 def test_names_are_unique_timestamps() -> None:
