@@ -579,8 +579,8 @@ class SyncSession:
         """Raises CtlError if no comparison has followed the last flush in the cluster."""
         if (node := self._target.flushed_node) is not None and self._outcome.is_complete:
             raise CtlError(
-                f"{node} has received FLUSHDB or SWAPDB meanwhile, so keys may be missing",
-                "Try again while no database is flushed or swapped.",
+                f"{node} has received FLUSHDB, SWAPDB or CONFIG RESETSTAT meanwhile, so keys may be missing",
+                "Try again while nobody sends these commands.",
             )
 
     async def _verify(

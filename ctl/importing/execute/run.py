@@ -222,9 +222,10 @@ async def require_no_loss(
     """Raises CtlError if a single copy may lack keys.
 
     With --db, other applications may flush databases of their own at any time, so a comparison decides.
+    So it does if the counters were reset.
     """
     for loss in losses:
-        if loss.is_of_all or not (order.selection.databases and outcome.is_complete):
+        if loss.is_of_all or not ((order.selection.databases or loss.is_hidden) and outcome.is_complete):
             raise CtlError(f"{loss.text}, so keys may be missing")
     if not losses:
         return

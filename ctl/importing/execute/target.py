@@ -39,7 +39,7 @@ from ctl.importing.execute.journal import ImportJournal, Removal
 from ctl.importing.plan import DECIDE
 from ctl.plan.optional_types import EXPIRING_FIELDS
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info
-from ctl.sources.plan.origin import FLUSHES, OF_SOME_DATABASES, calls_in
+from ctl.sources.plan.origin import FLUSHES, OF_SOME_DATABASES, calls_in, has_reset_statistics
 from node.formats.rdb.search_commands import was_done_before
 from node.resp.client import Client, LinkError, Reply, ReplyError
 
@@ -163,6 +163,7 @@ class LiveTarget(SlotRouter):
                 has_shrunk = any(2 * has.get(db, 0) < had.get(db, 0) for db in selected)
                 if has_shrunk or not selected or called - OF_SOME_DATABASES:
                     raise ResyncError(f"the cluster was flushed on {answer.node}")
+            if called or has_reset_statistics(before, now):
                 self.flushed_node = answer.node
 
     async def _client(self, node: Address, db: int) -> Client:

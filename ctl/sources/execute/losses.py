@@ -9,14 +9,18 @@ from typing import NamedTuple
 from ctl.execute.call import call_each
 from ctl.execute.fleet import Fleet
 from ctl.snapshot import Address, parse_info
-from ctl.sources.plan.origin import FLUSHES, OF_SOME_DATABASES, calls_in, is_stale
+from ctl.sources.plan.origin import FLUSHES, OF_SOME_DATABASES, calls_in, has_reset_statistics, is_stale
 
 
 class PossibleLoss(NamedTuple):
-    """Unless it `is_of_all` databases, no counter says which one it has hit."""
+    """Unless it `is_of_all` databases, no counter says which one it has hit.
+
+    If it `is_hidden`, the counters do not even say whether there was one.
+    """
 
     text: str
     is_of_all: bool
+    is_hidden: bool = False
 
 
 @asynccontextmanager
@@ -37,6 +41,9 @@ async def noting_losses(fleet: Fleet, nodes: Sequence[Address]) -> AsyncIterator
             if calls_in(now, [name]) > calls_in(before[node], [name]):
                 text = f"{node} has received {name.upper().replace('|', ' ')} meanwhile"
                 losses.append(PossibleLoss(text, is_of_all=name not in OF_SOME_DATABASES))
+        if has_reset_statistics(before[node], now):
+            text = f"{node} has received CONFIG RESETSTAT meanwhile, which can hide a flush"
+            losses.append(PossibleLoss(text, is_of_all=False, is_hidden=True))
 
 
 def _has_left_history(before: Mapping[str, str], now: Mapping[str, str]) -> bool:

@@ -85,6 +85,15 @@ def calls_in(info: Mapping[str, str], commands: Iterable[str]) -> int:
     return sum(int(line.partition(",")[0].removeprefix("calls=")) for line in lines)
 
 
+def has_reset_statistics(before: Mapping[str, str], now: Mapping[str, str]) -> bool:
+    """Whether CONFIG RESETSTAT has run between two INFOs. Its own line may look the same after each call."""
+    if (line := now.get("cmdstat_config|resetstat")) is None:
+        return False
+    names = (name.removeprefix("cmdstat_") for name in before if name.startswith("cmdstat_"))
+    has_fallen = any(calls_in(now, [name]) < calls_in(before, [name]) for name in names)
+    return has_fallen or line != before.get("cmdstat_config|resetstat")
+
+
 def is_keydb(info: Mapping[str, str]) -> bool:
     """Whether this INFO is KeyDB's, which calls itself Redis. Its DUMP leaves out the TTLs of members."""
     return "mvcc_depth" in info

@@ -184,6 +184,33 @@ def test_only_a_flush_of_a_selected_database_fails(
     assert ("'a'" in said) == (db == 0)
 
 
+@pytest.mark.parametrize("verb", ["import", "verify"])
+@pytest.mark.parametrize("is_flushed", [False, True])
+def test_reset_statistics_hide_no_flush(
+    verb: str, is_flushed: bool, source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    source.call("SET", "a", 1)
+    if verb == "verify":
+        target.call("SET", "a", 1)
+    left = [[*[["FLUSHALL"]] * is_flushed, ["CONFIG", "RESETSTAT"]]]
+    step = (KeyLoader, "run") if verb == "import" else (Comparison, "compare_definitions")
+    after(monkeypatch, *step, lambda: left and target.owner("a").ask(left.pop()))
+    options = ["--yes"] * (verb == "import")
+    said = ctl(verb, source.address, "--addr", target.address, *options, status=int(is_flushed))
+    assert "RESETSTAT" in said
+    assert ("'a'" in said) == is_flushed
+
+
+def test_reset_statistics_hide_no_flush_from_a_cutover(
+    source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    source.call("SET", "a", 1)
+    left = [[["MULTI"], ["FLUSHDB"], ["SET", "a", 2], ["CONFIG", "RESETSTAT"], ["EXEC"]]]
+    after(monkeypatch, Comparison, "compare_definitions", lambda: left and target.owner("a").ask(left.pop()))
+    ctl("import", source.address, "--addr", target.address, "--cutover", "--yes")
+    assert target.call("GET", "a") == b"1"
+
+
 def test_a_flush_during_each_comparison_proves_nothing(
     source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
