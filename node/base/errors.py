@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+NO_MEMORY_FOR_COMMAND = b"OOM not enough memory for this command"
+
 
 class CommandError(Exception):
     """The client's fault. `text` is the exact wire text with its code, without the leading dash and CRLF."""

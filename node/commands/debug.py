@@ -10,7 +10,7 @@ from typing import NoReturn
 
 from node.base import crash
 from node.base.clock import Clock
-from node.base.errors import CommandError
+from node.base.errors import NO_MEMORY_FOR_COMMAND, CommandError
 from node.base.faults import Faults
 from node.client.client import Client
 from node.client.locality import may_use
@@ -134,6 +134,8 @@ def _digest_value(_deps: DebugDeps, client: Client, argv: list[bytes]) -> bytes:
 
 
 def _digest_of(client: Client, key: bytes) -> bytes:
+    if not client.db.can_copy(key):
+        raise CommandError(NO_MEMORY_FOR_COMMAND)
     value = client.peek(key)
     if value is None:
         return simple(ABSENT.hex().encode())

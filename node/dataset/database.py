@@ -19,6 +19,7 @@ from itertools import chain, islice
 from typing import Any
 
 from gossip.slots import SlotSet, database_slot
+from node.base.free_memory import can_allocate
 from node.base.size_limits import DEFAULT
 from node.dataset.changes import Changes, EventClass
 from node.engine.hashes.common import expire_fields
@@ -34,6 +35,9 @@ Value = Any
 """`bytes`, `int`, or an object of the engine (`Hash`, `List`, …)."""
 
 Partition = Table
+
+_SIZE_SAMPLES = 16
+_UNCHECKED_BYTES = 256 * 1024
 
 
 def count_in_slots(databases: Iterable[Database], slots: SlotSet | tuple[int, ...]) -> int:
@@ -106,6 +110,12 @@ class Database(Keyspace):
         if at_ms is not None and at_ms <= now_ms and self.expire_found(key, slot):
             return None
         return value
+
+    def can_copy(self, key: bytes) -> bool:
+        """Whether the process has memory for one more copy of the value. Even a lookup copies a string."""
+        partition = self.slots[self.key_slot(key)]
+        size_bytes = 0 if partition is None else partition.value_bytes(key, _SIZE_SAMPLES)
+        return size_bytes < _UNCHECKED_BYTES or can_allocate(size_bytes)
 
     def expiry(self, key: bytes) -> int | None:
         """When `key` expires, Unix milliseconds; None when it does not."""

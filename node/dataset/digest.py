@@ -10,19 +10,26 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from node.base.errors import NO_MEMORY_FOR_COMMAND, CommandError
 from node.dataset.database import Database
 from node.dataset.value_digest import ABSENT, mixed, value_digest, xored
 
 
 def dataset_digest(databases: Iterable[Database]) -> bytes:
-    """Twenty bytes, all zero if there are no keys. Expired keys count until they are removed."""
+    """Twenty bytes, all zero if there are no keys. Expired keys count until they are removed.
+
+    Raises CommandError.
+    """
     digest = ABSENT
     for database in databases:
         if not database.count:
             continue
         digest = mixed(digest, database.index.to_bytes(4, "big"))
         for partition in database.partitions():
-            for key, value in partition.items():
+            for key in partition:
+                if not database.can_copy(key):
+                    raise CommandError(NO_MEMORY_FOR_COMMAND)
+                value = partition.read(key)
                 one = value_digest(value, expires=key in database.expiries, start=mixed(ABSENT, key))
                 digest = xored(digest, one)
     return digest

@@ -12,7 +12,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from hashlib import sha1
+from itertools import chain
 
+from node.base.errors import NO_MEMORY_FOR_COMMAND, CommandError
+from node.base.free_memory import can_allocate
 from node.dataset.value_types import Value
 from node.engine.arrays.object import Array
 from node.engine.files.module_values import ModuleValue
@@ -26,14 +29,17 @@ from node.engine.zsets.object import Zset
 
 _STRING, _LIST, _SET, _ZSET, _HASH, _MODULE, _STREAM, _ARRAY = range(8)
 _GAP_MAX = 10_000
+_STEP = 64  # elements that are copied at a time
+_LAST_ID = (1 << 128) - 1
+_COPIES_OF_RDB = 3  # a buffer that doubles, and the result
 ABSENT = bytes(20)
 
 
-def _sum(data: bytes) -> int:
+def _sum(data: bytes | bytearray) -> int:
     return int.from_bytes(sha1(data, usedforsecurity=False).digest(), "big")
 
 
-def _mixed(digest: int, parts: Iterable[bytes]) -> int:
+def _mixed(digest: int, parts: Iterable[bytes | bytearray]) -> int:
     for part in parts:
         digest = _sum((digest ^ _sum(part)).to_bytes(20, "big"))
     return digest
@@ -50,9 +56,12 @@ def xored(digest: bytes, part: bytes) -> bytes:
 
 
 def value_digest(value: Value, *, expires: bool, start: bytes = ABSENT) -> bytes:
-    """The value's digest. `expires` says whether the key has an expiry time; `start` is the digest so far."""
+    """The value's digest. `expires` says whether the key has an expiry time; `start` is the digest so far.
+
+    Raises CommandError.
+    """
     kind, ordered, elements = _content(value)
-    digest = _mixed(int.from_bytes(start, "big"), [kind.to_bytes(4, "big"), *ordered])
+    digest = _mixed(int.from_bytes(start, "big"), chain([kind.to_bytes(4, "big")], ordered))
     for element in elements:
         digest ^= element
     if expires:
@@ -60,14 +69,15 @@ def value_digest(value: Value, *, expires: bool, start: bytes = ABSENT) -> bytes
     return digest.to_bytes(20, "big")
 
 
-def _content(value: Value) -> tuple[int, Iterable[bytes], Iterable[int]]:
+def _content(value: Value) -> tuple[int, Iterable[bytes | bytearray], Iterable[int]]:
     """The type's number, what is mixed in, what is xored in."""
     if isinstance(value, List):
         return _LIST, value, ()
     if isinstance(value, Set):
         return _SET, (), map(_sum, value)
     if isinstance(value, Zset):
-        entries = (_mixed(0, [member, b"%.17g" % score]) for score, member in value)
+        pairs = chain.from_iterable(value.slice(at, at + _STEP) for at in range(0, len(value), _STEP))
+        entries = (_mixed(0, [member, b"%.17g" % score]) for score, member in pairs)
         return _ZSET, (), (_sum(entry.to_bytes(20, "big")) for entry in entries)
     if isinstance(value, Hash):
         return _HASH, (), _fields(value)
@@ -76,15 +86,17 @@ def _content(value: Value) -> tuple[int, Iterable[bytes], Iterable[int]]:
     if isinstance(value, Vectors):
         return _MODULE, (), [_sum(_vectors(value).to_bytes(20, "big"))]
     if isinstance(value, ModuleValue):
+        if not can_allocate(_COPIES_OF_RDB * value.memory_bytes(0)):
+            raise CommandError(NO_MEMORY_FOR_COMMAND)
         return _MODULE, [ValueWriter(value, False, 0, in_steps=False).step()], ()
     if isinstance(value, Array):
         return _ARRAY, _indexed_items(value), ()
-    text = b"%d" % value if isinstance(value, int) else bytes(value)  # type: ignore[arg-type]
-    return _STRING, [text], ()
+    assert isinstance(value, (bytes, bytearray, int))
+    return _STRING, [b"%d" % value if isinstance(value, int) else value], ()
 
 
 def _fields(value: Hash) -> Iterable[int]:
-    for field, text, expire_at_ms in value.fields():
+    for field, text, expire_at_ms in chain.from_iterable(value.steps()):
         digest = _mixed(0, [field, text])
         if expire_at_ms:
             digest ^= _sum(b"!!hexpire!!")
@@ -92,9 +104,12 @@ def _fields(value: Hash) -> Iterable[int]:
 
 
 def _entries(value: Stream) -> Iterable[bytes]:
-    for id, items in value.entries():
-        yield b"%d.%d" % (id >> 64, id & 0xFFFFFFFFFFFFFFFF)
-        yield from items
+    low = 0
+    while low <= _LAST_ID and (entries := value.entries(low, count=_STEP)):
+        for id, items in entries:
+            yield b"%d.%d" % (id >> 64, id & 0xFFFFFFFFFFFFFFFF)
+            yield from items
+            low = id + 1
 
 
 def _vectors(value: Vectors) -> int:

@@ -21,7 +21,7 @@ from typing import NamedTuple, Protocol
 
 import trio
 
-from node.base.errors import CommandError
+from node.base.errors import NO_MEMORY_FOR_COMMAND, CommandError
 from node.base.free_memory import can_allocate
 from node.base.steps import Steps
 from node.client.blocks import Block
@@ -47,7 +47,6 @@ BATCHES_UNANSWERED = 2
 ATTEMPTS_AT_ONE_KEY = 8
 BLOCKED_KIND = b"migrate"
 NO_KEY = b"+NOKEY\r\n"
-_SIZE_SAMPLES = 16
 _FAR_MS = 2**62  # a later expiry time is sent as it is: added to the target's clock, its TTL could overflow
 _CANNOT_CONNECT = b"IOERR error or timeout connecting to the client"
 _CANNOT_WRITE = b"IOERR error or timeout writing to target instance"
@@ -57,7 +56,6 @@ _REFUSED = b"ERR Target instance replied with error: "
 _RESTLESS = b"ERR A key kept changing while it was being sent, so it stays on this node"
 _NOT_OURS = b"READONLY You can't write against a read only replica."
 _UNCONFIRMED = b"TRYAGAIN The shard has not confirmed the move, so the keys stay on this node"
-_NO_MEMORY = b"OOM not enough memory for this command"
 _NOT_HERE = b"ERR MIGRATE cannot wait for the target inside a transaction or a script"
 
 
@@ -161,8 +159,8 @@ class KeyMigrator:
     def begin(self, client: Client, order: MigrateRequest, may_wait: bool) -> Block | bytes:
         """Starts a MIGRATE and returns its Block, or NOKEY if no key exists. Raises CommandError."""
         db = client.db
-        if not all(_can_copy(db, key) for key in order.keys):  # even a lookup copies a string
-            raise CommandError(_NO_MEMORY)
+        if not all(db.can_copy(key) for key in order.keys):  # even a lookup copies a string
+            raise CommandError(NO_MEMORY_FOR_COMMAND)
         here = [
             key
             for key in dict.fromkeys(order.keys)
@@ -308,12 +306,12 @@ class KeyMigrator:
         payload: list[bytes] | None = None
         while payload is None:
             self.flight.changed.discard((db.index, key))
-            has_room = _can_copy(db, key)
+            has_room = db.can_copy(key)
             value = self._peek(db, key) if has_room else None
             if isinstance(value, bytes):  # a copy of the string, and encoding takes two more
                 has_room = len(exempted(value)) < BATCH_BYTES or can_allocate(2 * len(value))
             if not has_room:
-                job.refusal = job.refusal or _NO_MEMORY
+                job.refusal = job.refusal or NO_MEMORY_FOR_COMMAND
             if value is None or not has_room:
                 return []
             payload = await in_slices(self._payload(job, key, value))
@@ -394,13 +392,6 @@ class KeyMigrator:
         for key in keys:
             del job.keys[key]
             self.flight.land(db, key)
-
-
-def _can_copy(db: Database, key: bytes) -> bool:
-    """Whether the process has memory for one more copy of the key's value."""
-    partition = db.slots[db.key_slot(key)]
-    size_bytes = 0 if partition is None else partition.value_bytes(key, _SIZE_SAMPLES)
-    return size_bytes < BATCH_BYTES or can_allocate(size_bytes)
 
 
 def _may_be_applied(refusal: Reply) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import resource
 import socket
 import struct
@@ -352,7 +353,7 @@ def test_migrate_refuses_a_value_that_it_cannot_copy(write, room_mb):
 @pytest.fixture(scope="module")
 def crowded(module_starter):
     """A client of a node with collections of many elements, and no memory for large allocations."""
-    node = module_starter.start_ready("--save", "")
+    node = module_starter.start_ready("--save", "", "--enable-debug-command", "yes")
     client = node.connect()
     client.call("XGROUP", "CREATE", "stream", "new", 0, "MKSTREAM")
     client.call("XGROUP", "CREATE", "stream", "busy", 0)
@@ -379,12 +380,26 @@ def crowded(module_starter):
         "GEORADIUS_RO places 0 0 1 km",
         "XREADGROUP GROUP busy c COUNT 1 CLAIM 1 STREAMS stream >",
         "XNACK stream busy FAIL IDS 1 1",
+        "DEBUG DIGEST",
+        "DEBUG DIGEST-VALUE places",
         "XTRIM stream MAXLEN 0 DELREF",
+        "XADD stream MAXLEN 1 DELREF * f 1",
+        "XADD stream MINID 99999 DELREF * f 1",
     ],
 )
 def test_a_command_without_memory_for_its_work_is_refused(crowded, command):
     assert _error(crowded.call(*command.split())) == NO_MEMORY
     assert crowded.call("XLEN", "stream") == crowded.call("XPENDING", "stream", "busy")[0] == 100_000
+
+
+def test_a_digest_reads_a_collection_in_steps(ready_node):
+    node = ready_node("--save", "", "--enable-debug-command", "yes")
+    client = node.connect()
+    fill = "for i = ARGV[1] + 1, ARGV[1] + 20000 do redis.call('XADD', 'stream', i, 'f', 1) end"
+    for first in range(0, 200_000, 20_000):
+        client.call("EVAL", fill, 0, first)
+    _limit(node.process.pid, 28 * MB)
+    assert re.fullmatch(rb"[0-9a-f]{40}", client.call("DEBUG", "DIGEST-VALUE", "stream")[0])
 
 
 @pytest.mark.parametrize(("group", "position"), [("new", ">"), ("busy", 0)])

@@ -24,7 +24,7 @@ from node.engine.streams.producers cimport (
     FIELDS_ID_BYTES, Sent, add_sent, find_sent, forget_old, make_fields_id, new_producers,
 )
 from node.engine.streams.trimming cimport (
-    DELREF, Trimming, begin_trimming, check_trimming, read_trimming, rewrite_bound, trim,
+    DELREF, Trimming, begin_trimming, check_trimming, has_memory_to_trim, read_trimming, rewrite_bound, trim,
 )
 from node.engine.streams.value cimport (
     Cursor, Entry, Stream, append_entry, entry_before, fit_last_node, last_entry_id, open_behind, open_cursor, stream_of,
@@ -198,6 +198,8 @@ cdef int xadd(Request request) noexcept nogil:
         return request.reply_error(b"ERR Elements are too large to be stored")
     if found == MISSING:
         create_stream(request, &key)
+    elif not has_memory_to_trim(request, stream_of(key.record), &options.trimming):
+        return 0
     stream = stream_of(key.record)
     append_entry(
         stream, id, request.argv + first, request.sizes + first, request.argc - first, text_bytes, &request.db.small
@@ -223,7 +225,6 @@ cdef void _trim_and_propagate(Request request, Key* key, const Options* options,
         _rewrite_addition(request, key, options, id)
     if trimming.strategy and asks_groups:
         trim(request, key, trimming, True)
-        request.error.size = 0  # the entry is added, even if there is no memory to trim
 
 
 cdef void _rewrite_addition(Request request, const Key* key, const Options* options, StreamId id) noexcept nogil:
@@ -271,6 +272,8 @@ cdef int xtrim(Request request) noexcept nogil:
     found = find_stream(request, &key, 1)
     if found != FOUND:
         return 0 if found == FAILED else request.reply_integer(0)
+    if not has_memory_to_trim(request, stream_of(key.record), &trimming):
+        return 0
     return request.reply_integer(trim(request, &key, &trimming, trimming.is_rough or trimming.references))
 
 

@@ -33,5 +33,6 @@ cdef bint read_references(Request request, int arg, int* references) noexcept no
 cdef void begin_trimming(Trimming* trimming) noexcept nogil
 cdef bint read_trimming(Request request, int* arg, Trimming* trimming) noexcept nogil
 cdef bint check_trimming(Request request, Trimming* trimming) noexcept nogil
+cdef bint has_memory_to_trim(Request request, const Stream* stream, const Trimming* trimming) noexcept nogil
 cdef int64_t trim(Request request, Key* key, const Trimming* trimming, bint propagates) noexcept nogil
 cdef void rewrite_bound(Request request, const Stream* stream, const Trimming* trimming) noexcept nogil

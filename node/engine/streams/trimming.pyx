@@ -14,6 +14,7 @@ Source: https://redis.io/commands/xtrim/; the running redis-server 8.8.
 from libc.stdint cimport INT64_MAX, int64_t
 
 from node.engine.core.buffer cimport Buffer, append, close
+from node.engine.request cimport LARGE_BYTES
 from node.engine.streams.common cimport drop_references, exact_id, rewrite_id, rewrite_ids, rewrite_integer, rewrite_text
 from node.engine.streams.groups cimport delivered_to_all, next_pending
 from node.engine.streams.ids cimport LAST_ID
@@ -25,7 +26,7 @@ cdef enum:
     NODES_AT_ONCE = 100  # removed at most when no LIMIT is given, to keep the command short
     TRIMMED_WITHOUT_NODES = 10000
     TRIMMED_MAX = 1000000
-    ID_COPIES = 8  # the buffer of IDs doubles, and their text is propagated
+    BYTES_PER_ID = 128  # the buffer of IDs doubles, and their text is propagated
 
 
 # Parsing options
@@ -110,6 +111,16 @@ cdef int64_t _trimmed_at_once(int64_t node_entries) noexcept nogil:
 # Trimming
 
 
+cdef bint has_memory_to_trim(Request request, const Stream* stream, const Trimming* trimming) noexcept nogil:
+    """False if the request is refused. It counts the IDs that trimming would collect, unless they cannot be many."""
+    cdef int64_t most = stream.length - trimming.length if trimming.strategy == MAXLEN else stream.length
+    cdef size_t id_count = 0
+    if not trimming.strategy or trimming.references < DELREF or not stream.groups.count or most <= LARGE_BYTES // BYTES_PER_ID:
+        return True
+    _find_surplus(stream, trimming, NULL, &id_count)
+    return request.has_memory(BYTES_PER_ID * id_count)
+
+
 cdef int64_t trim(Request request, Key* key, const Trimming* trimming, bint propagates) noexcept nogil:
     """Trims; returns the number removed. Propagates if `propagates` is set or groups were consulted."""
     cdef Stream* stream = stream_of(key.record)
@@ -152,15 +163,16 @@ cdef int64_t _trim_with_groups(Request request, Key* key, const Trimming* trimmi
     cdef Stream* stream = stream_of(key.record)
     cdef Buffer ids
     cdef int64_t first, others = 0
+    cdef size_t id_count = 0
     ids.start, ids.size, ids.capacity = NULL, 0, 0
-    first = _find_surplus(request, stream, trimming, &ids)
+    first = _find_surplus(stream, trimming, &ids, &id_count)
     if first:
         trim_to_length(stream, stream.length - first, 0, False)
         _rewrite_trimming(request, key, trimming)
     if ids.size and trimming.references == DELREF:
         drop_references(request, key, &ids)
     elif ids.size:
-        others = ids.size // sizeof(StreamId)
+        others = id_count
         _remove(request, key, &ids)
     close(&ids)
     if first + others:
@@ -168,11 +180,11 @@ cdef int64_t _trim_with_groups(Request request, Key* key, const Trimming* trimmi
     return first + others
 
 
-cdef int64_t _find_surplus(Request request, const Stream* stream, const Trimming* trimming, Buffer* ids) noexcept nogil:
+cdef int64_t _find_surplus(const Stream* stream, const Trimming* trimming, Buffer* ids, size_t* id_count) noexcept nogil:
     """Returns the number of entries to remove from the start of the stream.
 
-    Also collects `ids`. With DELREF, these are the pending ones among those entries. With ACKED, they are the
-    entries to remove after one that stays. Finds nothing if the request is refused.
+    Also counts IDs, and collects them unless `ids` is NULL. With DELREF, these are the pending ones among those
+    entries. With ACKED, they are the entries to remove after one that stays.
     """
     cdef StreamId delivered = delivered_to_all(&stream.groups) if trimming.references == ACKED else LAST_ID
     cdef StreamId pending = 0
@@ -195,10 +207,9 @@ cdef int64_t _find_surplus(Request request, const Stream* stream, const Trimming
             has_gap = True
             continue
         if pending == entry.id or has_gap:
-            if ids.size + sizeof(StreamId) >= ids.capacity and not request.has_memory(ID_COPIES * ids.size):
-                ids.size = 0
-                return 0
-            append(ids, &entry.id, sizeof(StreamId))
+            id_count[0] += 1
+            if ids != NULL:
+                append(ids, &entry.id, sizeof(StreamId))
         surplus += 1
         first += not has_gap
     return first
