@@ -14,6 +14,8 @@ JOBS ?= $(shell echo $$(($$(nproc 2> /dev/null || getconf _NPROCESSORS_ONLN) * 3
 SHARE ?= 1/1
 # A Unix time after which no more tests begin; empty: none.
 DEADLINE =
+# How many test files to move from the beginning of a run to its end.
+ROTATE =
 # Which versions pip may install: those that were tested, unless said otherwise.
 VERSIONS ?= --constraint constraints.txt
 
@@ -117,7 +119,8 @@ down: $(VENV)/installed
 	@if [ -e $(CLUSTER) ]; then $(BIN)/ctl cluster destroy --dir $(CLUSTER_DIR) --yes; \
 	else echo "There is no cluster to remove"; fi
 
-PYTEST_PARALLEL = $(BIN)/python -m pytest --numprocesses $(JOBS) --no-loadscope-reorder --durations 10 $(DEADLINE:%=--deadline=%)
+PYTEST_PARALLEL = $(BIN)/python -m pytest --numprocesses $(JOBS) --no-loadscope-reorder --durations 10 \
+  $(DEADLINE:%=--deadline=%) $(ROTATE:%=--rotate=%)
 
 # Tests are compiled once, not in every process of every run.
 test extended threaded slow: export PYTHONDONTWRITEBYTECODE =

@@ -5,6 +5,7 @@ With `--fixed-shares` a file's path selects the process, and no other imports or
 short tests, where collecting all in each process takes longer than waiting for the last process.
 
 With `--deadline`, tests that have not begun by then are skipped, and the summary counts them.
+`--rotate` begins at another file, so that those are not always the same.
 """
 
 from __future__ import annotations
@@ -25,6 +26,7 @@ TOO_LATE = "the deadline had passed"
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--fixed-shares", action="store_true", help="collect each file in only one process")
     parser.addoption("--deadline", type=int, metavar="UNIX_TIME", help="begin no test after this time")
+    parser.addoption("--rotate", type=int, default=0, metavar="FILES", help="move this many to the end")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -38,9 +40,14 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     return None
 
 
+@pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Every process collects the files that the command line names."""
     items[:] = [item for item in items if not _is_of_another(item.nodeid, config)]
+    if config.option.rotate:
+        groups = dict.fromkeys(_group(item.nodeid) for item in items)
+        places = {group: (at - config.option.rotate) % len(groups) for at, group in enumerate(groups)}
+        items.sort(key=lambda item: places[_group(item.nodeid)])
 
 
 @pytest.hookimpl(tryfirst=True)
