@@ -10,16 +10,23 @@ from node.persistence.aof.positions import ShardPosition
 from node.persistence.aof.replay import Replay, load_directory, load_directory_now
 from node.persistence.aof.service import Aof
 
+_FREEING_S = 0.02  # after each block of the file
+
 
 def new_replay(services: Services, *, at_once: bool = False) -> Replay:
     """Creates a Replay that loads the files of an AOF into the node."""
     client = services.new_client(0)
     client.from_primary = client.is_loader = True
+
+    def progress(read_bytes: int) -> None:
+        services.lazyfree.work(_FREEING_S)  # hours pass in seconds here, so the cron's share is too small
+        services.loading.progress(read_bytes)
+
     return Replay(
         services.context,
         client=client,
         dispatch=services.dispatcher,
-        progress=(lambda _read_bytes: None) if at_once else services.loading.progress,
+        progress=(lambda _read_bytes: None) if at_once else progress,
         take_aux_data=services.take_aux_data,
         losses=services.search.losses_of,
         accesses=services.accesses,

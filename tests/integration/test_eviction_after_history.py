@@ -93,3 +93,32 @@ def test_hashes_share_their_names_after_an_aof_with_many_older_names(ready_node,
     with Redis(port=node.port, socket_timeout=60) as client:
         client.set("other", 1)
         assert (client.dbsize(), client.info()["evicted_keys"]) == (101, 0)
+
+
+@pytest.mark.parametrize(("lists", "is_rewritten"), [(600, False), (1500, True)])
+def test_deleted_templates_keep_no_others_out_of_a_replay(ready_node, tmp_path, lists, is_rewritten) -> None:
+    """The running node had freed them, so it gave a template to each list of twenty hashes."""
+    files = ("--dir", str(tmp_path), "--appendonly", "yes", "--appendfsync", "no")
+    node = ready_node(*files, "--auto-aof-rewrite-percentage", "0")
+    with Redis(port=node.port, socket_timeout=60) as client:
+        fill = "for i = 1, 6 + ARGV[1] / 12 do redis.call('HSET', ARGV[1]..':'..i, 'field'..ARGV[1], 1) end"
+        for number in range(lists):
+            client.eval(fill, 0, number)
+        if is_rewritten:
+            client.bgrewriteaof()
+            node.wait_for_log("Background AOF rewrite finished successfully")
+        repeat(client, 300, "'SET', 'filler', string.rep('x', 1000)")
+        client.flushall(asynchronous=True)
+        wait_until(lambda: not client.info()["lazyfree_pending_objects"])
+        repeat(client, 300, "'SET', 'filler', string.rep('x', 1000)")
+        client.memory_purge()
+        for day in range(30):
+            repeat(client, 20, f"'HSET', '{day}:'..i, {fields_of(day)}")
+        client.script_flush("SYNC")
+        limit_bytes = data_bytes(client) + 250_000
+    node.process.terminate()
+    node.process.wait(60)
+    node = ready_node(*files, "--maxmemory", str(limit_bytes), "--maxmemory-policy", "allkeys-random")
+    with Redis(port=node.port, socket_timeout=60) as client:
+        client.set("other", 1)
+        assert (client.dbsize(), client.info()["evicted_keys"]) == (602, 0)

@@ -72,6 +72,7 @@ cdef Group[GROUPS] _groups
 cdef size_t _group_count  # that have ever had a template
 cdef Mutex _mutex  # for adding a template, and for the unions
 cdef size_t _count, _bytes
+cdef size_t _unused_kept  # at the last sweep, up to UNUSED_MAX
 cdef size_t _first_free  # no lower number is free
 
 pthread_mutex_init(&_mutex, NULL)
@@ -116,8 +117,11 @@ cdef const Template* template_for(
 
 
 cdef inline size_t _crowding() noexcept nogil:
-    """How many keys beyond KEYS_MIN a new template needs."""
-    cdef size_t count = peek_size(&_count)
+    """How many keys beyond KEYS_MIN a new template needs.
+
+    Unused ones do not count: how many are kept depends on timing, and a replay must decide as its original did.
+    """
+    cdef size_t count = peek_size(&_count) - _unused_kept
     return KEYS_AT_HALF * count // (TEMPLATES_MAX + 1 - count)
 
 
@@ -291,7 +295,7 @@ cdef void _remove(Template* unused) noexcept nogil:
 
 
 cdef size_t _list_unused(Template** unused) noexcept nogil:
-    """Lists the templates without users; returns how many there are."""
+    """Lists the templates without users; returns how many there are. The others no longer await their hashes."""
     cdef size_t number = 0, left = _count, found = 0
     while left:
         if registry.by_number[number] != NULL:
@@ -299,36 +303,39 @@ cdef size_t _list_unused(Template** unused) noexcept nogil:
             if not registry.users[number]:
                 unused[found] = registry.by_number[number]
                 found += 1
+            elif registry.by_number[number].is_recent == ADOPTED:
+                registry.by_number[number].is_recent = True
         number += 1
     return found
 
 
 def sweep(bint spares_adopted):
     """If too many templates have no users, frees those that were not looked up since that last happened."""
+    global _unused_kept
     cdef (Template*)[TEMPLATES_MAX] unused
-    cdef size_t at, count, size = 0
+    cdef size_t at, count, kept, size = 0
     assert not is_parallel
-    if _count <= UNUSED_MAX and _bytes <= UNUSED_BYTES_MAX:
-        return
-    count = _list_unused(unused)
+    kept = count = _list_unused(unused)
     for at in range(count):
         size += allocated_bytes(unused[at])
-    if count <= UNUSED_MAX and size <= UNUSED_BYTES_MAX:
-        return
-    for at in range(count):
+    for at in range(count if count > UNUSED_MAX or size > UNUSED_BYTES_MAX else 0):
         if spares_adopted and unused[at].is_recent == ADOPTED:
             continue
         if unused[at].is_recent:
             unused[at].is_recent = False
         else:
             _remove(unused[at])
+            kept -= 1
+    _unused_kept = min(kept, <size_t> UNUSED_MAX)
 
 
 def purge():
     """Frees all templates without users, and forgets the unions and the main thread's candidates."""
+    global _unused_kept
     cdef (Template*)[TEMPLATES_MAX] unused
     cdef size_t at, count
     assert not is_parallel
+    _unused_kept = 0
     count = _list_unused(unused)
     for at in range(count):
         _remove(unused[at])
