@@ -285,11 +285,11 @@ def _latest_of_each(
     Where the clock has gone back, one of two periods is wrong, and must not take the place of a real one.
     """
     latest: dict[str, str] = {}
-    later_period = ""
+    later_period, number_max = "", 2 * number
     for each in series:
         if (period := period_of(each)) not in latest:
             number += bool(later_period) and period > later_period
-            if len(latest) >= number:
+            if len(latest) >= min(number, number_max):
                 break
             latest[period] = each.name
         later_period = period
