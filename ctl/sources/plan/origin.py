@@ -12,6 +12,7 @@ from gossip.slots import slot_in
 
 FLUSHES = frozenset({"flushall", "flushdb", "sflush", "cluster|flushslot"})
 OF_SOME_DATABASES = frozenset({"flushdb", "swapdb"})
+_RESETSTAT = "cmdstat_config|resetstat"
 STALE = "The source is a replica with no link to its primary, so it may lack data."
 
 
@@ -86,12 +87,13 @@ def calls_in(info: Mapping[str, str], commands: Iterable[str]) -> int:
 
 
 def has_reset_statistics(before: Mapping[str, str], now: Mapping[str, str]) -> bool:
-    """Whether CONFIG RESETSTAT has run between two INFOs. Its own line may look the same after each call."""
-    if (line := now.get("cmdstat_config|resetstat")) is None:
-        return False
+    """Whether CONFIG RESETSTAT has run between two INFOs.
+
+    Its own line may look the same after each call, and Redis before 7.0 has none.
+    """
     names = (name.removeprefix("cmdstat_") for name in before if name.startswith("cmdstat_"))
     has_fallen = any(calls_in(now, [name]) < calls_in(before, [name]) for name in names)
-    return has_fallen or line != before.get("cmdstat_config|resetstat")
+    return has_fallen or now.get(_RESETSTAT) != before.get(_RESETSTAT)
 
 
 def is_keydb(info: Mapping[str, str]) -> bool:
