@@ -134,7 +134,7 @@ def _digest_value(_deps: DebugDeps, client: Client, argv: list[bytes]) -> bytes:
 
 
 def _digest_of(client: Client, key: bytes) -> bytes:
-    if not client.db.can_copy(key):
+    if not client.db.can_copy(key, samples=0):
         raise CommandError(NO_MEMORY_FOR_COMMAND)
     value = client.peek(key)
     if value is None:

@@ -111,10 +111,13 @@ class Database(Keyspace):
             return None
         return value
 
-    def can_copy(self, key: bytes) -> bool:
-        """Whether the process has memory for one more copy of the value. Even a lookup copies a string."""
+    def can_copy(self, key: bytes, samples: int = _SIZE_SAMPLES) -> bool:
+        """Whether the process has memory for one more copy of the value. Even a lookup copies a string.
+
+        Its size is estimated from `samples` elements (0: all).
+        """
         partition = self.slots[self.key_slot(key)]
-        size_bytes = 0 if partition is None else partition.value_bytes(key, _SIZE_SAMPLES)
+        size_bytes = 0 if partition is None else partition.value_bytes(key, samples)
         return size_bytes < _UNCHECKED_BYTES or can_allocate(size_bytes)
 
     def expiry(self, key: bytes) -> int | None:

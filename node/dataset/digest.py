@@ -27,7 +27,7 @@ def dataset_digest(databases: Iterable[Database]) -> bytes:
         digest = mixed(digest, database.index.to_bytes(4, "big"))
         for partition in database.partitions():
             for key in partition:
-                if not database.can_copy(key):
+                if not database.can_copy(key, samples=0):
                     raise CommandError(NO_MEMORY_FOR_COMMAND)
                 value = partition.read(key)
                 one = value_digest(value, expires=key in database.expiries, start=mixed(ABSENT, key))

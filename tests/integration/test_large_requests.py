@@ -392,6 +392,17 @@ def test_a_command_without_memory_for_its_work_is_refused(crowded, command):
     assert crowded.call("XLEN", "stream") == crowded.call("XPENDING", "stream", "busy")[0] == 100_000
 
 
+def test_a_digest_finds_large_elements_among_small_ones(ready_node):
+    node = ready_node("--save", "", "--enable-debug-command", "yes")
+    client = node.connect()
+    fill = "for i = 1, ARGV[1] do redis.call('XADD', 'stream', '*', 'f', ARGV[2]) end"
+    for count, size in ((3000, 1), (8, 10 * MB), (3000, 1)):
+        client.call("EVAL", fill, 0, count, bytes(size))
+    client.call("MEMORY", "PURGE")
+    _limit(node.process.pid, 30 * MB)
+    assert _error(client.call("DEBUG", "DIGEST-VALUE", "stream")) == NO_MEMORY
+
+
 def test_a_digest_reads_a_collection_in_steps(ready_node):
     node = ready_node("--save", "", "--enable-debug-command", "yes")
     client = node.connect()
