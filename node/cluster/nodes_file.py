@@ -24,7 +24,6 @@ from __future__ import annotations
 
 import fcntl
 import os
-import weakref
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from random import Random
@@ -32,6 +31,7 @@ from random import Random
 from gossip import nodes_conf
 from gossip.errors import NodesConfError
 from gossip.state import ClusterState
+from node.base.folder import Folder
 from node.base.platform import sync_data
 from node.cluster.preallocation import PreallocatedSpace
 
@@ -53,7 +53,8 @@ class NodesFile:
     def __init__(self, path: str, before_sync: Callable[[], None]) -> None:
         self.path = path
         self._name = os.path.basename(path)
-        self._directory = self._descriptor = -1
+        self._folder = Folder(os.path.dirname(path) or ".")
+        self._descriptor = -1
         self._retired: list[int] = []  # descriptors of versions that were replaced
         self._reserve: PreallocatedSpace | None = (
             None  # preallocated space for lines appended to the current version
@@ -68,8 +69,6 @@ class NodesFile:
             # `save` would replace a device, and reading a pipe would block.
             raise NodesFileError(f"Can't open {self.path}: cluster-config-file must be a regular file")
         try:
-            self._directory = os.open(os.path.dirname(self.path) or ".", os.O_RDONLY | os.O_DIRECTORY)
-            weakref.finalize(self, os.close, self._directory).atexit = False  # a sync may outlast `close`
             descriptor = os.open(self.path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
         except OSError as failed:
             raise NodesFileError(f"Can't open {self.path}: {failed.strerror}") from failed
@@ -92,24 +91,24 @@ class NodesFile:
     def save(self, state: ClusterState, *, fsync: bool) -> None:
         """Replaces the file. Raises NodesFileError on a disk error; the old version then remains."""
         temporary = f"{self._name}.{os.getpid()}.tmp"
-        descriptor, data = -1, nodes_conf.dump(state)
+        descriptor, data, directory = -1, nodes_conf.dump(state), self._folder.descriptor()
         try:
             flags = os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC
-            descriptor = os.open(temporary, flags, 0o644, dir_fd=self._directory)
+            descriptor = os.open(temporary, flags, 0o644, dir_fd=directory)
             with open(descriptor, "wb", closefd=False) as file:
                 file.write(data)
             if fsync:
                 self._before_sync()
                 os.fsync(descriptor)
             self._lock(descriptor)
-            os.rename(temporary, self._name, src_dir_fd=self._directory, dst_dir_fd=self._directory)
+            os.rename(temporary, self._name, src_dir_fd=directory, dst_dir_fd=directory)
             if fsync:
                 self._sync_directory()
         except OSError as failed:
             if descriptor >= 0:
                 os.close(descriptor)
             with suppress(OSError):
-                os.unlink(temporary, dir_fd=self._directory)
+                os.unlink(temporary, dir_fd=directory)
             raise NodesFileError(f"Can't write {self.path}: {failed.strerror}") from failed
         self._retired.append(self._descriptor)
         if fsync or len(self._retired) > RETIRED_MAX:  # after a sync, closing them takes no further wait
@@ -144,7 +143,9 @@ class NodesFile:
     def _is_in_place(self) -> bool:
         """Whether the name still leads to the file that is open."""
         try:
-            return os.path.samestat(os.fstat(self._descriptor), os.stat(self._name, dir_fd=self._directory))
+            return os.path.samestat(
+                os.fstat(self._descriptor), os.stat(self._name, dir_fd=self._folder.descriptor())
+            )
         except OSError:
             return False
 
@@ -212,7 +213,7 @@ class NodesFile:
         )
 
     def _sync_directory(self) -> None:
-        os.fsync(self._directory)
+        os.fsync(self._folder.descriptor())
 
 
 def _close_all(descriptors: Sequence[int]) -> None:

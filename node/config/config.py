@@ -39,6 +39,7 @@ class Config:
         self._values: dict[Directive[Any], Any] = {directive: directive.default for directive in TABLE}
         self._values[DIR] = os.getcwd()
         self._folder: Folder | None = None
+        self._given_dir = ""  # its path when it was opened, which may have links
         self._hooks: dict[Directive[Any], list[Hook]] = {}
         self.answers: dict[tuple[object, ...], bytes] = {}  # CONFIG GET's cache; a change replaces it
         self.without_effect: dict[str, str] = {}  # such directives that are not at their default → warning
@@ -77,13 +78,15 @@ class Config:
     def folder(self) -> Folder:
         """`dir`, which is opened on first use."""
         if self._folder is None:
-            self._folder = Folder(self[DIR])
+            self._folder, self._given_dir = Folder(self[DIR]), self[DIR]
         return self._folder
 
     def follow_folder(self) -> None:
         """Updates `dir` if that directory has been moved."""
-        if self._folder is not None and (path := self._folder.path) != self[DIR]:
-            self._values[DIR], self.answers = path, {}
+        if self._folder is not None:
+            path = self._folder.path if self._folder.has_moved else self._given_dir
+            if path != self[DIR]:
+                self._values[DIR], self.answers = path, {}
 
     def get(self, patterns: Iterable[bytes]) -> list[tuple[bytes, bytes]]:
         """Names (aliases too) and values for CONFIG GET. Hidden directives must be named in full."""
@@ -157,7 +160,7 @@ class Config:
         self._values.update(values)
         self.answers = {}
         if DIR in values and self._folder is not None:
-            self._folder = Folder(self[DIR])
+            self._folder, self._given_dir = Folder(self[DIR]), self[DIR]
         for directive, value in values.items():
             if directive.warning and value != directive.default:
                 self.without_effect[directive.name] = directive.warning
@@ -211,6 +214,8 @@ class Config:
         """
         if not self.path:
             raise CommandError(b"ERR The server is running without a config file")
+        if self._folder and self._folder.has_moved and self.path.startswith(self._given_dir + os.sep):
+            raise CommandError(b"ERR Rewriting config file: it has been moved with its directory")
         try:
             replace_file(self.path, self.rewritten(read_text(self.path), everything=everything))
         except OSError as error:

@@ -15,7 +15,7 @@ from typing import NamedTuple, Protocol
 
 import trio
 
-from node.config.table import DIR
+from node.base.folder import PathIn
 from node.context import NodeContext
 from node.engine.core.memory import counted_bytes
 from node.engine.keyspace.snapshot import Encoder, KeySnapshot
@@ -108,7 +108,7 @@ class Snapshot:
         self._key_delay_us = key_delay_us
         self._on_progress = on_progress
         self._on_close = on_close
-        self._directory = context.config[DIR]
+        self._directory = PathIn(context.config.folder)
         self._spool = Spool(self._directory, SPILL_BYTES)
         self._full_bytes = keys.room_bytes = max(FULL_BYTES, int(FULL_SHARE * counted_bytes()))
         keys.shadow_bytes_max = max(keys.shadow_bytes_max, self._full_bytes)

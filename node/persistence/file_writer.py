@@ -20,6 +20,7 @@ from queue import Empty, SimpleQueue
 
 import trio
 
+from node.base.folder import PathIn
 from node.persistence import files
 from node.persistence.background import GaveWayError, Snapshot, SnapshotError
 
@@ -33,7 +34,7 @@ class FileJob:
     """One snapshot on its way to a file. Its creator runs `write`, and must `close` it."""
 
     def __init__(
-        self, snapshot: Snapshot, path: str, install: Callable[[], None], *, incremental_fsync: bool
+        self, snapshot: Snapshot, path: PathIn, install: Callable[[], None], *, incremental_fsync: bool
     ) -> None:
         self.snapshot = snapshot
         self.is_closed = False

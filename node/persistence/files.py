@@ -18,6 +18,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from itertools import count
 
+from node.base.folder import AnyPath
 from node.base.platform import release_cache, sync_data
 
 SYNC_BYTES = 4 << 20
@@ -36,7 +37,7 @@ def reason_of(failed: Exception) -> str:
     return getattr(failed, "strerror", None) or str(failed) or type(failed).__name__
 
 
-def write(path: str, pieces: Iterable[bytes | memoryview], *, incremental_fsync: bool) -> int:
+def write(path: AnyPath, pieces: Iterable[bytes | memoryview], *, incremental_fsync: bool) -> int:
     """Writes and syncs a new file; returns its size in bytes. Raises OSError, and leaves no file then."""
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o644)
     try:
@@ -71,7 +72,7 @@ def _write(descriptor: int, data: bytes | memoryview) -> None:
         view = view[os.write(descriptor, view) :]
 
 
-def publish(temporary: str, path: str) -> None:
+def publish(temporary: AnyPath, path: AnyPath) -> None:
     """Renames the temporary file to `path`. If that fails, removes the file and raises OSError."""
     try:
         with freed_in_background(path):
@@ -84,7 +85,7 @@ def publish(temporary: str, path: str) -> None:
 
 
 @contextmanager
-def freed_in_background(path: str) -> Iterator[None]:
+def freed_in_background(path: AnyPath) -> Iterator[None]:
     """Holds a large file open while the block removes or replaces it, so that a thread frees its blocks."""
     descriptor = None
     with suppress(OSError):

@@ -27,6 +27,7 @@ from functools import partial
 
 import trio
 
+from node.base.folder import PathIn
 from node.base.state import StateFlag
 from node.config import table as directives
 from node.context import NodeContext
@@ -119,7 +120,10 @@ class SnapshotSaver:
     @property
     def path(self) -> str:
         """The snapshot's file."""
-        return self._config.resolve(self._config[directives.DBFILENAME])
+        return str(self._file())
+
+    def _file(self) -> PathIn:
+        return PathIn(self._config.folder, self._config[directives.DBFILENAME])
 
     @property
     def in_progress(self) -> bool:
@@ -171,11 +175,11 @@ class SnapshotSaver:
             raise SaveError("The data was dropped for a full sync, so the last snapshot may be its only copy")
 
     def _save(self, position: StreamPosition | None, *, is_final: bool = False) -> None:
-        path = self.path
-        temporary = temporary_name(path)
+        path = self._file()
+        temporary = PathIn(path.folder, temporary_name(path.name))
         self.saves += 1
         try:
-            self._lock.hold(path)
+            self._lock.hold(str(path))
             self._writer.settle(os.path.dirname(path))
             incremental = self._config[directives.RDB_SAVE_INCREMENTAL_FSYNC]
             content = self._content(position, is_final=is_final)
@@ -239,15 +243,15 @@ class SnapshotSaver:
         self.scheduled = False
         self._tried_s = time.monotonic()
         self.saves += 1
-        path = self.path
+        path = self._file()
         try:
-            self._lock.hold(path)
+            self._lock.hold(str(path))
             self._writer.settle(os.path.dirname(path))
         except (OSError, InUseError) as failed:
             text = reason_of(failed)
             self._fail(f"Can't save in background: {text}")
             raise SaveError(text) from failed
-        temporary = temporary_name(path)
+        temporary = PathIn(path.folder, temporary_name(path.name))
         self._writer.current = job = FileJob(
             self._snapshots.start(SNAPSHOT_KIND, self._content(self.position())),
             temporary,

@@ -16,6 +16,7 @@ from typing import IO
 
 import trio
 
+from node.base.folder import AnyPath
 from node.observe.python_heap import read_exempted
 
 _PARTS_MAX = 512  # fewer than IOV_MAX
@@ -24,7 +25,7 @@ _PARTS_MAX = 512  # fewer than IOV_MAX
 class SpillFile:
     """The first write creates it in `directory`. `write` and `read` raise OSError."""
 
-    def __init__(self, directory: str) -> None:
+    def __init__(self, directory: AnyPath) -> None:
         self._directory = directory
         self._file: IO[bytes] | None = None
         self._lock = threading.Lock()

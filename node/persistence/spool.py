@@ -9,6 +9,7 @@ from collections import defaultdict, deque
 
 import trio
 
+from node.base.folder import AnyPath
 from node.observe.python_heap import SMALL_BYTES_MAX, exempted
 from node.persistence.spill_file import SpillFile
 
@@ -32,7 +33,7 @@ class Spool:
     One task reads, and another runs `spill`.
     """
 
-    def __init__(self, directory: str, memory_bytes_max: int) -> None:
+    def __init__(self, directory: AnyPath, memory_bytes_max: int) -> None:
         self._memory_bytes_max = memory_bytes_max
         self._lanes: defaultdict[int, deque[_Piece]] = defaultdict(deque)
         self._lane_bytes: defaultdict[int, int] = defaultdict(int)

@@ -16,7 +16,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from itertools import count
 
-from node.base.folder import Folder
+from node.base.folder import Folder, PathIn
 from node.formats import aof_manifest as manifests
 from node.formats.aof_manifest import AofFile, FileType, Manifest, ManifestError
 from node.persistence.aof.appender import Appender
@@ -185,11 +185,12 @@ class AofDirectory:
         with suppress(OSError):
             os.unlink(self._temporary_increment)
 
-    def temporary_base(self) -> str:
+    def temporary_base(self) -> PathIn:
         """A new name under which a rewrite may write its file."""
-        return os.path.join(self.path, f"{_TEMPORARY_BASE}{next(temporary_numbers)}.aof")
+        name = f"{_TEMPORARY_BASE}{next(temporary_numbers)}.aof"
+        return PathIn(self._parent, os.path.join(self._name, name))
 
-    def install_base(self, temporary: str, suffix: str, *, first: bool, keep: int) -> list[str]:
+    def install_base(self, temporary: PathIn, suffix: str, *, first: bool, keep: int) -> list[str]:
         """Finishes a rewrite: the file `temporary` becomes the base, and all increments but the last `keep`
         become history. With `first`, the temporary increment becomes the only one. Raises AofError, with the
         manifest unchanged.
@@ -202,7 +203,7 @@ class AofDirectory:
             raise AofError(f"Can't read the size of {temporary}: {failed.strerror}") from failed
         after, base = self.manifest.with_base(self.stem, suffix, size_bytes)
         new_path = self.path_of(base)
-        self._rename(temporary, new_path)
+        self._rename(str(temporary), new_path)
         moved = ""
         if first:
             after, increment = after.with_increment(self.stem)

@@ -16,6 +16,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
+from node.base.folder import PathIn
 from node.persistence.aof.directory import AofDirectory
 from node.persistence.aof.states import AofState
 
@@ -29,7 +30,7 @@ class NewBase:
     """The file of a rewrite that began in `state`. A change of state cancels the rewrite."""
 
     directory: AofDirectory
-    path: str
+    path: PathIn
     suffix: str
     state: AofState
     keeps_history: bool
