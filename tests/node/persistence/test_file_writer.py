@@ -17,7 +17,9 @@ import trio
 import trio.testing
 
 from held_snapshots import HELD_US
+from node.app.node import Node
 from node.config import table as directives
+from node.config.config import Config
 from node.persistence import background, file_writer, files
 from node.persistence.spill_file import SpillFile
 from waiting import wait_until_async
@@ -60,11 +62,19 @@ def stall(monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[[object, str], S
 
 
 @pytest.fixture
-async def running(node: Any, client: Any, nursery: trio.Nursery, tmp_path: Path) -> AsyncIterator[None]:
+def node(tmp_path: Path) -> Node:
+    config = Config()
+    config.store(directives.SAVE, ())
+    config.store(directives.DIR, str(tmp_path))
+    config.store(directives.ENABLE_DEBUG_COMMAND, "yes")
+    node = Node(config)
+    node.clock.is_stopped = True
+    return node
+
+
+@pytest.fixture
+async def running(node: Any, client: Any, nursery: trio.Nursery) -> AsyncIterator[None]:
     """The node has saved one key."""
-    node.config.store(directives.DIR, str(tmp_path))
-    node.config.store(directives.ENABLE_DEBUG_COMMAND, "yes")
-    node.aof.directory.path = str(tmp_path / "aof")
     for service in (node.snapshots, node.saving, node.aof):
         nursery.start_soon(service.run)
     await trio.testing.wait_all_tasks_blocked()
@@ -266,7 +276,7 @@ async def test_a_rewrite_can_be_restarted_at_any_step(running, node, client, sta
     await node.snapshots.idle()
     assert client.call("DEBUG", "LOADAOF") == b"OK"
     assert client.call("MGET", "k", "n") == [b"first", b"3"]
-    assert len(os.listdir(tmp_path / "aof")) == 3
+    assert len(os.listdir(tmp_path / "appendonlydir")) == 3
 
 
 @pytest.mark.parametrize("flush", ["FLUSHALL", "FLUSHDB"])
