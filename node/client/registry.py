@@ -99,6 +99,9 @@ class Clients(ClientTable):
             max(p.until_ms for p in held), any(p.all_commands for p in held), any(p.reads for p in held)
         )
 
+    def are_reads_paused(self) -> bool:
+        return StateFlag.READS_PAUSED in self._server_state
+
     def pauses(self) -> Mapping[str, Pause]:
         """The pauses by reason."""
         return self._pauses

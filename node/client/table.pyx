@@ -12,6 +12,9 @@ from secrets import randbits
 
 INTERNAL_ERROR = b"-ERR Internal error; the server's log has the details\r\n"
 
+cdef enum:
+    PAUSED_POLL_MS = 10
+
 
 cdef class ClientTable:
     """Ids are never reused. `blocked_count` counts the clients in a blocking command, and those held back by a
@@ -83,6 +86,9 @@ cdef class ClientTable:
         self.deadline_count += block.is_counted and block.has_deadline
         return 0
 
+    def are_reads_paused(self):
+        return False
+
     def unblock(self, Client client not None, bytes reply not None):
         """Replies to a blocked client and resumes it."""
         client.postponed = None
@@ -152,7 +158,10 @@ cdef inline void _count_failure(Command command) noexcept nogil:
 
 
 cdef class _Timeout:
-    """Ends the client's current block, which cancels the timer however it ends."""
+    """Ends the client's current block, which cancels the timer however it ends.
+
+    The timeout of a wait for keys says that they are empty. So it waits while reads do, when no such reply can be confirmed.
+    """
 
     cdef ClientTable _clients
     cdef Client _client
@@ -161,6 +170,9 @@ cdef class _Timeout:
         self._clients, self._client = clients, client
 
     def __call__(self):
+        if self._client.block == <PyObject*> self._client.key_block and self._clients.are_reads_paused():
+            (<Block> self._client.block).timer.start(self._clients.clock.after(PAUSED_POLL_MS))
+            return
         try:
             self._clients.unblock(self._client, self._client.blocked.timed_out())
         except Exception as failed:  # a bug costs only this client

@@ -213,6 +213,22 @@ def test_a_timeout_needs_a_lease(leader: Leader, request_: str) -> None:
     assert blocked.sent == b"*-1\r\n"
 
 
+@pytest.mark.parametrize("request_", ["XREAD BLOCK 100 STREAMS s $", "BLPOP l 0.1"])
+@pytest.mark.parametrize("is_demoted", [False, True])
+def test_a_timeout_waits_for_a_planned_failover(leader: Leader, request_: str, is_demoted: bool) -> None:
+    blocked, clients = leader.send(request_), leader.node.clients
+    clients.pause("failover", leader.node.clock.steady_ms + 10_000, all_commands=False, reads=True)
+    leader.lease(0)
+    leader.wait(200)
+    if is_demoted:
+        leader.node.replication.follow("127.0.0.1", 1)
+    leader.lease(3_600_000)
+    assert is_demoted or blocked.sent == b""
+    clients.unpause("failover")
+    leader.wait(100)
+    assert blocked.sent.startswith(b"-UNBLOCKED" if is_demoted else b"*-1\r\n")
+
+
 def test_the_floor_releases_reads_but_not_writes(leader: Leader) -> None:
     write, read = leader.send("SET k v"), leader.send("GET k")
     leader.queue.set_rule(RULE._replace(floor_offset=leader.node.replication.stream.data_offset))
