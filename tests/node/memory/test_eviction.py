@@ -19,7 +19,7 @@ VALUE = "x" * 1050
 
 
 @pytest.fixture
-def used(node, monkeypatch, nothing_waits):
+def used(node, monkeypatch, nothing_waits, no_collections):
     """Memory is what keys and values take."""
 
     @functools.lru_cache(maxsize=1)
