@@ -146,7 +146,7 @@ cdef void _open(ValueWalk* walk, const char* record, Saving* to) noexcept nogil:
         arrays.open_walk(&walk.cells, record, 0, arrays.NO_INDEX)
     elif is_stream(record):
         walk.phase = STREAM
-        open_stream(&walk.stream)
+        open_stream(&walk.stream, record)
     else:
         walk.phase = MEASURING
 

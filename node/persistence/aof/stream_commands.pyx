@@ -1,35 +1,46 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """Encodes a stream as the commands that recreate it: entries, counters, groups, producers.
 
-XCLAIM, XNACK and XIDMPRECORD cannot refer to a deleted entry. So a first pass looks for such a reference, and
-leaves a stream that has one to RESTORE. An older server gets what `node.dataset.downgrade` describes.
+A first pass leaves two kinds of streams to RESTORE:
+
+- XCLAIM, XNACK and XIDMPRECORD cannot refer to a deleted entry.
+- A node shares only the field names of its first entry. Without the entries that were removed from a node, later
+  nodes would begin elsewhere. If entries differ in their names, the copy could then be much larger.
+
+An older server gets what `node.dataset.downgrade` describes.
 
 Source: https://redis.io/commands/xsetid/ and xclaim/.
 """
 
+from libc.string cimport memcmp
+
 from node.engine.core.values cimport FOR_REDIS
 from node.engine.files.listpacks cimport Text
-from node.engine.streams.elements cimport read_text
+from node.engine.streams.elements cimport read_text, skip
 from node.engine.streams.groups cimport Age, Delivery, Group
 from node.engine.streams.ids cimport ID_TEXT_BYTES, StreamId, write_id
 from node.engine.streams.names cimport Name
 from node.engine.streams.order cimport entry_at, look_up, move_on, to_first
 from node.engine.streams.producers cimport Producer, Producers
-from node.engine.streams.value cimport SAME_FIELDS, Stream, find_entry, next_entry, open_cursor, stream_of
+from node.engine.streams.value cimport SAME_FIELDS, Stream, find_entry, next_entry, open_cursor, removed_in, stream_of
 from node.persistence.aof.arguments cimport begin_command, put_arg, put_head, put_key, put_keyword, put_number, put_whole
 
 cdef enum:  # phases: what comes next
-    ENTRY, PAIR, GROUP, CONSUMER, DELIVERY, RELEASED, PRODUCER, SENT, DONE
+    NAMES, ENTRY, PAIR, GROUP, CONSUMER, DELIVERY, RELEASED, PRODUCER, SENT, DONE
 
 
-cdef void open_stream(StreamWalk* walk) noexcept nogil:
-    walk.phase, walk.is_checking, walk.needs_restore = GROUP, True, False
+cdef void open_stream(StreamWalk* walk, const char* record) noexcept nogil:
+    walk.phase, walk.is_checking, walk.field = NAMES, True, NULL
+    walk.needs_restore = walk.has_removed = walk.is_mixed = False
     walk.group = walk.producer = 0
+    open_cursor(&walk.entries, stream_of(record), 0)
 
 
 cdef bint put_stream_part(StreamWalk* walk, const char* record, Saving* to) noexcept nogil:
     """Writes at most a command or two. False at the end, or if the stream `needs_restore`."""
-    if walk.phase == ENTRY:
+    if walk.phase == NAMES:
+        _check_names(walk)
+    elif walk.phase == ENTRY:
         _put_entry(walk, record, to)
     elif walk.phase == PAIR:
         _put_pair(walk, to)
@@ -54,6 +65,29 @@ cdef bint put_stream_part(StreamWalk* walk, const char* record, Saving* to) noex
 
 cdef void _check(StreamWalk* walk, const char* record, StreamId id) noexcept nogil:
     walk.needs_restore = not find_entry(&walk.entries, stream_of(record), id, &walk.entry)
+
+
+cdef void _check_names(StreamWalk* walk) noexcept nogil:
+    cdef int64_t width = walk.entries.width
+    if not next_entry(&walk.entries, &walk.entry):
+        walk.phase = GROUP
+        return
+    walk.is_mixed |= not walk.entry.flags & SAME_FIELDS
+    if walk.field != walk.entries.fields:
+        walk.has_removed |= removed_in(walk.entries.node) > 0
+        if walk.field != NULL:
+            walk.is_mixed |= width != walk.entries.width or not _are_equal(walk.field, walk.entries.fields, width)
+        walk.field = walk.entries.fields
+    walk.needs_restore = walk.has_removed and walk.is_mixed
+
+
+cdef bint _are_equal(const char* one, const char* other, int64_t count) noexcept nogil:
+    """Compares so many elements of two listpacks."""
+    cdef const char* one_end = one
+    cdef const char* other_end = other
+    for _ in range(count):
+        one_end, other_end = skip(one_end), skip(other_end)
+    return one_end - one == other_end - other and not memcmp(one, other, one_end - one)
 
 
 cdef void _put_id(Saving* to, StreamId id) noexcept nogil:

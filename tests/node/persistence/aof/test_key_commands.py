@@ -125,6 +125,26 @@ def test_every_type_is_recreated_in_short_steps(client: Any) -> None:
     assert replayed(client, b"".join(steps)) == before
 
 
+@pytest.mark.parametrize("removal", [("XTRIM", "MAXLEN", 1951), ("XDEL", "150")])
+@pytest.mark.parametrize("run", [1, 100], ids=["in a node", "between nodes"])
+def test_a_stream_with_mixed_names_does_not_grow(client: Any, removal: tuple[Any, ...], run: int) -> None:
+    client.call("CONFIG", "SET", "stream-node-max-bytes", 0)
+    for at in range(2000):
+        client.call("XADD", "s", at + 1, "short" if at // run % 2 else "long" * 20, "v")
+    client.call(removal[0], "s", *removal[1:])
+    before, size = described(client), client.call("MEMORY", "USAGE", "s", "SAMPLES", 0)
+    assert replayed(client, b"".join(command_steps(client.node.databases))) == before
+    assert client.call("MEMORY", "USAGE", "s", "SAMPLES", 0) <= size
+
+
+@pytest.mark.parametrize(("names", "trim"), [("aa", "="), ("ab", "~")])
+def test_a_stream_that_cannot_grow_is_written_by_entry(client: Any, names: str, trim: str) -> None:
+    for at in range(500):
+        client.call("XADD", "s", "MAXLEN", trim, 250, "*", names[at % 2], "v")
+    requests = RequestParser().feed(b"".join(command_steps(client.node.databases)))
+    assert {each[0] for each in requests} == {b"SELECT", b"XADD", b"XSETID"}
+
+
 def test_a_payload_is_that_of_dump(client: Any) -> None:
     """Also one that is measured first."""
     for key, count in (("short", 3), ("long", 3000)):
